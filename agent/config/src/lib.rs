@@ -11,7 +11,7 @@ pub mod image_reference;
 pub mod images;
 pub mod isolation;
 pub mod linux;
-mod logs;
+pub mod logs;
 mod masters;
 mod modules;
 pub mod network;

@@ -89,13 +89,15 @@ impl LogFlags {
     }
 }
 
-fn parse_size(text: &str) -> Result<u64, String> {
+/// Parses a rotation size.
+pub fn parse_size(text: &str) -> Result<u64, String> {
     let size = bytes::parse(text)?;
     let least = || format!("the minimum is {}", bytes::format(LEAST_BYTES));
     if size < LEAST_BYTES { Err(least()) } else { Ok(size) }
 }
 
-fn parse_options(text: &str) -> Result<u32, String> {
+/// Parses the number of rotated files from logrotate options.
+pub fn parse_options(text: &str) -> Result<u32, String> {
     let count = text.strip_prefix(ROTATE).and_then(|count| count.trim().parse().ok());
     let count = count.filter(|count| *count <= 1000);
     count.ok_or_else(|| "only 'rotate N' is supported, with N up to 1000".to_owned())

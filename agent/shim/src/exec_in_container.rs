@@ -2,16 +2,23 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::io::{Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::fchown;
+use std::time::{Duration, Instant};
 
+use agent_model::launch::Process;
 use agent_sys::kernel;
+use agent_sys::process;
 use agent_sys::process::ProcessExt;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::set_child_subreaper;
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, dup2_stderr, dup2_stdin, dup2_stdout};
+use nix::sys::stat::fstat;
+use nix::unistd::{Pid, dup2_stdin};
 
 use crate::cgroups::tree::Tree;
+use crate::container::program::context;
 use crate::container::program::join_new_keyring;
 use crate::container::spec::{Spec, nest_cgroup};
 use crate::container::{join, process_tree, streams};
@@ -21,6 +28,10 @@ use crate::runtime_directory::RuntimeDirectory;
 const SIGNALLED: i32 = 128;
 /// The shell's exit status for a program that cannot be run.
 const NOT_RUN: i32 = 127;
+/// Poll interval for the command on kernels without pidfds.
+const POLL_INTERVAL_MS: u8 = 10;
+/// How long a reaper may take to collect the killed descendants of a check.
+const REAPER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Prefix of the command's variables until it is executed.
 const PREFIX: &str = "TASK_";
 
@@ -30,7 +41,7 @@ pub fn prefixed((name, value): (String, String)) -> (String, String) {
     (format!("{PREFIX}{name}"), value)
 }
 
-/// Runs a program, given with its complete argv, with the variables from [`prefixed`] and without streams. Returns its
+/// Runs a program, given with its complete argv, with the variables from [`prefixed`] and without input. Returns its
 /// exit status in the shell's convention.
 ///
 /// Its descendants are killed when it exits, or when standard input closes because the agent has timed out or died.
@@ -40,7 +51,7 @@ pub(crate) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::R
     spec.find_sandbox();
     let missing = || io::Error::new(io::ErrorKind::NotFound, "the container is not running");
     let first = directory.started()?.ok_or_else(missing)?;
-    let container = first.open()?;
+
     let text = |text: &OsString| text.to_string_lossy().into_owned();
     let mut arguments = arguments.iter().map(text);
     let (program, arguments) = (arguments.next(), arguments.collect());
@@ -51,15 +62,30 @@ pub(crate) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::R
     let spec = Spec { program, arguments, environment, ..spec };
     let agent = io::stdin().as_fd().try_clone_to_owned()?;
     let null = streams::open_null(&spec).map_err(io::Error::other)?;
-    dup2_stdin(&null).and_then(|()| dup2_stdout(&null)).and_then(|()| dup2_stderr(null))?;
+    dup2_stdin(null)?;
+    if let Some(user) = &spec.user
+        && fstat(io::stdout())?.st_mode & libc::S_IFMT == libc::S_IFIFO
+    {
+        // Lets the user open the agent's pipe by name, as `/dev/stderr`.
+        fchown(io::stdout(), Some(user.user), None)?;
+    }
     set_child_subreaper(true)?;
     let spec = track_descendants(spec)?;
-    let started = join::start_check(&spec, &container);
-    let status = started.map(|child| wait(child, &agent));
+    let status = if spec.has_own_pids && spec.docker.as_ref().is_some_and(|it| !it.has_init) {
+        run_below_reaper(&spec, first, &agent)
+    } else {
+        join::start_check(&spec, first).map(|child| wait(child, &agent))
+    };
     process_tree::kill_and_reap_all(spec.tree.as_ref());
     spec.tree.as_ref().map_or(Ok(()), Tree::remove)?;
-    let Ok(status) = status else { return Ok(NOT_RUN) };
-    let Some(status) = status? else {
+    let status = match status {
+        Ok(status) => status?,
+        Err(failure) => {
+            writeln!(io::stderr(), "{failure}")?;
+            return Ok(NOT_RUN);
+        }
+    };
+    let Some(status) = status else {
         // Orphaned descendants are still in this process group, as is this process.
         kill(Pid::from_raw(0), Signal::SIGKILL)?;
         return Ok(NOT_RUN);
@@ -82,8 +108,56 @@ fn track_descendants(spec: Spec) -> io::Result<Spec> {
 
 /// Waits until the command exits or the agent closes its pipe. Returns the status in the first case.
 fn wait(command: Pid, agent: &OwnedFd) -> io::Result<Option<i32>> {
-    let exited = kernel::open_process(command.as_raw())?;
-    let mut either = [&exited, agent].map(|it| PollFd::new(it.as_fd(), PollFlags::POLLIN));
-    while poll(&mut either, PollTimeout::NONE) == Err(nix::Error::EINTR) {}
-    Ok(process_tree::reap(Some(command)).status)
+    // Without a pidfd, the command is polled.
+    let exited = kernel::open_process(command.as_raw()).ok();
+    let timeout = if exited.is_some() { PollTimeout::NONE } else { POLL_INTERVAL_MS.into() };
+    loop {
+        let descriptors = [agent].into_iter().chain(&exited);
+        let is_ready = wait_readable(descriptors, timeout)?;
+        let status = process_tree::reap(Some(command)).status;
+        if is_ready || status.is_some() {
+            return Ok(status);
+        }
+    }
+}
+
+/// Runs the command below a reaper inside the PID namespace. Killed processes would otherwise become zombie children of
+/// the container's program.
+fn run_below_reaper(
+    spec: &Spec,
+    first: Process,
+    agent: &OwnedFd,
+) -> Result<io::Result<Option<i32>>, String> {
+    let (mut reader, writer) = io::pipe().map_err(context("cannot create a pipe"))?;
+    let reaper = join::start_reaped_check(spec, first, &writer.into())?;
+    let mut status = [0; 4];
+    let pipe = reader.as_fd().try_clone_to_owned();
+    let status = pipe.and_then(|pipe| {
+        while !wait_readable([agent, &pipe], PollTimeout::NONE)? {}
+        let has_exited =
+            wait_readable([&pipe], PollTimeout::ZERO)? && reader.read_exact(&mut status).is_ok();
+        Ok(has_exited.then(|| i32::from_le_bytes(status)))
+    });
+    let started = Instant::now();
+    while !process_tree::reap(None).is_empty_tree && started.elapsed() < REAPER_TIMEOUT {
+        for pid in process::descendants(reaper.as_raw()) {
+            // The process may have exited meanwhile.
+            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    Ok(status)
+}
+
+/// Returns whether one of the descriptors became readable or was closed within the timeout.
+fn wait_readable<'a>(
+    descriptors: impl IntoIterator<Item = &'a OwnedFd>,
+    timeout: PollTimeout,
+) -> io::Result<bool> {
+    let mut polled: Vec<_> =
+        descriptors.into_iter().map(|it| PollFd::new(it.as_fd(), PollFlags::POLLIN)).collect();
+    match poll(&mut polled, timeout) {
+        Err(nix::Error::EINTR) => Ok(false),
+        count => Ok(count? > 0),
+    }
 }

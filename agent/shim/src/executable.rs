@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use agent_sys::file::proc_fd_path;
-use agent_sys::kernel;
+use agent_sys::mount_attributes;
 
 use crate::container::mounts;
 
@@ -34,7 +34,5 @@ impl Executable {
 
 /// Creates a detached read-only bind mount of a file.
 fn mount_read_only(path: &Path) -> io::Result<OwnedFd> {
-    let mount = mounts::clone_tree(File::open(path)?, false)?;
-    kernel::make_mount_read_only(&mount, false)?;
-    Ok(mount)
+    mount_attributes::read_only(mounts::clone_tree(File::open(path)?, false)?)
 }

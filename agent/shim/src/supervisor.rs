@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use agent_model::exit::{Exit, KillReason};
 use agent_model::launch::Process;
+use agent_sys::kernel;
 use agent_sys::process::{self, ProcessExt};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, SigmaskHow, Signal, kill, sigprocmask};
@@ -15,6 +16,7 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::Pid;
 
 use crate::container::log::{Log, Rotations};
+use crate::container::log_driver::{ERROR, Forwarder, INFO};
 use crate::container::process_tree;
 use crate::container::program::{self, Started};
 use crate::container::spec::{ShimCommand, Spec};
@@ -24,6 +26,8 @@ use crate::switchboard::Switchboard;
 
 /// Maximum length of a command. A longer line is invalid and dropped.
 const COMMAND_BYTES_MAX: usize = 4096;
+/// Poll interval for a parent without a pidfd.
+const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A shim that is ready to start its container.
 pub(crate) struct Supervisor {
@@ -43,7 +47,24 @@ pub(crate) struct Running {
     line: Vec<u8>,
     switchboard: Option<Switchboard>,
     /// The parent container's init process, until it has exited.
-    host: Option<OwnedFd>,
+    parent: Option<Parent>,
+}
+
+/// The init process of a parent container.
+struct Parent {
+    process: Process,
+    /// `None` on kernels without pidfds, where the process is polled.
+    pidfd: Option<OwnedFd>,
+}
+
+impl Parent {
+    fn has_exited(&self) -> bool {
+        let Some(pidfd) = &self.pidfd else { return !self.process.is_alive() };
+        matches!(
+            poll(&mut [PollFd::new(pidfd.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO),
+            Ok(1)
+        )
+    }
 }
 
 /// A kill in progress.
@@ -71,11 +92,13 @@ impl Supervisor {
     /// Starts the container.
     pub(crate) fn start(mut self, directory: &RuntimeDirectory) -> io::Result<Running> {
         self.spec.find_sandbox();
-        let host = self.spec.joined_parent.or(self.spec.ends_with.map(|parent| parent.first));
-        let host = host.map(|host| host.open()).transpose();
-        let host = host.map_err(|_| io::Error::other("the parent container has terminated"))?;
+        let parent = self.spec.joined_parent.or(self.spec.ends_with.map(|parent| parent.first));
+        let parent =
+            parent.map(|process| process.open().map(|pidfd| Parent { process, pidfd })).transpose();
+        let parent = parent.map_err(|_| io::Error::other("the parent container has terminated"))?;
         let (ends, switchboard) = self.connect(directory)?;
-        let Started { pid, status } = program::start(&self.spec, host.as_ref(), ends)?;
+        let Started { pid, status } =
+            program::start(&self.spec, parent.as_ref().map(|it| it.process), ends)?;
         let pid = pid.as_raw();
         // A program that has already exited is still an unreaped child, so `/proc` lists it.
         let process = Process::find(pid)
@@ -91,7 +114,7 @@ impl Supervisor {
             killing: None,
             line: Vec::new(),
             switchboard,
-            host,
+            parent,
         })
     }
 
@@ -105,15 +128,18 @@ impl Supervisor {
         };
         let (ends, shim_ends) =
             streams::open(&self.spec, streams.terminal).map_err(io::Error::other)?;
-        let log = |name, rotation| {
+        let driver = self.spec.docker.as_ref().and_then(|it| it.log_driver.as_ref());
+        let log = |name, rotation, severity| {
+            let forwarder = driver.map(|it| Forwarder::new(it.clone(), severity));
             let owner = self.spec.user.clone();
-            Log::open(&self.spec.directory, name, owner, rotation).map_err(io::Error::other)
+            let log = Log::open(&self.spec.directory, name, owner, rotation);
+            log.map(|it| it.forwarded(forwarder)).map_err(io::Error::other)
         };
         let Rotations { stdout, stderr } = self.spec.rotations;
         let (owner, logs) = if streams.is_session {
             (Some(io::stdin().as_fd().try_clone_to_owned()?.into()), [None, None])
         } else {
-            (None, [Some(log("stdout", stdout)?), Some(log("stderr", stderr)?)])
+            (None, [Some(log("stdout", stdout, INFO)?), Some(log("stderr", stderr, ERROR)?)])
         };
         // A relative path, because the absolute one may exceed the limit for sockets.
         let listener = UnixListener::bind(directory.streams().file_name().unwrap_or_default())?;
@@ -145,7 +171,7 @@ impl Running {
             self.read_signals()?;
             self.read_commands()?;
             let has_lost_owner = self.switchboard.as_mut().is_some_and(|it| !it.relay());
-            if has_lost_owner || self.host.take_if(|host| has_exited(host)).is_some() {
+            if has_lost_owner || self.parent.take_if(|parent| parent.has_exited()).is_some() {
                 self.kill(KillReason::Ordered, Duration::ZERO);
             }
         }
@@ -157,7 +183,9 @@ impl Running {
     }
 
     fn wait(&self) -> io::Result<()> {
-        let timeout = match self.next_deadline() {
+        let polled = self.parent.as_ref().filter(|parent| parent.pidfd.is_none());
+        let next_poll = polled.map(|_| Instant::now() + PARENT_POLL_INTERVAL);
+        let timeout = match self.next_deadline().into_iter().chain(next_poll).min() {
             None => PollTimeout::NONE,
             Some(deadline) => {
                 // Rounded up, or the last millisecond would be spent polling.
@@ -166,7 +194,8 @@ impl Running {
             }
         };
         let own = [self.supervisor.signals.as_fd(), self.supervisor.control.as_fd()];
-        let own = own.into_iter().chain(self.host.as_ref().map(AsFd::as_fd));
+        let own =
+            own.into_iter().chain(self.parent.iter().flat_map(|it| &it.pidfd).map(AsFd::as_fd));
         let mut descriptors: Vec<_> = own.map(|it| PollFd::new(it, PollFlags::POLLIN)).collect();
         descriptors.extend(self.switchboard.iter().flat_map(Switchboard::interests));
         match poll(&mut descriptors, timeout) {
@@ -264,14 +293,8 @@ impl Running {
         let below = self.status.as_ref().and_then(|_| process::descendants(first).first().copied());
         let program = Pid::from_raw(below.unwrap_or(first));
         // An unknown or late signal is ignored.
-        let _ = Signal::try_from(number).map(|signal| kill(program, signal));
+        let _ = kernel::send_signal(program, number);
     }
-}
-
-/// Returns whether the process of a pidfd has exited.
-fn has_exited(process: &OwnedFd) -> bool {
-    let mut descriptors = [PollFd::new(process.as_fd(), PollFlags::POLLIN)];
-    matches!(poll(&mut descriptors, PollTimeout::ZERO), Ok(1))
 }
 
 /// Returns the program's status as reported by init, or init's own status if it reported none.

@@ -7,9 +7,10 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use nix::errno::Errno;
-use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2, readlinkat};
+use nix::fcntl::{OFlag, ResolveFlag, readlinkat};
 use tokio::sync::Semaphore;
 
+use crate::resolve;
 use crate::root::Root;
 
 /// Maximum number of concurrent operations per queue.
@@ -75,10 +76,10 @@ pub fn disk_on_the_way(path: &Path, own: &Path) -> PathBuf {
             current = next;
         } else {
             let Ok(parent) = Root::open_without_symlinks(&current) else { return own.to_owned() };
-            let how = OpenHow::new()
-                .flags(OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC)
-                .resolve(ResolveFlag::RESOLVE_NO_XDEV);
-            match openat2(&parent, name.as_os_str(), how).map(|found| readlinkat(found, "")) {
+            let (flags, rules) = (OFlag::O_PATH | OFlag::O_NOFOLLOW, ResolveFlag::RESOLVE_NO_XDEV);
+            match resolve::open(&parent, Path::new(&name), flags, rules)
+                .map(|found| readlinkat(found, ""))
+            {
                 Ok(Ok(target)) => rest.extend(names(Path::new(&target))),
                 Ok(Err(_)) => current = next,
                 Err(Errno::EXDEV) => return next,

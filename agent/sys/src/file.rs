@@ -6,17 +6,18 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
+use nix::fcntl::{AT_FDCWD, OFlag, ResolveFlag};
+
+use crate::resolve;
 
 /// Opens a file or directory whose path contains no symlinks.
 pub fn open(path: &Path) -> Result<OwnedFd, String> {
-    let how = OpenHow::new()
-        .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
-        .resolve(ResolveFlag::RESOLVE_NO_SYMLINKS);
-    openat2(AT_FDCWD, path, how).map_err(|error| match error {
-        Errno::ELOOP => format!("cannot use {}: the path contains a symlink", path.display()),
-        error => format!("cannot use {}: {error}", path.display()),
-    })
+    resolve::open(AT_FDCWD, path, OFlag::O_PATH, ResolveFlag::RESOLVE_NO_SYMLINKS).map_err(
+        |error| match error {
+            Errno::ELOOP => format!("cannot use {}: the path contains a symlink", path.display()),
+            error => format!("cannot use {}: {error}", path.display()),
+        },
+    )
 }
 
 /// Returns the path that reopens a descriptor.

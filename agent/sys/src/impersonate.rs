@@ -1,8 +1,12 @@
 //! Accesses files with another user's credentials.
 
 use std::io;
+use std::os::fd::AsFd;
 use std::thread;
 
+use nix::errno::Errno;
+use nix::fcntl::{OFlag, openat};
+use nix::sys::stat::Mode;
 use nix::unistd::{Gid, Uid, geteuid, gettid, setfsgid, setfsuid};
 use rustix::thread::{
     CapabilitySet, CapabilitySets, capabilities, set_capabilities, set_thread_groups,
@@ -21,7 +25,14 @@ pub fn as_user<T: Send>(
     work: impl FnOnce() -> io::Result<T> + Send,
 ) -> io::Result<T> {
     let Some(user) = user.filter(|_| geteuid().is_root()) else { return work() };
-    let work = || (gettid(), assume_credentials(user).and_then(|()| work()));
+    on_temporary_thread(|| assume_credentials(user).and_then(|()| work()))
+}
+
+/// Runs `work` on a new thread, which no longer exists when this returns.
+pub(crate) fn on_temporary_thread<T: Send>(
+    work: impl FnOnce() -> io::Result<T> + Send,
+) -> io::Result<T> {
+    let work = || (gettid(), work());
     thread::scope(|scope| {
         let joined = thread::Builder::new().spawn_scoped(scope, work)?.join();
         let (id, done) = joined.map_err(|_| io::Error::other("the worker thread panicked"))?;
@@ -47,6 +58,24 @@ pub fn as_user_on_this_thread<T>(
     let own = capabilities(None)?;
     set_capabilities(None, CapabilitySets { effective: own.permitted, ..own })?;
     done
+}
+
+/// Fails unless this thread's filesystem credentials allow creating entries in `directory`.
+pub fn check_can_create(directory: impl AsFd) -> io::Result<()> {
+    match kernel::check_access(&directory, libc::W_OK | libc::X_OK) {
+        Err(error) if kernel::is_unimplemented(&error) => {}
+        checked => return checked,
+    }
+    // Before Linux 5.8, access(2) can only check the real user. Creating an unnamed file checks the permissions first.
+    match openat(
+        &directory,
+        ".",
+        OFlag::O_TMPFILE | OFlag::O_WRONLY | OFlag::O_CLOEXEC,
+        Mode::empty(),
+    ) {
+        Ok(_) | Err(Errno::EOPNOTSUPP) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn assume_credentials(user: &Credentials) -> io::Result<()> {

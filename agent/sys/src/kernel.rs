@@ -6,7 +6,9 @@ use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::MetadataExt;
 
 use nix::sched::{CloneFlags, clone};
+use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::signal::{SigHandler, Signal, signal};
+use nix::sys::statfs::{PROC_SUPER_MAGIC, statfs};
 use nix::unistd::Pid;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -103,6 +105,30 @@ pub fn is_shortage(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM))
 }
 
+/// Returns whether an error means that the kernel is too old for the system call.
+pub fn is_unimplemented(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(libc::ENOSYS)
+}
+
+/// Checks access to a directory with this thread's filesystem credentials (`faccessat2(2)`).
+pub(crate) fn check_access(directory: impl AsFd, mode: libc::c_int) -> io::Result<()> {
+    let (directory, path) = (directory.as_fd().as_raw_fd(), c".".as_ptr());
+    // SAFETY: the kernel only reads the static path.
+    let result =
+        unsafe { libc::syscall(libc::SYS_faccessat2, directory, path, mode, libc::AT_EACCESS) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+/// Sends a signal by number, which may be a real-time signal.
+pub fn send_signal(pid: Pid, number: i32) -> io::Result<()> {
+    // SAFETY: it takes two integers and accesses no memory.
+    if unsafe { libc::kill(pid.as_raw(), number) } < 0 {
+        Err(io::Error::last_os_error())
+    } else {
+        Ok(())
+    }
+}
+
 /// Opens a pidfd.
 pub fn open_process(pid: i32) -> io::Result<OwnedFd> {
     // SAFETY: `pidfd_open` takes two integers and accesses no memory.
@@ -112,13 +138,6 @@ pub fn open_process(pid: i32) -> io::Result<OwnedFd> {
     }
     // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
     Ok(unsafe { OwnedFd::from_raw_fd(descriptor as i32) })
-}
-
-/// Returns a descriptor that becomes readable when any process exits, not only a child. Requires a tokio runtime.
-pub fn watch_process(pid: i32) -> io::Result<AsyncFd<OwnedFd>> {
-    let descriptor = open_process(pid)?;
-    // SAFETY: the `AsyncFd` owns the descriptor, and nothing closes or replaces it.
-    unsafe { AsyncFd::register_with_interest(descriptor, Interest::READABLE) }.map_err(Into::into)
 }
 
 /// Registers a descriptor, such as an eventfd, for readability. Requires a tokio runtime.
@@ -160,15 +179,38 @@ pub fn share_descriptor_table(one: i32, other: i32) -> bool {
 pub unsafe fn close_all(first: RawFd, last: RawFd) -> io::Result<()> {
     // SAFETY: the call accesses no memory, and the caller has given up the descriptors.
     let closed = unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) };
-    if closed < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+    if closed < 0 {
+        for descriptor in first..=last.min(highest_descriptor()?) {
+            // SAFETY: as above. A number that is not open is a harmless error.
+            unsafe { libc::close(descriptor) };
+        }
+    }
+    Ok(())
 }
 
 /// Marks all descriptors except the standard streams close-on-exec, including inherited ones.
 pub fn keep_files_to_ourselves() -> io::Result<()> {
     let (first, flags) = (libc::STDERR_FILENO + 1, libc::CLOSE_RANGE_CLOEXEC);
     // SAFETY: the call accesses no memory, and with this flag it closes nothing.
-    let marked = unsafe { libc::syscall(libc::SYS_close_range, first, RawFd::MAX, flags) };
-    if marked < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+    if unsafe { libc::syscall(libc::SYS_close_range, first, RawFd::MAX, flags) } < 0 {
+        for descriptor in first..=highest_descriptor()? {
+            // SAFETY: it takes only integers. A number that is not open is a harmless error.
+            unsafe { libc::fcntl(descriptor, libc::F_SETFD, libc::FD_CLOEXEC) };
+        }
+    }
+    Ok(())
+}
+
+/// Returns an upper bound on the open descriptors, for kernels without `close_range(2)`.
+fn highest_descriptor() -> io::Result<RawFd> {
+    const LIST: &str = "/proc/self/fd";
+    // Inside a container, `/proc` may be missing or be something else.
+    if !statfs(LIST).is_ok_and(|it| it.filesystem_type() == PROC_SUPER_MAGIC) {
+        return Ok(RawFd::try_from(getrlimit(Resource::RLIMIT_NOFILE)?.0).unwrap_or(RawFd::MAX));
+    }
+    std::fs::read_dir(LIST)?.try_fold(0, |highest: RawFd, entry| {
+        Ok(highest.max(entry?.file_name().to_string_lossy().parse().unwrap_or(0)))
+    })
 }
 
 /// A change of a mount's attributes.
@@ -178,11 +220,6 @@ pub enum MountChange {
     Writable,
     /// Mounts and unmounts inside it do not propagate.
     Slave,
-}
-
-/// Makes a mount read-only, and optionally its submounts.
-pub fn make_mount_read_only(mount: impl AsFd, is_recursive: bool) -> io::Result<()> {
-    change_mount(mount, MountChange::ReadOnly, is_recursive)
 }
 
 /// Changes a mount, and optionally its submounts (`mount_setattr(2)`).

@@ -21,6 +21,7 @@ pub struct Mount {
     pub kind: String,
     /// Whether it has shared propagation.
     pub is_shared: bool,
+    pub is_read_only: bool,
 }
 
 impl Mount {
@@ -35,6 +36,7 @@ impl Mount {
             root: path(own.get(3)?),
             mount_point: path(own.get(4)?),
             kind: text(of_file_system.get(1)?),
+            is_read_only: own.get(5)?.starts_with(b"ro"),
             is_shared: own.iter().skip(6).any(|word| word.starts_with(b"shared:")),
         })
     }
@@ -53,8 +55,11 @@ fn path(word: &[u8]) -> PathBuf {
 
 /// Returns all mounts, newest last.
 pub fn all() -> io::Result<Vec<Mount>> {
-    let lines = fs::read("/proc/self/mountinfo")?;
-    Ok(lines.split(|byte| *byte == b'\n').filter_map(Mount::read).collect())
+    Ok(parse(&fs::read("/proc/self/mountinfo")?))
+}
+
+pub(crate) fn parse(table: &[u8]) -> Vec<Mount> {
+    table.split(|byte| *byte == b'\n').filter_map(Mount::read).collect()
 }
 
 /// Returns the mount that contains a path without symlinks, ignoring covered mounts.
@@ -105,7 +110,16 @@ mod tests {
         let line = b"36 35 98:0 /\xe9 /a\\040b\\134 rw,noatime shared:1 master:2 - proc proc rw";
         let (root, mount_point) = (OsString::from_vec(b"/\xe9".to_vec()).into(), r"/a b\".into());
         let (device, kind) = ("98:0".to_owned(), "proc".to_owned());
-        let mount = Mount { id: 36, parent: 35, device, root, mount_point, kind, is_shared: true };
+        let mount = Mount {
+            id: 36,
+            parent: 35,
+            device,
+            root,
+            mount_point,
+            kind,
+            is_shared: true,
+            is_read_only: false,
+        };
         assert_eq!(Mount::read(line), Some(mount));
         assert_eq!(Mount::read(b"36 35"), None);
     }

@@ -97,8 +97,8 @@ pub trait ProcessExt: Sized {
     /// Returns the process that currently has this PID.
     fn find(pid: i32) -> Option<Self>;
 
-    /// Opens a pidfd for this process, never for a later one with the same PID.
-    fn open(&self) -> io::Result<OwnedFd>;
+    /// Opens a pidfd for this process, never for a later one with the same PID. Returns `None` before Linux 5.3.
+    fn open(&self) -> io::Result<Option<OwnedFd>>;
 
     /// Returns whether it is certainly gone. A zombie is not, nor is a process that cannot be inspected.
     fn is_gone(&self) -> bool;
@@ -112,14 +112,13 @@ impl ProcessExt for Process {
         stat(pid).map(|stat| stat.process)
     }
 
-    fn open(&self) -> io::Result<OwnedFd> {
-        let descriptor = kernel::open_process(self.pid)?;
+    fn open(&self) -> io::Result<Option<OwnedFd>> {
+        let descriptor = match kernel::open_process(self.pid) {
+            Err(error) if kernel::is_unimplemented(&error) => None,
+            opened => Some(opened?),
+        };
         // Checked after opening, in case the PID was reused.
-        if Self::find(self.pid) == Some(*self) {
-            Ok(descriptor)
-        } else {
-            Err(io::Error::from_raw_os_error(libc::ESRCH))
-        }
+        if self.is_gone() { Err(io::Error::from_raw_os_error(libc::ESRCH)) } else { Ok(descriptor) }
     }
 
     fn is_gone(&self) -> bool {

@@ -137,7 +137,7 @@ fn flags() -> OFlag {
 fn names(directory: &mut Dir) -> nix::Result<Vec<CString>> {
     let is_own = |name: &CString| !matches!(name.to_bytes(), b"." | b"..");
     let entries = directory.iter().map(|entry| entry.map(|entry| entry.file_name().to_owned()));
-    entries.filter(|name| name.as_ref().map_or(true, is_own)).remove_entry(NAMES).collect()
+    entries.filter(|name| name.as_ref().map_or(true, is_own)).take(NAMES).collect()
 }
 
 /// Removes a file or an empty directory, unmounting it first. Returns false for a non-empty directory.

@@ -5,13 +5,14 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Component, Path, PathBuf};
 
 use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat, openat2};
+use nix::fcntl::{AT_FDCWD, OFlag, ResolveFlag, openat};
 use nix::sys::stat::{Mode, SFlag, fstat, mkdirat};
 use nix::unistd::{UnlinkatFlags, unlinkat};
-use rustix::fs::{AtFlags, StatxFlags, statx};
 
 use crate::file::open;
 use crate::impersonate::{Credentials, as_user};
+use crate::mount_id::mount_of;
+use crate::resolve;
 
 /// Maximum number of attempts to resolve a path during concurrent renames.
 const TRIES: usize = 10_000;
@@ -47,11 +48,10 @@ impl Root {
 
     /// Opens an existing path with the flags of open(2).
     pub fn find(&self, path: &Path, flags: OFlag) -> nix::Result<OwnedFd> {
-        let how =
-            OpenHow::new().flags(flags | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_IN_ROOT);
+        let rules = ResolveFlag::RESOLVE_IN_ROOT;
         // With `..` in the path, any concurrent rename or mount on the host makes the kernel request a retry
         // (openat2(2)).
-        let tries = std::iter::repeat_with(|| openat2(&self.directory, path, how));
+        let tries = std::iter::repeat_with(|| resolve::open(&self.directory, path, flags, rules));
         let found = tries.take(TRIES).find(|found| !matches!(found, Err(Errno::EAGAIN)));
         found.unwrap_or(Err(Errno::EAGAIN))
     }
@@ -129,11 +129,6 @@ impl AsFd for Root {
 pub fn is_directory(file: &OwnedFd) -> io::Result<bool> {
     let kind = SFlag::from_bits_truncate(fstat(file)?.st_mode) & SFlag::S_IFMT;
     Ok(kind == SFlag::S_IFDIR)
-}
-
-/// Returns the id of a file's mount, as in `/proc/self/mountinfo`.
-pub fn mount_of(found: impl AsFd) -> io::Result<u64> {
-    Ok(statx(found, "", AtFlags::EMPTY_PATH, StatxFlags::MNT_ID)?.stx_mnt_id)
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         working_directory: directory.map(PathBuf::from),
         streams: terminal(container.info.as_ref())
             .map(|size| Streams { terminal: Some(size), ..Streams::default() })
-            .or(is_docker.then_some(pipes)),
+            .or(runtime.map(|_| pipes)),
         max_completion_ms: container
             .max_completion
             .map(|limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX)),
@@ -63,7 +63,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         ..Spec::default()
     };
     match &container.running_parent {
-        Some(host) => host.confine(container, spec),
+        Some(parent) => parent.confine(container, spec),
         None => Ok(spec),
     }
 }

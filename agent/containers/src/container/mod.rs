@@ -117,7 +117,12 @@ impl Container {
         let info = self.info.as_ref()?;
         if let Some(docker) = info.docker.as_ref().filter(|_| self.is_docker()) {
             let may_be_cached = !docker.force_pull_image();
-            return Some(ImageRequest { name: &docker.image, may_be_cached, logins: None });
+            return Some(ImageRequest {
+                name: &docker.image,
+                may_be_cached,
+                logins: None,
+                is_for_docker: true,
+            });
         }
         ImageRequest::of(info.mesos.as_ref()?.image.as_ref()?)
     }

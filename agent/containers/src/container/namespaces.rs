@@ -46,7 +46,12 @@ fn is_in_chroot() -> io::Result<bool> {
     };
     let own = root_id()?;
     unshare(CloneFlags::CLONE_FS)?;
-    setns(open_process(std::process::id() as i32)?, CloneFlags::CLONE_NEWNS)?;
+    // A chroot may lack `/proc`, and kernels before Linux 5.8 cannot join through a pidfd.
+    let namespace = File::open("/proc/self/ns/mnt").map(Into::into);
+    setns(
+        namespace.or_else(|_| open_process(std::process::id() as i32))?,
+        CloneFlags::CLONE_NEWNS,
+    )?;
     Ok(root_id()? != own)
 }
 

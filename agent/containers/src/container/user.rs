@@ -6,12 +6,15 @@ use std::time::{Duration, Instant};
 
 use agent_model::launch::IsolateError;
 use agent_sys::impersonate::Credentials;
+use nix::unistd::{Gid, Group, Uid};
 use nix::unistd::{User, geteuid, getgrouplist};
 
 use super::Container;
 
 /// Lifetime of a cached lookup. Tasks launch by the hundred, and each lookup may query a directory service.
 const CACHE_TTL: Duration = Duration::from_millis(100);
+/// The id of the user and group without privileges.
+const NOBODY: u32 = 65_534;
 
 /// Runs each container as its requested user. Disabled unless the agent is root.
 #[derive(Debug, Default)]
@@ -36,9 +39,9 @@ impl SwitchUser {
         if container.docker.has_root_authority && container.image_user.is_some() {
             return Ok(container.image_user.clone());
         }
-        let host = container.running_parent.as_ref().filter(|_| container.user.is_empty());
-        let own = match host {
-            Some(host) => host.spec.user.clone(),
+        let parent = container.running_parent.as_ref().filter(|_| container.user.is_empty());
+        let own = match parent {
+            Some(parent) => parent.spec.user.clone(),
             None => self.credentials(&container.user)?,
         };
         let is_root = own.as_ref().is_some_and(|own| own.user == 0);
@@ -69,14 +72,32 @@ fn look_up(name: &str) -> Result<Credentials, IsolateError> {
         doing: format!("cannot look up the user '{name}'"),
         source: error.into(),
     };
-    let missing = || IsolateError::Refused(format!("no such user '{name}'"));
-    let user = User::from_name(name).map_err(failed)?.ok_or_else(missing)?;
+    let missing = || {
+        IsolateError::Refused(format!(
+            "no such user '{name}' on the agent's host; a user of an image can be set with the Docker parameter 'user'"
+        ))
+    };
+    let Some(user) = User::from_name(name).map_err(failed)? else {
+        let id = name.parse::<u32>().ok().filter(|id| *id != u32::MAX).ok_or_else(missing)?;
+        // A number must not evade an ACL that names the account, or gain the permissions of a host group.
+        if let Some(user) =
+            User::from_uid(Uid::from_raw(id)).map_err(failed)?.filter(|_| id != NOBODY)
+        {
+            return Err(IsolateError::Refused(format!(
+                "user {id} is '{}' on the agent's host; use that name",
+                user.name
+            )));
+        }
+        let group =
+            if Group::from_gid(Gid::from_raw(id)).map_err(failed)?.is_some() { NOBODY } else { id };
+        return Ok(Credentials { user: id, group, groups: vec![group] });
+    };
     let text = CString::new(name).map_err(|_| missing())?;
     let groups = getgrouplist(&text, user.gid).map_err(failed)?;
     Ok(Credentials {
         user: user.uid.as_raw(),
         group: user.gid.as_raw(),
-        groups: groups.into_iter().map(nix::unistd::Gid::as_raw).collect(),
+        groups: groups.into_iter().map(Gid::as_raw).collect(),
     })
 }
 
@@ -120,5 +141,12 @@ mod tests {
     fn users_are_not_looked_up_if_switching_is_disabled() {
         let isolator = SwitchUser::default();
         assert_eq!(isolator.credentials("no-such-user").expect("off"), None);
+    }
+
+    #[test]
+    fn numeric_users_work_unless_they_alias_an_account() {
+        assert_eq!(look_up("54321").ok().map(|it| (it.user, it.group)), Some((54_321, 54_321)));
+        assert!(look_up("0").expect_err("root").to_string().contains("is 'root'"));
+        look_up("4294967295").expect_err("not an id");
     }
 }

@@ -84,13 +84,13 @@ pub(crate) fn specify(
 
 /// Sets the user of a nested container. A user other than the parent's does not inherit its capabilities: root gets the
 /// parent's bounding set, and other users get none and `no_new_privs`.
-fn with_user(host: Spec, user: Option<Credentials>, is_session: bool) -> Spec {
+fn with_user(parent: Spec, user: Option<Credentials>, is_session: bool) -> Spec {
     let id = |user: &Option<Credentials>| user.as_ref().map(|user| user.user);
-    if id(&user) == id(&host.user) {
-        return Spec { user, ..host };
+    if id(&user) == id(&parent.user) {
+        return Spec { user, ..parent };
     }
-    let was_root = host.is_root();
-    let mut spec = Spec { user, ..host };
+    let was_root = parent.is_root();
+    let mut spec = Spec { user, ..parent };
     let is_root = spec.is_root();
     spec.no_new_privileges |= !is_root;
     if let Some(capabilities) = &mut spec.capabilities {
@@ -141,12 +141,12 @@ pub(super) fn check_joinable(
 /// Creates a sandbox inside the parent's. The parent's user may have put anything there, including other users' files,
 /// so it is created with that user's permissions and changes owner only if that user owns it.
 fn make_sandbox(
-    host: &Path,
+    parent: &Path,
     parent_user: Option<&Credentials>,
     own: &str,
     owner: Option<&Credentials>,
 ) -> io::Result<()> {
-    let parent = open_containers(host, parent_user)?;
+    let parent = open_containers(parent, parent_user)?;
     let created = as_user(parent_user, || {
         mkdirat(&parent, own, Mode::from_bits_truncate(0o755))?;
         let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
@@ -169,11 +169,11 @@ fn make_sandbox(
 
 /// Opens the parent's directory of nested sandboxes with the permissions of its user.
 pub(crate) fn open_containers(
-    host: &Path,
+    parent: &Path,
     parent_user: Option<&Credentials>,
 ) -> io::Result<OwnedFd> {
-    let host = open(host).map_err(io::Error::other)?;
-    check_writable(open_below(host, Path::new(CONTAINERS), parent_user, false)?, parent_user)
+    let parent = open(parent).map_err(io::Error::other)?;
+    check_writable(open_below(parent, Path::new(CONTAINERS), parent_user, false)?, parent_user)
 }
 
 /// Recursively removes a sandbox that is inside another sandbox.
@@ -196,13 +196,14 @@ mod tests {
 
     #[test]
     fn another_user_inherits_neither_secrets_nor_untrusted_variables() {
-        let check = |host, is_session, expected: &[&str]| {
+        let check = |parent, is_session, expected: &[&str]| {
             let user = |user| Some(Credentials { user, group: user, groups: Vec::new() });
             let all =
                 ["IMAGE", "SECRET", tokens::VARIABLE].map(|name| (name.to_owned(), String::new()));
             let (environment, image_environment) = (all.to_vec(), all[..1].to_vec());
-            let host = Spec { user: user(host), environment, image_environment, ..Spec::default() };
-            let nested_launch = with_user(host, user(2), is_session).environment;
+            let parent =
+                Spec { user: user(parent), environment, image_environment, ..Spec::default() };
+            let nested_launch = with_user(parent, user(2), is_session).environment;
             let kept: Vec<_> =
                 all.iter().filter(|it| nested_launch.contains(it)).map(|it| &it.0).collect();
             assert_eq!(kept, expected);

@@ -38,15 +38,21 @@ impl HttpClient {
         Ok(Self { client, cluster: cluster.cloned().map(Arc::new), stall_timeout })
     }
 
-    /// Returns a client with the certificates in a registry's directory.
-    pub(crate) fn for_registry(&self, directory: &Path, is_insecure: bool) -> Result<Self, String> {
-        if !is_insecure && !directory.exists() {
+    /// Returns a client with the certificates in a registry's directory. As in Docker, a registry on loopback is not proxied.
+    pub(crate) fn for_registry(
+        &self,
+        directory: &Path,
+        is_insecure: bool,
+        is_loopback: bool,
+    ) -> Result<Self, String> {
+        if !is_insecure && !is_loopback && !directory.exists() {
             return Ok(self.clone());
         }
         let config = tls::for_registry(self.cluster.as_deref(), directory, is_insecure).map_err(
             |error| format!("cannot load the certificates in {}: {error}", directory.display()),
         )?;
-        Ok(Self { client: builder(config).build().map_err(Arc::new), ..self.clone() })
+        let builder = if is_loopback { builder(config).no_proxy() } else { builder(config) };
+        Ok(Self { client: builder.build().map_err(Arc::new), ..self.clone() })
     }
 
     /// Sends a request and follows redirects. Credentials, including those in the URL, go to their own origin only.
@@ -194,7 +200,7 @@ mod tests {
             [("a", false, false), ("b", true, true), ("ca.crt", false, true)]
         {
             std::fs::copy(&certificate, files.path().join(name)).expect("copied");
-            let web = web.for_registry(files.path(), is_insecure).expect("a client");
+            let web = web.for_registry(files.path(), is_insecure, false).expect("a client");
             assert_eq!(
                 web.send(get(&format!("https://localhost:{port}/"))).await.is_ok(),
                 expected,

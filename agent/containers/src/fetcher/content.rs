@@ -9,7 +9,8 @@ use agent_sys::disk_queue::reach;
 use agent_sys::disk_space::SpaceCheckedWriter;
 use agent_sys::file::proc_fd_path;
 use agent_sys::impersonate::{Credentials, as_user};
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
+use agent_sys::resolve;
+use nix::fcntl::{AT_FDCWD, OFlag, ResolveFlag};
 use nix::sys::statfs::{PROC_SUPER_MAGIC, fstatfs};
 
 use super::download::Download;
@@ -72,7 +73,7 @@ impl Content {
                 let open = move || {
                     let file = open(&path, reader.as_ref())?;
                     let real = proc_fd_path(&file).read_link()?;
-                    if hidden.places()?.iter().any(|hidden| real.starts_with(hidden)) {
+                    if hidden.mount_points()?.iter().any(|hidden| real.starts_with(hidden)) {
                         return Err(io::Error::other(
                             "the file is in a private directory of the agent",
                         ));
@@ -145,8 +146,8 @@ fn source(uri: &str) -> Option<Source<'_>> {
 pub(super) fn open(path: &Path, reader: Option<&Credentials>) -> io::Result<File> {
     // Does not block on a FIFO, and does not expose the agent's descriptors or state through `/proc`.
     let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
-    let how = OpenHow::new().flags(flags).resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    let file = as_user(reader, || Ok(File::from(openat2(AT_FDCWD, path, how)?)))?;
+    let rules = ResolveFlag::RESOLVE_NO_MAGICLINKS;
+    let file = as_user(reader, || Ok(File::from(resolve::open(AT_FDCWD, path, flags, rules)?)))?;
     if !file.metadata()?.is_file() || fstatfs(&file)?.filesystem_type() == PROC_SUPER_MAGIC {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
     }

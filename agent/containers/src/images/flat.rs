@@ -11,11 +11,13 @@ use std::path::{Path, PathBuf};
 use agent_shim::container::image_root;
 use agent_sys::remove::{clear, remove};
 use agent_sys::{cancellable, disk_space};
+use nix::sys::stat::{SFlag, mknod};
 use ring::digest::{SHA256, digest};
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 use tokio_util::sync::CancellationToken;
 
+use super::implied;
 use super::layer::{self, OPAQUE, WHITEOUT};
 use super::{Images, xattrs};
 use crate::download::digest_text;
@@ -75,6 +77,8 @@ pub(super) fn copy(from: &Path, to: &Path, cancelled: &CancellationToken) -> io:
         }
         if metadata.is_symlink() {
             symlink(fs::read_link(from)?, to)?;
+        } else if metadata.file_type().is_char_device() {
+            mknod(to, SFlag::S_IFCHR, nix::sys::stat::Mode::empty(), metadata.rdev())?;
         } else if metadata.file_type().is_fifo() {
             nix::unistd::mkfifo(to, nix::sys::stat::Mode::empty())?;
         } else {
@@ -130,11 +134,15 @@ fn apply_layer(
         disk_space::check(disk_space::BLOCK_BYTES, &disk)?;
         inside.push(name);
         let (from, to) = (layer.join(&inside), below.join(&inside));
-        let metadata = fs::symlink_metadata(&from)?;
+        let mut metadata = fs::symlink_metadata(&from)?;
         if metadata.is_dir() {
-            if !fs::symlink_metadata(&to).is_ok_and(|it| it.is_dir()) {
-                remove_if_exists(&to)?;
-                fs::create_dir(&to)?;
+            match fs::symlink_metadata(&to).ok().filter(Metadata::is_dir) {
+                Some(lower) if implied::is_marked(&from) => metadata = lower,
+                Some(_) => {}
+                None => {
+                    remove_if_exists(&to)?;
+                    fs::create_dir(&to)?;
+                }
             }
             open.push((metadata, enter(&from, &to)?));
         } else {
@@ -177,7 +185,7 @@ fn remove_if_exists(path: &Path) -> io::Result<()> {
 }
 
 /// Sets the owner, mode and mtime of `path` from `metadata`.
-fn copy_metadata(metadata: &Metadata, path: &Path) -> io::Result<()> {
+pub(super) fn copy_metadata(metadata: &Metadata, path: &Path) -> io::Result<()> {
     lchown(path, Some(metadata.uid()), Some(metadata.gid()))?;
     if !metadata.is_symlink() {
         fs::set_permissions(path, metadata.permissions())?;

@@ -11,6 +11,7 @@ use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 
 use agent_model::error_text::error_chain;
+use agent_shim::container::image_root::DEVICES;
 use agent_sys::cancellable::Cancellable;
 use agent_sys::file::proc_fd_path;
 use agent_sys::root::Root;
@@ -26,6 +27,7 @@ use ring::digest::{Context, SHA256};
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
 use tokio_util::sync::CancellationToken;
 
+use super::implied;
 use super::pax::PaxFilter;
 use super::xattrs;
 use crate::download::digest_text;
@@ -64,7 +66,7 @@ pub(super) fn unpack(
     let destination = File::open(directory)?;
     let compressed = Rc::new(Cell::new(0));
     let archive = CountingReader { content: archive, count: Rc::clone(&compressed) };
-    let content = Cancellable { content: plain(archive)?, cancelled };
+    let content = Cancellable { content: decompress(archive)?, cancelled };
     let mut content =
         HashingReader { compressed, ..HashingReader::new(content, Some(destination)) };
     unpack_tar(&mut content, directory, is_stacked)?;
@@ -79,13 +81,13 @@ pub(super) fn digest_of(
     cancelled: &CancellationToken,
 ) -> io::Result<String> {
     let mut archive = HashingReader::new(Cancellable { content: archive, cancelled }, None);
-    let found = HashingReader::new(plain(&mut archive)?, None).finish()?;
+    let found = HashingReader::new(decompress(&mut archive)?, None).finish()?;
     archive.check(digest)?;
     Ok(found)
 }
 
 /// Decompresses an archive according to its magic bytes.
-fn plain<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+pub(super) fn decompress<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut first = Vec::new();
     archive.by_ref().take(7).read_to_end(&mut first)?;
     let kind = first.clone();
@@ -107,14 +109,16 @@ fn plain<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     }
 }
 
-/// Extracts the entries except devices, which containers get separately. Symlinks resolve within the layer.
+/// Extracts the entries, except for devices that would give access to the host. Symlinks resolve within the layer.
 fn unpack_tar(content: &mut impl Read, directory: &Path, is_stacked: bool) -> io::Result<()> {
     let root = Root::open(directory)?;
     let disk = File::open(directory)?;
     let (mut implied, mut directories, mut pending_bytes) = (0, Vec::new(), 0);
     tar_entries::each(PaxFilter::new(content), |entry| -> io::Result<()> {
         let kind = entry.header().entry_type();
-        if kind.is_character_special() || kind.is_block_special() || kind.is_pax_global_extensions()
+        if kind.is_character_special() && harmless_device(entry.header()).is_none()
+            || kind.is_block_special()
+            || kind.is_pax_global_extensions()
         {
             return Ok(());
         }
@@ -144,7 +148,9 @@ fn unpack_tar(content: &mut impl Read, directory: &Path, is_stacked: bool) -> io
                     "too many files are in directories that have no entry in the layer",
                 ));
             }
-            make_parent(&root, &parent_path).map_err(failed)?
+            let created = make_parent(&root, &parent_path).map_err(failed)?;
+            parent_path.ancestors().take(missing).for_each(|path| implied::mark(&root, path));
+            created
         };
         if is_stacked && name.as_bytes().starts_with(WHITEOUT) {
             return whiteout_in(&parent, (&root, &parent_path), name.as_bytes()).map_err(failed);
@@ -176,8 +182,23 @@ pub(super) fn set_modified(path: &Path, seconds: i64, nanoseconds: i64) -> io::R
     Ok(utimensat(AT_FDCWD, path, &time, &time, UtimensatFlags::NoFollowSymlink)?)
 }
 
-fn create_fifo(header: &tar::Header, path: &Path) -> io::Result<()> {
-    nix::unistd::mkfifo(path, Mode::empty())?;
+/// Returns the number of a character device that every container may use, if this process can create it.
+fn harmless_device(header: &tar::Header) -> Option<u64> {
+    let number = (header.device_major().ok()??.into(), header.device_minor().ok()??.into());
+    let is_harmless = DEVICES.iter().any(|(_, harmless)| *harmless == number);
+    (is_harmless && nix::unistd::geteuid().is_root()).then(|| makedev(number.0, number.1))
+}
+
+/// Creates a FIFO or a harmless device.
+fn create_node(header: &tar::Header, path: &Path) -> io::Result<()> {
+    match harmless_device(header).filter(|_| !header.entry_type().is_fifo()) {
+        None => nix::unistd::mkfifo(path, Mode::empty())?,
+        Some(number) => match nix::sys::stat::mknod(path, SFlag::S_IFCHR, Mode::empty(), number) {
+            // The agent lacks `CAP_MKNOD`.
+            Err(Errno::EPERM) => drop(File::create_new(path)?),
+            created => created?,
+        },
+    }
     if nix::unistd::geteuid().is_root() {
         lchown(path, header.uid()?.try_into().ok(), header.gid()?.try_into().ok())?;
     }
@@ -209,8 +230,8 @@ fn unpack_one<R: Read>(
         let to = root.find(&Path::new("/").join(to), OFlag::O_PATH | OFlag::O_NOFOLLOW)?;
         return Ok(linkat(&to, "", parent, name, AtFlags::AT_EMPTY_PATH)?);
     }
-    if entry.header().entry_type().is_fifo() {
-        create_fifo(entry.header(), &destination)?;
+    if entry.header().entry_type().is_fifo() || entry.header().entry_type().is_character_special() {
+        create_node(entry.header(), &destination)?;
     } else {
         // The `tar` crate would turn a time of 0 into 1.
         entry.set_preserve_mtime(false);
@@ -218,6 +239,9 @@ fn unpack_one<R: Read>(
     }
     set_modified(&destination, modified(entry.header()), 0)?;
     xattrs::set(entry, &destination)?;
+    if is_directory && existing.is_some() {
+        implied::unmark(&destination);
+    }
     if replaces_whiteout { set_opaque(root, &parent_path.join(name)) } else { Ok(()) }
 }
 
@@ -243,9 +267,9 @@ fn set_opaque(root: &Root, path: &Path) -> io::Result<()> {
     Ok(fsetxattr(directory, OPAQUE_XATTR, b"y", XattrFlags::empty())?)
 }
 
-/// Returns whether the layer's root is opaque. The kernel ignores the attribute on a root.
-pub(super) fn has_opaque_root(layer: &Path) -> bool {
-    getxattr(layer, OPAQUE_XATTR, &mut [0; 1]).is_ok()
+/// Returns whether a directory is opaque. The kernel ignores the attribute on a layer's root.
+pub(super) fn is_opaque(directory: &Path) -> bool {
+    getxattr(directory, OPAQUE_XATTR, &mut [0; 1]).is_ok()
 }
 
 /// Creates an overlayfs whiteout or opaque directory.
@@ -483,5 +507,70 @@ mod tests {
         for text in ["", "sha256:", "sha256:../..", &digest[1..], &digest[..70]] {
             assert_eq!(name(text), None);
         }
+    }
+
+    #[test]
+    fn a_layer_may_end_without_padding_but_not_within_a_file() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let complete = archive(&[("a", "hello")]);
+        for (length, is_valid) in [(517, true), (600, true), (516, false)] {
+            let (layer, destination) = (&complete[..length], work.path().join(length.to_string()));
+            let result = unpack(layer, &digest(layer), &destination, true, &not_cancelled());
+            assert_eq!(result.is_ok(), is_valid, "{length}: {result:?}");
+        }
+    }
+
+    #[test]
+    fn only_harmless_devices_are_extracted() {
+        if !agent_sys::testing::is_root() {
+            return;
+        }
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let mut builder = tar::Builder::new(Vec::new());
+        for (name, minor) in [("null", 3), ("mem", 1)] {
+            let mut header = tar::Header::from_byte_slice(&archive(&[("a", "")])[..512]).clone();
+            header.set_entry_type(tar::EntryType::Char);
+            header
+                .set_device_major(1)
+                .and_then(|()| header.set_device_minor(minor))
+                .expect("numbers");
+            builder.append_data(&mut header, name, io::empty()).expect("an entry");
+        }
+        let (layer, destination) =
+            (builder.into_inner().expect("archived"), work.path().join("layer"));
+        unpack(&layer[..], &digest(&layer), &destination, true, &not_cancelled())
+            .expect("extracted");
+        assert_eq!(["null", "mem"].map(|name| destination.join(name).exists()), [true, false]);
+    }
+
+    #[test]
+    fn an_implied_directory_keeps_the_mode_of_a_lower_layer() {
+        if !agent_sys::testing::is_root() {
+            return;
+        }
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let extract = |name: &str, files: &[(&str, &str)]| {
+            let (layer, destination) = (archive(files), work.path().join(name));
+            unpack(&layer[..], &digest(&layer), &destination, true, &not_cancelled())
+                .expect("extracted");
+            destination
+        };
+        // The helper gives every entry the mode 644.
+        let lower = extract("lower", &[("var/", ""), ("var/tmp/", ""), ("hidden/", "")]);
+        let upper =
+            extract("upper", &[("var/tmp/x", ""), ("hidden/.wh..wh..opq", ""), ("new/x", "")]);
+        let mode = |path: PathBuf| fs::metadata(path).ok().map(|it| it.mode() & 0o777);
+        let (layers, [fix, flat]) =
+            ([lower, upper], ["fix", "flat"].map(|name| work.path().join(name)));
+        assert!(implied::create_correction(&layers, &fix).expect("created"));
+        assert_eq!(
+            ["var", "var/tmp", "new"].map(|it| mode(fix.join(it))),
+            [Some(0o644), Some(0o644), None]
+        );
+        assert!(
+            !implied::create_correction(&layers[1..], &work.path().join("none")).expect("checked")
+        );
+        super::super::flat::join(&layers, &flat).expect("flattened");
+        assert_eq!(["var/tmp", "new"].map(|it| mode(flat.join(it))), [Some(0o644), Some(0o755)]);
     }
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 use agent_config::image_reference::Reference;
 use serde::Deserialize;
 
+use super::load;
 use super::platform::{self, Platform};
 use super::store::{Blob, PulledImage};
 use super::{ImageError, failed};
@@ -21,7 +22,7 @@ pub(super) fn find(directory: &Path, reference: &Reference) -> Result<PulledImag
     let untagged = (version == "latest").then(|| format!("{repository}.tar"));
     let names = [format!("{repository}:{version}.tar")].into_iter().chain(untagged);
     if let Some(archive) = names.map(|name| directory.join(name)).find(|it| it.exists()) {
-        return read_archive(&archive);
+        return read_archive(&archive, None);
     }
     let layout = directory.join(repository);
     if layout.join("index.json").exists() {
@@ -31,27 +32,65 @@ pub(super) fn find(directory: &Path, reference: &Reference) -> Result<PulledImag
     Err(ImageError::Fetch(format!("cannot find {repository}:{version}.tar in {place}")))
 }
 
-fn read_archive(archive: &Path) -> Result<PulledImage, ImageError> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Manifest {
-        config: String,
-        layers: Vec<String>,
-    }
+/// An image in the `manifest.json` of `docker save`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct SavedImage {
+    config: String,
+    layers: Vec<String>,
+    repo_tags: Option<Vec<String>>,
+}
+
+fn saved_images(
+    archive: &Path,
+    members: &HashMap<String, Blob>,
+) -> Result<Vec<SavedImage>, ImageError> {
+    let manifest =
+        member(archive, members, "manifest.json")?.read().map_err(failed("read", archive))?;
+    Ok(serde_json::from_slice(&manifest)?)
+}
+
+fn member(archive: &Path, members: &HashMap<String, Blob>, name: &str) -> Result<Blob, ImageError> {
+    members
+        .get(name)
+        .cloned()
+        .ok_or_else(|| ImageError::Fetch(format!("cannot find {name} in {}", archive.display())))
+}
+
+/// Returns the names of an archive's images.
+pub(super) fn tags(archive: &Path) -> Result<Vec<String>, ImageError> {
     let members = index_archive(archive).map_err(failed("read", archive))?;
-    let member = |name: &str| {
-        members.get(name).cloned().ok_or_else(|| {
-            ImageError::Fetch(format!("cannot find {name} in {}", archive.display()))
-        })
-    };
-    let read = |name: &str| member(name)?.read().map_err(failed("read", archive));
-    let manifests: Vec<Manifest> = serde_json::from_slice(&read("manifest.json")?)?;
-    let [manifest] = &manifests[..] else {
-        let (archive, count) = (archive.display(), manifests.len());
+    Ok(saved_images(archive, &members)?
+        .into_iter()
+        .filter_map(|it| it.repo_tags)
+        .flatten()
+        .collect())
+}
+
+/// Reads the image called `name` from an archive, or else its only image.
+pub(super) fn read_archive(
+    archive: &Path,
+    name: Option<&Reference>,
+) -> Result<PulledImage, ImageError> {
+    let members = index_archive(archive).map_err(failed("read", archive))?;
+    let mut images = saved_images(archive, &members)?;
+    if let Some(name) = name.map(load::canonical) {
+        let is_named =
+            |tag: &String| Reference::parse(tag).is_some_and(|it| load::canonical(&it) == name);
+        images.retain(|image| image.repo_tags.iter().flatten().any(is_named));
+    }
+    let [image] = &images[..] else {
+        let (archive, count) = (archive.display(), images.len());
         return Err(ImageError::Fetch(format!("{archive} contains {count} images, expected one")));
     };
-    let layers = manifest.layers.iter().map(|name| member(name)).collect::<Result<_, _>>()?;
-    PulledImage::complete(&read(&manifest.config)?, layers)
+    let layers = image
+        .layers
+        .iter()
+        .map(|name| member(archive, &members, name))
+        .collect::<Result<_, _>>()?;
+    let config =
+        member(archive, &members, &image.config)?.read().map_err(failed("read", archive))?;
+    PulledImage::complete(&config, layers)
 }
 
 /// Indexes the files of an archive. Links, which old archives use for repeated layers, resolve to their targets.

@@ -4,17 +4,21 @@
 //! |---|---|
 //! | `layers/<digest>` | an extracted layer or a flattened image |
 //! | `names/<name>` | an [`Image`]: the layers that the reference resolved to when it was pulled |
+//! | `loaded/<name>` | a hard link to an archive from `mesolith load-images` |
 //! | `partial/` | pulls in progress |
 
 pub mod backend;
 mod config;
 mod flat;
+mod implied;
 mod inspect;
 mod layer;
+pub mod load;
 mod local;
 mod pax;
 mod platform;
 mod prune;
+mod pull;
 mod registry;
 mod schema1;
 mod store;
@@ -28,10 +32,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::thread;
+use std::time::SystemTime;
 
-use agent_config::image_reference::Reference;
-use agent_config::images::{DockerConfig, ImageFlags};
-use agent_config::registry_auth::Logins;
+use agent_config::images::ImageFlags;
 use agent_model::layout::IMAGES;
 use agent_shim::container::image_root::{Backend, ImageRoot};
 use agent_sys::impersonate::Credentials;
@@ -41,7 +44,6 @@ use agent_sys::remove::remove;
 use protocol::v1;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 pub(crate) use self::config::Runtime;
@@ -101,6 +103,8 @@ pub struct ImageRequest<'a> {
     pub may_be_cached: bool,
     /// Registry credentials in Docker's config format. They take precedence over the agent's.
     pub logins: Option<&'a [u8]>,
+    /// Whether a DOCKER container requests it.
+    pub is_for_docker: bool,
 }
 
 impl<'a> ImageRequest<'a> {
@@ -109,7 +113,12 @@ impl<'a> ImageRequest<'a> {
         let docker = image.docker.as_ref()?;
         let logins = docker.config.as_ref().and_then(|config| config.value.as_ref());
         let logins = logins.map(|value| &value.data[..]);
-        Some(Self { name: &docker.name, may_be_cached: image.cached(), logins })
+        Some(Self {
+            name: &docker.name,
+            may_be_cached: image.cached(),
+            logins,
+            is_for_docker: false,
+        })
     }
 }
 
@@ -154,6 +163,8 @@ pub struct Images {
     directory: PathBuf,
     flags: ImageFlags,
     web: HttpClient,
+    /// Registries that are tried before Docker Hub.
+    mirrors: Vec<String>,
     /// Serializes pulls per image name, so that a slow registry does not block other images.
     fetching: Arc<Queues<String>>,
     unpacking: Arc<Semaphore>,
@@ -172,7 +183,22 @@ impl Images {
         let fetching = Arc::new(Queues::new(1));
         let unpacking = Arc::new(Semaphore::new(CONCURRENT_EXTRACTIONS as usize));
         let copying = Arc::new(Semaphore::new(flat::COPIES));
-        Ok(Self { directory, flags, web, fetching, unpacking, copying, used: Arc::default() })
+        Ok(Self {
+            directory,
+            flags,
+            web,
+            fetching,
+            unpacking,
+            copying,
+            used: Arc::default(),
+            mirrors: Vec::new(),
+        })
+    }
+
+    /// Sets the registries that are tried before Docker Hub.
+    #[must_use]
+    pub fn with_mirrors(self, mirrors: Vec<String>) -> Self {
+        Self { mirrors, ..self }
     }
 
     /// Returns a unique staging directory.
@@ -184,71 +210,6 @@ impl Images {
 
     pub(crate) fn layers(&self) -> PathBuf {
         self.directory.join("layers")
-    }
-
-    /// Returns the requested image from the store if allowed, and pulls it otherwise.
-    pub async fn get(
-        &self,
-        request: ImageRequest<'_>,
-        container_id: &str,
-    ) -> Result<Image, ImageError> {
-        let ImageRequest { name, may_be_cached, logins } = request;
-        let reference = Reference::parse(name).ok_or_else(|| ImageError::Name(name.to_owned()))?;
-        let name_file = self.directory.join("names").join(reference.file_name());
-        if may_be_cached && let Some(image) = self.cached(&name_file, container_id) {
-            return Ok(image);
-        }
-        let pull_permit = self.fetching.wait(reference.file_name()).await;
-        if may_be_cached && let Some(image) = self.cached(&name_file, container_id) {
-            return Ok(image);
-        }
-        let partial = self.partial();
-        for directory in [&partial.directory, &self.layers(), &self.directory.join("names")] {
-            fs::create_dir_all(directory).map_err(failed("make", directory))?;
-        }
-        let registry = &self.flags.docker_registry;
-        let fetched = if registry.starts_with('/') {
-            local::find(Path::new(registry), &reference)?
-        } else {
-            let logins = self.logins(logins)?;
-            let session =
-                Box::pin(registry::Session::open(&self.flags, &reference, logins, &self.web))
-                    .await?;
-            let stored = fs::read(&name_file)
-                .ok()
-                .and_then(|it| serde_json::from_slice::<Image>(&it).ok()?.manifest_digest);
-            if let Some(digest) = stored
-                && Box::pin(session.resolves_to(&reference.version, &digest)).await
-                && let Some(image) = self.cached(&name_file, container_id)
-            {
-                return Ok(image);
-            }
-            let missing = |digests: &[String]| self.missing(digests, container_id);
-            Box::pin(registry::fetch(&session, &reference.version, &partial.directory, missing))
-                .await?
-        };
-        let unpacking = Arc::clone(&self.unpacking).acquire_owned().await;
-        let (this, cancelled) = (self.clone(), CancellationToken::new());
-        let _cancel_on_drop = cancelled.clone().drop_guard();
-        let container_id = container_id.to_owned();
-        let stored_image = tokio::task::spawn_blocking(move || {
-            let _permits = (pull_permit, unpacking);
-            this.keep(&fetched, &container_id, (&name_file, &partial.directory), &cancelled)
-        });
-        stored_image.await.map_err(|error| ImageError::Fetch(error.to_string()))?
-    }
-
-    /// Merges the request's credentials over the agent's.
-    fn logins(&self, requested: Option<&[u8]>) -> Result<Logins, ImageError> {
-        let parse = |text: &[u8]| Logins::parse(text).map_err(ImageError::Logins);
-        let own = match &self.flags.docker_config {
-            Some(DockerConfig::File(file)) => {
-                parse(&fs::read(file).map_err(failed("read", file))?)?
-            }
-            Some(DockerConfig::Text(logins)) => logins.clone(),
-            None => Logins::default(),
-        };
-        Ok(own.with(requested.map(parse).transpose()?.unwrap_or_default()))
     }
 
     /// Resolves the image's `USER`, if it has one.
@@ -268,7 +229,10 @@ impl Images {
     fn cached(&self, name_file: &Path, container_id: &str) -> Option<Image> {
         // The lock excludes pruning.
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
-        let image: Image = serde_json::from_slice(&fs::read(name_file).ok()?).ok()?;
+        let file = fs::File::open(name_file).ok()?;
+        let image: Image = serde_json::from_reader(io::BufReader::new(&file)).ok()?;
+        // The least recently used image is the first to be removed.
+        let _ = file.set_modified(SystemTime::now());
         let layers = self.layers();
         let is_complete = image.layers.iter().all(|layer| layers.join(layer).exists());
         (is_complete && (image.is_flat || !self.is_flat())).then(|| {
@@ -316,7 +280,10 @@ mod tests {
         let registry = TcpListener::bind("127.0.0.1:0").expect("a port");
         let silent = format!("{}/image", registry.local_addr().expect("an address"));
         let get = |name| {
-            images.get(ImageRequest { name, may_be_cached: true, logins: None }, "container")
+            images.get(
+                ImageRequest { name, may_be_cached: true, logins: None, is_for_docker: false },
+                "container",
+            )
         };
         tokio::select! {
             biased;

@@ -22,11 +22,13 @@ pub(super) struct PaxFilter<R> {
     headers: Cursor<Vec<u8>>,
     /// The `size` record for the next file.
     size: Option<u64>,
+    /// The number of padding bytes at the end of the current entry.
+    padding: u64,
 }
 
 impl<R: Read> PaxFilter<R> {
     pub(super) fn new(input: R) -> Self {
-        Self { input: input.take(0), headers: Cursor::default(), size: None }
+        Self { input: input.take(0), headers: Cursor::default(), size: None, padding: 0 }
     }
 
     fn raw(&mut self, length: u64) -> io::Result<Vec<u8>> {
@@ -62,6 +64,7 @@ impl<R: Read> PaxFilter<R> {
             bytes.extend(block);
         }
         self.input.set_limit(size.checked_next_multiple_of(BLOCK as u64).ok_or_else(malformed)?);
+        self.padding = self.input.limit() - size;
         Ok(bytes)
     }
 
@@ -100,10 +103,18 @@ impl<R: Read> PaxFilter<R> {
 impl<R: Read> Read for PaxFilter<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.headers.position() == self.headers.get_ref().len() as u64 {
-            if self.input.limit() > 0 {
-                return self.input.read(buffer);
+            let remaining = self.input.limit();
+            if remaining == 0 {
+                self.headers = Cursor::new(self.next_headers()?);
+            } else {
+                let count = self.input.read(buffer)?;
+                if count > 0 || buffer.is_empty() || remaining > self.padding {
+                    return Ok(count);
+                }
+                // Some builders omit the padding of the last file.
+                self.input.set_limit(0);
+                self.headers = Cursor::new(vec![0; remaining as usize]);
             }
-            self.headers = Cursor::new(self.next_headers()?);
         }
         self.headers.read(buffer)
     }

@@ -2,16 +2,27 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::fs::DirEntry;
 use std::path::Path;
 use std::sync::PoisonError;
+use std::time::Duration;
 
 use agent_config::image_reference::Reference;
+use agent_model::error_text::error_chain;
 use agent_shim::runtime_directory::RuntimeDirectory;
+use nix::sys::statvfs::statvfs;
+use uuid::Uuid;
 
 use super::{Image, ImageError, Images, failed};
+use super::{OLD, StagingDirectory};
+
+/// Unused images are removed while less than this is free, or less than the percentage of a small disk.
+const LOW_SPACE_BYTES: u64 = 1 << 30;
+const LOW_SPACE_PERCENT: u64 = 15;
+const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Images {
-    /// Records the layers of recovered containers.
+    /// Records the layers of recovered containers, and starts to remove unused images whenever disk space is low.
     pub fn recover(&self, runtime_dir: &Path, containers: &BTreeSet<String>) {
         for id in containers {
             let spec = RuntimeDirectory(runtime_dir.join(id)).read_spec();
@@ -19,6 +30,7 @@ impl Images {
                 file_system.images().for_each(|image| self.mark_used(id, &image.layers));
             }
         }
+        tokio::spawn(self.clone().watch_disk());
     }
 
     /// Marks layers as used by a container until it is released.
@@ -33,32 +45,111 @@ impl Images {
 
     /// Removes all images except `kept`, those excluded by `--image-gc-config`, and those in use.
     pub(crate) async fn prune(&self, kept: &[String]) -> Result<(), ImageError> {
-        let excluded = self.flags.image_gc_config.iter().flat_map(|gc| &gc.excluded);
-        let kept: BTreeSet<String> = kept
-            .iter()
-            .chain(excluded)
-            .map(|name| Reference::parse(name).ok_or_else(|| ImageError::Name(name.clone())))
-            .map(|reference| reference.map(|it| it.file_name()))
-            .collect::<Result<_, _>>()?;
-        let trash = self.partial();
-        self.move_unused(&kept, &trash.directory)?;
-        let removed = tokio::task::spawn_blocking(move || drop(trash));
-        removed.await.map_err(|error| ImageError::Fetch(error.to_string()))
+        self.remove_all_but(self.name_files(kept)?).await.map(drop)
     }
 
-    /// Moves unused layers to `trash`, under the lock that containers take to use them.
-    fn move_unused(&self, kept: &BTreeSet<String>, trash: &Path) -> Result<(), ImageError> {
+    async fn watch_disk(self) {
+        let has_space = || {
+            let Ok(disk) = statvfs(&self.directory) else { return true };
+            let [free, all] =
+                [disk.blocks_available(), disk.blocks()].map(|it| it * disk.fragment_size());
+            free >= LOW_SPACE_BYTES.min(all / 100 * LOW_SPACE_PERCENT)
+                && disk.files_available() >= disk.files() / 20
+        };
+        loop {
+            tokio::time::sleep(WATCH_INTERVAL).await;
+            self.reclaim(has_space).await;
+        }
+    }
+
+    /// Removes unused images, least recently used first, until `has_space`. Returns whether any layer was removed.
+    pub(super) async fn reclaim(&self, has_space: impl Fn() -> bool) -> bool {
+        if has_space() {
+            return false;
+        }
+        let Ok(excluded) = self.name_files(&[]) else { return false };
+        let mut names: Vec<_> = self
+            .stored()
+            .into_iter()
+            .map(|(entry, image)| {
+                (entry.metadata().and_then(|it| it.modified()).ok(), entry.file_name(), image)
+            })
+            .collect();
+        {
+            let used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+            let in_use: BTreeSet<_> = used.values().flatten().collect();
+            names.retain(|(.., image)| {
+                !image.as_ref().is_some_and(|it| it.layers.iter().all(|it| in_use.contains(it)))
+            });
+        }
+        names.sort_by_key(|(used_at, ..)| *used_at);
+        let mut removed = 0;
+        for oldest in 0..names.len() {
+            let newer =
+                names[oldest + 1..].iter().map(|(_, name, _)| name.to_string_lossy().into_owned());
+            let kept = newer.chain(excluded.iter().cloned()).collect();
+            match self.remove_all_but(kept).await {
+                Ok(count) => removed += count,
+                Err(error) => {
+                    tracing::warn!(error = error_chain(&error), "cannot remove unused images")
+                }
+            }
+            if has_space() {
+                break;
+            }
+        }
+        if removed > 0 {
+            tracing::info!(layers = removed, "removed unused images to free disk space");
+        }
+        removed > 0
+    }
+
+    /// Returns the file names of `kept` and of the images that `--image-gc-config` excludes.
+    fn name_files(&self, kept: &[String]) -> Result<BTreeSet<String>, ImageError> {
+        let excluded = self.flags.image_gc_config.iter().flat_map(|gc| &gc.excluded);
+        let file_name = |name: &String| {
+            Reference::parse(name)
+                .map(|it| it.file_name())
+                .ok_or_else(|| ImageError::Name(name.clone()))
+        };
+        kept.iter().chain(excluded).map(file_name).collect()
+    }
+
+    fn stored(&self) -> Vec<(DirEntry, Option<Image>)> {
+        let entries = fs::read_dir(self.directory.join("names")).into_iter().flatten().flatten();
+        let read = |entry: &DirEntry| serde_json::from_slice(&fs::read(entry.path()).ok()?).ok();
+        entries
+            .map(|entry| {
+                let image = read(&entry);
+                (entry, image)
+            })
+            .collect()
+    }
+
+    /// Returns the number of removed layers.
+    async fn remove_all_but(&self, kept: BTreeSet<String>) -> Result<usize, ImageError> {
+        let this = self.clone();
+        let removed = tokio::task::spawn_blocking(move || {
+            let mut trash = Vec::new();
+            this.move_unused(&kept, &mut trash).map(|()| trash.len())
+        });
+        removed.await.map_err(|error| ImageError::Fetch(error.to_string()))?
+    }
+
+    /// Renames unused layers, under the lock that containers take to use them. It creates nothing, because the disk may
+    /// be full.
+    fn move_unused(
+        &self,
+        kept: &BTreeSet<String>,
+        trash: &mut Vec<StagingDirectory>,
+    ) -> Result<(), ImageError> {
         let used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         let in_use: BTreeSet<String> = used.values().flatten().cloned().collect();
         let mut needed = in_use.clone();
-        fs::create_dir_all(trash).map_err(failed("make", trash))?;
-        let names = self.directory.join("names");
-        for entry in fs::read_dir(&names).into_iter().flatten().flatten() {
-            let image = fs::read(entry.path()).ok();
-            let image = image.and_then(|text| serde_json::from_slice::<Image>(&text).ok());
+        for (entry, image) in self.stored() {
             match image {
                 Some(image) if kept.contains(&*entry.file_name().to_string_lossy()) => {
-                    needed.extend(image.layers);
+                    needed.extend(image.layers)
                 }
                 // Keeps the name: all its layers stay, and removing it would only force another pull.
                 Some(image) if image.layers.iter().all(|layer| in_use.contains(layer)) => {}
@@ -67,8 +158,9 @@ impl Images {
         }
         for entry in fs::read_dir(self.layers()).into_iter().flatten().flatten() {
             if !needed.contains(&*entry.file_name().to_string_lossy()) {
-                let destination = trash.join(entry.file_name());
-                fs::rename(entry.path(), &destination).map_err(failed("remove", &entry.path()))?;
+                let directory = self.directory.join(format!("{OLD}{}", Uuid::new_v4()));
+                fs::rename(entry.path(), &directory).map_err(failed("remove", &entry.path()))?;
+                trash.push(StagingDirectory { directory });
             }
         }
         Ok(())
@@ -86,7 +178,8 @@ mod tests {
     async fn pruning_keeps_excluded_and_used_images() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let mut images = crate::images::tests::images(work.path());
-        let request = |name| ImageRequest { name, may_be_cached: true, logins: None };
+        let request =
+            |name| ImageRequest { name, may_be_cached: true, logins: None, is_for_docker: false };
         let names = images.directory.join("names");
         fs::create_dir_all(&names).expect("created");
         for (name, layers) in [("a", ["1", "2"]), ("b", ["1", "3"]), ("c", ["1", "4"])] {
@@ -113,5 +206,27 @@ mod tests {
         assert_eq!(left(), ["1", "2"].map(str::to_owned).into());
         images.get(request("b"), "container").await.expect_err("it has gone");
         assert!(images.prune(&["a b".to_owned()]).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn the_least_recently_used_image_is_reclaimed_first() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let images = crate::images::tests::images(work.path());
+        fs::create_dir_all(images.directory.join("names")).expect("created");
+        let names = ["running", "old", "recent"];
+        for (name, seconds) in names.into_iter().zip(1..) {
+            let image = Image { layers: vec![name.to_owned()], ..Image::default() };
+            let file = images.directory.join("names").join(name);
+            fs::write(&file, serde_json::to_vec(&image).expect("JSON")).expect("written");
+            let used_at = std::time::UNIX_EPOCH + Duration::from_secs(seconds);
+            fs::File::open(file).and_then(|it| it.set_modified(used_at)).expect("set");
+            fs::create_dir_all(images.layers().join(name)).expect("created");
+        }
+        images.mark_used("container", &["running".to_owned()]);
+        let left = || names.map(|name| images.layers().join(name).exists());
+        assert!(images.reclaim(|| left() != [true; 3]).await);
+        assert_eq!(left(), [true, false, true]);
+        assert!(images.reclaim(|| false).await && !images.reclaim(|| false).await);
+        assert_eq!(left(), [true, false, false]);
     }
 }

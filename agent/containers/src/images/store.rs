@@ -9,6 +9,7 @@ use nix::unistd::syncfs;
 use tokio_util::sync::CancellationToken;
 
 use super::config::{self, Config};
+use super::implied;
 use super::{Image, ImageError, Images, Runtime, failed, flat, layer};
 
 /// An image whose layers are not yet extracted.
@@ -65,11 +66,11 @@ impl Images {
             let flat_name = names.first().filter(|_| is_flat);
             self.unpack(&layers, flat_name.map(String::as_str), partial, cancelled)?;
         }
-        let has_opaque_root = |name: &String| {
+        let is_opaque = |name: &String| {
             let store = if self.has(name) { &self.layers() } else { partial };
-            layer::has_opaque_root(&store.join(name))
+            layer::is_opaque(&store.join(name))
         };
-        let lowest = names.iter().rposition(has_opaque_root).unwrap_or(0);
+        let lowest = names.iter().rposition(is_opaque).unwrap_or(0);
         names.drain(..lowest);
         for name in names.iter().filter(|name| !self.has(name)) {
             let destination = self.layers().join(name);
@@ -78,6 +79,7 @@ impl Images {
                 .or_else(|error| if self.has(name) { Ok(()) } else { Err(error) })
                 .map_err(failed("keep", &destination))?;
         }
+        names.extend(self.correct_implied_directories(&names, container_id, partial)?);
         let image = Image {
             layers: names,
             is_flat,
@@ -90,6 +92,30 @@ impl Images {
             .map_err(failed("write", name_file))?;
         let _ = remove(partial);
         Ok(image)
+    }
+
+    /// Returns the extra layer that restores the owner and mode of implied directories, if the image needs one.
+    fn correct_implied_directories(
+        &self,
+        layers: &[String],
+        container_id: &str,
+        partial: &Path,
+    ) -> Result<Option<String>, ImageError> {
+        let name = flat::name(&[layers, &["implied".to_owned()]].concat());
+        let (draft, stored) = (partial.join(&name), self.layers().join(&name));
+        self.mark_used(container_id, std::slice::from_ref(&name));
+        let layers: Vec<_> = layers.iter().map(|layer| self.layers().join(layer)).collect();
+        if !self.has(&name)
+            && implied::create_correction(&layers, &draft).map_err(failed("create", &draft))?
+        {
+            let renamed = File::open(&draft)
+                .and_then(|it| Ok(syncfs(&it)?))
+                .and_then(|()| fs::rename(&draft, &stored));
+            renamed
+                .or_else(|error| if self.has(&name) { Ok(()) } else { Err(error) })
+                .map_err(failed("keep", &stored))?;
+        }
+        Ok(self.has(&name).then_some(name))
     }
 
     /// Returns which layers must be downloaded, and protects the others from pruning.

@@ -88,6 +88,11 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         None
     }
 
+    /// Returns a likely cause of a terminated container's failure, other than a limit for which it is killed.
+    fn explain_failure(&self, _container_id: &str) -> Option<String> {
+        None
+    }
+
     /// Creates or resizes what the tasks of a default executor share. The executor has no process of its own.
     fn share(&self, _container_id: &str, _share: &Allocation) -> Result<(), IsolateError> {
         Ok(())

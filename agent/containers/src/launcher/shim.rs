@@ -27,6 +27,7 @@ use nix::sys::stat::Mode;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::{Pid, mkfifo};
 use tokio::io::AsyncReadExt;
+use tokio::io::Interest;
 use tokio::net::unix::pipe::Receiver;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -139,7 +140,7 @@ impl Launcher for ShimLauncher {
         async move {
             let claimant = retry_on_shortage(|| directory.claimant()).await.ok().flatten();
             if let Some(shim) = claimant {
-                wait_for_exit(shim).await;
+                wait_for_exit(shim, &directory).await;
             }
             let exit = retry_on_shortage(|| directory.exit()).await;
             or_orphaned(exit, &directory)
@@ -244,15 +245,30 @@ async fn outcome(directory: &RuntimeDirectory) -> Result<Process, LauncherError>
 }
 
 /// Waits for a process to exit, and reaps it if it is a child, as orphans are when the agent is PID 1.
-async fn wait_for_exit(process: Process) {
-    let Ok(end) = retry_on_shortage(|| kernel::watch_process(process.pid)).await else { return };
-    // Checked after opening the descriptor, in case the PID was reused.
-    if process.is_gone() {
-        return;
+async fn wait_for_exit(shim: Process, directory: &RuntimeDirectory) {
+    let watch = || shim.open()?.map(kernel::watch_readable).transpose();
+    match retry_on_shortage(watch).await {
+        Err(_) => return,
+        // Fails only when the runtime shuts down.
+        Ok(Some(pidfd)) => drop(pidfd.readable().await),
+        Ok(None) => wait_without_pidfd(shim, directory).await,
     }
-    // Fails only when the runtime shuts down.
-    let _ = end.readable().await;
-    let _ = waitpid(Pid::from_raw(process.pid), Some(WaitPidFlag::WNOHANG));
+    let _ = waitpid(Pid::from_raw(shim.pid), Some(WaitPidFlag::WNOHANG));
+}
+
+/// Waits for a shim on kernels before Linux 5.3. The control FIFO reports an error when its only reader, the shim, exits.
+async fn wait_without_pidfd(shim: Process, directory: &RuntimeDirectory) {
+    let control =
+        open_control(directory).and_then(|control| kernel::watch_readable(control.into()));
+    if let Ok(control) = control {
+        let _ = control.ready(Interest::ERROR).await;
+    }
+    let mut delay = START_POLL_INTERVAL;
+    // A process that cannot be inspected is neither gone nor a zombie.
+    while !shim.is_gone() && process::stat(shim.pid).is_none_or(|it| it.state != 'Z') {
+        sleep(delay).await;
+        delay = (delay * 2).min(SHORTAGE_RETRY_DELAY);
+    }
 }
 
 /// Retries while resources are exhausted: a container that cannot be inspected may still be running.
@@ -300,10 +316,13 @@ pub(crate) fn kill_orphans(directory: &RuntimeDirectory) {
     }
 }
 
-fn send(directory: &RuntimeDirectory, order: ShimCommand) -> io::Result<()> {
+fn open_control(directory: &RuntimeDirectory) -> io::Result<File> {
     // Without `O_NONBLOCK`, this would block forever if the shim has exited.
-    let mut control =
-        OpenOptions::new().write(true).custom_flags(libc::O_NONBLOCK).open(directory.control())?;
+    OpenOptions::new().write(true).custom_flags(libc::O_NONBLOCK).open(directory.control())
+}
+
+fn send(directory: &RuntimeDirectory, order: ShimCommand) -> io::Result<()> {
+    let mut control = open_control(directory)?;
     let mut line = serde_json::to_vec(&order)?;
     line.push(b'\n');
     control.write_all(&line)

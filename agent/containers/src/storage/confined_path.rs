@@ -5,13 +5,13 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Component, Path, PathBuf};
 
+use agent_sys::impersonate::check_can_create;
 use agent_sys::impersonate::{Credentials, as_user};
 use agent_sys::root::Root;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, openat, readlinkat};
 use nix::sys::stat::{Mode, fstat, mkdirat};
 use nix::unistd::{Gid, Uid, fchownat, geteuid};
-use rustix::fs::{Access, AtFlags, accessat};
 
 /// The entries that the agent reserves in a default executor's sandbox.
 const RESERVED: [&str; 4] = ["containers", "stderr", "stdout", "tasks"];
@@ -82,9 +82,7 @@ pub(crate) fn check_writable(
     directory: OwnedFd,
     user: Option<&Credentials>,
 ) -> io::Result<OwnedFd> {
-    as_user(user, || {
-        Ok(accessat(&directory, ".", Access::WRITE_OK | Access::EXEC_OK, AtFlags::EACCESS)?)
-    })?;
+    as_user(user, || check_can_create(&directory))?;
     Ok(directory)
 }
 

@@ -9,8 +9,8 @@ use std::sync::{Mutex, PoisonError};
 
 use agent_model::volume::{DiskSource, Volume};
 use agent_sys::file::{Durability, write_file};
+use agent_sys::mount_id::mount_of;
 use agent_sys::remove::clear;
-use agent_sys::root::mount_of;
 
 const FILE: &str = "meta/root-volumes";
 

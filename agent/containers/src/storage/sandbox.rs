@@ -13,8 +13,9 @@ use agent_model::sandbox_layout::LATEST;
 use agent_sys::file::proc_fd_path;
 use agent_sys::impersonate::Credentials;
 use agent_sys::remove::empty;
+use agent_sys::resolve;
 use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat, openat2};
+use nix::fcntl::{AT_FDCWD, OFlag, ResolveFlag, openat};
 use nix::sys::stat::{Mode, fstat};
 use nix::unistd::geteuid;
 
@@ -72,9 +73,8 @@ pub(crate) fn create_with_output_files(
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => {}
     }
-    let flags = OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
-    let how = OpenHow::new().flags(flags).resolve(ResolveFlag::RESOLVE_NO_SYMLINKS);
-    let directory = openat2(AT_FDCWD, sandbox, how)?;
+    let directory =
+        resolve::open(AT_FDCWD, sandbox, OFlag::O_DIRECTORY, ResolveFlag::RESOLVE_NO_SYMLINKS)?;
     let found = fstat(&directory)?.st_uid;
     if found != geteuid().as_raw() && owner.is_none_or(|owner| owner.user != found) {
         return Err(io::Error::other("the directory exists and belongs to another user"));

@@ -63,7 +63,11 @@ impl Tree {
         if !self.directory.exists() {
             return Ok(());
         }
-        freezer.freeze().map_err(io::Error::other)?;
+        // Before Linux 5.2, cgroups v2 have no freezer, and only repeated rounds stop a forking process.
+        let can_freeze = !self.is_unified || self.directory.join("cgroup.freeze").exists();
+        if can_freeze {
+            freezer.freeze().map_err(io::Error::other)?;
+        }
         let started = Instant::now();
         while matches!(freezer.state(), Ok(FreezerState::Freezing))
             && started.elapsed() < FREEZE_TIMEOUT
@@ -76,7 +80,9 @@ impl Tree {
             let _ = kill(Pid::from_raw(*pid), Signal::SIGKILL);
         }
         // On v1, frozen processes do not die until they are thawed.
-        freezer.thaw().map_err(io::Error::other)?;
+        if can_freeze {
+            freezer.thaw().map_err(io::Error::other)?;
+        }
         processes.map(drop)
     }
 

@@ -11,6 +11,7 @@ use nix::sys::stat::{FchmodatFlags, Mode, SFlag, fchmodat, mknodat};
 use nix::unistd::{fchownat, symlinkat};
 use serde::{Deserialize, Serialize};
 
+use super::log_driver::LogDriver;
 use super::mounts::{self, HARDENED, attach};
 use super::program::context;
 
@@ -29,6 +30,8 @@ pub struct DockerSpec {
     pub devices: Vec<DeviceNode>,
     /// Directories that exist and are writable even if the image lacks them or is read-only.
     pub anonymous_volumes: Vec<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log_driver: Option<LogDriver>,
 }
 
 /// A device node to create in the container.

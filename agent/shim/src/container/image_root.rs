@@ -7,7 +7,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use agent_sys::kernel::make_mount_read_only;
+use agent_sys::mount_attributes::read_only;
 use agent_sys::root::{Root, is_directory};
 use clap::ValueEnum;
 use nix::errno::Errno;
@@ -38,7 +38,7 @@ const MERGED: &str = "../merged";
 const NAMED_LAYERS_MAX: usize = 60;
 const NULL: (&str, (u64, u64)) = ("null", (1, 3));
 /// The devices of every container, with their numbers.
-const DEVICES: [(&str, (u64, u64)); 6] = [
+pub const DEVICES: [(&str, (u64, u64)); 6] = [
     ("full", (1, 7)),
     NULL,
     ("random", (1, 8)),
@@ -55,14 +55,18 @@ const LINKS: [(&str, &str); 5] = [
     ("ptmx", "pts/ptmx"),
 ];
 /// Host-wide kernel information that is hidden from containers.
-const MASKED: [&str; 8] = [
+const MASKED: [&str; 12] = [
     "/proc/acpi",
+    "/proc/asound",
+    "/proc/interrupts",
     "/proc/kcore",
     "/proc/keys",
     "/proc/latency_stats",
     "/proc/sched_debug",
     "/proc/scsi",
     "/proc/timer_list",
+    "/proc/timer_stats",
+    "/sys/devices/virtual/powercap",
     "/sys/firmware",
 ];
 /// Host-wide kernel files that containers may only read.
@@ -203,10 +207,8 @@ impl ImageRoot {
         }
         let flattened = self.copied().map_or_else(|| self.flattened(), |(_, copy)| copy);
         let mount = || {
-            let flattened = mounts::clone_tree(Root::open(&flattened)?, false)?;
-            if self.backend == Backend::Bind {
-                make_mount_read_only(&flattened, false)?;
-            }
+            let tree = mounts::clone_tree(Root::open(&flattened)?, false)?;
+            let flattened = if self.backend == Backend::Bind { read_only(tree)? } else { tree };
             attach(&flattened, Root::open(&merged)?)
         };
         mount().map_err(context("cannot mount the image"))?;
@@ -219,9 +221,22 @@ impl ImageRoot {
         let (upper, work) = (escape(&upper), escape(&work));
         // Without `volatile`, unmounting would wait until all files on the upper directory's disk are synced. The
         // writable layer is not needed after a power loss.
-        let options = format!("volatile,lowerdir={layers},upperdir={upper},workdir={work}");
-        mount(Some("overlay"), merged, Some("overlay"), MsFlags::empty(), Some(options.as_str()))
-            .map_err(context("cannot mount the image's layers"))
+        let mount = |prefix: &str| {
+            let options = format!("{prefix}lowerdir={layers},upperdir={upper},workdir={work}");
+            mount(
+                Some("overlay"),
+                merged,
+                Some("overlay"),
+                MsFlags::empty(),
+                Some(options.as_str()),
+            )
+        };
+        match mount("volatile,") {
+            // The option exists since Linux 5.10.
+            Err(Errno::EINVAL) => mount(""),
+            mounted => mounted,
+        }
+        .map_err(context("cannot mount the image's layers"))
     }
 
     /// Creates a subdirectory of the container's writable layer.
@@ -345,7 +360,9 @@ fn make_device(directory: &OwnedFd, name: &str, (major, minor): (u64, u64)) -> i
 fn protect_kernel_files(root: &Root) -> Result<(), String> {
     let find = |path: &str| root.find(Path::new(path), OFlag::O_PATH);
     let null = find("/dev/null").map_err(context("cannot find /dev/null"))?;
-    for path in MASKED {
+    let throttles = (0..).map(|cpu| format!("/sys/devices/system/cpu/cpu{cpu}/thermal_throttle"));
+    let throttles: Vec<_> = throttles.take_while(|path| find(path).is_ok()).collect();
+    for path in MASKED.into_iter().chain(throttles.iter().map(String::as_str)) {
         let Ok(mount_point) = find(path) else { continue };
         let mask = || {
             let mask = if is_directory(&mount_point)? {
@@ -359,11 +376,8 @@ fn protect_kernel_files(root: &Root) -> Result<(), String> {
     }
     for path in READ_ONLY {
         let Ok(mount_point) = find(path) else { continue };
-        let make_read_only = || {
-            let read_only = mounts::clone_tree(&mount_point, true)?;
-            make_mount_read_only(&read_only, true)?;
-            attach(&read_only, &mount_point)
-        };
+        let make_read_only =
+            || attach(&read_only(mounts::clone_tree(&mount_point, true)?)?, &mount_point);
         make_read_only().map_err(context(&format!("cannot make {path} read-only")))?;
     }
     Ok(())

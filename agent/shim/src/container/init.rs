@@ -5,15 +5,14 @@ use std::fs::File;
 use std::io::Write;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
-use nix::errno::Errno;
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::prctl::{set_dumpable, set_pdeathsig};
 use nix::sys::signal::Signal;
-use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{Pid, chdir, setsid};
+use rustix::process::WaitOptions;
 
 use super::namespaces;
-use super::process_tree::raw_status;
+use super::process_tree::wait_any;
 use super::program::{
     become_program, close_all_but, context, enter_cgroups, report_and_exit, spawn,
 };
@@ -74,16 +73,16 @@ fn drop_inherited_state(kept: &[RawFd], ends: &ChildStreams) -> Result<(), Strin
 
 /// Reaps children until the program exits.
 fn wait(program: Pid) -> Option<i32> {
-    loop {
-        match waitpid(None, None) {
-            Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) if pid != program => {}
-            Ok(exited) => {
-                if let Some(status) = raw_status(exited) {
-                    return Some(status);
-                }
-            }
-            Err(Errno::EINTR) => {}
-            Err(_) => return None,
-        }
+    let mut exits = std::iter::from_fn(|| wait_any(WaitOptions::empty()).ok().flatten());
+    exits.find_map(|(pid, status)| (pid == program).then_some(status))
+}
+
+/// Writes the program's raw wait status to `status`, and exits once no child is left.
+#[expect(clippy::exit, reason = "a forked child must not return into the shim's own work")]
+pub(super) fn reap_until_empty(program: Pid, status: &OwnedFd) -> ! {
+    if let Some(exited) = wait(program) {
+        let _ = nix::unistd::write(status, &exited.to_le_bytes());
     }
+    while wait_any(WaitOptions::empty()).is_ok() {}
+    std::process::exit(0)
 }

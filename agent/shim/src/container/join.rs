@@ -10,18 +10,22 @@ use std::io::{Read, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::time::Instant;
 
+use agent_model::launch::Process;
 use agent_sys::kernel::{Spawned, spawn_single_threaded};
 use agent_sys::rlimit::Limit;
 use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sched::{CloneFlags, setns};
+use nix::sys::prctl::set_child_subreaper;
 use nix::sys::prctl::{set_dumpable, set_pdeathsig};
 use nix::sys::resource::{Resource, getrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{Pid, pipe2, read, setsid};
 
+use super::init;
 use super::namespaces;
+use super::program::spawn;
 use super::program::{
     FAILURE_LIMIT_BYTES, START_TIMEOUT, apply, close_all_but, context, drop_privileges,
     enter_cgroups, enter_directory, execute, put_into_cgroups, report_and_exit, reset_signals,
@@ -36,42 +40,60 @@ const POLL_INTERVAL_MS: u8 = 100;
 /// Starts a session with the streams `ends` in the container whose init process is `container`.
 pub(crate) fn start_session(
     spec: &Spec,
-    container: &OwnedFd,
+    container: Process,
     ends: &ChildStreams,
 ) -> Result<Pid, String> {
     let enter = || {
         ends.take()?;
         namespaces::join(spec, container)
     };
-    start(spec, &kept(container, ends), enter, || exec_as_session_leader(spec, ends))
+    start(spec, &Vec::from_iter(ends.descriptors()), enter, || exec_as_session_leader(spec, ends))
 }
 
 /// Starts a container in the PID namespace of another, whose init process is `other`.
 pub(crate) fn start_sharing_pids(
     spec: &Spec,
-    other: &OwnedFd,
+    other: Process,
     ends: &ChildStreams,
 ) -> Result<Pid, String> {
     let enter = || {
         // First, because the cgroup namespace is rooted at the current cgroup.
         enter_cgroups(spec)?;
+        let pids = namespaces::namespace_of(other, "pid")
+            .map_err(context("cannot open the PID namespace"))?;
         let processes = namespaces::clone_proc_of(other)?;
         namespaces::enter(spec, ends, Some(&processes))?;
         // Last, because afterwards the process cannot create threads, which the steps above may need.
-        setns(other, CloneFlags::CLONE_NEWPID).map_err(context("cannot join the PID namespace"))?;
+        setns(pids, CloneFlags::CLONE_NEWPID).map_err(context("cannot join the PID namespace"))?;
         ends.take()
     };
-    start(spec, &kept(other, ends), enter, || exec_as_session_leader(spec, ends))
+    start(spec, &Vec::from_iter(ends.descriptors()), enter, || exec_as_session_leader(spec, ends))
 }
 
 /// Starts a check in a container, with this process's standard streams.
-pub(crate) fn start_check(spec: &Spec, container: &OwnedFd) -> Result<Pid, String> {
-    let enter = || namespaces::join(spec, container);
-    start(spec, &[container.as_raw_fd()], enter, || exec_with_death_signal(spec))
+pub(crate) fn start_check(spec: &Spec, container: Process) -> Result<Pid, String> {
+    start(spec, &[], || namespaces::join(spec, container), || exec_with_death_signal(spec))
 }
 
-fn kept(container: &OwnedFd, ends: &ChildStreams) -> Vec<RawFd> {
-    ends.descriptors().chain([container.as_raw_fd()]).collect()
+/// Starts a check below a reaper, for a container whose PID 1 may not reap orphans. Returns the reaper, which writes the
+/// check's raw wait status to `status`, and exits after the check's last descendant.
+#[expect(unsafe_code, reason = "closes the descriptors inherited from the helper")]
+pub(crate) fn start_reaped_check(
+    spec: &Spec,
+    container: Process,
+    status: &OwnedFd,
+) -> Result<Pid, String> {
+    let become_reaper = || {
+        set_pdeathsig(Signal::SIGKILL)
+            .map_err(context("cannot set the reaper's parent-death signal"))?;
+        set_child_subreaper(true).map_err(context("cannot become a subreaper"))?;
+        let check = spawn(|| exec_with_death_signal(spec))?;
+        // SAFETY: the process uses only `status` from here on, and exits without dropping any owner. Closing the failure
+        // pipe reports that the check has started.
+        let _ = unsafe { close_all_but(&[status.as_raw_fd()]) };
+        init::reap_until_empty(check, status)
+    };
+    start(spec, &[status.as_raw_fd()], || namespaces::join(spec, container), become_reaper)
 }
 
 /// Executes the program as a session leader.

@@ -12,6 +12,7 @@ use nix::sys::stat::Mode;
 use nix::unistd::{UnlinkatFlags, unlinkat};
 use serde::{Deserialize, Serialize};
 
+use super::log_driver::Forwarder;
 use super::program::context;
 
 /// The maximum size of a log file, and the number of rotated files to keep.
@@ -43,6 +44,7 @@ pub struct Log {
     rotation: Option<Rotation>,
     file: File,
     size_bytes: u64,
+    forwarder: Option<Forwarder>,
 }
 
 impl Log {
@@ -56,11 +58,20 @@ impl Log {
         let sandbox = file::open(sandbox)?;
         let file = open(&sandbox, name, owner.as_ref(), OFlag::empty())?;
         let size_bytes = file.metadata().map_or(0, |metadata| metadata.len());
-        Ok(Self { sandbox, name, owner, rotation, file, size_bytes })
+        Ok(Self { sandbox, name, owner, rotation, file, size_bytes, forwarder: None })
+    }
+
+    /// Also sends the output to a log driver.
+    #[must_use]
+    pub fn forwarded(self, forwarder: Option<Forwarder>) -> Self {
+        Self { forwarder, ..self }
     }
 
     /// Appends data. Output that does not fit on a full disk is dropped, so that the program keeps running.
     pub fn write(&mut self, data: &[u8]) {
+        if let Some(forwarder) = &mut self.forwarder {
+            forwarder.write(data);
+        }
         let Some(rotation) = self.rotation else {
             let _ = self.file.write_all(data);
             return;

@@ -6,6 +6,7 @@ pub mod image_root;
 mod init;
 pub(crate) mod join;
 pub mod log;
+pub mod log_driver;
 pub mod mounts;
 pub mod namespaces;
 mod paths;

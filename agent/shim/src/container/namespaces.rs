@@ -8,12 +8,11 @@ use std::path::{Path, PathBuf};
 
 use agent_model::launch::Process;
 use agent_sys::file::open;
+use agent_sys::file::proc_fd_path;
 use agent_sys::process::ProcessExt;
 use agent_sys::{kernel, mountinfo};
-use nix::fcntl::{OFlag, openat};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
-use nix::sys::stat::Mode;
 use nix::unistd::{chroot, fchdir, sethostname};
 use rustix::fs::{PROC_SUPER_MAGIC, fstatfs};
 
@@ -22,6 +21,15 @@ use super::mounts::{self, HARDENED, attach};
 use super::program::context;
 use super::spec::Spec;
 use super::streams::ChildStreams;
+
+/// The namespaces other than the mount namespace, with their names in `/proc/<pid>/ns`.
+const KINDS: [(CloneFlags, &str); 5] = [
+    (CloneFlags::CLONE_NEWCGROUP, "cgroup"),
+    (CloneFlags::CLONE_NEWIPC, "ipc"),
+    (CloneFlags::CLONE_NEWUTS, "uts"),
+    (CloneFlags::CLONE_NEWNET, "net"),
+    (CloneFlags::CLONE_NEWPID, "pid"),
+];
 
 /// Returns the namespaces that a container creates, other than its PID namespace.
 pub(crate) fn own(spec: &Spec) -> CloneFlags {
@@ -37,26 +45,22 @@ pub(crate) fn own(spec: &Spec) -> CloneFlags {
 }
 
 /// Moves this process into a container's namespaces. Only its future children are in the PID namespace.
-pub(crate) fn join(spec: &Spec, container: impl AsFd) -> Result<(), String> {
+pub(crate) fn join(spec: &Spec, container: Process) -> Result<(), String> {
     let mut all = own(spec);
     all.set(CloneFlags::CLONE_NEWNET, spec.network.is_some());
     all.set(CloneFlags::CLONE_NEWIPC, spec.has_own_ipc);
     all.set(CloneFlags::CLONE_NEWPID, spec.has_own_pids);
-    if all.is_empty() {
-        return Ok(());
-    }
-    let (cannot, own_process) =
-        ("cannot inspect the container's namespaces", File::open("/proc/self"));
-    let (own_process, users) =
-        (own_process.map_err(context(cannot))?, fs::metadata("/proc/self/ns/user"));
-    setns(container, all).map_err(context("cannot enter the container"))?;
-    if all.contains(CloneFlags::CLONE_NEWNS) {
-        let mounts =
-            openat(&own_process, "ns/mnt", OFlag::O_RDONLY | OFlag::O_CLOEXEC, Mode::empty());
-        let (mounts, users) = (mounts.map_err(context(cannot))?, users.map_err(context(cannot))?);
-        check_owner(&mounts, &users).map_err(|error| error.to_string())?;
-    }
-    Ok(())
+    // All are opened first, and the mount namespace is joined last, because it changes `/proc`.
+    let others = KINDS.into_iter().filter(|(flag, _)| all.contains(*flag));
+    let others = others.map(|(flag, kind)| Ok((namespace_of(container, kind)?, flag)));
+    let mounts = all
+        .contains(CloneFlags::CLONE_NEWNS)
+        .then(|| Ok((mounts_of(container)?, CloneFlags::CLONE_NEWNS)));
+    let opened = others.chain(mounts).collect::<io::Result<Vec<_>>>();
+    let mut opened = opened.map_err(context("cannot open the container's namespaces"))?.into_iter();
+    opened
+        .try_for_each(|(namespace, flag)| setns(namespace, flag))
+        .map_err(context("cannot enter the container"))
 }
 
 /// Opens the mount namespace of the container with this init process.
@@ -65,7 +69,7 @@ pub fn mounts_of(first: Process) -> io::Result<OwnedFd> {
     check_owner(&mounts, &fs::metadata("/proc/self/ns/user")?).map(|()| mounts)
 }
 
-fn namespace_of(first: Process, kind: &str) -> io::Result<OwnedFd> {
+pub(crate) fn namespace_of(first: Process, kind: &str) -> io::Result<OwnedFd> {
     let namespace = File::open(format!("/proc/{}/ns/{kind}", first.pid));
     // Checked after opening, in case the PID was reused.
     if !first.is_alive() {
@@ -103,8 +107,8 @@ pub(crate) fn enter(
         setns(namespace, CloneFlags::CLONE_NEWIPC)
             .map_err(context("cannot enter the IPC namespace"))?;
     }
-    let host = spec.ends_with.filter(|parent| parent.shares_ipc);
-    let memory = host.map(|host| share_ipc(host.first)).transpose();
+    let parent = spec.ends_with.filter(|parent| parent.shares_ipc);
+    let memory = parent.map(|parent| share_ipc(parent.first)).transpose();
     let memory = memory.map_err(context(
         "cannot join the parent's IPC namespace (set ipc_mode PRIVATE for a separate one)",
     ))?;
@@ -184,14 +188,22 @@ pub(crate) fn mount_proc(mount_point: &OwnedFd, other: Option<&OwnedFd>) -> Resu
     if let Some(other) = other {
         return attach(other, mount_point).map_err(context("cannot mount /proc"));
     }
-    let own = mounts::new("proc", &[], HARDENED);
-    own.and_then(|own| attach(&own, mount_point)).map_err(context("cannot mount /proc"))
+    let mounted = match mounts::new("proc", &[], HARDENED) {
+        Err(error) if kernel::is_unimplemented(&error) => {
+            let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+            mount(Some("proc"), &proc_fd_path(mount_point), Some("proc"), flags, None::<&str>)
+                .map_err(Into::into)
+        }
+        own => own.and_then(|own| attach(&own, mount_point)),
+    };
+    mounted.map_err(context("cannot mount /proc"))
 }
 
 /// Clones a container's `/proc`. Only a process in its PID namespace could mount a new one.
-pub(crate) fn clone_proc_of(container: &OwnedFd) -> Result<OwnedFd, String> {
+pub(crate) fn clone_proc_of(container: Process) -> Result<OwnedFd, String> {
     let cannot = "cannot find the parent container's /proc";
-    let found = clone_from_container(container, "/proc").map_err(context(cannot))?;
+    let found = mounts_of(container).and_then(|mounts| clone_from_container(&mounts, "/proc"));
+    let found = found.map_err(context(cannot))?;
     let kind = fstatfs(&found).map_err(context(cannot))?.f_type;
     if kind == PROC_SUPER_MAGIC {
         Ok(found)

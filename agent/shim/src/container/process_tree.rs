@@ -3,10 +3,9 @@
 use std::time::{Duration, Instant};
 
 use agent_sys::process;
-use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
+use rustix::process::WaitOptions;
 
 use crate::cgroups::tree::Tree;
 
@@ -65,24 +64,20 @@ pub(crate) struct Reaped {
     pub(crate) is_empty_tree: bool,
 }
 
-/// Converts a wait status to the kernel's encoding, or `None` if the process has not exited.
-pub(crate) fn raw_status(status: WaitStatus) -> Option<i32> {
-    match status {
-        WaitStatus::Exited(_, code) => Some(code << 8),
-        WaitStatus::Signaled(_, signal, core) => Some(signal as i32 | if core { 0x80 } else { 0 }),
-        _ => None,
-    }
+/// Reaps one child, and returns its PID and raw wait status. Unlike `nix`, this supports real-time signals.
+pub(crate) fn wait_any(options: WaitOptions) -> rustix::io::Result<Option<(Pid, i32)>> {
+    let reaped = rustix::io::retry_on_intr(|| rustix::process::wait(options))?;
+    Ok(reaped.map(|(pid, status)| (Pid::from_raw(pid.as_raw_nonzero().get()), status.as_raw())))
 }
 
 /// Reaps all exited children, and returns the status of `main`.
 pub(crate) fn reap(main: Option<Pid>) -> Reaped {
     let mut status = None;
     loop {
-        match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
-            Ok(WaitStatus::StillAlive) => return Reaped { status, is_empty_tree: false },
-            Ok(exited) if exited.pid() == main => status = raw_status(exited).or(status),
-            Ok(_) | Err(Errno::EINTR) => {}
-            Err(_) => return Reaped { status, is_empty_tree: true },
+        match wait_any(WaitOptions::NOHANG) {
+            Ok(Some((pid, exited))) if Some(pid) == main => status = Some(exited),
+            Ok(Some(_)) => {}
+            result => return Reaped { status, is_empty_tree: result.is_err() },
         }
     }
 }

@@ -10,11 +10,14 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use agent_model::launch::Process;
 use agent_sys::impersonate::{Credentials, as_user_on_this_thread};
+use agent_sys::mount_id::mount_of;
+use agent_sys::resolve;
 use agent_sys::rlimit::{self, Limit};
-use agent_sys::root::{Root, mount_of};
+use agent_sys::root::Root;
 use agent_sys::{kernel, passwd, process};
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
+use nix::fcntl::{AT_FDCWD, OFlag, ResolveFlag};
 use nix::sys::prctl::{set_no_new_privs, set_pdeathsig};
 use nix::sys::signal::{SigEvent, SigSet, SigevNotify, SigmaskHow, Signal, sigprocmask};
 use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
@@ -43,20 +46,20 @@ pub(crate) struct Started {
     pub(crate) status: Option<File>,
 }
 
-/// Starts the program of `spec` with the streams `ends`, and returns after its `exec`. `host` is the parent container's
+/// Starts the program of `spec` with the streams `ends`, and returns after its `exec`. `parent` is the parent container's
 /// init process.
 ///
 /// An error names the failed step, and leaves no process.
 pub(crate) fn start(
     spec: &Spec,
-    host: Option<&OwnedFd>,
+    parent: Option<Process>,
     ends: ChildStreams,
 ) -> io::Result<Started> {
     let shares_pids = spec.ends_with.is_some_and(|parent| parent.shares_pids);
-    let started = match host {
-        Some(host) if spec.joined_parent.is_some() => join::start_session(spec, host, &ends),
-        Some(host) if spec.has_own_pids && shares_pids => {
-            join::start_sharing_pids(spec, host, &ends)
+    let started = match parent {
+        Some(parent) if spec.joined_parent.is_some() => join::start_session(spec, parent, &ends),
+        Some(parent) if spec.has_own_pids && shares_pids => {
+            join::start_sharing_pids(spec, parent, &ends)
         }
         _ if spec.has_own_pids && spec.docker.as_ref().is_none_or(|it| it.has_init) => {
             return start_init(spec, ends);
@@ -162,12 +165,13 @@ pub(crate) fn enter_directory(spec: &Spec) -> Result<(), String> {
         ResolveFlag::RESOLVE_NO_SYMLINKS
     };
     let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
-    let find = || openat2(AT_FDCWD, directory, OpenHow::new().flags(flags).resolve(links));
+    let find = || resolve::open(AT_FDCWD, directory, flags, links);
     let enter = || {
         let found = find()?;
         // An image's working directory is entered even if the user lacks permission. One in a volume must be
         // accessible.
-        let is_in_image = is_image && mount_of(&found)? == mount_of(Root::open(Path::new("/"))?)?;
+        let root = Root::open(Path::new("/")).and_then(mount_of).ok();
+        let is_in_image = is_image && root.is_some() && mount_of(&found).ok() == root;
         if is_in_image || spec.is_sandbox(&found) {
             return Ok(fchdir(found)?);
         }
@@ -296,6 +300,13 @@ pub(crate) fn execute(spec: &Spec) -> Result<Infallible, String> {
         last = format!("cannot run '{}': {}", candidate.display(), error.desc());
         match error {
             nix::Error::EACCES if candidate.exists() => denied = Some(last.clone()),
+            nix::Error::ENOENT if candidate.is_file() => {
+                denied = Some(format!(
+                    "cannot run '{}': {}",
+                    candidate.display(),
+                    missing_interpreter(&candidate)
+                ));
+            }
             nix::Error::ENOENT | nix::Error::ENOTDIR | nix::Error::EACCES => {}
             nix::Error::ENOEXEC if is_text(&candidate) => {
                 let own = arguments.iter().skip(1).map(CString::as_c_str);
@@ -312,11 +323,29 @@ pub(crate) fn execute(spec: &Spec) -> Result<Infallible, String> {
 /// Returns whether a file could be a script. For a binary of another architecture, the shell's error would be
 /// confusing.
 fn is_text(file: &Path) -> bool {
+    first_bytes(file, 64).is_ok_and(|start| !start.contains(&0))
+}
+
+/// Explains why an existing program fails with `ENOENT`.
+fn missing_interpreter(file: &Path) -> String {
+    let start = first_bytes(file, 256).unwrap_or_default();
+    let Some(line) = start.strip_prefix(b"#!") else {
+        return "its dynamic loader does not exist; it may be built for another C library"
+            .to_owned();
+    };
+    let line = String::from_utf8_lossy(line);
+    let name =
+        line.trim_start_matches([' ', '\t']).split([' ', '\t', '\n']).next().unwrap_or_default();
+    let hint = if name.ends_with('\r') { "; the script has CRLF line endings" } else { "" };
+    format!("its interpreter '{}' does not exist{hint}", name.escape_debug())
+}
+
+fn first_bytes(file: &Path, count: u64) -> io::Result<Vec<u8>> {
     // The file may have been replaced by a FIFO.
     let file =
-        File::options().read(true).custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(file);
+        File::options().read(true).custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(file)?;
     let mut start = Vec::new();
-    file.and_then(|file| file.take(64).read_to_end(&mut start)).is_ok() && !start.contains(&0)
+    file.take(count).read_to_end(&mut start).map(|_| start)
 }
 
 /// Returns the default `HOME`, which programs in images expect, unless it is set. The process is already in the image,

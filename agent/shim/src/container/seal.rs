@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use agent_sys::file::open;
-use agent_sys::kernel::make_mount_read_only;
+use agent_sys::kernel::{MountChange, change_mount};
 use agent_sys::root::{Root, is_directory};
 use nix::mount::{MntFlags, umount2};
 
@@ -39,7 +39,7 @@ pub(crate) fn seal<'a>(
         let _ = umount2(*path, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW);
     }
     let root = Root::open(Path::new("/")).map_err(context("cannot open the host filesystem"))?;
-    make_mount_read_only(&root, true)
+    change_mount(&root, MountChange::ReadOnly, true)
         .map_err(context("cannot make the host filesystem read-only"))?;
     for (path, tree) in private.iter().chain(&kept) {
         let created = create_mount_point(path, tree, private);

@@ -241,8 +241,8 @@ pub enum ShimCommand {
 
 /// Gives a nested container a child of its parent's cgroup, if that has one, so that it can be killed separately.
 pub fn nest_cgroup(spec: Spec, own: &str) -> Result<Spec, IsolateError> {
-    let Some(host) = &spec.tree else { return Ok(spec) };
-    let tree = host.within(own);
+    let Some(parent) = &spec.tree else { return Ok(spec) };
+    let tree = parent.within(own);
     match fs::create_dir(tree.directory()) {
         Err(source) if source.kind() != io::ErrorKind::AlreadyExists => {
             let doing = format!("cannot create cgroup {}", tree.directory().display());
@@ -250,7 +250,7 @@ pub fn nest_cgroup(spec: Spec, own: &str) -> Result<Spec, IsolateError> {
         }
         _ => {}
     }
-    let enter = |entry_file: &PathBuf| match entry_file.strip_prefix(host.directory()) {
+    let enter = |entry_file: &PathBuf| match entry_file.strip_prefix(parent.directory()) {
         Ok(file) => tree.directory().join(file),
         Err(_) => entry_file.clone(),
     };

@@ -132,7 +132,7 @@ fn open_terminal(spec: &Spec, size: WindowSize) -> io::Result<(ChildStreams, Shi
     let terminals = has_own.then(make_terminals).transpose()?;
     let (root, name) = match (&terminals, spec.joined_parent) {
         (Some(terminals), _) => (proc_fd_path(terminals), "ptmx"),
-        (None, Some(host)) => (format!("/proc/{}/root", host.pid).into(), "dev/ptmx"),
+        (None, Some(parent)) => (format!("/proc/{}/root", parent.pid).into(), "dev/ptmx"),
         (None, None) => (PathBuf::from("/"), "dev/ptmx"),
     };
     let found = Root::open(&root)?.find(Path::new(name), OFlag::O_PATH)?;

@@ -2,6 +2,7 @@
 //! express are merged into those; the rest become [`DockerOptions`].
 
 pub(crate) mod environment;
+pub(crate) mod logging;
 mod mounts;
 mod network;
 mod parameters;
@@ -9,6 +10,8 @@ mod parameters;
 mod tests;
 mod values;
 
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use agent_shim::container::filesystem::Tmpfs;
@@ -31,6 +34,9 @@ pub struct DockerOptions {
     /// Mount points of named volumes that do not receive the image's files.
     pub(crate) no_copy: Vec<String>,
     pub(crate) sysctls: Vec<(String, String)>,
+    pub(crate) logging: logging::LogOptions,
+    /// The host addresses of published ports, by host port. Other ports are mapped on all addresses.
+    pub(crate) host_addresses: BTreeMap<u32, Ipv4Addr>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -88,7 +94,7 @@ pub(crate) fn parameter_error(key: &str, why: impl std::fmt::Display) -> String 
 /// Applies the container's `DockerInfo`, except for the `ignored` parameters.
 pub(crate) fn translate(container: &mut Container, ignored: &[String]) -> Result<(), String> {
     let is_docker = container.is_docker();
-    let Container { id, info: Some(info), command, docker: options, .. } = container else {
+    let Container { id, info: Some(info), command, docker: options, share, .. } = container else {
         return Ok(());
     };
     let Some(docker) = &mut info.docker else { return Ok(()) };
@@ -103,7 +109,7 @@ pub(crate) fn translate(container: &mut Container, ignored: &[String]) -> Result
     network::select(info, &docker)?;
     mounts::name_relative_paths(info, docker.volume_driver());
     for v1::Parameter { key, value } in &docker.parameters {
-        parameters::apply(options, info, command, key, value)
+        parameters::apply(options, info, command, share, key, value)
             .map_err(|why| parameter_error(key, why))?;
     }
     mounts::finish(options, info, &docker);

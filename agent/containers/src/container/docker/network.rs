@@ -1,12 +1,17 @@
 //! Expresses Docker's network modes and published ports as `network_infos`.
 
 use std::net::IpAddr;
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 
+use agent_model::allocation::Allocation;
+use agent_model::allocation::ports;
 use protocol::v1::container_info::DockerInfo;
 use protocol::v1::container_info::docker_info::Network;
 use protocol::v1::network_info::{IpAddress, PortMapping};
 use protocol::v1::{ContainerInfo, NetworkInfo};
 
+use super::DockerOptions;
 use super::parameter_error;
 use super::values::{Parsed, integer};
 
@@ -51,13 +56,24 @@ pub(super) fn add_port_mappings(info: &mut ContainerInfo, docker: &DockerInfo) {
 }
 
 /// Applies a parameter after [`select`], and returns whether it concerns the network.
-pub(super) fn apply(info: &mut ContainerInfo, key: &str, value: &str) -> Parsed<bool> {
+pub(super) fn apply(
+    options: &mut DockerOptions,
+    info: &mut ContainerInfo,
+    share: &Allocation,
+    key: &str,
+    value: &str,
+) -> Parsed<bool> {
     match key {
         "publish" => {
-            let mapping = port_mapping(value)?;
+            let published = Published::parse(value)?;
             // Docker discards published ports on the host network.
             if let Some(network) = first_named(info) {
-                network.port_mappings.push(mapping);
+                for mapping in published.mappings(share, &network.port_mappings)? {
+                    options
+                        .host_addresses
+                        .extend(published.address.map(|it| (mapping.host_port, it)));
+                    network.port_mappings.push(mapping);
+                }
             }
         }
         "ip" => {
@@ -79,14 +95,55 @@ fn first_named(info: &mut ContainerInfo) -> Option<&mut NetworkInfo> {
     info.network_infos.iter_mut().find(|network| network.name.is_some())
 }
 
-fn port_mapping(text: &str) -> Parsed<PortMapping> {
-    const FORMAT: &str = "supports only HOST_PORT:CONTAINER_PORT[/PROTOCOL]";
-    let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let (host, container) = ports.trim_start_matches("0.0.0.0:").split_once(':').ok_or(FORMAT)?;
-    let port = |text| integer(text, 1..=65_535).map(|port| port as u32).map_err(|_| FORMAT);
-    Ok(PortMapping {
-        host_port: port(host)?,
-        container_port: port(container)?,
-        protocol: Some(protocol.into()),
-    })
+/// The value of a `publish` parameter.
+struct Published<'a> {
+    address: Option<Ipv4Addr>,
+    /// The host ports to choose from; all if the parameter names none.
+    host: RangeInclusive<u32>,
+    container: RangeInclusive<u32>,
+    protocol: &'a str,
+}
+
+impl<'a> Published<'a> {
+    fn parse(text: &'a str) -> Parsed<Self> {
+        const FORMAT: &str = "requires [[IPV4_ADDRESS:][HOST_PORTS]:]CONTAINER_PORTS[/PROTOCOL]";
+        let (text, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+        let (text, container) = text.rsplit_once(':').unwrap_or(("", text));
+        let (address, host) = text.rsplit_once(':').unwrap_or(("", text));
+        let range = |text: &str| {
+            let (first, last) = text.split_once('-').unwrap_or((text, text));
+            let first = integer(first, 1..=65_535).map_err(|_| FORMAT)?;
+            integer(last, first..=65_535).map(|last| first as u32..=last as u32).map_err(|_| FORMAT)
+        };
+        let address: Option<Ipv4Addr> =
+            (!address.is_empty()).then(|| address.parse()).transpose().map_err(|_| FORMAT)?;
+        let (is_any, container) = (host.is_empty(), range(container)?);
+        let host = if is_any { 1..=65_535 } else { range(host)? };
+        let width = |ports: &RangeInclusive<u32>| ports.end() - ports.start();
+        if !is_any && width(&container) > 0 && width(&container) != width(&host) {
+            return Err("requires port ranges of the same length".into());
+        }
+        Ok(Self { address: address.filter(|it| !it.is_unspecified()), host, container, protocol })
+    }
+
+    /// Pairs the ports in order. If there is a choice of host ports, takes the task's that are not in `mapped`.
+    fn mappings(&self, share: &Allocation, mapped: &[PortMapping]) -> Parsed<Vec<PortMapping>> {
+        let count = self.container.clone().count();
+        let (has_choice, own) = (self.host.clone().count() > count, ports(&share.resources));
+        let is_free = |port: &u32| {
+            own.iter().any(|(first, last)| (*first..=*last).contains(&u64::from(*port)))
+                && mapped.iter().all(|it| it.host_port != *port)
+        };
+        let host = self.host.clone().filter(|port| !has_choice || is_free(port));
+        let pair = |(host_port, container_port)| PortMapping {
+            host_port,
+            container_port,
+            protocol: Some(self.protocol.into()),
+        };
+        let mappings: Vec<_> = host.zip(self.container.clone()).map(pair).collect();
+        if mappings.len() < count {
+            return Err("requires an unused port among the task's resources".into());
+        }
+        Ok(mappings)
+    }
 }

@@ -1,5 +1,7 @@
 //! Applies one `docker run` parameter. Each group function returns whether it recognized the key.
 
+use agent_model::allocation::Allocation;
+use agent_model::allocation::scalar;
 use protocol::v1::linux_info::IpcMode;
 use protocol::v1::{CommandInfo, ContainerInfo, TtyInfo, environment};
 
@@ -9,7 +11,7 @@ use crate::container::docker_dns::DockerDns;
 use crate::images::Runtime;
 
 /// Metadata, settings of the Docker client, and settings that Mesos overrides or current kernels discard.
-const HARMLESS: [&str; 19] = [
+const HARMLESS: [&str; 18] = [
     "annotation",
     "attach",
     "blkio-weight",
@@ -24,7 +26,6 @@ const HARMLESS: [&str; 19] = [
     "health-timeout",
     "kernel-memory",
     "label",
-    "log-opt",
     "no-healthcheck",
     "rm",
     "sig-proxy",
@@ -39,7 +40,7 @@ const FIXED: [(&str, &[&str]); 10] = [
     ("cgroupns", &["private"]),
     ("detach", &["false"]),
     ("isolation", &["default"]),
-    ("log-driver", &["json-file", "local", "none"]),
+    ("log-driver", &["json-file", "local", "none", "journald", "syslog"]),
     ("oom-kill-disable", &["false"]),
     ("platform", &["linux", NATIVE_PLATFORM]),
     ("publish-all", &["false"]),
@@ -52,17 +53,28 @@ pub(super) fn apply(
     options: &mut DockerOptions,
     info: &mut ContainerInfo,
     command: &mut CommandInfo,
+    share: &Allocation,
     key: &str,
     value: &str,
 ) -> Parsed<()> {
     const REMEDY: &str = "remove it, or add it to the agent's --docker-ignore-parameters";
+    if key == "gpus" || (key, value) == ("runtime", "nvidia") {
+        const REQUIRES_GPUS: &str =
+            "requires the 'gpus' resource, from an agent with the isolator gpu/nvidia";
+        return if scalar(&share.resources, "gpus") > 0.0 {
+            Ok(())
+        } else {
+            Err(REQUIRES_GPUS.into())
+        };
+    }
     let is_applied = HARMLESS.contains(&key)
+        || options.logging.add(key, value)
         || process(&mut options.process, command, key, value)?
         || security(&mut options.security, info, key, value)?
         || limits(&mut options.limits, key, value)?
         || container(options, info, key, value)?
         || mounts::apply(options, info, key, value)?
-        || network::apply(info, key, value)?
+        || network::apply(options, info, share, key, value)?
         || DockerDns::default().add(key, value)?;
     match FIXED.iter().find(|(name, _)| *name == key) {
         None if is_applied => Ok(()),
@@ -89,7 +101,7 @@ fn process(
         "oom-score-adj" => options.oom_score = Some(integer(value, -1000..=1000)? as i32),
         "stop-signal" => {
             let runtime = Runtime { stop_signal: value.into(), ..Runtime::default() };
-            runtime.stop_signal().ok_or("requires a standard signal, such as SIGQUIT")?;
+            runtime.stop_signal().ok_or("requires a signal, such as SIGQUIT or SIGRTMIN+3")?;
             options.stop_signal = Some(runtime.stop_signal);
         }
         "env-file" => options.env_files.push(value.into()),
@@ -132,9 +144,9 @@ fn security(
                 seccomp.unconfined = Some(profile == "unconfined");
                 seccomp.profile_name = (profile != "unconfined").then(|| profile.into());
             }
-            ("apparmor", "unconfined") | ("label", "disable") => {}
+            ("apparmor", "unconfined" | "docker-default") | ("label", "disable") => {}
             _ => return Err(
-                "supports only no-new-privileges, seccomp, apparmor=unconfined and label=disable"
+                "supports only no-new-privileges, seccomp, label=disable, and apparmor=unconfined or docker-default"
                     .into(),
             ),
         },

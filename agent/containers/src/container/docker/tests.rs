@@ -9,7 +9,9 @@ fn translated(mut docker: Value, networks: &[&str]) -> Result<Container, String>
     let networks: Vec<_> = networks.iter().map(|name| json!({ "name": name })).collect();
     let info = json!({ "type": "DOCKER", "docker": docker, "network_infos": networks });
     let info = Some(protocol::json::from_slice(info.to_string().as_bytes()).expect("a container"));
+    let resources = protocol::resource::parse("ports:[31001-31003]", "*").expect("resources");
     let mut container = Container { info, ..Container::default() };
+    container.share.resources = resources;
     translate(&mut container, &["ignored".to_owned()]).map(|()| container)
 }
 
@@ -21,7 +23,7 @@ fn parameters(text: &str) -> Value {
 #[test]
 fn harmless_parameters_change_nothing() {
     let given = parameters(
-        "label=a=b log-driver=none rm= restart=no volume-driver=local memory=0 ignored=1",
+        "label=a=b log-driver=none rm= restart=no volume-driver=local memory=0 security-opt=apparmor=docker-default ignored=1",
     );
     assert_eq!(translated(given, &[]).expect("accepted").docker, DockerOptions::default());
 }
@@ -32,7 +34,7 @@ fn invalid_and_unsupported_parameters_are_rejected_by_name() {
                  tmpfs=/mnt/mesos/sandbox/a tmpfs=/a:suid tmpfs=/a:size=0 tmpfs=/a:size=m tmpfs=/a:size=99999999999g \
                  memory=nan memory=-5 cpus=inf ulimit=nofile=2:1 ulimit=moon=1 cap-add=MOON device=null volume=a:b \
                  volume=/a:/b:moon mount=type=bind,src=a,dst=/b sysctl=net/../vm=1 sysctl=net..a=1 pid=container:a \
-                 net=container:a publish=80 publish=127.0.0.1:1:2 dns=a workdir=a stop-signal=MOON init=yes env==a \
+                 net=container:a publish=a publish=host:1:2 publish=1-3:1-2 gpus=all runtime=nvidia dns=a workdir=a stop-signal=MOON init=yes env==a \
                  security-opt=apparmor=custom ip=10.0.0.1";
     for case in cases.split(' ') {
         let error = translated(parameters(case), &[]).expect_err(case);
@@ -59,6 +61,12 @@ fn network_modes_become_named_networks() {
         (json!({ "network": "BRIDGE", "port_mappings": ports }), &["blue"], "bridge[31000]"),
         (json!({ "network": "USER", "port_mappings": ports }), &["blue"], "blue[31000]"),
         (parameters("publish=31001:53/udp net=red"), &["blue"], "red[31001]"),
+        (parameters("publish=127.0.0.1:31002-31003:80-81 net=red"), &[], "red[31002, 31003]"),
+        (
+            parameters("publish=31001:1 publish=80 publish=31000-32000:81 net=red"),
+            &[],
+            "red[31001, 31002, 31003]",
+        ),
     ] {
         let container = translated(docker, names).expect("accepted");
         let found = container.networks().into_iter().flat_map(|(_, all)| all).map(|network| {

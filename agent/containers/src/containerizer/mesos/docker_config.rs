@@ -11,6 +11,7 @@ use std::time::Duration;
 use agent_sys::du;
 use agent_sys::root::Root;
 use nix::fcntl::OFlag;
+use protocol::v1::command_info::Uri;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -31,8 +32,12 @@ impl Components {
     pub(super) async fn fetch_logins(
         &self,
         container: &Container,
+        uris: Vec<&Uri>,
     ) -> Result<Option<Vec<u8>>, LaunchError> {
-        for uri in container.command.uris.iter().filter(|_| container.is_docker()) {
+        if !container.is_docker() {
+            return Ok(None);
+        }
+        for uri in uris {
             let user = block_in_place(|| self.users.of(container));
             let user = user.map_err(|source| LaunchError::Isolate { isolator: "user", source })?;
             let (staging, user) = (self.images.partial(), user.as_ref());
@@ -61,6 +66,14 @@ impl Components {
         }
         Ok(None)
     }
+}
+
+/// Returns whether a URI is named like `docker.tar.gz` or `.docker/config.json`.
+pub(super) fn is_named_like_config(uri: &Uri) -> bool {
+    let path = uri.value.split(['?', '#']).next().unwrap_or_default();
+    [path.rsplit('/').next().unwrap_or_default(), uri.output_file()]
+        .iter()
+        .any(|name| name.to_lowercase().contains("docker"))
 }
 
 /// Waits until `directory` exceeds the size limit. No disk quota applies to it.

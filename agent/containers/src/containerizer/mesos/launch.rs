@@ -50,6 +50,7 @@ impl MesosContainerizer {
                 return Err(LaunchError::Cancelled);
             }
             copied?;
+parts.create_anonymous_volumes(&container, &mut spec)?;
             let fetched = parts.fetch(&container, spec.user.as_ref(), &cancelled).await;
             if cancelled.is_cancelled() {
                 return Err(LaunchError::Cancelled);

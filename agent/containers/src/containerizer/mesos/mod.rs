@@ -15,6 +15,7 @@ mod launch;
 mod provision;
 mod resize;
 mod volumes;
+mod wait;
 
 use std::collections::{BTreeSet, HashMap};
 use std::future::ready;
@@ -32,7 +33,7 @@ use agent_model::{container_id, sandbox_layout};
 use agent_shim::container::spec::{ShimCommand, Spec};
 use agent_sys::impersonate::Credentials;
 use futures::FutureExt;
-use futures::future::{BoxFuture, join_all, select_all};
+use futures::future::{BoxFuture, join_all};
 use protocol::v1;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -427,31 +428,6 @@ impl Components {
     fn isolate(&self, container_id: &str, process: Process) -> Result<(), LaunchError> {
         self.for_each_isolator(|isolator| isolator.isolate(container_id, process))
             .inspect_err(|_| self.kill(container_id, Duration::ZERO))
-    }
-
-    async fn wait(&self, container_id: &str) -> Exit {
-        let mut end = self.launcher.wait(container_id);
-        let isolators = self.isolation.isolators.iter();
-        let watched = isolators.filter_map(|isolator| isolator.watch(container_id));
-        let watched = watched.chain([self.failed_updates.watch(container_id)]);
-        let (exit, observed) = tokio::select! {
-            biased;
-            exit = &mut end => (exit, None),
-            (limitation, _, _) = select_all(watched) => {
-                if let Err(error) = self.launcher.directory(container_id).record_limitation(&limitation) {
-                    tracing::warn!(container_id, %error, "cannot persist container limitation");
-                }
-                self.kill(container_id, Duration::ZERO);
-                (end.await, Some(limitation))
-            }
-        };
-        // A limit may have been exceeded unobserved, while the agent was down or before it reacted.
-        let mut isolators = self.isolation.isolators.iter();
-        let limitation = observed
-            .or_else(|| isolators.find_map(|isolator| isolator.exceeded_limit(container_id)));
-        let persisted = || self.launcher.directory(container_id).limitation().ok().flatten();
-        let limitation = limitation.or_else(persisted);
-        Exit { limitation, ..exit }
     }
 
     fn usage(&self, container_id: &str) -> v1::ResourceStatistics {

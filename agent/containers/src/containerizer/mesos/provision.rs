@@ -15,6 +15,7 @@ use tokio::task::block_in_place;
 use tokio_util::sync::CancellationToken;
 
 use super::Components;
+use super::docker_config::is_named_like_config;
 use crate::container::{Container, ImageVolume, LaunchError, secrets};
 use crate::images::{Image, ImageError, ImageRequest};
 use crate::isolators::volume::image;
@@ -47,9 +48,20 @@ impl Components {
     async fn with_image(&self, container: Container) -> Result<Container, LaunchError> {
         let Some(request) = container.requested_image() else { return Ok(container) };
         let failed = |source| LaunchError::Image { name: request.name.to_owned(), source };
-        let mut image = self.get_image(request, &container.id).await;
+        // Other URIs are searched for credentials only after the registry has rejected the agent.
+        let (likely, others): (Vec<_>, Vec<_>) =
+            container.command.uris.iter().partition(|uri| is_named_like_config(uri));
+        let is_cached = self.images.is_cached(request, &container.id);
+        let logins = if is_cached { None } else { self.fetch_logins(&container, likely).await? };
+        let mut image = self
+            .get_image(
+                ImageRequest { logins: logins.as_deref().or(request.logins), ..request },
+                &container.id,
+            )
+            .await;
         if let Err(LaunchError::Image { source: ImageError::Closed(_), .. }) = image
-            && let Some(logins) = self.fetch_logins(&container).await?
+            && logins.is_none()
+            && let Some(logins) = self.fetch_logins(&container, others).await?
         {
             image = self
                 .get_image(ImageRequest { logins: Some(&logins), ..request }, &container.id)

@@ -23,7 +23,7 @@ impl Components {
         new: Vec<v1::Resource>,
     ) -> Vec<VolumeOutcome> {
         let detached = self
-            .with_running_container(&id, staying, |it, id, host| it.detach_volumes(id, host))
+            .with_running_container(&id, staying, |it, id, parent| it.detach_volumes(id, parent))
             .await;
         if let Err(error) = detached {
             tracing::warn!(
@@ -45,8 +45,8 @@ impl Components {
                 continue;
             }
             let one = volume.clone();
-            let add = move |it: &dyn Isolator, id: &str, host: &RunningParent| {
-                it.add_volume(id, host, &one)
+            let add = move |it: &dyn Isolator, id: &str, parent: &RunningParent| {
+                it.add_volume(id, parent, &one)
             };
             outcomes.push((
                 volume,
@@ -71,8 +71,8 @@ impl Components {
                 return Ok(());
             };
             let done = directory.read_spec().map_err(LaunchError::Sandbox).and_then(|spec| {
-                let host = RunningParent { first, spec, resources };
-                parts.for_each_isolator(|isolator| work(isolator, &id, &host))
+                let parent = RunningParent { first, spec, resources };
+                parts.for_each_isolator(|isolator| work(isolator, &id, &parent))
             });
             if first.is_gone() { Ok(()) } else { done }
         });

@@ -16,12 +16,13 @@ use agent_sys::cancellable::{self, Cancellable};
 use agent_sys::disk_space::{self, BLOCK_BYTES, SpaceCheckedWriter};
 use agent_sys::file::proc_fd_path;
 use agent_sys::impersonate::{Credentials, as_user};
+use agent_sys::resolve;
 use agent_sys::tar_entries;
 use bzip2::read::MultiBzDecoder;
 use flate2::read::MultiGzDecoder;
 use liblzma::read::XzDecoder;
 use liblzma::stream::{CONCATENATED, Stream};
-use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
+use nix::fcntl::{OFlag, ResolveFlag};
 use tokio_util::sync::CancellationToken;
 
 use self::zip_file::{CENTRAL_DIRECTORY_BYTES_MAX, unpack_zip};
@@ -183,11 +184,9 @@ impl Target<'_> {
     fn resolve(&self, link: &Path) -> Option<PathBuf> {
         let (sandbox, link) =
             (File::open(&self.sandbox).ok()?, link.strip_prefix(&self.sandbox).ok()?);
-        let how = OpenHow::new()
-            .flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
-            .resolve(ResolveFlag::RESOLVE_BENEATH);
+        let (flags, rules) = (OFlag::O_PATH | OFlag::O_DIRECTORY, ResolveFlag::RESOLVE_BENEATH);
         // The kernel requests a retry if a mount or rename races with a `..` step.
-        let mut attempts = (0..100).map(|_| openat2(&sandbox, link, how));
+        let mut attempts = (0..100).map(|_| resolve::open(&sandbox, link, flags, rules));
         let target = attempts.find(|it| !matches!(it, Err(nix::errno::Errno::EAGAIN)))?.ok()?;
         let (target, top) =
             (proc_fd_path(&target).read_link().ok()?, proc_fd_path(&sandbox).read_link().ok()?);

@@ -14,7 +14,7 @@ use url::Url;
 use crate::download::client::HttpClient;
 use crate::images::ImageError;
 
-const DOCKER_HUB: [&str; 3] = ["registry-1.docker.io", "docker.io", "index.docker.io"];
+pub(crate) const DOCKER_HUB: [&str; 3] = ["registry-1.docker.io", "docker.io", "index.docker.io"];
 /// A plaintext server may not respond to a TLS handshake at all.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -22,16 +22,17 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// first and plain HTTP second.
 pub(super) async fn resolve(
     flags: &ImageFlags,
+    default: &str,
     reference: &Reference,
     web: &HttpClient,
 ) -> Result<(Url, HttpClient), ImageError> {
-    let mut url = repository(&flags.docker_registry, reference)?;
-    let has_scheme = reference.registry.is_none() && flags.docker_registry.contains("://");
-    let is_insecure = is_listed(&url, &flags.docker_insecure_registries)
-        || (!has_scheme
-            && is_listed(&url, &["localhost", "127.0.0.0/8", "::1/128"].map(String::from)));
+    let mut url = repository(default, reference)?;
+    let has_scheme = reference.registry.is_none() && default.contains("://");
+    let is_loopback = is_listed(&url, &["localhost", "127.0.0.0/8", "::1/128"].map(String::from));
+    let is_insecure =
+        is_listed(&url, &flags.docker_insecure_registries) || (!has_scheme && is_loopback);
     let web = web
-        .for_registry(&flags.docker_certs_dir.join(url.authority()), is_insecure)
+        .for_registry(&flags.docker_certs_dir.join(url.authority()), is_insecure, is_loopback)
         .map_err(ImageError::Fetch)?;
     if is_insecure && !has_scheme && url.scheme() == "https" {
         let mut root = url.clone();
@@ -42,6 +43,12 @@ pub(super) async fn resolve(
         }
     }
     Ok((url, web))
+}
+
+/// Returns whether a host or URL names Docker Hub.
+pub(crate) fn is_docker_hub(registry: &str) -> bool {
+    let host = registry.split_once("://").map_or(registry, |(_, host)| host);
+    DOCKER_HUB.contains(&host.trim_end_matches('/'))
 }
 
 fn is_listed(url: &Url, entries: &[String]) -> bool {

@@ -11,6 +11,7 @@ use futures::future::try_join_all;
 use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
 
+pub(super) use self::endpoint::{DOCKER_HUB, is_docker_hub};
 pub(super) use self::session::Session;
 use super::local::{INDEX_DEPTH, Manifest};
 use super::store::{Blob, Digest, PulledImage};

@@ -55,11 +55,12 @@ enum Failure {
 impl Session {
     pub(crate) async fn open(
         flags: &ImageFlags,
+        default: &str,
         reference: &Reference,
         logins: Logins,
         web: &HttpClient,
     ) -> Result<Self, ImageError> {
-        let (repository, web) = endpoint::resolve(flags, reference, web).await?;
+        let (repository, web) = endpoint::resolve(flags, default, reference, web).await?;
         Ok(Self { web, repository, logins, authorization: Mutex::default() })
     }
 
@@ -154,6 +155,19 @@ impl Session {
         };
         let used = self.authorization.lock().await.clone();
         let mut response = send(used.clone()).await?;
+        let registry = self.repository.as_str();
+        let has_login =
+            self.logins.find(registry).is_some() || self.logins.helper(registry).is_some();
+        // Some registries hide a private image or limit anonymous requests, and challenge only at `/v2/`.
+        if used.is_none() && has_login && matches!(response.status().as_u16(), 403 | 404 | 429) {
+            let mut root = url.clone();
+            root.set_path("/v2/");
+            if let Ok(challenge) = self.web.send(Request::new(Method::GET, root)).await
+                && is_challenge(&challenge)
+            {
+                response = challenge;
+            }
+        }
         if is_challenge(&response) {
             // Parallel downloads share one renewal.
             let mut current = self.authorization.lock().await;
@@ -197,8 +211,8 @@ pub(super) fn registry_error(error: &DownloadError, object: &str) -> ImageError 
     match error {
         DownloadError::Status { status, explanation, .. } => {
             let message = format!("the registry returned {status} for {object}{explanation}");
-            // Some registries report a private image as missing.
-            if matches!(status.as_u16(), 401 | 403 | 404) {
+            // Some registries report a private image as missing, and rate limits depend on the login.
+            if matches!(status.as_u16(), 401 | 403 | 404 | 429) {
                 ImageError::Closed(message)
             } else {
                 ImageError::Fetch(message)

@@ -3,13 +3,16 @@
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use agent_model::allocation::{Allocation, scalar};
+use agent_model::exit::Limitation;
 use agent_model::launch::IsolateError;
 use agent_shim::cgroups::{Cgroups, Subsystem, files};
 use agent_shim::container::spec::Spec;
 use cgroups_rs::MaxValue;
 use cgroups_rs::pid::PidController;
+use futures::future::BoxFuture;
 use protocol::v1;
 
 use super::{not_set, prepare};
@@ -21,6 +24,7 @@ const RESOURCE: &str = "pids";
 
 /// One in this many PIDs is reserved for the host.
 const HOST_RESERVE_DIVISOR: u64 = 8;
+const WATCH_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(crate) struct Pids {
@@ -83,6 +87,25 @@ impl Isolator for Pids {
         }
     }
 
+    /// Logs the first failed fork. The container keeps running.
+    fn watch(&self, container_id: &str) -> Option<BoxFuture<'static, Limitation>> {
+        let (cgroups, id) = (Arc::clone(&self.cgroups), container_id.to_owned());
+        let watched = async move {
+            loop {
+                tokio::time::sleep(WATCH_INTERVAL).await;
+                if let Some(message) = failed_forks(&cgroups, &id) {
+                    tracing::warn!(container_id = id, "{message}");
+                    return std::future::pending::<Limitation>().await;
+                }
+            }
+        };
+        Some(Box::pin(watched))
+    }
+
+    fn explain_failure(&self, container_id: &str) -> Option<String> {
+        failed_forks(&self.cgroups, container_id)
+    }
+
     fn usage(&self, container_id: &str, _: &[i32], statistics: &mut v1::ResourceStatistics) {
         let Some(directory) = self.cgroups.own(Subsystem::Pids, container_id) else { return };
         let count = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
@@ -93,4 +116,14 @@ impl Isolator for Pids {
             statistics.processes = Some(count(processes));
         }
     }
+}
+
+/// Describes the forks that the container's limit has rejected, if there were any.
+fn failed_forks(cgroups: &Cgroups, container_id: &str) -> Option<String> {
+    let directory = cgroups.limiting(Subsystem::Pids, container_id)?;
+    let count = files::Numbers::read(&directory, "pids.events")?.get("max").filter(|it| *it > 0)?;
+    let limit = files::number(&directory, "pids.max")?;
+    Some(format!(
+        "{count} forks failed at the limit of {limit} processes and threads (see the agent's --cgroups-pids-max)"
+    ))
 }

@@ -20,6 +20,7 @@ use protocol::v1::linux_info::IpcMode;
 use super::capabilities::CapabilityPolicy;
 use super::{REQUIRES_PRIVILEGED, reject};
 use crate::container::Container;
+use crate::container::docker::logging;
 use crate::isolators::Isolator;
 use crate::isolators::cgroups::docker_devices::DockerDevices;
 use crate::isolators::linux::capabilities;
@@ -177,6 +178,7 @@ impl Isolator for DockerRuntime {
         if spec.streams.as_ref().is_some_and(|it| it.terminal.is_some()) {
             set_default_variable(spec, "TERM", "xterm");
         }
+        logging::apply(container, spec).map_err(IsolateError::Refused)?;
         spec.oom_score = container.docker.process.oom_score.or(spec.oom_score);
         spec.docker.get_or_insert_default().sysctls = sysctls(container, spec)?;
         Ok(())

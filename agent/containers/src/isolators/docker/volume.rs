@@ -24,6 +24,9 @@ use crate::container::Container;
 use crate::isolators::Isolator;
 use crate::isolators::filesystem::linux::MountTarget;
 
+/// Replaces `/` in the name of a record. Volume names contain no spaces.
+const SLASH: &str = " ";
+
 #[derive(Debug, Clone)]
 pub(crate) struct DockerVolumes {
     local: PathBuf,
@@ -78,13 +81,14 @@ impl DockerVolumes {
         }
         let driver = validate(volume.driver())?;
         let plugin = Plugin::discover(&self.plugin_dirs, driver)?;
-        let name = validate(&volume.name)?;
+        let (name, record_name) = (&volume.name, volume.name.replace('/', SLASH));
+        validate(&name.replace('/', "_"))?;
         plugin.call("Plugin.Activate", &json!({})).await?;
         let existing = plugin.call("VolumeDriver.Get", &json!({ "Name": name })).await;
         if !existing.is_ok_and(|response| response["Volume"].is_object()) {
             plugin.call("VolumeDriver.Create", &json!({ "Name": name, "Opts": options })).await?;
         }
-        let record = self.records.join(container_id).join(driver).join(name);
+        let record = self.records.join(container_id).join(driver).join(record_name);
         fs::create_dir_all(&record)?;
         let mounted =
             plugin.call("VolumeDriver.Mount", &json!({ "Name": name, "ID": container_id })).await;
@@ -114,7 +118,7 @@ impl DockerVolumes {
         for driver in names_in(&records) {
             for name in names_in(&records.join(&driver)) {
                 let unmount = async {
-                    let request = json!({ "Name": name, "ID": container_id });
+                    let request = json!({ "Name": name.replace(SLASH, "/"), "ID": container_id });
                     Plugin::discover(&self.plugin_dirs, &driver)?
                         .call("VolumeDriver.Unmount", &request)
                         .await?;

@@ -16,7 +16,6 @@ use agent_shim::container::filesystem::{FileSystem, SHARED_MEMORY, Tmpfs};
 use agent_shim::container::image_root::{self, Backend, ImageRoot};
 use agent_shim::container::spec::Spec;
 use agent_sys::impersonate::{Credentials, as_user};
-use agent_sys::kernel;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use nix::errno::Errno;
@@ -50,12 +49,6 @@ impl LinuxFilesystem {
     pub(crate) fn new(config: &Config, hidden: &AgentDirectories) -> Result<Self, String> {
         namespaces::check("mnt")?;
         namespaces::check_root()?;
-        let no_mount = io::pipe().map_err(|error| error.to_string())?.0;
-        if let Err(error) = kernel::make_mount_read_only(no_mount, false)
-            && error.raw_os_error() == Some(libc::ENOSYS)
-        {
-            return Err("the kernel is older than Linux 5.12".to_owned());
-        }
         let hidden = HiddenDirectories::new(hidden.clone()).map(Arc::new);
         let hidden = hidden.map_err(|error| format!("cannot read the mount table: {error}"))?;
         let layers = images::layers(&config.work_dir);

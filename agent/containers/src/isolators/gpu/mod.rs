@@ -1,3 +1,4 @@
 //! The `gpu/*` isolators.
 
+mod driver;
 pub mod nvidia;

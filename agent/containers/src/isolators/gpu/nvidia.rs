@@ -19,6 +19,7 @@ use agent_shim::cgroups::files::{all_processes, directories};
 use agent_shim::cgroups::{Cgroups, Subsystem};
 use agent_shim::container::spec::Spec;
 
+use super::driver::{self, DRIVER};
 use crate::container::Container;
 use crate::isolators::Isolator;
 use crate::isolators::cgroups::devices::Devices;
@@ -27,10 +28,6 @@ use crate::isolators::cgroups::devices::Devices;
 const PREFIX: &str = "/dev/nvidia";
 /// Suffixes of the control devices that every GPU user needs, if they exist.
 const COMMON: [&str; 4] = ["ctl", "-uvm", "-uvm-tools", "-modeset"];
-/// Where images expect the host's driver.
-const DRIVER: &str = "/usr/local/nvidia";
-/// Name prefixes of the driver's libraries.
-const LIBRARIES: [&str; 4] = ["libcuda.so", "libnvidia-", "libnvcuvid.so", "libnvoptix.so"];
 
 #[derive(Debug)]
 pub struct Gpus {
@@ -46,8 +43,17 @@ pub struct Gpus {
 /// Returns the agent's GPUs: those in `--nvidia-gpu-devices`, which must exist, or all of the host's.
 pub fn found(config: &Config) -> Result<Vec<PathBuf>, String> {
     let device = |number: &u32| PathBuf::from(format!("{PREFIX}{number}"));
-    if let Some(numbers) = &config.isolation.nvidia_gpu_devices {
-        let named: Vec<PathBuf> = numbers.iter().map(device).collect();
+    driver::initialize();
+    if let Some(indexes) = &config.isolation.nvidia_gpu_devices {
+        let minors = driver::minors(Path::new(driver::GPU_INFO));
+        // Without the driver's list, an index is taken as the minor number.
+        let minor = |index: &u32| {
+            if minors.is_empty() { Some(*index) } else { minors.get(*index as usize).copied() }
+        };
+        let named = indexes.iter().map(|index| minor(index).as_ref().map(device));
+        let named: Vec<PathBuf> = named.collect::<Option<_>>().ok_or_else(|| {
+            format!("--nvidia-gpu-devices has an index beyond the host's {} GPUs", minors.len())
+        })?;
         let missing = named.iter().find(|path| !is_device(path));
         return missing.map_or(Ok(named.clone()), |path| {
             Err(format!("{} in --nvidia-gpu-devices is not a device", path.display()))
@@ -102,7 +108,7 @@ impl Gpus {
         Ok(Self {
             devices: Devices::new(Arc::clone(&cgroups), config.linux.allowed_devices())?,
             cgroups,
-            driver: if all.is_empty() { Vec::new() } else { driver() },
+            driver: if all.is_empty() { Vec::new() } else { driver::files() },
             all,
             directory: config.work_dir.join(GPUS),
             assigned: Mutex::default(),
@@ -250,33 +256,6 @@ fn opened(directory: &Path) -> BTreeSet<PathBuf> {
     own.chain(below.iter().flat_map(|below| opened(below))).collect()
 }
 
-fn in_driver(name: &str) -> PathBuf {
-    Path::new(DRIVER).join(name)
-}
-
-/// Returns the host driver's files and their paths in an image.
-fn driver() -> Vec<(PathBuf, PathBuf)> {
-    let listed = Command::new("ldconfig").arg("-p").output();
-    let listed = listed.map(|output| output.stdout).unwrap_or_default();
-    let mut files = libraries(&String::from_utf8_lossy(&listed));
-    let tool = Path::new("/usr/bin/nvidia-smi");
-    files.extend(tool.exists().then(|| (tool.to_owned(), in_driver("bin/nvidia-smi"))));
-    files
-}
-
-/// Selects the driver's libraries from the output of `ldconfig -p`, with their paths in an image.
-fn libraries(listed: &str) -> Vec<(PathBuf, PathBuf)> {
-    let own = listed.lines().filter_map(|line| {
-        let (described, file) = line.split_once(" => ")?;
-        let name = described.split_whitespace().next()?;
-        let is_own = LIBRARIES.iter().any(|prefix| name.starts_with(prefix));
-        let target = in_driver(&format!("lib64/{name}"));
-        // Libraries for other architectures are listed as plain `(libc6)`.
-        (is_own && described.contains("(libc6,")).then(|| (PathBuf::from(file.trim()), target))
-    });
-    own.collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -291,16 +270,5 @@ mod tests {
         }
         let values: Vec<_> = environment.iter().map(|(_, value)| value).collect();
         assert_eq!(values, ["/bin:/usr/local/nvidia/bin", "/usr/local/nvidia/lib64"]);
-    }
-
-    #[test]
-    fn only_libraries_of_the_driver_are_passed_on() {
-        let listed = "3 libs found in cache `/etc/ld.so.cache'\n\
-                      \tlibcuda.so.1 (libc6,x86-64) => /usr/lib/x86_64-linux-gnu/libcuda.so.1\n\
-                      \tlibcuda.so.1 (libc6) => /usr/lib/i386-linux-gnu/libcuda.so.1\n\
-                      \tlibc.so.6 (libc6,x86-64) => /lib/x86_64-linux-gnu/libc.so.6\n";
-        let file = PathBuf::from("/usr/lib/x86_64-linux-gnu/libcuda.so.1");
-        let target = PathBuf::from("/usr/local/nvidia/lib64/libcuda.so.1");
-        assert_eq!(libraries(listed), [(file, target)]);
     }
 }

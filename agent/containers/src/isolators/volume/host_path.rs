@@ -10,8 +10,9 @@ use agent_shim::container::spec::Spec;
 use agent_sys::disk_queue::reach;
 use agent_sys::file::open;
 use agent_sys::impersonate::as_user;
+use agent_sys::mount_id::mount_of;
 use agent_sys::mountinfo::{self, Mount};
-use agent_sys::root::{Root, mount_of};
+use agent_sys::root::Root;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use protocol::v1;
@@ -38,6 +39,12 @@ impl HostPaths {
             || path.exists()
         {
             return Ok(());
+        }
+        if path.extension().is_some_and(|it| it == "sock") {
+            // A directory would break the task, and keep the socket's service from starting.
+            return Err(io::Error::other(
+                "the socket does not exist; its service is not running on this agent",
+            ));
         }
         let resolve =
             |outer: &Path| Some(outer.canonicalize().ok()?.join(path.strip_prefix(outer).ok()?));

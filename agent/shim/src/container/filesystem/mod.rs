@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 
 use agent_sys::file::open;
 use agent_sys::impersonate::Credentials;
-use agent_sys::kernel::make_mount_read_only;
+use agent_sys::mount_attributes::{make_attached_read_only, read_only};
+use agent_sys::mount_id::mount_of;
+use agent_sys::mountinfo;
 use agent_sys::root::{Root, is_directory};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
@@ -220,9 +222,22 @@ impl FileSystem {
                 && it.target != target
                 && it.target.starts_with(&target)
         };
-        let mount_point = self.mounts.iter().position(is_below_target).unwrap_or(self.mounts.len());
-        self.mounts
-            .insert(mount_point, Mount { source, target, is_read_only, reached_from, is_hidden });
+        let index = self.mounts.iter().position(is_below_target).unwrap_or(self.mounts.len());
+        self.mounts.insert(index, Mount { source, target, is_read_only, reached_from, is_hidden });
+    }
+
+    /// Bind-mounts a directory below all other mounts.
+    pub fn bind_underneath(&mut self, source: &Path, target: &Path) {
+        let (source, target) = (Source::Path(source.to_owned()), target.to_owned());
+        self.mounts.insert(
+            0,
+            Mount { source, target, is_read_only: false, reached_from: None, is_hidden: true },
+        );
+    }
+
+    /// Returns whether something is mounted at `path` or at one of its ancestors.
+    pub fn is_mounted_over(&self, path: &Path) -> bool {
+        self.mounts.iter().any(|mount| path.starts_with(&mount.target))
     }
 
     /// Bind-mounts a host directory read-only and without its submounts.
@@ -273,10 +288,7 @@ impl FileSystem {
             let mount_point = mount.open_as_user(path, user)?;
             let take = || {
                 let cloned = mounts::clone_tree(mount_point, true)?;
-                if mount.is_read_only {
-                    make_mount_read_only(&cloned, true)?;
-                }
-                Ok::<_, io::Error>(cloned)
+                if mount.is_read_only { read_only(cloned) } else { Ok(cloned) }
             };
             take().map(Some).map_err(context(&format!(
                 "cannot enable mount propagation for {}",
@@ -330,7 +342,7 @@ impl FileSystem {
                     to_share.map(|(mount, source)| mount.mount_point_in(root, Some(source)));
                 mount_points = found.collect::<Result<_, _>>()?;
                 if self.has_read_only_image {
-                    make_mount_read_only(root, false)
+                    make_attached_read_only(root)
                         .map_err(context("cannot make the image read-only"))?;
                 }
                 Ok(())
@@ -421,7 +433,16 @@ fn cover(directory: &Path, memory: &OwnedFd, sandbox: &Path) -> io::Result<()> {
 }
 
 fn make_read_only(hidden: &OwnedFd) -> Result<(), String> {
-    make_mount_read_only(hidden, false).map_err(context("cannot make a masking mount read-only"))
+    match make_attached_read_only(hidden) {
+        // It was never attached, because the directory does not exist. Only a remount fails for that reason.
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) && !is_attached(hidden) => Ok(()),
+        result => result.map_err(context("cannot make a masking mount read-only")),
+    }
+}
+
+fn is_attached(mount: &OwnedFd) -> bool {
+    let found = mount_of(mount).and_then(|id| Ok(mountinfo::all()?.iter().any(|it| it.id == id)));
+    found.unwrap_or(true)
 }
 
 #[cfg(test)]

@@ -5,9 +5,11 @@ use std::path::Path;
 
 use agent_sys::file::open;
 use agent_sys::impersonate::{Credentials, as_user_on_this_thread};
-use agent_sys::kernel::make_mount_read_only;
-use agent_sys::root::{Root, is_directory, mount_of};
-use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
+use agent_sys::mount_attributes::read_only;
+use agent_sys::mount_id::mount_of;
+use agent_sys::resolve;
+use agent_sys::root::{Root, is_directory};
+use nix::fcntl::{OFlag, ResolveFlag};
 use nix::mount::{MntFlags, umount2};
 use nix::sys::stat::fstat;
 
@@ -31,11 +33,11 @@ impl Mount {
         let Some(from) = &self.reached_from else { return open(path) };
         let parent = open(from)?;
         let rest = path.strip_prefix(from).ok().filter(|rest| !rest.as_os_str().is_empty());
-        let how = OpenHow::new()
-            .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
-            .resolve(ResolveFlag::RESOLVE_NO_SYMLINKS | ResolveFlag::RESOLVE_BENEATH);
-        as_user_on_this_thread(user, || Ok(openat2(&parent, rest.unwrap_or(Path::new(".")), how)?))
-            .map_err(context(&format!("cannot use {}", path.display())))
+        let rules = ResolveFlag::RESOLVE_NO_SYMLINKS | ResolveFlag::RESOLVE_BENEATH;
+        as_user_on_this_thread(user, || {
+            Ok(resolve::open(&parent, rest.unwrap_or(Path::new(".")), OFlag::O_PATH, rules)?)
+        })
+        .map_err(context(&format!("cannot use {}", path.display())))
     }
 
     pub(super) fn open(
@@ -126,10 +128,7 @@ impl Mount {
             (Source::Shared(_), _) | (_, None) => return Ok(()),
         };
         let mount = || {
-            let mounted = mounted?;
-            if self.is_read_only {
-                make_mount_read_only(&mounted, true)?;
-            }
+            let mounted = if self.is_read_only { read_only(mounted?)? } else { mounted? };
             attach(&mounted, mount_point)
         };
         mount()

@@ -246,12 +246,13 @@ impl Disk {
         if is_other_disk && quotas.is_empty() {
             return None;
         }
-        let turns = Queue::Usage(quotas.values().filter_map(Quota::other_disk).collect()).turns();
+        let permits =
+            Queue::Usage(quotas.values().filter_map(Quota::other_disk).collect()).permits();
         let of_sandbox = (!is_other_disk).then(|| (PathBuf::new(), quotas.remove(Path::new(""))));
         let volumes = quotas.into_iter().map(|(path, quota)| (path, Some(quota)));
         let paths = of_sandbox.into_iter().chain(volumes).collect();
         let (this, id, sandbox) = (self.clone(), id.to_owned(), sandbox.to_owned());
-        run_queued(turns, move || this.scan(&id, &sandbox, paths, growth)).await?
+        run_queued(permits, move || this.scan(&id, &sandbox, paths, growth)).await?
     }
 
     /// Measures the directories once, and returns the first enforced quota that is exceeded.

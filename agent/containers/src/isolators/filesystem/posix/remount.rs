@@ -10,9 +10,12 @@ use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::mounts;
 use agent_shim::container::namespaces::mounts_of;
 use agent_shim::container::spec::{Inode, inode};
-use agent_sys::kernel::{self, MountChange};
+use agent_sys::kernel::MountChange;
+use agent_sys::mount_attributes::{change_detached, read_only};
+use agent_sys::mount_id;
+use agent_sys::mount_id::mount_of;
 use agent_sys::mountinfo::{self, Mount};
-use agent_sys::root::{Root, mount_of};
+use agent_sys::root::Root;
 use nix::fcntl::OFlag;
 use nix::mount::{MntFlags, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -31,11 +34,9 @@ pub(crate) fn mount(
     (path, directory): (&Path, &File),
     is_read_only: bool,
 ) -> io::Result<()> {
-    let tree = mounts::clone_tree(directory, true)?;
-    kernel::change_mount(&tree, MountChange::Slave, true)?;
-    if is_read_only {
-        kernel::make_mount_read_only(&tree, true)?;
-    }
+    let tree = change_detached(mounts::clone_tree(directory, true)?, MountChange::Slave)?;
+    let tree = if is_read_only { read_only(tree)? } else { tree };
+    mount_id::pin_proc()?;
     let host_mounts = mountinfo::all()?;
     in_mount_namespace(first, |root| {
         let is_mounted_read_only =
@@ -93,8 +94,7 @@ fn create_mount_point(
         )));
     }
     let rest = path.strip_prefix(parent).unwrap_or(path);
-    let writable = mounts::clone_tree(&opened, false)?;
-    kernel::change_mount(&writable, MountChange::Writable, false)?;
+    let writable = change_detached(mounts::clone_tree(&opened, false)?, MountChange::Writable)?;
     open_below(writable, rest, None, false)?;
     let mount_point =
         Root::from(opened.try_clone()?).find(&Path::new(".").join(rest), DIRECTORY)?;

@@ -119,6 +119,20 @@ impl Attachment {
         Ok(())
     }
 
+    /// Adds the firewall rules of the built-in plugins again, if they are missing, and keeps them in place.
+    pub(super) fn restore_rules(&self, context: PluginContext<'_>) -> Result<(), String> {
+        for plugin in &self.network.plugins {
+            if plugin["type"] == bridge::PLUGIN {
+                bridge::restore(plugin).map_err(|error| error.to_string())?;
+            } else if plugin["type"] == port_mapper::PLUGIN && !self.is_changing() {
+                let mut mapper = self.clone();
+                mapper.network.plugins = vec![plugin.clone()];
+                mapper.map(context, &self.ports())?;
+            }
+        }
+        Ok(())
+    }
+
     /// Calls DEL on every plugin. A transient error takes precedence over others.
     pub(super) fn remove(&self, context: PluginContext<'_>) -> Result<(), PluginError> {
         let plugins = self.network.plugins.iter().rev();

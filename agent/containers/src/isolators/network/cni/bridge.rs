@@ -3,6 +3,8 @@
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::process::Command;
+use std::sync::Once;
 
 use agent_config::network::NetworkFlags;
 use ipnet::Ipv4Net;
@@ -66,6 +68,23 @@ pub(super) fn add(config: &Value, namespace: &Path, interface: &str) -> io::Resu
     )
 }
 
+/// Repairs the bridge and its rules for containers that are already connected.
+pub(super) fn restore(config: &Value) -> io::Result<()> {
+    create(&Links::of_host()?, config["subnet"].as_str().and_then(|it| it.parse().ok())).map(drop)
+}
+
+/// Warns if firewalld rejects the bridge's traffic, which iptables rules cannot override.
+fn check_firewalld() {
+    const NO_ZONE: i32 = 2;
+    let zone =
+        Command::new("firewall-cmd").arg(format!("--get-zone-of-interface={INTERFACE}")).output();
+    if zone.is_ok_and(|it| it.status.code() == Some(NO_ZONE)) {
+        tracing::warn!(
+            "firewalld blocks bridged containers; run 'firewall-cmd --permanent --zone=trusted --add-interface={INTERFACE}' and reload it"
+        );
+    }
+}
+
 /// Disconnects a namespace, which frees its address.
 pub(super) fn delete(namespace: &Path, interface: &str) -> io::Result<()> {
     if namespaces::is_persisted(namespace) {
@@ -77,6 +96,8 @@ pub(super) fn delete(namespace: &Path, interface: &str) -> io::Result<()> {
 
 /// Creates or repairs the bridge and its rules, and returns its address.
 fn create(host: &Links, configured: Option<Ipv4Net>) -> io::Result<Ipv4Net> {
+    static FIREWALLD: Once = Once::new();
+    FIREWALLD.call_once(|| drop(std::thread::Builder::new().spawn(check_firewalld)));
     let firewall = Firewall::lock()?;
     let subnet = match (host.address(INTERFACE)?, configured) {
         (Some(current), Some(configured)) if current != with_gateway(configured) => {

@@ -8,9 +8,14 @@ use serde_json::{Value, json};
 
 use super::attachment::{Attachment, Mapped};
 use super::config::{Network, maps_ports};
+use super::plugin::PluginError;
 use super::remap::PAUSE;
 use super::{LOOPBACK, Networks, attachments, bridge, lock};
 use crate::container::namespaces;
+
+/// After this many retries the delay doubles, up to about five minutes.
+const PROMPT_RETRIES: u32 = 3;
+const DOUBLINGS_MAX: u32 = 6;
 
 impl Networks {
     /// Detaches a terminated container.
@@ -40,13 +45,18 @@ impl Networks {
     fn undo(&self, id: &str) -> Result<(), String> {
         self.ports.untrack(id);
         let result = if self.directory_of(id).exists() { self.detach(id) } else { Ok(()) };
+        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         if self.directory_of(id).exists() {
+            let count = failures.entry(id.to_owned()).or_default();
+            let delay = PAUSE * 2_u32.pow(count.saturating_sub(PROMPT_RETRIES).min(DOUBLINGS_MAX));
+            *count = count.saturating_add(1);
             let (this, id) = (self.clone(), id.to_owned());
             tokio::spawn(async move {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(delay).await;
                 tokio::task::spawn_blocking(move || this.undo_partial(&id));
             });
         } else {
+            failures.remove(id);
             self.ports.unmap(id);
         }
         result
@@ -73,7 +83,18 @@ impl Networks {
                 Err(_) => {}
             }
         }
-        let errors = joined.iter().filter_map(|attachment| attachment.remove(context).err());
+        if joined.iter().all(|it| it.ports().is_empty() || !it.network.maps_ports()) {
+            // The host ports can be reused even if the addresses cannot be released yet.
+            self.ports.unmap(id);
+        }
+        let errors = joined.iter().filter_map(|attachment| {
+            // After a successful ADD, giving up would leak the address.
+            let error = attachment.remove(context).err()?;
+            Some(PluginError {
+                is_transient: error.is_transient || !attachment.result.is_null(),
+                ..error
+            })
+        });
         let error = errors.min_by_key(|error| !error.is_transient);
         if let Some(error) = error.as_ref().filter(|error| error.is_transient) {
             return Err(error.message.clone());
@@ -82,7 +103,7 @@ impl Networks {
             umount2(&namespace, MntFlags::MNT_DETACH)
                 .map_err(|error| format!("cannot release the network namespace: {error}"))?;
         }
-        // Any other error is permanent.
+        // A plugin whose ADD failed may never be able to run DEL.
         fs::remove_dir_all(&directory).map_err(|error| error.to_string())?;
         error.map_or(Ok(()), |error| Err(error.message))
     }

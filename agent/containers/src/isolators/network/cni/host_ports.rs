@@ -4,6 +4,8 @@
 //! follow, because the older of two mappings would receive all traffic.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::time::Duration;
 
 use agent_model::allocation::Ranges;
@@ -21,6 +23,26 @@ pub(super) type Ports = BTreeSet<Port>;
 
 pub(super) fn port_of(mapping: &v1::network_info::PortMapping) -> Port {
     (mapping.host_port, mapping.protocol.as_deref().unwrap_or("tcp").to_lowercase())
+}
+
+/// Fails if a host program has bound the port, because a mapping would take over its traffic.
+pub(super) fn check_unused(
+    (number, protocol): &Port,
+    address: Option<Ipv4Addr>,
+) -> Result<(), String> {
+    let address = (address.unwrap_or(Ipv4Addr::UNSPECIFIED), u16::try_from(*number).unwrap_or(0));
+    let bound = match protocol.as_str() {
+        "tcp" => TcpListener::bind(address).map(drop),
+        "udp" => UdpSocket::bind(address).map(drop),
+        _ => Ok(()),
+    };
+    match bound.map_err(|error| error.kind()) {
+        Err(ErrorKind::AddrInUse) => Err(format!("port {number} is in use on the agent's host")),
+        Err(ErrorKind::AddrNotAvailable) => {
+            Err(format!("{} is not an address of the agent's host", address.0))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn is_among(ranges: &Ranges, (number, _): &Port) -> bool {

@@ -13,11 +13,13 @@ mod plugin;
 mod port_mapper;
 mod remap;
 
+use std::collections::BTreeMap;
 use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, File};
 use std::io;
 use std::iter::successors;
 use std::net::IpAddr;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -62,6 +64,8 @@ pub(crate) struct Networks {
     /// See [`Self::container_lock`].
     locks: Arc<Mutex<HashMap<String, Weak<Mutex<()>>>>>,
     ports: Arc<HostPorts>,
+    /// The number of failed detachments of each container.
+    failures: Arc<Mutex<HashMap<String, u32>>>,
     /// Cancelled once the orphans of a previous agent process are detached.
     recovered: CancellationToken,
 }
@@ -77,6 +81,7 @@ impl Networks {
             flags: Arc::new(flags.clone()),
             locks: Arc::default(),
             ports: Arc::default(),
+            failures: Arc::default(),
             recovered: CancellationToken::new(),
         })
     }
@@ -121,7 +126,7 @@ impl Networks {
         id: &str,
         requested: &[&v1::NetworkInfo],
         name: &str,
-        is_docker: bool,
+        container: &Container,
     ) -> Result<(), String> {
         let container_lock = self.container_lock(id);
         let _guard = container_lock.lock().unwrap_or_else(PoisonError::into_inner);
@@ -133,7 +138,7 @@ impl Networks {
         if self.directory_of(id).exists() {
             return Err("CNI cleanup of a previous attachment is still pending".to_owned());
         }
-        let joined = self.attach_all(id, requested, name, is_docker);
+        let joined = self.attach_all(id, requested, name, container);
         // Cleans up now: an executor may keep running with tasks that have their own networks.
         if joined.is_ok() {
             self.track(id);
@@ -148,7 +153,7 @@ impl Networks {
         id: &str,
         requested: &[&v1::NetworkInfo],
         name: &str,
-        is_docker: bool,
+        container: &Container,
     ) -> Result<(), String> {
         let directory = self.directory_of(id);
         let namespace = directory.join("ns");
@@ -157,10 +162,11 @@ impl Networks {
             .map_err(|error| format!("cannot create a network namespace: {error}"))?;
         let lock = lock(&directory)?;
         let context = self.context(id, &namespace, &lock);
+        let addresses = &container.docker.host_addresses;
         let loopback = json!({ "type": LOOPBACK_PLUGIN });
         let (network_name, version) = (LOOPBACK.to_owned(), "0.4.0".to_owned());
         let network = Network { name: network_name, version, plugins: vec![loopback] };
-        attach(context, &directory, LOOPBACK, network, &v1::NetworkInfo::default())?;
+        attach(context, &directory, LOOPBACK, network, &v1::NetworkInfo::default(), addresses)?;
         let (mut hosts, mut attached) = (String::new(), Vec::new());
         let mut named = BTreeSet::new();
         for (number, info) in requested.iter().enumerate() {
@@ -175,8 +181,15 @@ impl Networks {
             if !info.port_mappings.is_empty() && !network.maps_ports() {
                 return Err(format!("network '{}' does not support port mappings", info.name()));
             }
-            info.port_mappings.iter().try_for_each(|it| self.ports.take(id, port_of(it)))?;
-            let joined = attach(context, &directory, &format!("eth{number}"), network, info)?;
+            for mapping in &info.port_mappings {
+                self.ports.take(id, port_of(mapping))?;
+                host_ports::check_unused(
+                    &port_of(mapping),
+                    addresses.get(&mapping.host_port).copied(),
+                )?;
+            }
+            let joined =
+                attach(context, &directory, &format!("eth{number}"), network, info, addresses)?;
             hosts.extend(joined.addresses().iter().map(|address| format!("{address} {name}\n")));
             attached.push(joined);
         }
@@ -184,7 +197,7 @@ impl Networks {
             write_atomically(&directory.join(file), text.as_bytes())
                 .map_err(|error| format!("cannot write {file}: {error}"))
         };
-        write("resolv.conf", &resolver::format(&self.dns(&attached, is_docker)))?;
+        write("resolv.conf", &resolver::format(&self.dns(&attached, container.is_docker())))?;
         write("hosts", &format!("127.0.0.1 localhost\n::1 localhost\n{hosts}"))
     }
 
@@ -253,12 +266,15 @@ impl Isolator for Networks {
         let (known, unknown): (Vec<_>, Vec<_>) = joined.into_iter().partition(is_known);
         let (complete, partial): (Vec<_>, Vec<_>) =
             known.into_iter().partition(|id| self.has_joined(id));
-        for id in complete {
-            self.track(&id);
+        for id in &complete {
+            self.track(id);
         }
         let this = self.clone();
         // Plugins can be slow.
         tokio::task::spawn_blocking(move || {
+            for id in complete {
+                this.restore_rules(&id);
+            }
             for id in unknown {
                 if let Err(error) = this.leave(&id) {
                     tracing::warn!(
@@ -312,8 +328,7 @@ impl Isolator for Networks {
         let directory = if let Some((id, requested)) = container.networks() {
             let name =
                 spec.hostname.get_or_insert_with(|| container_id::own(id).to_owned()).clone();
-            self.join(id, &requested, &name, container.is_docker())
-                .map_err(IsolateError::Refused)?;
+            self.join(id, &requested, &name, container).map_err(IsolateError::Refused)?;
             self.directory_of(id)
         } else {
             let host = container.running_parent.as_ref().and_then(|_| self.found(&container.id));
@@ -379,14 +394,13 @@ fn attach(
     interface: &str,
     network: Network,
     info: &v1::NetworkInfo,
+    host_addresses: &BTreeMap<u32, Ipv4Addr>,
 ) -> Result<Attachment, String> {
     let ports = info.port_mappings.iter().map(|mapping| {
         let (port, protocol) = port_of(mapping);
-        json!({
-            "hostPort": port,
-            "containerPort": mapping.container_port,
-            "protocol": protocol,
-        })
+        let mut entry = json!({ "hostPort": port, "containerPort": mapping.container_port, "protocol": protocol });
+if let Some(address) = host_addresses.get(&port) { entry["hostIP"] = json!(address); }
+entry
     });
     let mut attachment = Attachment {
         network,

@@ -37,6 +37,10 @@ pub(super) fn add(config: &Value, owner: &str, addresses: &[IpAddr]) -> io::Resu
     for mapping in mappings(config) {
         let (host_port, container_port) =
             (port(&mapping["hostPort"])?, port(&mapping["containerPort"])?);
+        let destination = match &mapping["hostIP"] {
+            Value::Null => destination.to_owned(),
+            address => format!("-d {} ", word(address)?),
+        };
         let matches =
             format!("{destination}-p {} --dport {host_port}", word(&mapping["protocol"])?);
         for device in config["excludeDevices"].as_array().into_iter().flatten() {

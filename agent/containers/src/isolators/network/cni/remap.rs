@@ -37,6 +37,29 @@ impl Networks {
         });
     }
 
+    /// Restores the firewall rules of a recovered container.
+    pub(super) fn restore_rules(&self, id: &str) {
+        let container_lock = self.container_lock(id);
+        let _guard = container_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        if !self.has_joined(id) {
+            return;
+        }
+        let directory = self.directory_of(id);
+        let restored = lock(&directory).and_then(|lock| {
+            let namespace = directory.join("ns");
+            attachments(&directory)
+                .iter()
+                .try_for_each(|it| it.restore_rules(self.context(id, &namespace, &lock)))
+        });
+        if let Err(error) = restored {
+            tracing::warn!(
+                container_id = id,
+                error,
+                "cannot restore the container's firewall rules"
+            );
+        }
+    }
+
     fn remap(&self, id: &str) -> Result<(), String> {
         let container_lock = self.container_lock(id);
         let _guard = container_lock.lock().unwrap_or_else(PoisonError::into_inner);

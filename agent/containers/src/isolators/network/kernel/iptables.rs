@@ -3,17 +3,22 @@
 //! The rules are in chains named `MESOLITH-<built-in chain>`, which all agents of a host share. Each has a comment
 //! that identifies its owner, so it can be deleted without any other record.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::time::Duration;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
 /// Serializes the changes of all agents on the host.
 const LOCK_FILE: &str = "/run/mesolith-network.lock";
+
+const RESTORE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The table and name of a built-in chain.
 type Hook = (&'static str, &'static str);
@@ -73,10 +78,35 @@ impl Firewall {
         Ok(Self { lock })
     }
 
-    /// Replaces the rules of an owner in the calling thread's network namespace, atomically for each table.
+    /// Replaces the host rules of an owner, atomically for each table. They are restored if a firewall reload deletes them.
     pub(crate) fn replace(&self, owner: &str, rules: &[Rule]) -> io::Result<()> {
-        let saved = run(&mut Command::new(program("iptables-save")?))?;
-        let script = changes(&saved, owner, rules);
+        static RESTORER: Once = Once::new();
+        RESTORER.call_once(|| drop(std::thread::Builder::new().spawn(restore_periodically)));
+        installed().remove(owner);
+        self.replace_here(owner, rules)?;
+        if !rules.is_empty() {
+            installed().insert(owner.to_owned(), rules.to_vec());
+        }
+        Ok(())
+    }
+
+    /// Restores the rules of each owner that has lost some.
+    fn restore(&self) -> io::Result<()> {
+        let (all, saved) = (installed().clone(), save()?);
+        for (owner, rules) in all {
+            let has_jump =
+                |rule: &Rule| saved.contains(&format!("-A {0} -j MESOLITH-{0}", rule.hook.1));
+            if saved.matches(&label(&owner)).count() < rules.len() || !rules.iter().all(has_jump) {
+                tracing::warn!(owner, "restoring deleted firewall rules");
+                self.replace_here(&owner, &rules)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the rules of an owner in the calling thread's network namespace, once.
+    pub(crate) fn replace_here(&self, owner: &str, rules: &[Rule]) -> io::Result<()> {
+        let script = changes(&save()?, owner, rules);
         if script.is_empty() {
             return Ok(());
         }
@@ -95,6 +125,33 @@ impl Drop for Firewall {
     }
 }
 
+/// Locks the host rules that this process has installed, by owner. They change only under the [`Firewall`] lock.
+fn installed() -> MutexGuard<'static, BTreeMap<String, Vec<Rule>>> {
+    static INSTALLED: Mutex<BTreeMap<String, Vec<Rule>>> = Mutex::new(BTreeMap::new());
+    INSTALLED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn restore_periodically() {
+    loop {
+        std::thread::sleep(RESTORE_INTERVAL);
+        if installed().is_empty() {
+            continue;
+        }
+        if let Err(error) = Firewall::lock().and_then(|firewall| firewall.restore()) {
+            tracing::warn!(%error, "cannot restore firewall rules");
+        }
+    }
+}
+
+fn save() -> io::Result<String> {
+    run(&mut Command::new(program("iptables-save")?))
+}
+
+/// Returns the start of the comments of an owner's rules.
+fn label(owner: &str) -> String {
+    format!("mesolith-{}", fingerprint(owner))
+}
+
 /// Fails if iptables is not installed.
 pub(crate) fn check() -> io::Result<()> {
     program("iptables-restore").map(drop)
@@ -102,7 +159,7 @@ pub(crate) fn check() -> io::Result<()> {
 
 /// Builds the `iptables-restore` script that turns the `saved` rules of an owner into `rules`.
 fn changes(saved: &str, owner: &str, rules: &[Rule]) -> String {
-    let owner = format!("mesolith-{}", fingerprint(owner));
+    let owner = label(owner);
     let comment = format!("{owner}-{}", fingerprint(&format!("{rules:?}")));
     let mut script = String::new();
     for table in ["raw", "filter", "nat"] {

@@ -46,7 +46,7 @@ impl Link {
             host.claim_address(&veth, Ipv4AddrRange::new(GATEWAY, LAST_ADDRESS).skip(1))?;
         let (transit, host_end) =
             claimed.ok_or_else(|| io::Error::other("no transit address is free"))?;
-        Firewall::lock()?.replace(PREFIX, &shared_rules())?;
+
         host.add_address(&host_end, GATEWAY, transit.into())?;
         enable_translation(&host_end)?;
         sysctl("ipv4/ip_forward", "1")?;
@@ -104,7 +104,7 @@ impl Link {
         rules.extend(to_host.iter().map(|it| {
             Rule::new("nat", "OUTPUT", format!("{it} -j DNAT --to-destination {GATEWAY}"))
         }));
-        Firewall::lock()?.replace(PREFIX, &rules)
+        Firewall::lock()?.replace_here(PREFIX, &rules)
     }
 
     /// Forwards exactly these ports of the host to the container.
@@ -146,7 +146,10 @@ impl Link {
             ));
         }
         rules.push(to_host("", agent));
-        Firewall::lock()?.replace(owner, &rules)?;
+        let firewall = Firewall::lock()?;
+        firewall.replace(PREFIX, &shared_rules())?;
+        firewall.replace(owner, &rules)?;
+        drop(firewall);
         self.flush_flows();
         conntrack::flush_host_ports(ports);
         Ok(())

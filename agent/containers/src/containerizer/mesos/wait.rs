@@ -1,0 +1,71 @@
+//! Waits for a container to terminate, and determines the cause.
+
+use std::time::Duration;
+
+use agent_model::container_id;
+use agent_model::exit::{Exit, Limitation, LimitedResource};
+use futures::StreamExt;
+
+use futures::stream::FuturesUnordered;
+
+use super::Components;
+
+impl Components {
+    /// Waits for the container's exit, and kills it if it exceeds a limit.
+    pub(super) async fn wait(&self, container_id: &str) -> Exit {
+        let (mut end, directory) =
+            (self.launcher.wait(container_id), self.launcher.directory(container_id));
+        let isolators = || self.isolation.isolators.iter();
+        let watched = isolators().filter_map(|isolator| isolator.watch(container_id));
+        let mut watched: FuturesUnordered<_> =
+            watched.chain([self.failed_updates.watch(container_id)]).collect();
+        let fatal = async {
+            while let Some(limitation) = watched.next().await {
+                if !self.is_survivable(container_id, &limitation) {
+                    return Some(limitation);
+                }
+                tracing::warn!(container_id, "a process was OOM-killed: {}", limitation.message);
+            }
+            None
+        };
+        let (mut exit, observed) = tokio::select! {
+            biased;
+            exit = &mut end => (exit, None),
+            Some(limitation) = fatal => {
+                if let Err(error) = directory.record_limitation(&limitation) {
+                    tracing::warn!(container_id, %error, "cannot persist container limitation");
+                }
+                self.kill(container_id, Duration::ZERO);
+                (end.await, Some(limitation))
+            }
+        };
+        let has_failed = exit.killed.is_none() && exit.status != Some(0);
+        // A limit may have been exceeded unobserved, while the agent was down or before it reacted.
+        let unobserved = || {
+            let mut exceeded =
+                isolators().filter_map(|isolator| isolator.exceeded_limit(container_id));
+            exceeded.find(|limitation| has_failed || !self.is_survivable(container_id, limitation))
+        };
+        exit.limitation =
+            observed.or_else(unobserved).or_else(|| directory.limitation().ok().flatten());
+        if exit.failure.is_none() && exit.status != Some(0) {
+            exit.failure = isolators().find_map(|isolator| isolator.explain_failure(container_id));
+            if let Some(cause) = &exit.failure {
+                tracing::warn!(container_id, "{cause}");
+            }
+        }
+        exit
+    }
+
+    /// Returns whether this is an OOM kill in a top-level DOCKER container. As under Docker, its program decides
+    /// whether to continue.
+    fn is_survivable(&self, container_id: &str, limitation: &Limitation) -> bool {
+        matches!(limitation.resource, LimitedResource::Memory { .. })
+            && container_id::parent(container_id).is_none()
+            && self
+                .launcher
+                .directory(container_id)
+                .read_spec()
+                .is_ok_and(|spec| spec.docker.is_some())
+    }
+}

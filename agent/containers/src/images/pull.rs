@@ -1,0 +1,189 @@
+//! Gets an image from the store, a loaded archive, a local directory or a registry.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use agent_config::image_reference::Reference;
+use agent_config::images::DockerConfig;
+use agent_config::registry_auth::Logins;
+use agent_model::error_text::error_chain;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio_util::sync::CancellationToken;
+
+use super::store::PulledImage;
+use super::{Image, ImageError, ImageRequest, Images, failed, load, local, registry};
+
+const IGNORED_HELPERS: &str = "credential helpers in a task's Docker config are ignored; name them in the agent's --docker-config";
+
+/// One request in progress.
+#[derive(Clone, Copy)]
+struct Pull<'a> {
+    request: ImageRequest<'a>,
+    reference: &'a Reference,
+    container_id: &'a str,
+}
+
+/// The result of contacting an image's source.
+enum Found {
+    /// The stored image is current.
+    Stored(Image),
+    Pulled(PulledImage),
+}
+
+impl Images {
+    /// Returns the requested image from the store if allowed, and pulls it otherwise.
+    pub async fn get(
+        &self,
+        request: ImageRequest<'_>,
+        container_id: &str,
+    ) -> Result<Image, ImageError> {
+        let reference = Reference::parse(request.name)
+            .ok_or_else(|| ImageError::Name(request.name.to_owned()))?;
+        let pull = Pull { request, reference: &reference, container_id };
+        match Box::pin(self.get_once(pull)).await {
+            Err(ImageError::Io { source, .. } | ImageError::Layer { source, .. })
+                if source.kind() == ErrorKind::StorageFull && self.reclaim(|| false).await =>
+            {
+                Box::pin(self.get_once(pull)).await
+            }
+            result => result,
+        }
+    }
+
+    /// Returns whether a request can be served without a pull, and reserves the image if so.
+    pub(crate) fn is_cached(&self, request: ImageRequest<'_>, container_id: &str) -> bool {
+        let reference = Reference::parse(request.name).filter(|_| request.may_be_cached);
+        reference.is_some_and(|it| self.cached(&self.name_file(&it), container_id).is_some())
+    }
+
+    fn name_file(&self, reference: &Reference) -> PathBuf {
+        self.directory.join("names").join(reference.file_name())
+    }
+
+    async fn get_once(&self, pull: Pull<'_>) -> Result<Image, ImageError> {
+        let name_file = self.name_file(pull.reference);
+        let cached = || {
+            pull.request.may_be_cached.then(|| self.cached(&name_file, pull.container_id)).flatten()
+        };
+        if let Some(image) = cached() {
+            return Ok(image);
+        }
+        let permit = self.fetching.wait(pull.reference.file_name()).await;
+        if let Some(image) = cached() {
+            return Ok(image);
+        }
+        let partial = self.partial();
+        for directory in [&partial.directory, &self.layers(), &self.directory.join("names")] {
+            fs::create_dir_all(directory).map_err(failed("create", directory))?;
+        }
+        let pulled = match self.find(pull, &partial.directory).await? {
+            Found::Stored(image) => return Ok(image),
+            Found::Pulled(pulled) => pulled,
+        };
+        let permits: [Option<OwnedSemaphorePermit>; 2] =
+            [permit, Arc::clone(&self.unpacking).acquire_owned().await.ok()];
+        let (this, cancelled) = (self.clone(), CancellationToken::new());
+        let _cancel_on_drop = cancelled.clone().drop_guard();
+        let container_id = pull.container_id.to_owned();
+        let stored = tokio::task::spawn_blocking(move || {
+            let (_permits, partial) = (permits, partial);
+            this.keep(&pulled, &container_id, (&name_file, &partial.directory), &cancelled)
+        });
+        stored.await.map_err(|error| ImageError::Fetch(error.to_string()))?
+    }
+
+    async fn find(&self, pull: Pull<'_>, partial: &Path) -> Result<Found, ImageError> {
+        let Pull { request, reference, .. } = pull;
+        let loaded = load::archive_path(&self.directory, reference);
+        if request.may_be_cached && loaded.exists() {
+            return local::read_archive(&loaded, Some(reference)).map(Found::Pulled);
+        }
+        let default = &self.flags.docker_registry;
+        // As in Mesos, a directory does not restrict DOCKER containers that name a registry.
+        let may_pull = request.is_for_docker && reference.registry.is_some();
+        if default.starts_with('/') {
+            match local::find(Path::new(default), reference) {
+                Err(_) if may_pull => {}
+                found => return found.map(Found::Pulled),
+            }
+        }
+        let (logins, has_helpers) = self.logins(request.logins)?;
+        let is_official = !reference.repository.contains('/');
+        let prefix = if is_official { "library/" } else { "" };
+        let on_mirror = Reference {
+            registry: None,
+            repository: format!("{prefix}{}", reference.repository),
+            version: reference.version.clone(),
+        };
+        let is_on_hub = registry::is_docker_hub(reference.registry.as_deref().unwrap_or(default));
+        for mirror in self.mirrors.iter().filter(|_| is_on_hub) {
+            match self.pull_from(mirror, &on_mirror, logins.clone(), pull, partial).await {
+                Err(error) => {
+                    tracing::warn!(mirror, error = error_chain(&error), "cannot pull from a mirror")
+                }
+                found => return found,
+            }
+        }
+        let mut found = self.pull_from(default, reference, logins.clone(), pull, partial).await;
+        // The default registry may itself be a mirror.
+        if matches!(found, Err(ImageError::Closed(_)))
+            && is_official
+            && !is_on_hub
+            && reference.registry.is_none()
+        {
+            found = self.pull_from(default, &on_mirror, logins, pull, partial).await.or(found);
+        }
+        match found {
+            Err(ImageError::Closed(why)) if has_helpers => {
+                Err(ImageError::Closed(format!("{why}; {IGNORED_HELPERS}")))
+            }
+            found => found,
+        }
+    }
+
+    /// Pulls `reference`, from the registry `default` unless it names its own.
+    async fn pull_from(
+        &self,
+        default: &str,
+        reference: &Reference,
+        logins: Logins,
+        pull: Pull<'_>,
+        partial: &Path,
+    ) -> Result<Found, ImageError> {
+        let session =
+            Box::pin(registry::Session::open(&self.flags, default, reference, logins, &self.web))
+                .await?;
+        let name_file = self.name_file(pull.reference);
+        let stored = fs::read(&name_file)
+            .ok()
+            .and_then(|it| serde_json::from_slice::<Image>(&it).ok()?.manifest_digest);
+        if let Some(digest) = stored
+            && Box::pin(session.resolves_to(&reference.version, &digest)).await
+            && let Some(image) = self.cached(&name_file, pull.container_id)
+        {
+            return Ok(Found::Stored(image));
+        }
+        let missing = |digests: &[String]| self.missing(digests, pull.container_id);
+        Box::pin(registry::fetch(&session, &reference.version, partial, missing))
+            .await
+            .map(Found::Pulled)
+    }
+
+    /// Merges the request's credentials over the agent's, and returns whether the request names credential helpers.
+    fn logins(&self, requested: Option<&[u8]>) -> Result<(Logins, bool), ImageError> {
+        let parse = |text: &[u8]| Logins::parse(text).map_err(ImageError::Logins);
+        let own = match &self.flags.docker_config {
+            Some(DockerConfig::File(file)) => {
+                parse(&fs::read(file).map_err(failed("read", file))?)?
+            }
+            Some(DockerConfig::Text(logins)) => logins.clone(),
+            None => Logins::default(),
+        };
+        let text = String::from_utf8_lossy(requested.unwrap_or_default());
+        let has_helpers =
+            ["\"credsStore\"", "\"credHelpers\""].iter().any(|key| text.contains(key));
+        Ok((own.with(requested.map(parse).transpose()?.unwrap_or_default()), has_helpers))
+    }
+}
