@@ -2,7 +2,8 @@
 
 use imbl::OrdMap;
 
-/// What is not there yet begins as the default. `OrdMap::entry` does the same, and looks for the key twice or three times.
+/// Modifies the entry at `key`, inserting the default if it is missing. `OrdMap::entry` would look the key up two or
+/// three times.
 pub(crate) fn alter<K: Ord + Clone, V: Clone + Default, R>(
     map: &mut OrdMap<K, V>,
     key: &K,

@@ -3,7 +3,7 @@
 use imbl::ordmap::{self, OrdMap};
 use imbl::ordset::{self, OrdSet};
 
-/// Something that is not the same before and after; on one of the sides it may be missing.
+/// A map entry that was added, modified or removed.
 #[derive(Debug)]
 pub(crate) struct Changed<'a, K, V> {
     pub(crate) key: &'a K,
@@ -11,7 +11,7 @@ pub(crate) struct Changed<'a, K, V> {
     pub(crate) after: Option<&'a V>,
 }
 
-/// In the order of the keys.
+/// Returns the changed entries in key order.
 pub(crate) fn changes<'a, K: Ord, V: PartialEq>(
     before: &'a OrdMap<K, V>,
     after: &'a OrdMap<K, V>,
@@ -25,7 +25,7 @@ pub(crate) fn changes<'a, K: Ord, V: PartialEq>(
     })
 }
 
-/// What is in one of two sets only. One that is missing is empty.
+/// Returns the symmetric difference of two sets. A missing set is empty.
 pub(crate) fn moved<'a, T: Ord>(
     before: Option<&'a OrdSet<T>>,
     after: Option<&'a OrdSet<T>>,

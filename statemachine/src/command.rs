@@ -6,28 +6,28 @@ use crate::draft::{Decision, Draft, Reply};
 use crate::rejection::Rejection;
 use crate::state::State;
 
-/// Decides one command: checks first, records after.
+/// Validates a command, then records its events.
 pub(crate) trait Decide {
-    /// Records what happens on `draft`.
+    /// Records the command's events in `draft`.
     ///
     /// # Errors
-    /// The refusal; nothing has been recorded then.
+    /// Returns the rejection, in which case no event has been recorded.
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection>;
 }
 
 macro_rules! commands {
     ($($(#[$doc:meta])* $name:ident($path:path)),* $(,)?) => {
-        /// Something asked of the cluster. Never stored: what comes of it is.
+        /// An input to the state machine. Only the resulting events are stored.
         #[derive(Clone, Debug, PartialEq)]
         pub enum Command {
             $($(#[$doc])* $name($path),)*
         }
 
         impl Command {
-            /// The names of all.
+            /// The names of all commands.
             pub const NAMES: &[&str] = &[$(stringify!($name),)*];
 
-            /// Its name.
+            /// Returns the command's name.
             pub fn name(&self) -> &'static str {
                 match self {
                     $(Self::$name(_) => stringify!($name),)*
@@ -54,85 +54,85 @@ commands! {
     Lead(crate::cluster::Lead),
     /// Every master supports a higher feature level.
     RaiseFeatureLevel(crate::cluster::RaiseFeatureLevel),
-    /// Time has passed.
+    /// Fires expired deadlines.
     Tick(crate::cluster::Tick),
-    /// Roles are to weigh something else.
+    /// An operator updates role weights.
     Weigh(crate::cluster::Weigh),
-    /// Roles are to be guaranteed, and limited to, something else.
+    /// An operator updates quotas.
     SetQuotas(crate::quota::SetQuotas),
     /// A framework subscribes, for the first time or again.
     Subscribe(crate::framework::Subscribe),
     /// A scheduler's stream has ended.
     DisconnectFramework(crate::framework::Disconnect),
-    /// A framework changes what it says of itself.
+    /// A framework updates its `FrameworkInfo`.
     UpdateFramework(crate::framework::Update),
-    /// A framework ends.
+    /// A framework is torn down.
     Teardown(crate::framework::Teardown),
-    /// An agent runs nothing of a framework any more.
+    /// An agent reports that a removed framework's containers have stopped.
     FrameworkStopped(crate::framework::Stopped),
-    /// A framework wants no offers for some roles.
+    /// A framework suppresses offers for some roles.
     Suppress(crate::framework::Suppress),
-    /// A framework wants offers again.
+    /// A framework revives offers.
     Revive(crate::framework::Revive),
-    /// An agent opens a stream, for the first time or again.
+    /// An agent registers or re-registers.
     RegisterAgent(crate::agent::Register),
     /// An agent with an id connects, and may be ahead of the journal.
     AdmitAgent(crate::adoption::AdmitAgent),
     /// An agent's stream has ended.
     DisconnectAgent(crate::agent::Disconnect),
-    /// An agent leaves for good.
+    /// An agent unregisters.
     UnregisterAgent(crate::agent::Unregister),
-    /// An agent would lend out more or less, revocably.
+    /// An agent updates its oversubscription estimate.
     Oversubscribe(crate::agent::Oversubscribe),
-    /// An operator declares an agent lost for good.
+    /// An operator marks an agent gone.
     MarkAgentGone(crate::agent::MarkGone),
-    /// An operator gives up agents that are held back.
+    /// An operator marks deferred agents unreachable.
     GiveUpAgents(crate::agent::GiveUp),
-    /// An operator wants nothing of an agent offered.
+    /// An operator deactivates an agent.
     DeactivateAgent(crate::agent::Deactivate),
-    /// An operator wants an agent offered again.
+    /// An operator reactivates an agent.
     ReactivateAgent(crate::agent::Reactivate),
-    /// An operator wants an agent emptied.
+    /// An operator drains an agent.
     DrainAgent(crate::agent::DrainAgent),
-    /// An operator's call, which may come again, or too late.
+    /// An idempotent or conditional operator call.
     Guarded(crate::guard::Guarded),
-    /// An operator says which machines will be out of service.
+    /// An operator replaces the maintenance schedule.
     UpdateMaintenanceSchedule(crate::maintenance::UpdateSchedule),
-    /// Machines go out of service.
+    /// An operator takes machines down for maintenance.
     StartMaintenance(crate::maintenance::StartMaintenance),
-    /// Machines are in service again.
+    /// An operator brings machines back up.
     StopMaintenance(crate::maintenance::StopMaintenance),
-    /// A framework says whether it will give resources back.
+    /// A framework accepts or declines inverse offers.
     AnswerInverseOffers(crate::maintenance::AnswerInverseOffers),
-    /// Free resources are to be offered.
+    /// Runs an allocation cycle.
     Allocate(crate::allocator::Allocate),
     /// An allocator module proposes offers.
     ProposeOffers(crate::allocator::ProposeOffers),
-    /// A framework takes offers.
+    /// A framework accepts offers.
     Accept(crate::offer::Accept),
-    /// A framework refuses offers.
+    /// A framework declines offers.
     Decline(crate::offer::Decline),
-    /// An operator converts an agent's resources.
+    /// An operator changes an agent's reservations or volumes.
     Operate(crate::operation::Operate),
-    /// An agent has done as it was told.
+    /// An agent confirms that it has applied operations.
     Confirm(crate::operation::Confirm),
-    /// A framework knows of an operation's end.
+    /// A framework acknowledges an operation status update.
     AcknowledgeOperation(crate::operation::Acknowledge),
-    /// A framework asks what has become of operations.
+    /// A framework reconciles operations.
     ReconcileOperations(crate::operation::Reconcile),
-    /// Ends of operations are told again to those who do not acknowledge them.
+    /// Resends unacknowledged operation status updates.
     RetellOperations(crate::operation::Retell),
     /// An agent reports a task's status.
     Update(crate::task::Update),
-    /// A framework has received a status.
+    /// A framework acknowledges a task status update.
     Acknowledge(crate::task::Acknowledge),
-    /// A framework wants a task dead.
+    /// A framework kills a task.
     Kill(crate::task::Kill),
-    /// A framework asks what has become of tasks.
+    /// A framework reconciles tasks.
     Reconcile(crate::task::Reconcile),
-    /// A framework wants an executor gone.
+    /// A framework shuts down an executor.
     ShutdownExecutor(crate::task::ShutdownExecutor),
-    /// An agent reports an executor's end.
+    /// An agent reports that an executor has exited.
     ExecutorExited(crate::task::ExecutorExited),
     /// A framework's message to an executor.
     MessageExecutor(crate::task::MessageExecutor),
@@ -141,7 +141,8 @@ commands! {
 }
 
 impl Command {
-    /// The name that its events have as their cause: that of what is asked for, whatever the conditions.
+    /// Returns the name recorded as the cause of the command's events. A guarded command has the name of the inner
+    /// command.
     pub fn cause(&self) -> &'static str {
         if matches!(self, Self::AdmitAgent(_)) {
             return "RegisterAgent";
@@ -150,14 +151,14 @@ impl Command {
     }
 }
 
-/// Decides `command`: on success its events are folded into `state` already, and `state` is what
-/// the next command is decided on. Pure: all that is not in the arguments does not exist.
+/// Decides `command` and applies the resulting events to `state`, on which the next command is then decided. The result
+/// depends only on the arguments.
 ///
 /// # Errors
-/// The refusal; `state` is then as it was.
+/// Returns the rejection, in which case `state` is unchanged.
 ///
 /// # Panics
-/// If a command's own code records before it refuses: a fault of this crate, whatever the input.
+/// Panics if a command records an event before it is rejected, which would be a bug in this crate.
 pub fn decide(
     state: &mut State,
     context: &Context,

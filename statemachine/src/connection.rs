@@ -8,38 +8,38 @@ use crate::time::Time;
 /// The connection of a framework or agent to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Connection {
-    /// There is one, of this name.
+    /// The peer is connected on this session.
     #[serde(rename = "c")]
     Connected(Session),
-    /// The leader has changed and the peer has not come back yet. Nothing is taken from it until
-    /// `until`: its offers stand, launches for it are accepted and delivered when it is back.
+    /// The leader has changed and the peer has not reconnected yet. Until `until`, its offers remain valid, and
+    /// launches are accepted and delivered when it reconnects.
     #[serde(rename = "w")]
     Awaited {
-        /// When waiting ends.
+        /// The deadline for reconnecting.
         #[serde(rename = "u")]
         until: Time,
     },
-    /// It hung up, or did not come back.
+    /// The peer's connection closed, or it did not reconnect in time.
     #[serde(rename = "d")]
     Disconnected {
-        /// When the next thing happens to it: removal of a framework, unreachability of an agent.
+        /// When a framework is removed, or an agent becomes unreachable.
         #[serde(rename = "u")]
         until: Time,
     },
 }
 
 impl Connection {
-    /// Whether a stream to the leader is open.
+    /// Returns whether a stream to the leader is open.
     pub fn is_connected(self) -> bool {
         matches!(self, Self::Connected(_))
     }
 
-    /// Whether it may hold and be given offers.
+    /// Returns whether the peer can have offers.
     pub fn is_active(self) -> bool {
         !matches!(self, Self::Disconnected { .. })
     }
 
-    /// The deadline that runs, if one does.
+    /// Returns the active deadline, if any.
     pub fn deadline(self) -> Option<Time> {
         match self {
             Self::Connected(_) => None,

@@ -6,15 +6,15 @@ use crate::id::Principal;
 use crate::settings::Settings;
 use crate::time::Time;
 
-/// The world as one decision sees it. Made by the leader; the core reads no clock and draws no
-/// random number of its own.
+/// The external inputs of one decision. The leader supplies them, because the state machine has no clock or random
+/// source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Context {
-    /// Now. The leader never lets it run behind the last batch of the journal.
+    /// The current time, never earlier than the journal's last batch.
     pub now: Time,
     /// Fresh randomness for this decision (the allocator's shuffle).
     pub seed: u64,
-    /// On which operator's behalf the command comes, where that is proven.
+    /// The authenticated principal of the command, if any.
     pub principal: Option<Principal>,
     /// The leader's flags.
     pub settings: Arc<Settings>,

@@ -4,25 +4,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{AgentId, FrameworkId, OfferId};
 
-/// Something that a tick does once its time has come.
+/// A timeout that a tick fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Deadline {
-    /// A framework that was awaited after a change of leader counts as disconnected.
+    /// A framework awaited after a leader change becomes disconnected.
     #[serde(rename = "a")]
     FrameworkAbsent(FrameworkId),
     /// A disconnected framework is removed.
     #[serde(rename = "f")]
     FrameworkFailover(FrameworkId),
-    /// A disconnected or awaited agent is unreachable; one that is so already is forgotten.
+    /// A disconnected or awaited agent becomes unreachable. An unreachable agent is pruned.
     #[serde(rename = "r")]
     AgentReregister(AgentId),
-    /// An agent that was marked gone is forgotten.
+    /// A gone agent is pruned.
     #[serde(rename = "g")]
     AgentForgotten(AgentId),
     /// An offer is rescinded.
     #[serde(rename = "o")]
     OfferExpiry(OfferId),
-    /// What has been over for long is forgotten.
+    /// Completed tasks and frameworks are pruned.
     #[serde(rename = "h")]
     HistoryForgotten,
 }

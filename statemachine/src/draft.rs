@@ -9,9 +9,9 @@ use crate::id::{AgentId, EventNumber, FrameworkId};
 use crate::rejection::Rejection;
 use crate::state::State;
 
-/// Where a command records its events. Later parts of a decision see what earlier parts recorded.
+/// Collects a command's events. Later steps of a decision see the effects of earlier events.
 ///
-/// A command that is refused must not have recorded anything: check first, record after.
+/// A rejected command must not have recorded any event, so validation comes first.
 #[derive(Debug)]
 pub struct Draft<'a> {
     state: &'a mut State,
@@ -25,23 +25,23 @@ impl<'a> Draft<'a> {
         Self { state, context, events: Vec::new(), effects: Vec::new() }
     }
 
-    /// The working state, with everything recorded so far.
+    /// Returns the working state, with all recorded events applied.
     pub fn state(&self) -> &State {
         self.state
     }
 
-    /// The world.
+    /// Returns the decision's external inputs.
     pub fn context(&self) -> &'a Context {
         self.context
     }
 
-    /// Records that `event` happened.
+    /// Records an event and applies it to the working state.
     pub fn record(&mut self, event: impl Into<Event>) {
         #[cfg(not(any(test, feature = "testing")))]
-        self.keep(event.into());
+        self.push_event(event.into());
         #[cfg(any(test, feature = "testing"))]
         for event in crate::mutation::recorded(self.state, event.into()) {
-            self.keep(event);
+            self.push_event(event);
         }
     }
 
@@ -60,7 +60,7 @@ impl<'a> Draft<'a> {
         result
     }
 
-    fn keep(&mut self, event: Event) {
+    fn push_event(&mut self, event: Event) {
         let level = self.state.cluster.feature_level;
         assert!(
             event.feature_level() <= level,
@@ -71,22 +71,22 @@ impl<'a> Draft<'a> {
         self.events.push(event);
     }
 
-    /// Sends something that no event stands behind (an answer about the present state).
+    /// Sends a message that has no event, such as a response about the current state.
     pub fn say(&mut self, effect: Effect) {
         self.effects.push(effect);
     }
 
-    /// Tells a framework something about the present state, if it has a stream.
+    /// Sends a message about the current state to a framework, if it is connected.
     pub fn tell(&mut self, framework: FrameworkId, message: FrameworkMessage) {
         self.state.tell(framework, message, &mut self.effects);
     }
 
-    /// Directs an agent to something that is owed already, if it has a stream.
+    /// Sends a directive that follows from the current state to an agent, if it is connected.
     pub fn direct(&mut self, agent: AgentId, directive: Directive) {
         self.state.direct(agent, directive, &mut self.effects);
     }
 
-    /// How many events are recorded so far.
+    /// Returns the number of recorded events.
     pub(crate) fn len(&self) -> usize {
         self.events.len()
     }
@@ -96,30 +96,30 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// What came of a command. The events are already folded into the working state; the effects and
-/// the reply may leave the master once the events, and all decided before them, are committed.
+/// The result of a command. The events have been applied to the working state. The effects and the reply may be sent
+/// only after these and all earlier events are committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// What happened; may be empty.
+    /// The recorded events; may be empty.
     pub events: Vec<Event>,
-    /// What to send.
+    /// The messages to send.
     pub effects: Vec<Effect>,
-    /// What the caller hears.
+    /// The reply to the caller.
     pub reply: Reply,
 }
 
-/// The answer to the caller of a command.
+/// The reply to a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Reply {
-    /// Done.
+    /// The command succeeded.
     #[default]
     Done,
-    /// As much is done as one entry of the journal takes: the same is to be asked again.
+    /// The command filled a journal entry and must be repeated to finish.
     Unfinished,
     /// The framework is subscribed under this number and wire id.
     Subscribed(FrameworkId, Arc<str>),
     /// The agent is registered under this number.
     Registered(AgentId),
-    /// The agent has been told of what was converted by the directive of this number.
+    /// The operation was sent to the agent in the directive with this number.
     Converted(AgentId, EventNumber),
 }

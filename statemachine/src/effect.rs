@@ -17,33 +17,33 @@ use crate::resources::Resources;
 use crate::status::{Status, TaskState, UpdateId};
 use crate::task::{Executor, Task};
 
-/// One message to send. Carries all that its text needs besides the descriptions of frameworks and
-/// agents, which are looked up in the state that the batch left behind.
+/// A message to send. It is self-contained, except that framework and agent descriptions are read from the state after
+/// the batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// To a scheduler's stream; dropped if that stream is gone by then.
+    /// A message to a scheduler; dropped if the session has ended.
     Framework {
-        /// Framework it is for.
+        /// The recipient.
         to: FrameworkId,
-        /// Stream it is for.
+        /// The recipient's session.
         session: Session,
-        /// What to say.
+        /// The message.
         message: FrameworkMessage,
     },
-    /// To an agent's stream; dropped if that stream is gone by then.
+    /// A directive to an agent; dropped if the session has ended.
     Agent {
-        /// Agent it is for.
+        /// The recipient.
         to: AgentId,
-        /// Stream it is for.
+        /// The recipient's session.
         session: Session,
-        /// What to do.
+        /// The directive.
         directive: Directive,
     },
-    /// To every operator stream (semantics 298, 299).
+    /// An event for all subscribed operators.
     Operators(OperatorMessage),
 }
 
-/// What a scheduler hears (v1 `scheduler::Event`).
+/// A message to a scheduler (v1 `scheduler::Event`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FrameworkMessage {
     /// OFFERS.
@@ -67,41 +67,40 @@ pub enum FrameworkMessage {
     },
     /// MESSAGE from an executor.
     Message {
-        /// Where the executor runs.
+        /// The executor's agent.
         agent: AgentId,
         /// The executor.
         executor: ExecutorId,
-        /// What it says.
+        /// The message body.
         data: Bytes,
     },
     /// ERROR with this text; the stream is closed after it.
     Failure(Arc<str>),
-    /// The stream is closed without a word (semantics 78).
+    /// Closes the stream without an event.
     Closed,
 }
 
-/// One status of one task, on its way to a framework.
+/// A task status update for a framework.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskUpdate {
     /// The task.
     pub task: TaskId,
-    /// Where it runs, if it ever did; in an answer, what the framework believed.
+    /// The task's agent, if it has one. In a reconciliation response, the agent that the framework named.
     pub agent: Option<NamedAgent>,
-    /// Its custom executor.
+    /// The task's custom executor.
     pub executor: Option<ExecutorId>,
-    /// What is said.
+    /// The status.
     pub status: Arc<Status>,
 }
 
-/// What an agent is told (`agents.proto`).
+/// A message to an agent (`agents.proto`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Directive {
-    /// Start this task. Numbered by [`Task::launched`]. The executor is there for tasks that have one.
+    /// Launches a task, with its executor if it has one. Numbered by [`Task::launched`].
     Launch(Arc<Task>, Option<Arc<Executor>>),
-    /// Start these tasks together. Numbered by the [`Task::launched`] that they share; there is at least
-    /// one.
+    /// Launches a non-empty task group. Numbered by the [`Task::launched`] that its tasks share.
     LaunchGroup(Vec<Arc<Task>>, Option<Arc<Executor>>),
-    /// Kill a task.
+    /// Kills a task.
     Kill {
         /// The framework.
         framework: FrameworkId,
@@ -109,13 +108,12 @@ pub enum Directive {
         task: TaskId,
         /// An encoded v1 `KillPolicy`; empty for the task's own.
         policy: Bytes,
-        /// The longest grace period that its agent, which is being drained, leaves it, in nanoseconds
-        /// (semantics 237).
+        /// The upper bound on the grace period if the agent is draining, in nanoseconds.
         max_grace_ns: Option<u64>,
     },
-    /// The update is acknowledged: never repeat it.
+    /// Acknowledges an update, so that the agent stops retrying it.
     Acknowledge {
-        /// The framework's wire id (it may be gone).
+        /// The framework's wire id. The framework may have been removed.
         framework: Arc<str>,
         /// The task.
         task: TaskId,
@@ -128,53 +126,53 @@ pub enum Directive {
         framework: FrameworkId,
         /// The executor.
         executor: ExecutorId,
-        /// What it says.
+        /// The message body.
         data: Bytes,
     },
-    /// Shut one executor down.
+    /// Shuts down an executor.
     ShutdownExecutor {
         /// The framework.
         framework: FrameworkId,
         /// The executor.
         executor: ExecutorId,
-        /// Number of the decision.
+        /// The number of the causing event.
         number: EventNumber,
     },
-    /// Kill all that this framework has there, and forget it.
+    /// Kills a framework's tasks and executors, and removes it from the agent.
     ShutdownFramework {
-        /// Its wire id.
+        /// The framework's wire id.
         framework: Arc<str>,
-        /// Number of the decision.
+        /// The number of the causing event.
         number: EventNumber,
     },
-    /// The master believes these tasks run there; those that do not are to be reported dropped.
+    /// Lists tasks that the master has on the agent. The agent reports those that it lacks as dropped.
     Reconcile {
         /// The framework.
         framework: FrameworkId,
         /// Tasks with the state that the master has.
         tasks: Vec<(TaskId, TaskState)>,
     },
-    /// A framework with tasks there is described anew.
+    /// Sends the new `FrameworkInfo` of a framework with tasks on the agent.
     FrameworkChanged(FrameworkId),
-    /// End all that runs there, and itself: the cluster does not count on the agent any more.
+    /// Tells a removed agent to kill its tasks and exit.
     Leave {
-        /// Why, for its log.
+        /// The reason, for the agent's log.
         reason: Rejection,
     },
-    /// It is being emptied, or no more: for those who look at the agent. What it has to end it is told by itself.
+    /// Sends the drain state, which the agent only displays. Kills are sent separately.
     Draining(Option<Drain>),
-    /// All that the agent has now: it makes and removes volumes accordingly.
+    /// Sends the agent's total resources. The agent creates and removes volumes to match.
     Resources {
         /// The new total.
         total: Resources,
-        /// Volumes that it may still have from before they were destroyed.
+        /// Destroyed volumes that the agent may still have.
         destroyed: Destroyed,
-        /// Number of the decision.
+        /// The number of the causing event.
         number: EventNumber,
     },
 }
 
-/// What operator streams hear (v1 `master::Event`).
+/// An event for operator streams (v1 `master::Event`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OperatorMessage {
     /// `TASK_ADDED`.
@@ -185,7 +183,7 @@ pub enum OperatorMessage {
     FrameworkAdded(FrameworkId),
     /// `FRAMEWORK_UPDATED`.
     FrameworkUpdated(FrameworkId),
-    /// `FRAMEWORK_REMOVED`: as it was at its end.
+    /// `FRAMEWORK_REMOVED`: the framework's final state.
     FrameworkRemoved(Arc<crate::framework::Framework>),
     /// `AGENT_ADDED`.
     AgentAdded(AgentId),

@@ -11,10 +11,10 @@ use crate::effect::Effect;
 use crate::state::State;
 use crate::time::Time;
 
-/// Folds one kind of event.
-pub(crate) trait Fold {
-    /// Changes `state`; cannot fail, since a committed event is a fact.
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>);
+/// Applies one kind of event.
+pub(crate) trait Apply {
+    /// Updates `state`. Cannot fail, because a committed event is a fact.
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>);
 }
 
 macro_rules! events {
@@ -29,7 +29,7 @@ macro_rules! events {
             /// Every kind, with its number.
             pub const KINDS: &[(u16, &str)] = &[$(($number, stringify!($name)),)*];
 
-            /// Its number in the journal.
+            /// Returns the kind number stored in the journal.
             pub fn kind(&self) -> u16 {
                 match self {
                     $(Self::$name(_) => $number,)*
@@ -43,21 +43,21 @@ macro_rules! events {
                 }
             }
 
-            /// Its name, for logs, metrics and people.
+            /// Returns the kind's name, for logs and metrics.
             pub fn name(&self) -> &'static str {
                 match self {
                     $(Self::$name(_) => stringify!($name),)*
                 }
             }
 
-            /// Hands its content to something that serialises.
+            /// Passes the event's content to an encoder.
             pub(crate) fn encode<E: Encoder>(&self, encoder: E) -> E::Output {
                 match self {
                     $(Self::$name(event) => encoder.encode(event),)*
                 }
             }
 
-            /// Reads the content of the event with this number; none if there is no such number.
+            /// Decodes an event of the given kind. Returns none for an unknown kind.
             pub(crate) fn decode<D: Decoder>(kind: u16, decoder: D) -> Option<Result<Self, D::Error>> {
                 match kind {
                     $($number => Some(decoder.decode().map(Self::$name)),)*
@@ -66,9 +66,9 @@ macro_rules! events {
             }
         }
 
-        fn fold(event: &Event, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+        fn apply_event(event: &Event, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
             match event {
-                $(Event::$name(event) => event.fold(state, at, effects),)*
+                $(Event::$name(event) => event.apply(state, at, effects),)*
             }
         }
 
@@ -80,13 +80,13 @@ macro_rules! events {
     };
 }
 
-/// Something that takes an event's content.
+/// Serializes an event's content.
 pub(crate) trait Encoder {
     type Output;
     fn encode<T: Serialize>(self, content: &T) -> Self::Output;
 }
 
-/// Something that gives an event's content.
+/// Deserializes an event's content.
 pub(crate) trait Decoder {
     type Error;
     fn decode<T: DeserializeOwned>(self) -> Result<T, Self::Error>;
@@ -95,99 +95,99 @@ pub(crate) trait Decoder {
 events! {
     /// A master became leader.
     1 => LeaderElected(crate::cluster::LeaderElected),
-    /// Roles weigh something else.
+    /// Role weights changed.
     2 => WeightsUpdated(crate::cluster::WeightsUpdated),
-    /// Roles are guaranteed, and limited to, something else.
+    /// Quotas changed.
     3 => QuotasUpdated(crate::quota::QuotasUpdated),
-    /// What was over for long is not remembered any more.
+    /// Completed tasks and frameworks were pruned.
     4 => HistoryForgotten(crate::cluster::HistoryForgotten),
-    /// A call was carried out that may come again.
+    /// An idempotent call was recorded, so that a retry has no effect.
     5 => CallRemembered(crate::guard::CallRemembered),
     /// A framework subscribed for the first time.
     10 => FrameworkSubscribed(crate::framework::FrameworkSubscribed),
-    /// A framework subscribed again.
+    /// A framework resubscribed.
     11 => FrameworkResubscribed(crate::framework::FrameworkResubscribed),
-    /// A scheduler's stream ended, or it did not come back to a new leader.
+    /// A scheduler disconnected, or did not resubscribe to a new leader.
     12 => FrameworkDisconnected(crate::framework::FrameworkDisconnected),
-    /// A framework ended.
+    /// A framework was removed.
     13 => FrameworkRemoved(crate::framework::FrameworkRemoved),
-    /// A framework wants no offers for some roles.
+    /// A framework suppressed offers for some roles.
     14 => RolesSuppressed(crate::framework::RolesSuppressed),
-    /// A framework wants offers again, whatever it refused.
+    /// A framework revived offers and cleared its filters.
     15 => RolesRevived(crate::framework::RolesRevived),
-    /// A framework changed what it says of itself.
+    /// A framework updated its `FrameworkInfo`.
     16 => FrameworkUpdated(crate::framework::FrameworkUpdated),
-    /// Nothing of a framework that is over runs on an agent any more.
+    /// A removed framework's containers on an agent stopped.
     17 => FrameworkStopped(crate::framework::FrameworkStopped),
     /// An agent registered.
     20 => AgentRegistered(crate::agent::AgentRegistered),
-    /// An agent came back.
+    /// An agent re-registered.
     21 => AgentReregistered(crate::agent::AgentReregistered),
-    /// An agent's stream ended.
+    /// An agent disconnected.
     22 => AgentDisconnected(crate::agent::AgentDisconnected),
-    /// An agent was away for too long.
+    /// An agent was marked unreachable.
     23 => AgentUnreachable(crate::agent::AgentUnreachable),
-    /// An agent left for good.
+    /// An agent left the cluster.
     24 => AgentUnregistered(crate::agent::AgentUnregistered),
-    /// An agent was declared lost for good.
+    /// An agent was marked gone.
     25 => AgentGone(crate::agent::AgentGone),
-    /// An agent that was unreachable or gone for long is not remembered any more.
+    /// An unreachable or gone agent was pruned.
     26 => AgentForgotten(crate::agent::AgentForgotten),
-    /// Nothing of an agent is offered any more.
+    /// An agent was deactivated.
     27 => AgentDeactivated(crate::agent::AgentDeactivated),
-    /// An agent is offered again; a drain is over, finished or not.
+    /// An agent was reactivated, which also cancels its drain.
     28 => AgentReactivated(crate::agent::AgentReactivated),
-    /// An agent is being emptied.
+    /// An agent started draining.
     29 => AgentDraining(crate::agent::AgentDraining),
     /// Resources were offered: one event per allocation cycle.
     30 => OffersMade(crate::offer::OffersMade),
-    /// A framework took offers; what it did with them follows.
+    /// A framework accepted offers. The events of its operations follow.
     31 => OffersAccepted(crate::offer::OffersAccepted),
-    /// A framework refused offers.
+    /// A framework declined offers.
     32 => OffersDeclined(crate::offer::OffersDeclined),
-    /// The master withdrew offers.
+    /// The master rescinded offers.
     33 => OffersRescinded(crate::offer::OffersRescinded),
-    /// A framework is not to be offered these resources again for a while.
+    /// Offer filters were set.
     34 => OffersFiltered(crate::offer::OffersFiltered),
     /// A task was launched.
     40 => TaskLaunched(crate::task::TaskLaunched),
-    /// A task was not launched, and its framework is told why.
+    /// A task was rejected.
     41 => TaskRefused(crate::task::TaskRefused),
-    /// A task's state was reported or found out.
+    /// A task's status changed.
     42 => TaskUpdated(crate::task::TaskUpdated),
-    /// A framework confirmed an update.
+    /// A framework acknowledged a task status update.
     43 => TaskAcknowledged(crate::task::TaskAcknowledged),
-    /// A framework wants a task dead.
+    /// A framework requested a task kill.
     44 => TaskKillRequested(crate::task::TaskKillRequested),
-    /// A framework wants an executor gone.
+    /// A framework requested an executor shutdown.
     45 => ExecutorShutdownRequested(crate::task::ExecutorShutdownRequested),
-    /// An executor ended.
+    /// An executor terminated.
     46 => ExecutorEnded(crate::task::ExecutorEnded),
-    /// Tasks were launched together.
+    /// A task group was launched.
     47 => GroupLaunched(crate::task::GroupLaunched),
-    /// Resources of an agent were converted: reserved, unreserved, made into volumes or back.
+    /// An agent's reservations or volumes changed.
     50 => ResourcesConverted(crate::operation::ResourcesConverted),
-    /// The last task of a draining agent is over.
+    /// A draining agent became empty.
     60 => AgentDrained(crate::agent::AgentDrained),
-    /// Other machines will be out of service, or at other times.
+    /// The maintenance schedule was replaced.
     61 => MaintenanceScheduled(crate::maintenance::MaintenanceScheduled),
-    /// Machines are out of service.
+    /// Machines went down for maintenance.
     62 => MachinesDowned(crate::maintenance::MachinesDowned),
-    /// Machines are in service again.
+    /// Machines came back up.
     63 => MachinesUpped(crate::maintenance::MachinesUpped),
-    /// Frameworks were asked to give resources back.
+    /// Inverse offers were made.
     64 => InverseOffersMade(crate::maintenance::InverseOffersMade),
-    /// A framework said whether it will.
+    /// A framework accepted or declined inverse offers.
     65 => InverseOffersAnswered(crate::maintenance::InverseOffersAnswered),
-    /// An operation was not carried out, and its framework is told why.
+    /// An operation was rejected.
     51 => OperationRefused(crate::operation::OperationRefused),
-    /// Agents that have been away for long enough are not given up yet.
+    /// A removal limit deferred marking agents unreachable.
     67 => AgentsSpared(crate::agent::AgentsSpared),
-    /// An agent would lend out more or less, revocably.
+    /// An agent's oversubscription estimate changed.
     66 => AgentOversubscribed(crate::agent::AgentOversubscribed),
-    /// An agent has done its part of operations.
+    /// An agent confirmed operations.
     52 => OperationsFinished(crate::operation::OperationsFinished),
-    /// A framework confirmed that it knows of an operation's end.
+    /// A framework acknowledged an operation status update.
     53 => OperationAcknowledged(crate::operation::OperationAcknowledged),
     /// The feature level was raised. The leader checks the members' support itself before it records this.
     6 => FeatureLevelRaised(crate::cluster::FeatureLevelRaised),
@@ -205,15 +205,15 @@ events! {
     74 => TaskAdopted(crate::adoption::TaskAdopted) since ADOPTION,
 }
 
-/// Folds one event, decided at `at`, into the state, and appends what the leader then owes the
-/// world. The only fold there is: leaders, followers, restarts, replay and tests all use it.
+/// Applies an event decided at `at` to the state, and appends the messages that the leader must send. Leaders,
+/// followers, recovery, replay and tests all use this function.
 pub fn apply(state: &mut State, at: Time, event: &Event, effects: &mut Vec<Effect>) {
     state.cluster.now = state.cluster.now.max(at);
     state.cluster.events.0 += 1;
     #[cfg(not(any(test, feature = "testing")))]
-    fold(event, state, at, effects);
+    apply_event(event, state, at, effects);
     #[cfg(any(test, feature = "testing"))]
-    crate::mutation::folded(event, state, effects, |state, effects| {
-        fold(event, state, at, effects);
+    crate::mutation::applied(event, state, effects, |state, effects| {
+        apply_event(event, state, at, effects);
     });
 }

@@ -8,46 +8,46 @@ use serde::{Deserialize, Serialize};
 use crate::command::{Command, Decide, dispatch};
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, EventNumber};
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// Calls that are remembered, the latest. Who repeats one does so within seconds.
+/// The number of recent calls that are retained. Clients retry within seconds.
 pub const CALLS_MAX: usize = 1000;
 
-/// Names a value by its content: 32 hexadecimal digits, the same at every master.
+/// A content hash of 32 hexadecimal digits, equal on every master.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tag(Arc<str>);
 
-/// A command that is not decided whenever it is asked for.
+/// A command with an idempotency key, a precondition, or both.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Guarded {
-    /// The call that it came with: one that is remembered has been decided already.
+    /// The idempotency key. A call with a retained key is not executed again.
     pub call: Option<Tag>,
-    /// What the command replaces, as its caller has seen it (semantics of `If-Match`, RFC 9110).
+    /// The expected tag of the value that the command replaces, as in `If-Match` (RFC 9110).
     pub seen: Option<Tag>,
-    /// What to decide.
+    /// The guarded command.
     pub command: Box<Command>,
 }
 
-/// What came of a call, for those who did not hear the answer and ask again.
+/// The result of an idempotent call, retained for retries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallRemembered {
-    /// The call.
+    /// The idempotency key.
     #[serde(rename = "c")]
     pub call: Tag,
-    /// The agent that was told to do something for it, and the number of what it was told.
+    /// The agent and number of the directive that the call produced.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
     pub directive: Option<(AgentId, EventNumber)>,
 }
 
 impl Tag {
-    /// The name of what `value` serialises to.
+    /// Returns the tag of a value's serialization.
     ///
     /// # Panics
-    /// If it does not serialise, which values of our own always do.
+    /// Panics if the value cannot be serialized, which does not happen for the crate's types.
     pub fn of(value: &impl Serialize) -> Self {
         let bytes = rmp_serde::to_vec(value).expect("writing to memory cannot fail");
         let digits =
@@ -72,12 +72,12 @@ impl std::fmt::Display for Tag {
 }
 
 impl State {
-    /// Names the maintenance schedule.
+    /// Returns the tag of the maintenance schedule.
     pub fn schedule_tag(&self) -> Tag {
         Tag::of(&self.maintenance.windows)
     }
 
-    /// Names the quotas of all roles.
+    /// Returns the tag of all quotas.
     pub fn quotas_tag(&self) -> Tag {
         Tag::of(&self.quotas)
     }
@@ -89,8 +89,9 @@ impl Decide for Guarded {
         if let Some(known) =
             state.calls.iter().find(|known| Some(&known.call) == self.call.as_ref())
         {
-            let told = known.directive;
-            return Ok(told.map_or(Reply::Done, |(agent, number)| Reply::Converted(agent, number)));
+            let directive_sent = known.directive;
+            return Ok(directive_sent
+                .map_or(Reply::Done, |(agent, number)| Reply::Converted(agent, number)));
         }
         if let Some(seen) = &self.seen
             && *seen != replaced(state, &self.command)?
@@ -111,7 +112,7 @@ impl Decide for Guarded {
     }
 }
 
-/// Names what a command replaces.
+/// Returns the tag of the value that a command replaces.
 fn replaced(state: &State, command: &Command) -> Result<Tag, Rejection> {
     if let Command::SetQuotas(_) = command {
         Ok(state.quotas_tag())
@@ -123,8 +124,8 @@ fn replaced(state: &State, command: &Command) -> Result<Tag, Rejection> {
     }
 }
 
-impl Fold for CallRemembered {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for CallRemembered {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         state.calls.push_back(self.clone());
         while state.calls.len() > CALLS_MAX {
             state.calls.pop_front();
@@ -150,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_is_carried_out_once_across_changes_of_leader() {
+    fn a_call_is_executed_once_across_leader_changes() {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:64");
         let one = reserved(&resources("cpus:1"), "a");
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_refused_may_be_asked_for_again() {
+    fn a_rejected_call_can_be_retried() {
         let mut world = World::new();
         let stop =
             crate::maintenance::StopMaintenance { machines: vec![Machine::new("", "10.0.0.1")] };
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_overwrites_what_he_has_not_seen() {
+    fn a_stale_tag_rejects_the_update() {
         let mut world = World::new();
         let seen = world.state.schedule_tag();
         let mine = || guarded(Some("x"), Some(seen.clone()), schedule("10.0.0.1"));
@@ -192,12 +193,12 @@ mod tests {
         let now = world.state.schedule_tag();
         world.must(guarded(None, Some(now), schedule("10.0.0.2")));
         let weigh = crate::cluster::Weigh { weights: vec![("a".into(), 1)] };
-        let refused = world.ask(guarded(None, Some(seen), weigh)).expect_err("it has no tag");
-        assert!(matches!(refused, Rejection::Invalid(_)), "{refused}");
+        let rejected = world.ask(guarded(None, Some(seen), weigh)).expect_err("it has no tag");
+        assert!(matches!(rejected, Rejection::Invalid(_)), "{rejected}");
     }
 
     #[test]
-    fn the_latest_calls_are_remembered() {
+    fn only_the_latest_calls_are_retained() {
         let mut world = World::new();
         for call in 0..=CALLS_MAX {
             world.must(guarded(Some(&call.to_string()), None, schedule("10.0.0.1")));

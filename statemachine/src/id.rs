@@ -24,15 +24,15 @@ macro_rules! numbers {
 }
 
 numbers! {
-    /// A framework. Its wire id is text of its own ([`crate::framework::Framework::wire_id`]), since a
-    /// client may bring any id with it (semantics 58).
+    /// A framework's number. Its wire id is stored separately ([`crate::framework::Framework::wire_id`]), because a
+    /// client may choose any id.
     FrameworkId(u32),
     /// An agent; [`crate::State::agent_text`] returns its wire id.
     AgentId(u32),
-    /// An offer; on the wire `<cluster>-O<number>` (semantics 57).
+    /// An offer's number. Its wire id is `<cluster>-O<number>`.
     OfferId(u64),
-    /// One connection of a framework or agent to one leader. Unique within the cluster's life, so
-    /// that news of an old connection's end cannot hurt a newer one.
+    /// One connection of a framework or agent to one leader. Never reused, so that a late report of an old connection's
+    /// end cannot affect a newer one.
     Session(u64),
     /// The number of an event, equal on every replica. It grows by one per event and skips ahead when an
     /// epoch starts. Directives to agents are numbered with it.
@@ -82,48 +82,48 @@ texts! {
     OperationId,
     /// A role's name, such as `*` or `eng/web`.
     Role,
-    /// Who is calling, or on whose behalf something is held.
+    /// The identity of a caller or of a reservation's owner.
     Principal,
 }
 
 impl Role {
-    /// Whether this is a sub-role of `other`, at any depth (semantics 136).
+    /// Returns whether this is a descendant of `other`.
     pub fn is_below(&self, other: &Self) -> bool {
         self.strip_prefix(&**other).is_some_and(|rest| rest.starts_with('/'))
     }
 
-    /// Whether this is `other` or a sub-role of it.
+    /// Returns whether this is `other` or a descendant of it.
     pub fn is_within(&self, other: &Self) -> bool {
         self == other || self.is_below(other)
     }
 
-    /// How many levels its name has: 1 for `eng`, 2 for `eng/web`.
+    /// Returns the number of levels: 1 for `eng`, 2 for `eng/web`.
     pub fn depth(&self) -> usize {
         self.split('/').count()
     }
 
-    /// The role right above.
+    /// Returns the parent role.
     pub fn parent(&self) -> Option<Self> {
         self.rsplit_once('/').map(|(parent, _)| Self::from(parent))
     }
 
-    /// All roles above, outermost first.
+    /// Returns all ancestors, top level first.
     pub fn ancestors(&self) -> impl Iterator<Item = Self> + '_ {
         self.match_indices('/').map(|(end, _)| Self::from(&self[..end]))
     }
 }
 
-/// An agent as a framework names it.
+/// An agent id as given by a framework.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NamedAgent {
-    /// One of this cluster's, whether or not it is known.
+    /// An id in this cluster's format. The agent need not exist.
     Ours(AgentId),
-    /// No agent of this cluster's making.
+    /// An id that this cluster did not assign.
     Stranger(Arc<str>),
 }
 
 impl NamedAgent {
-    /// The agent, if it is one of this cluster's.
+    /// Returns the agent's number, if the id is in this cluster's format.
     pub fn ours(&self) -> Option<AgentId> {
         match self {
             Self::Ours(agent) => Some(*agent),
@@ -138,38 +138,38 @@ impl From<AgentId> for NamedAgent {
     }
 }
 
-/// A task, cluster-wide.
+/// Identifies a task in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TaskKey {
-    /// Framework it belongs to; first, so that a framework's tasks are one range of the map.
+    /// The framework. It comes first, so that a framework's tasks form one range of the map.
     #[serde(rename = "f")]
     pub framework: FrameworkId,
-    /// Its id there.
+    /// The task id.
     #[serde(rename = "t")]
     pub task: TaskId,
 }
 
-/// An operation that has an id, cluster-wide.
+/// Identifies an operation in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct OperationKey {
-    /// Framework that asked for it; first, so that a framework's operations are one range of the map.
+    /// The framework. It comes first, so that a framework's operations form one range of the map.
     #[serde(rename = "f")]
     pub framework: FrameworkId,
-    /// Its id there.
+    /// The operation id.
     #[serde(rename = "o")]
     pub operation: OperationId,
 }
 
-/// An executor, cluster-wide.
+/// Identifies an executor in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ExecutorKey {
-    /// Agent it runs on; first, so that an agent's executors are one range of the map.
+    /// The agent. It comes first, so that an agent's executors form one range of the map.
     #[serde(rename = "a")]
     pub agent: AgentId,
-    /// Framework it belongs to.
+    /// The framework.
     #[serde(rename = "f")]
     pub framework: FrameworkId,
-    /// Its id there.
+    /// The executor id.
     #[serde(rename = "e")]
     pub executor: ExecutorId,
 }
@@ -187,12 +187,12 @@ mod tests {
     }
 
     #[test]
-    fn roles_lie_below_their_prefixes() {
+    fn ancestors_are_path_prefixes() {
         check("*", None, &[]);
         check("eng", None, &[]);
         check("eng/web", Some("eng"), &["eng"]);
         check("a/b/c", Some("a/b"), &["a", "a/b"]);
-        assert!(!Role::from("ab").is_below(&"a".into()), "semantics 136");
-        assert!(!Role::from("a").is_below(&"a".into()), "semantics 136");
+        assert!(!Role::from("ab").is_below(&"a".into()));
+        assert!(!Role::from("a").is_below(&"a".into()));
     }
 }

@@ -12,12 +12,12 @@ use crate::resources::{Quantities, Resource, Resources};
 use crate::state::State;
 
 impl State {
-    /// Puts an offer on the table.
-    pub(crate) fn lay(&mut self, offer: Arc<Offer>) {
+    /// Adds an outstanding offer.
+    pub(crate) fn add_offer(&mut self, offer: Arc<Offer>) {
         let client = (offer.framework, offer.role.clone());
         self.book.offer(&client, offer.agent, &offer.resources);
-        self.ask(&client, &offer);
-        self.spend(offer.agent, &offer.resources, |agent| {
+        self.record_in_rotation(&client, &offer);
+        self.mark_allocated(offer.agent, &offer.resources, |agent| {
             agent.offers.insert(offer.id);
             &mut agent.offered
         });
@@ -31,20 +31,20 @@ impl State {
         self.offers.insert(offer.id, offer);
     }
 
-    /// Remembers who is asked about what is free on an agent.
-    fn ask(&mut self, client: &ClientKey, offer: &Offer) {
+    /// Records an offer in the agent's offer rotation.
+    fn record_in_rotation(&mut self, client: &ClientKey, offer: &Offer) {
         if let Some(agent) = self.agents.get(&offer.agent) {
             let unused = agent.unused();
             self.book.turns.offer(offer.agent, client, &offer.resources, &unused);
         }
     }
 
-    /// Takes an offer off the table: its resources are free again.
-    pub(crate) fn lift(&mut self, offer: OfferId) -> Option<Arc<Offer>> {
+    /// Removes an outstanding offer and frees its resources.
+    pub(crate) fn remove_offer(&mut self, offer: OfferId) -> Option<Arc<Offer>> {
         let offer = self.offers.remove(&offer)?;
         let client = (offer.framework, offer.role.clone());
         self.book.refund(&client, offer.agent, &offer.resources);
-        self.recover(offer.agent, &offer.resources, |agent| {
+        self.mark_free(offer.agent, &offer.resources, |agent| {
             agent.offers.remove(&offer.id);
             &mut agent.offered
         });
@@ -57,7 +57,7 @@ impl State {
         Some(offer)
     }
 
-    /// A task or executor starts to use resources.
+    /// Allocates resources to a new task or executor.
     pub(crate) fn occupy(
         &mut self,
         agent: AgentId,
@@ -69,7 +69,7 @@ impl State {
         self.keep(agent, framework, role, resources);
     }
 
-    /// Resources that were used stay so, whatever became of who took them.
+    /// Marks resources as used without resetting the offer rotation, as for a container that already runs.
     pub(crate) fn keep(
         &mut self,
         agent: AgentId,
@@ -78,11 +78,11 @@ impl State {
         resources: &Resources,
     ) {
         self.book.charge(&(framework, role.clone()), agent, resources);
-        self.spend(agent, resources, |agent| &mut agent.used);
+        self.mark_allocated(agent, resources, |agent| &mut agent.used);
     }
 
-    /// Resources are no longer used.
-    pub(crate) fn vacate(
+    /// Releases used resources.
+    pub(crate) fn release_used(
         &mut self,
         agent: AgentId,
         framework: FrameworkId,
@@ -90,18 +90,18 @@ impl State {
         resources: &Resources,
     ) {
         self.book.refund(&(framework, role.clone()), agent, resources);
-        self.recover(agent, resources, |agent| &mut agent.used);
+        self.mark_free(agent, resources, |agent| &mut agent.used);
     }
 
-    /// A new agent brings what it has.
+    /// Adds a new agent and its resources.
     pub(crate) fn admit(&mut self, agent: Agent) {
         let id = agent.id;
         self.agents.insert(id, Arc::new(agent));
-        self.count_in(id);
+        self.add_to_sums(id);
     }
 
-    /// Changes an agent. If it has something else then, or counts when it did not, whoever was asked about it may be asked
-    /// again; one that is just back, as for each new leader, is what it was.
+    /// Modifies an agent. Its offer rotations are reset if its resources, description or activity changed, so a plain
+    /// re-registration keeps them.
     pub(crate) fn alter_agent(&mut self, id: AgentId, change: impl FnOnce(&mut Agent)) {
         let offered = |state: &Self| {
             let agent = state.agents.get(&id)?;
@@ -114,17 +114,17 @@ impl State {
         }
     }
 
-    /// Changes what an agent lends out, and counts it anew.
+    /// Modifies an agent and recomputes its contribution to the allocator's sums.
     pub(crate) fn recount(&mut self, id: AgentId, change: impl FnOnce(&mut Agent)) {
-        self.count_out(id);
+        self.remove_from_sums(id);
         if let Some(agent) = self.agent_mut(id) {
             change(agent);
         }
-        self.count_in(id);
+        self.add_to_sums(id);
     }
 
-    /// An agent's resources no longer belong to the cluster.
-    pub(crate) fn count_out(&mut self, id: AgentId) {
+    /// Removes an agent's resources from the allocator's sums.
+    pub(crate) fn remove_from_sums(&mut self, id: AgentId) {
         let Some(agent) = self.agents.get(&id).filter(|agent| agent.counts()) else {
             return;
         };
@@ -132,7 +132,7 @@ impl State {
         self.book.free.remove(&id);
     }
 
-    fn count_in(&mut self, id: AgentId) {
+    fn add_to_sums(&mut self, id: AgentId) {
         let Some(agent) = self.agents.get(&id).filter(|agent| agent.counts()) else {
             return;
         };
@@ -141,39 +141,39 @@ impl State {
         self.book.set_free(id, free);
     }
 
-    fn spend(
+    fn mark_allocated(
         &mut self,
         id: AgentId,
         resources: &Resources,
-        pile: impl FnOnce(&mut Agent) -> &mut Resources,
+        bucket: impl FnOnce(&mut Agent) -> &mut Resources,
     ) {
         if resources.iter().any(|resource| resource.revocable) {
             return self.recount(id, |agent| {
-                pile(agent).add_all(resources);
+                bucket(agent).add_all(resources);
                 agent.fit_revocable();
             });
         }
         let Some(agent) = self.agent_mut(id) else { return };
-        pile(agent).add_all(resources);
+        bucket(agent).add_all(resources);
         if agent.counts() {
             self.book.shrink(id, resources);
         }
     }
 
-    fn recover(
+    fn mark_free(
         &mut self,
         id: AgentId,
         resources: &Resources,
-        pile: impl FnOnce(&mut Agent) -> &mut Resources,
+        bucket: impl FnOnce(&mut Agent) -> &mut Resources,
     ) {
         if resources.iter().any(|resource| resource.revocable) {
             return self.recount(id, |agent| {
-                pile(agent).remove_all(resources);
+                bucket(agent).remove_all(resources);
                 agent.fit_revocable();
             });
         }
         let Some(agent) = self.agent_mut(id) else { return };
-        pile(agent).remove_all(resources);
+        bucket(agent).remove_all(resources);
         if agent.counts() {
             self.book.grow(id, resources);
         }
@@ -181,13 +181,12 @@ impl State {
 }
 
 impl Agent {
-    /// Whether its resources are part of the cluster's.
+    /// Returns whether the agent's resources are part of the cluster's total.
     pub(crate) fn counts(&self) -> bool {
         self.unreachable_since.is_none()
     }
 
-    /// What is neither used nor offered. Shared resources always are free: using one does not keep
-    /// others from using it.
+    /// Returns the resources that are neither used nor offered. Shared resources are always free.
     pub fn free(&self) -> Resources {
         let mut free = self.total.clone();
         free.remove_each(exclusive(&self.used));
@@ -195,14 +194,14 @@ impl Agent {
         free
     }
 
-    /// Whether something may be given out, as far as it is not shared. What is revocable always may: it
-    /// is the agent that takes it back.
+    /// Returns whether the resources are free. Shared and revocable resources always are; the agent preempts the latter
+    /// itself.
     pub(crate) fn has_free(&self, resources: &Resources) -> bool {
-        let wanted = exclusive(resources).filter(|resource| !resource.revocable);
-        self.free().contains(&wanted.cloned().collect())
+        let required = exclusive(resources).filter(|resource| !resource.revocable);
+        self.free().contains(&required.cloned().collect())
     }
 
-    /// How much of what is its own no task or executor uses, offered or not.
+    /// Returns the non-revocable quantities that no task or executor uses, whether offered or not.
     pub(crate) fn unused(&self) -> Quantities {
         let own = |resource: &&Resource| !resource.revocable;
         let mut unused = Quantities::of(exclusive(&self.total).filter(own));
@@ -210,7 +209,7 @@ impl Agent {
         unused
     }
 
-    /// How much of that is not shared.
+    /// Returns the free quantities, excluding shared resources.
     pub(crate) fn free_quantities(&self) -> Quantities {
         let mut free = Quantities::of(exclusive(&self.total));
         free.remove_all(&Quantities::of(exclusive(&self.used)));

@@ -2,46 +2,46 @@
 
 use std::sync::Arc;
 
-/// A refusal, in the words that the caller hears.
+/// Why a command was rejected. The message is returned to the caller.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
-    /// No framework has this id, or it is over.
+    /// The framework does not exist or has been removed.
     #[error("Framework cannot be found")]
     FrameworkUnknown,
-    /// The framework is over and may not come back (semantics 59; clients match on the text).
+    /// The framework has been removed and cannot resubscribe. Clients match on this text.
     #[error("Framework has been removed")]
     FrameworkRemoved,
-    /// The framework is known but has no stream, or the call came over an older one.
+    /// The framework is disconnected, or the call came over a stale session.
     #[error("Framework is not subscribed")]
     FrameworkNotSubscribed,
-    /// The `FrameworkInfo` or its change is not acceptable.
+    /// The `FrameworkInfo` or its update is invalid.
     #[error("{0}")]
     FrameworkInvalid(Arc<str>),
-    /// No agent has this id in this cluster; it will never be accepted again under it.
+    /// The cluster has no agent with this id, and will never accept it.
     #[error("agent {0} is not known to this cluster")]
     AgentUnknown(Arc<str>),
-    /// The agent may not be part of the cluster: it is to end what it runs, and itself.
+    /// The agent is not admitted, and must kill its tasks and exit.
     #[error("{0}")]
     AgentDismissed(Arc<str>),
     /// The agent is ahead of the journal, and must register again with its inventory.
     #[error("agent {0} is ahead of the masters' journal and must send its inventory to be adopted")]
     InventoryRequired(Arc<str>),
-    /// The agent was marked gone: the same, and for ever.
+    /// The agent was marked gone, and must kill its tasks and exit.
     #[error("agent {0} was marked gone")]
     AgentGone(Arc<str>),
-    /// The news comes over a connection that is not the agent's current one.
+    /// The message came over a session that is not the agent's current one.
     #[error("agent {0} is not connected through this session")]
     AgentNotConnected(Arc<str>),
-    /// The update cannot be taken; the agent will repeat it.
+    /// The status update cannot be accepted now. The agent retries it.
     #[error("{0}")]
     UpdateRefused(Arc<str>),
-    /// What it needs is in use.
+    /// The required resources are in use or insufficient.
     #[error("{0}")]
     Conflict(Arc<str>),
-    /// What it replaces is not what its caller has seen.
+    /// The value has changed since the caller read it.
     #[error("the value was modified by a concurrent request")]
     Changed,
-    /// Not for this state of the cluster.
+    /// The command is invalid in the current state.
     #[error("{0}")]
     Invalid(Arc<str>),
 }

@@ -10,64 +10,62 @@ use crate::id::Role;
 use crate::quota::Amounts;
 use crate::resources::{Name, Scalar};
 
-/// The leader's flags that decisions depend on. What they lead to is written into events as facts
-/// (a deadline is a time, not a flag), so masters may differ in them.
+/// The leader's flags that decisions depend on. Events store their results (such as a deadline) instead of the flags,
+/// so masters may have different values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// An agent whose connection is gone is unreachable after this long (semantics 223).
+    /// How long an agent has to re-register before it is marked unreachable.
     pub agent_reregister_timeout_ms: u64,
-    /// After a change of leader, a framework that has not come back within this time loses its
-    /// offers. Ours: Mesos drops all offers with the old leader.
+    /// After a leader change, a framework that has not resubscribed within this time loses its offers. Mesos drops all
+    /// offers in a failover.
     pub framework_reconnect_timeout_ms: u64,
-    /// After a change of leader a framework is given at least this long to come back, whatever its
-    /// failover timeout; Mesos never removes it (gaps 8).
+    /// The minimum time that a framework has to resubscribe after a leader change, regardless of its failover timeout.
+    /// Mesos never removes such a framework.
     pub framework_failover_minimum_ms: u64,
-    /// Offers are rescinded after this long; none keeps them for ever.
+    /// How long until an offer is rescinded; none disables the timeout.
     pub offer_timeout_ms: Option<u64>,
-    /// A filter lasts at least this long (semantics 106).
+    /// The allocation interval, which is also the minimum duration of an offer filter.
     pub allocation_interval_ms: u64,
-    /// `user: root` is refused when false (semantics 64).
+    /// Whether frameworks may subscribe with the user `root`.
     pub root_submissions: bool,
     /// The roles besides `*` that frameworks may subscribe to. `None` allows every role.
     pub roles: Option<BTreeSet<Role>>,
     /// The lowercase hostnames of the agents that may be offered. `None` allows every agent.
     pub whitelist: Option<Arc<BTreeSet<String>>>,
-    /// What an offer must have at least: any one of these; an empty list takes anything
-    /// (semantics 178).
+    /// The minimum allocatable resources. An offer must meet any one alternative; an empty list allows any offer.
     pub offer_minimums: Vec<Amounts>,
-    /// Who comes first among roles (semantics 172).
+    /// The order of roles.
     pub role_sorter: Sorter,
-    /// Who comes first among the frameworks of one role.
+    /// The order of frameworks within a role.
     pub framework_sorter: Sorter,
-    /// Whether agents with GPUs are kept for frameworks that take them (semantics 176).
+    /// Whether agents with GPUs are offered only to frameworks with `GPU_RESOURCES`.
     pub filter_gpu_resources: bool,
-    /// Resources that count for nobody's share (semantics 174).
+    /// Resources excluded from fair sharing.
     pub unshared: Vec<Name>,
-    /// Where the masters are; agents of other regions are for frameworks that know of regions
-    /// (semantics 176).
+    /// The masters' region. Agents in other regions are offered only to `REGION_AWARE` frameworks.
     pub region: Option<Arc<str>>,
-    /// Weights of roles in thousandths; they count when the cluster has none yet (semantics 189).
+    /// Initial role weights in thousandths, used if the cluster has none.
     pub weights: Vec<(Role, u64)>,
-    /// How long an agent that is unreachable or gone is remembered (semantics 233).
+    /// How long an unreachable or gone agent is retained.
     pub agent_memory_ms: u64,
-    /// How many unreachable and how many gone agents are remembered at most (semantics 233).
+    /// The maximum number of retained unreachable agents, and separately of gone agents.
     pub agents_remembered: u32,
-    /// How many agents are given up in how much time at most; as many as there are without it.
+    /// The rate limit for marking agents unreachable; none for no limit.
     pub removal_limit: Option<RemovalLimit>,
-    /// How many of a thousand agents may be given up because they have not come back to a new leader; of
-    /// more none is (semantics 232).
+    /// The share of agents, in thousandths, that may be marked unreachable for not re-registering after a leader
+    /// change. If more are missing, none is marked.
     pub recovery_removal_permille: u32,
-    /// How much history the state itself keeps.
+    /// How much history the state retains.
     pub retention: Retention,
 }
 
-/// What decides who comes first.
+/// An allocation order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sorter {
-    /// The smallest dominant share, over the role's weight (DRF).
+    /// The smallest weighted dominant share comes first (DRF).
     #[default]
     Drf,
-    /// Chance; a role of twice the weight comes first twice as often.
+    /// Random order, with probability proportional to weight.
     Random,
 }
 
@@ -79,35 +77,35 @@ impl Settings {
             .is_none_or(|hosts| hosts.contains(&agent.description.hostname.to_ascii_lowercase()))
     }
 
-    /// Whether chance has a say in who comes first.
+    /// Returns whether either sorter is random.
     pub fn draws(&self) -> bool {
         [self.role_sorter, self.framework_sorter].contains(&Sorter::Random)
     }
 }
 
-/// So many agents in so much time.
+/// A rate limit for marking agents unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemovalLimit {
-    /// How many, at least one.
+    /// The number of agents per period, at least one.
     pub count: u32,
-    /// In how much time.
+    /// The period.
     pub per_ms: u64,
 }
 
-/// How much of what is over stays in the state (the journal itself has everything). Recorded with
-/// each change of leader, so that all replicas forget alike.
+/// How many completed tasks and frameworks the state retains; the journal has all of them. It is recorded at each
+/// leader change, so that all replicas prune identically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// Ended frameworks kept, and refused when they come back (semantics 59).
+    /// The maximum number of completed frameworks.
     #[serde(rename = "f")]
     pub completed_frameworks: u32,
-    /// Ended tasks kept of each framework.
+    /// The maximum number of completed tasks per framework.
     #[serde(rename = "t")]
     pub completed_tasks_per_framework: u32,
-    /// How long an ended task is kept at most; for ever if it is not said.
+    /// The maximum age of a completed task; unlimited if absent.
     #[serde(rename = "a", default, skip_serializing_if = "Option::is_none")]
     pub completed_task_age_ms: Option<u64>,
-    /// How long an ended framework is kept at most; for ever if it is not said.
+    /// The maximum age of a completed framework; unlimited if absent.
     #[serde(rename = "g", default, skip_serializing_if = "Option::is_none")]
     pub completed_framework_age_ms: Option<u64>,
 }

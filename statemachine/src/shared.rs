@@ -20,7 +20,7 @@ impl<T: for<'a> From<&'a str>> Visitor<'_> for Text<T> {
     }
 }
 
-/// What is made of a text.
+/// Deserializes a type that is built from a string slice.
 pub(crate) fn text<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -29,7 +29,7 @@ where
     deserializer.deserialize_str(Text(PhantomData))
 }
 
-/// Something that is shared.
+/// Deserializes a value into an `Arc`.
 pub(crate) fn value<'de, D, T>(deserializer: D) -> Result<Arc<T>, D::Error>
 where
     D: Deserializer<'de>,

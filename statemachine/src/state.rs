@@ -22,17 +22,17 @@ use crate::status::{Reason, Source, TaskState};
 use crate::task::{Executor, Task};
 use crate::time::Time;
 
-/// Everything that is decided. Cheap to clone: clones share all they have in common, so a view, a
-/// snapshot or a working copy costs a few reference counts.
+/// The whole replicated state. Clones share structure, so a view, snapshot or working copy costs only a few reference
+/// counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
-    /// The cluster itself: identity, leader, counters of ids.
+    /// The cluster's identity, leader and id counters.
     #[serde(rename = "c")]
     pub cluster: Cluster,
     /// Registered agents, unreachable ones included.
     #[serde(rename = "a")]
     pub agents: OrdMap<AgentId, Arc<Agent>>,
-    /// The same by their [first processes](Agent::first_process).
+    /// An index of the agents by their [first process](Agent::first_process).
     #[serde(rename = "ap", default, skip_serializing_if = "OrdMap::is_empty")]
     pub agent_processes: OrdMap<Arc<str>, AgentId>,
     /// The wire ids that are not `<cluster>-S<number>`, including those of removed agents.
@@ -41,63 +41,61 @@ pub struct State {
     /// The reverse of `agent_names`.
     #[serde(rename = "ai", default, skip_serializing_if = "OrdMap::is_empty")]
     pub agent_ids: OrdMap<Arc<str>, AgentId>,
-    /// Agents that were marked gone, as long as the operator wants them remembered.
+    /// Agents marked gone, until they are pruned.
     #[serde(rename = "ag", default, skip_serializing_if = "OrdMap::is_empty")]
     pub gone_agents: OrdMap<AgentId, GoneAgent>,
-    /// Draining agents on which nothing is left. Never more than in the middle of a decision, which goes
-    /// on to call them drained.
+    /// Draining agents that have become empty. Non-empty only during a decision, which ends by marking them drained.
     #[serde(rename = "ae", default, skip_serializing_if = "OrdSet::is_empty")]
     pub emptied: OrdSet<AgentId>,
-    /// Machines that will be, or are, out of service.
+    /// The maintenance schedule and inverse offers.
     #[serde(rename = "ma", default, skip_serializing_if = "Maintenance::is_empty")]
     pub maintenance: Maintenance,
-    /// Operators' calls that were carried out and may come again, the latest last.
+    /// Recent idempotent operator calls, oldest first.
     #[serde(rename = "k", default, skip_serializing_if = "Vector::is_empty")]
     pub calls: Vector<CallRemembered>,
-    /// Frameworks that are not over.
+    /// Frameworks that have not been removed.
     #[serde(rename = "f")]
     pub frameworks: OrdMap<FrameworkId, Arc<Framework>>,
-    /// Every framework known by its wire id, completed ones included.
+    /// The wire ids of all frameworks, including removed ones.
     #[serde(rename = "w")]
     pub framework_ids: OrdMap<Arc<str>, FrameworkId>,
-    /// Frameworks that are over, in order of their end, as many as the retention allows.
+    /// Removed frameworks, oldest first, limited by the retention settings.
     #[serde(rename = "z")]
     pub completed_frameworks: Vector<Arc<CompletedFramework>>,
-    /// Tasks that are not over, or whose end is not acknowledged.
+    /// Active tasks, and terminal tasks with an unacknowledged update.
     #[serde(rename = "t")]
     pub tasks: OrdMap<TaskKey, Arc<Task>>,
     /// Custom executors.
     #[serde(rename = "e")]
     pub executors: OrdMap<ExecutorKey, Arc<Executor>>,
-    /// Operations that have an id, until their frameworks have acknowledged their end.
+    /// Operations with an id, until their terminal status is acknowledged.
     #[serde(rename = "p", default)]
     pub operations: OrdMap<OperationKey, Arc<Followed>>,
-    /// Offers on the table.
+    /// Outstanding offers.
     #[serde(rename = "o")]
     pub offers: OrdMap<OfferId, Arc<Offer>>,
-    /// Roles' weights in thousandths, where they were set.
+    /// Explicitly set role weights, in thousandths.
     #[serde(rename = "g")]
     pub weights: OrdMap<Role, u64>,
-    /// What roles are guaranteed and limited to, where that was set.
+    /// The roles' quotas.
     #[serde(rename = "q", default, skip_serializing_if = "OrdMap::is_empty")]
     pub quotas: OrdMap<Role, Quota>,
-    /// What the allocator remembers: filters, and how much each framework holds in each role.
+    /// The allocator's state: allocations, sums and offer filters.
     #[serde(rename = "l")]
     pub book: AllocatorState,
-    /// What will happen by itself, and when. Derived from the deadlines that agents, frameworks and
-    /// offers carry.
+    /// Pending timeouts in time order: an index of the deadlines of agents, frameworks and offers.
     #[serde(rename = "d")]
     pub deadlines: OrdSet<(Time, Deadline)>,
-    /// How many tasks ended in which way, for ever.
+    /// The number of tasks by terminal state, source and reason, since the cluster was created.
     #[serde(rename = "n")]
     pub ended: OrdMap<(TaskState, Source, Option<Reason>), u64>,
-    /// What has happened to agents how often, for ever.
+    /// Agent lifecycle counters.
     #[serde(rename = "ac", default, skip_serializing_if = "AgentCounts::is_empty")]
     pub agent_counts: AgentCounts,
 }
 
 impl State {
-    /// An agent's id on the wire (semantics 57).
+    /// Returns an agent's wire id.
     pub fn agent_text(&self, agent: AgentId) -> String {
         match self.agent_names.get(&agent) {
             Some(name) => name.to_string(),
@@ -105,8 +103,7 @@ impl State {
         }
     }
 
-    /// The agent that this wire id names, whether or not it is known; none if the id is not of this
-    /// cluster's making.
+    /// Parses an agent's wire id. The agent need not exist. Returns none if this cluster cannot have assigned the id.
     pub fn parse_agent(&self, text: &str) -> Option<AgentId> {
         if let Some(agent) = self.agent_ids.get(text) {
             return Some(*agent);
@@ -130,7 +127,7 @@ impl State {
         })
     }
 
-    /// The agent that a framework names.
+    /// Parses an agent id given by a framework.
     pub fn named_agent(&self, text: &str) -> NamedAgent {
         match self.parse_agent(text) {
             Some(agent) => NamedAgent::Ours(agent),
@@ -138,12 +135,12 @@ impl State {
         }
     }
 
-    /// An offer's id on the wire (semantics 57).
+    /// Returns an offer's wire id.
     pub fn offer_text(&self, offer: OfferId) -> String {
         format!("{}-O{}", self.cluster.id, offer.0)
     }
 
-    /// The offer that this wire id names, whether or not it stands.
+    /// Parses an offer's wire id. The offer need not exist.
     pub fn parse_offer(&self, text: &str) -> Option<OfferId> {
         self.number(text, "-O")?.parse().ok().map(OfferId)
     }

@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 pub struct Time(pub u64);
 
 impl Time {
-    /// This much later, or the end of time.
+    /// Adds milliseconds, saturating at the maximum time.
     #[must_use]
     pub fn after_ms(self, milliseconds: u64) -> Self {
         Self(self.0.saturating_add(milliseconds))
     }
 
-    /// How long `earlier` is past, 0 if it is not.
+    /// Returns the milliseconds since `earlier`, or 0 if that is later.
     pub fn since_ms(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }

@@ -391,13 +391,15 @@ fn maintenance_events() -> Vec<Event> {
     let machines = vec![machine];
     let unavailability = Unavailability { start_ns: 1_700_000_000, duration_ns: Some(60) };
     let window = Window { machines: machines.clone(), unavailability };
-    let asked = vec![(FrameworkId(3), AgentId(5))];
+    let inverse_offers = vec![(FrameworkId(3), AgentId(5))];
     vec![
         MaintenanceScheduled { windows: vec![window] }.into(),
         MachinesDowned { machines: machines.clone() }.into(),
         MachinesUpped { machines }.into(),
-        InverseOffersMade { offers: asked.clone(), first: Some(OfferId(9)), until: None }.into(),
-        InverseOffersMade { offers: asked, first: Some(OfferId(9)), until: Some(Time(8)) }.into(),
+        InverseOffersMade { offers: inverse_offers.clone(), first: Some(OfferId(9)), until: None }
+            .into(),
+        InverseOffersMade { offers: inverse_offers, first: Some(OfferId(9)), until: Some(Time(8)) }
+            .into(),
         InverseOffersAnswered { offers: vec![OfferId(9)], accepts: true, until: Some(Time(7)) }
             .into(),
     ]
@@ -490,9 +492,9 @@ fn unhex(text: &str) -> Vec<u8> {
 
 #[test]
 fn every_kind_has_an_example() {
-    let shown: BTreeSet<_> = examples().iter().map(Event::kind).collect();
+    let covered: BTreeSet<_> = examples().iter().map(Event::kind).collect();
     let all: BTreeSet<_> = Event::KINDS.iter().map(|(kind, _)| *kind).collect();
-    assert_eq!(shown, all);
+    assert_eq!(covered, all);
 }
 
 #[test]
@@ -538,7 +540,7 @@ fn every_event_ever_written_still_decodes() {
 #[test]
 fn an_unknown_kind_is_named() {
     let known = encode(&examples()[0]);
-    // the kind is the number before the body: kind 1 is one byte
+    // The kind precedes the body, and kind 1 takes one byte.
     let at = known.windows(2).position(|pair| pair == [0x01, 0xc4]).expect("kind 1, binary");
     let mut bytes = known;
     bytes[at] = 0x63;

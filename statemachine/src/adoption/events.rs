@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Adoption, TaskInventory};
 use crate::connection::Connection;
 use crate::effect::{Effect, OperatorMessage};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::framework::{Description, FrameworkSubscribed};
 use crate::id::{AgentId, EventNumber, ExecutorKey, FrameworkId, Role, Session, TaskKey};
 use crate::offer::OfferConstraints;
@@ -83,14 +83,14 @@ pub struct TaskAdopted {
     pub task: TaskInventory,
 }
 
-impl Fold for AgentAdopted {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for AgentAdopted {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         state.rescind_agent(self.id, effects);
         for key in &self.superseded {
             state.discard_task(key);
         }
         for operation in state.operations_after(self.id, self.fork) {
-            state.unfollow(&operation.key);
+            state.untrack_operation(&operation.key);
         }
         let through = state.cluster.events;
         state.alter_agent(self.id, |agent| {
@@ -117,22 +117,22 @@ impl FrameworkAdopted {
     }
 }
 
-impl Fold for FrameworkAdopted {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
-        self.as_subscription().fold(state, at, effects);
+impl Apply for FrameworkAdopted {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+        self.as_subscription().apply(state, at, effects);
         state.connect_framework(self.id, Connection::Disconnected { until: self.until });
     }
 }
 
-impl Fold for ExecutorAdopted {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for ExecutorAdopted {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         state.start_executor(&self.key, &self.role, &self.executor);
         state.extend_adoption(self.key.agent);
     }
 }
 
-impl Fold for TaskAdopted {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for TaskAdopted {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         let reported = &self.task;
         let task = state.add_task(Task {
             key: self.key.clone(),
@@ -173,7 +173,7 @@ impl State {
     fn discard_task(&mut self, key: &TaskKey) {
         let Some(task) = self.tasks.remove(key) else { return };
         if task.holds() {
-            self.vacate(task.agent, key.framework, &task.role, &task.resources);
+            self.release_used(task.agent, key.framework, &task.role, &task.resources);
         }
         if let Some(agent) = self.agent_mut(task.agent) {
             agent.tasks.remove(key);

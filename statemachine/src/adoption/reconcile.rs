@@ -11,7 +11,7 @@ use super::{
     TaskAdopted, TaskInventory,
 };
 use crate::agent::{
-    AgentDraining, AgentReactivated, Farewell, Register, convert, end_task, tell_end,
+    AgentDraining, AgentReactivated, Register, Termination, convert, end_task, send_terminal_update,
 };
 use crate::allocator::exclusive;
 use crate::command::Decide;
@@ -19,20 +19,20 @@ use crate::draft::{Draft, Reply};
 use crate::effect::Directive;
 use crate::id::{AgentId, EventNumber, ExecutorKey, FrameworkId, TaskKey};
 use crate::operation::OperationRefused;
-use crate::quota::clear_the_way;
+use crate::quota::rescind_quota_conflicts;
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::status::{Reason, TaskState};
 use crate::task::{self, Executor, ExecutorEnded, Task, TaskKillRequested};
 use crate::time::Time;
 
-const TERMINATED: Farewell = Farewell {
+const TERMINATED: Termination = Termination {
     aware: (TaskState::Gone, Reason::RECONCILIATION),
     unaware: (TaskState::Lost, Reason::RECONCILIATION),
     message: "Task terminated after the backup from which the masters were restored",
 };
 
-const UNDELIVERED: Farewell = Farewell {
+const UNDELIVERED: Termination = Termination {
     aware: (TaskState::Dropped, Reason::AGENT_REREGISTERED),
     unaware: (TaskState::Lost, Reason::AGENT_REREGISTERED),
     message: "The offer was based on agent state from before the masters were restored",
@@ -69,7 +69,7 @@ struct TaskPlan {
 impl Reconciler<'_> {
     /// Adopts and registers the agent. On an error, the caller must roll the draft back.
     pub(super) fn run(&self, draft: &mut Draft<'_>, hello: &Register) -> Result<Reply, Rejection> {
-        // A dismissal would kill the agent's tasks on the strength of stale state.
+        // A dismissal would kill the agent's tasks based on stale state.
         self.adopt(draft, hello).map(Reply::Registered).map_err(|cause| {
             Rejection::Invalid(format!("cannot adopt agent {}: {cause}", self.admit.wire_id).into())
         })
@@ -103,7 +103,7 @@ impl Reconciler<'_> {
         self.adopt_executors(draft, id);
         plan.record(draft, id);
         check_capacity(draft.state(), id)?;
-        clear_the_way(draft);
+        rescind_quota_conflicts(draft);
         Ok(id)
     }
 
@@ -145,7 +145,7 @@ impl Reconciler<'_> {
             }
             let task = &state.tasks[key];
             if task.state.is_terminal() {
-                tell_end(draft, key);
+                send_terminal_update(draft, key);
             } else if task.launched > self.fork.event {
                 end_task(draft, key, &UNDELIVERED);
             } else {
@@ -226,7 +226,7 @@ impl TaskPlan {
             // Corrects a reconciliation that was answered before the agent reconnected.
             if !is_terminal {
                 let state = draft.state();
-                let message = task::known(state, &state.tasks[&key], draft.context().now);
+                let message = task::latest_status(state, &state.tasks[&key], draft.context().now);
                 draft.tell(key.framework, message);
             }
         }

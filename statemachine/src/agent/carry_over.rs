@@ -15,14 +15,14 @@ use crate::state::State;
 use crate::status::{Reason, Status, TaskState};
 use crate::task::{ExecutorEnded, Task, TaskUpdated};
 
-/// What an agent's flags say, with the dynamic reservations and volumes among what it had.
-pub(crate) fn convert(mut total: Resources, had: &Resources) -> Result<Resources, Rejection> {
-    for converted in had.converted() {
+/// Applies the dynamic reservations and volumes in `previous` to the resources configured by the agent's flags.
+pub(crate) fn convert(mut total: Resources, previous: &Resources) -> Result<Resources, Rejection> {
+    for converted in previous.converted() {
         if !total.take(&converted.original()) {
-            let fault = format!(
+            let reason = format!(
                 "the agent's resources no longer cover its reservations and volumes: {converted}"
             );
-            return Err(Rejection::Invalid(fault.into()));
+            return Err(Rejection::Invalid(reason.into()));
         }
         total.add(converted);
     }
@@ -66,8 +66,8 @@ impl Register {
         active.map(|task| Some((task.key.clone(), *reported.get(&task.key)?))).collect()
     }
 
-    /// The agent's total with its dynamic reservations and volumes, when its flags may have changed. What
-    /// runs on it must still find its place.
+    /// Returns the agent's total, including dynamic reservations and volumes, after a possible change of its flags. The
+    /// total must still cover the resources in use.
     pub(super) fn carry_over(&self, state: &State, agent: &Agent) -> Result<Resources, Rejection> {
         let resources = &self.description.resources;
         if agent.description.resources == *resources {
@@ -75,17 +75,17 @@ impl Register {
         }
         let total = convert(resources.clone(), &agent.total)?;
         let used = self.still_used(state, agent);
-        let mut rest = total.clone();
-        if !exclusive(&used).filter(|it| !it.revocable).all(|resource| rest.take(resource)) {
-            let fault = format!(
+        let mut remaining = total.clone();
+        if !exclusive(&used).filter(|it| !it.revocable).all(|resource| remaining.take(resource)) {
+            let reason = format!(
                 "the agent's resources {total} no longer cover the resources in use: {used}"
             );
-            return Err(Rejection::Invalid(fault.into()));
+            return Err(Rejection::Invalid(reason.into()));
         }
         Ok(total)
     }
 
-    /// The tasks that did not count while the agent was out of reach, and that it still runs; each with its state there.
+    /// Returns the unreachable tasks that the agent still runs, each with its reported state.
     pub(super) fn returning<'a>(
         &'a self,
         state: &'a State,
@@ -99,7 +99,8 @@ impl Register {
         })
     }
 
-    /// What is in use on an agent that is back, tasks and executors included that did not count while it was away.
+    /// Returns the resources in use on a re-registering agent, including tasks and executors that were released while
+    /// it was unreachable.
     fn still_used(&self, state: &State, agent: &Agent) -> Resources {
         let mut used = agent.used.clone();
         self.returning(state, agent.id).for_each(|(task, _)| used.add_all(&task.resources));
@@ -117,8 +118,8 @@ impl Register {
         used
     }
 
-    /// Of frameworks that are over, what the agent runs no longer has stopped, and so has what it would not tell the
-    /// end of.
+    /// Releases the resources of removed frameworks that the agent no longer runs, or whose termination it would not
+    /// report.
     pub(crate) fn settle_stopped(&self, agent: &Agent, draft: &mut Draft<'_>) {
         for (id, lingering) in &agent.lingering {
             if !self.runs(lingering) {

@@ -5,40 +5,39 @@ use serde::{Deserialize, Serialize};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Directive, Effect};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::AgentId;
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// `DEACTIVATE_AGENT`: what runs there runs on; nothing more is offered, not even when the agent or the
-/// leader has been away (semantics 240).
+/// `DEACTIVATE_AGENT`: stops offers while tasks keep running. Deactivation survives re-registration and leader changes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Deactivate {
-    /// Which.
+    /// The agent to deactivate.
     pub agent: AgentId,
 }
 
-/// `REACTIVATE_AGENT`: the agent is offered again. Ends a drain too, finished or not (gaps 50): kills
-/// that the agent has already cannot be taken back.
+/// `REACTIVATE_AGENT`: resumes offers and cancels a drain, finished or not. Kills that the agent has already received
+/// still take effect.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reactivate {
-    /// Which.
+    /// The agent to reactivate.
     pub agent: AgentId,
 }
 
-/// Nothing of an agent is offered any more.
+/// An agent was deactivated and is no longer offered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentDeactivated {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
 }
 
-/// An agent is offered again.
+/// An agent was reactivated and is offered again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentReactivated {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
 }
@@ -70,8 +69,8 @@ impl Decide for Reactivate {
     }
 }
 
-impl Fold for AgentDeactivated {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for AgentDeactivated {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         state.rescind_agent(self.id, effects);
         if let Some(agent) = state.agent_mut(self.id) {
             agent.deactivated = true;
@@ -79,8 +78,8 @@ impl Fold for AgentDeactivated {
     }
 }
 
-impl Fold for AgentReactivated {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for AgentReactivated {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         state.emptied.remove(&self.id);
         let Some(agent) = state.agent_mut(self.id) else { return };
         agent.deactivated = false;
@@ -102,7 +101,6 @@ mod tests {
         world.state.offers.values().any(|offer| offer.agent == agent)
     }
 
-    /// semantics 240
     #[test]
     fn a_deactivated_agent_keeps_its_tasks_and_is_not_offered() {
         let mut world = World::new();
@@ -120,9 +118,8 @@ mod tests {
         assert!(is_offered(&mut world, agent));
     }
 
-    /// semantics 240, 241
     #[test]
-    fn deactivation_outlives_leaders_restarts_and_absences() {
+    fn deactivation_survives_failover_restart_and_unreachability() {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
         world.framework(&["*"]);
@@ -130,10 +127,10 @@ mod tests {
         world.must(Deactivate { agent });
         world.lead(2);
         world.framework(&["*"]);
-        for away_ms in [0, 600_000] {
+        for downtime_ms in [0, 600_000] {
             let back = world.hello(Some(agent), "cpus:8;mem:4096");
             world.must(back);
-            assert!(!is_offered(&mut world, agent), "away for {away_ms} ms");
+            assert!(!is_offered(&mut world, agent), "disconnected for {downtime_ms} ms");
             world.disconnect(agent);
             world.pass_ms(600_000);
         }
@@ -143,18 +140,17 @@ mod tests {
         assert!(is_offered(&mut world, agent));
     }
 
-    /// semantics 240
     #[test]
-    fn only_what_is_deactivated_is_reactivated() {
+    fn reactivation_requires_a_deactivated_agent() {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
-        let refused = world.ask(Reactivate { agent }).expect_err("active");
-        assert_eq!(refused.to_string(), "Agent is not deactivated");
+        let rejected = world.ask(Reactivate { agent }).expect_err("active");
+        assert_eq!(rejected.to_string(), "Agent is not deactivated");
         let never = AgentId(9);
-        for refused in
+        for rejected in
             [world.ask(Reactivate { agent: never }), world.ask(Deactivate { agent: never })]
         {
-            assert!(matches!(refused, Err(Rejection::AgentUnknown(_))), "{refused:?}");
+            assert!(matches!(rejected, Err(Rejection::AgentUnknown(_))), "{rejected:?}");
         }
     }
 }

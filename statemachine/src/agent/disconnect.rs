@@ -6,40 +6,40 @@ use crate::command::Decide;
 use crate::connection::Connection;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, Session};
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// The stream named by `session` is of no more use.
+/// Reports that an agent's session has ended.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Disconnect {
-    /// Whose stream.
+    /// The session's agent.
     pub agent: AgentId,
-    /// Which; news of any but the current one means nothing.
+    /// The session. Any but the agent's current session is ignored.
     pub session: Session,
-    /// Why.
+    /// Why the session ended.
     pub cause: Cause,
 }
 
-/// Why a stream is of no more use.
+/// The reason that an agent's session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// It has ended: the agent is expected to open another (semantics 223).
+    /// The stream closed. The agent is expected to reconnect.
     Closed,
-    /// The agent has missed its pings: it has had its time already (semantics 221).
+    /// The agent exceeded the ping timeouts, so it gets no further time to reconnect.
     Silent,
 }
 
-/// An agent is away: its offers are over, its tasks run on, and it is unreachable at `until` unless
-/// it comes back (semantics 223).
+/// An agent disconnected. Its offers are rescinded and its tasks keep running. It becomes unreachable at `until` unless
+/// it re-registers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentDisconnected {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
-    /// When it counts as unreachable.
+    /// When the agent becomes unreachable.
     #[serde(rename = "u")]
     pub until: Time,
 }
@@ -68,8 +68,8 @@ impl Decide for Disconnect {
     }
 }
 
-impl Fold for AgentDisconnected {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for AgentDisconnected {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         state.agent_counts.scheduled += 1;
         state.connect_agent(self.id, Connection::Disconnected { until: self.until });
         state.rescind_agent(self.id, effects);
@@ -82,11 +82,11 @@ mod tests {
     use crate::testing::World;
 
     #[test]
-    fn an_agent_that_stays_away_is_unreachable() {
+    fn a_disconnected_agent_becomes_unreachable_at_its_deadline() {
         let mut world = World::new();
         let id = world.agent("cpus:4");
         world.disconnect(id);
-        assert!(!world.state.agents[&id].is_active(), "semantics 223");
+        assert!(!world.state.agents[&id].is_active());
         world.pass_ms(599_999);
         assert_eq!(world.state.agents[&id].unreachable_since, None, "not early");
         world.pass_ms(1);
@@ -101,18 +101,18 @@ mod tests {
         world.launch(framework, "t", "cpus:1;mem:64");
         let session = world.state.agents[&id].session().expect("connected");
         world.must(Disconnect { agent: id, session, cause: Cause::Silent });
-        assert_eq!(world.state.agents[&id].unreachable_since, Some(world.now), "semantics 221");
+        assert_eq!(world.state.agents[&id].unreachable_since, Some(world.now));
         let states: Vec<_> = world.state.tasks.values().map(|task| task.state).collect();
         assert_eq!(states, [crate::status::TaskState::Unreachable]);
         world.pass_ms(3_600_000);
-        assert_eq!(world.state.agents.len(), 1, "its return is not waited for any more");
+        assert_eq!(world.state.agents.len(), 1, "the agent is retained as unreachable");
         let back = world.hello(Some(id), "cpus:4;mem:4096");
         world.must(back);
         assert!(world.state.agents[&id].is_active());
     }
 
     #[test]
-    fn an_agent_that_comes_back_keeps_its_id() {
+    fn a_reregistering_agent_keeps_its_id() {
         let mut world = World::new();
         let id = world.agent("cpus:4");
         world.disconnect(id);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn news_of_an_old_stream_means_nothing() {
+    fn disconnection_of_a_stale_session_is_ignored() {
         let mut world = World::new();
         let id = world.agent("cpus:4");
         let old = world.state.agents[&id].session().expect("connected");
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn agents_of_an_old_leader_are_awaited_and_each_has_its_own_timer() {
+    fn each_agent_keeps_its_own_deadline_across_a_failover() {
         let mut world = World::new();
         let [first, second] = [world.agent("cpus:4"), world.agent("cpus:4")];
         world.disconnect(first);
@@ -146,23 +146,22 @@ mod tests {
         world.lead(2);
         assert!(world.state.agents[&second].is_active(), "awaited");
         world.pass_ms(100_000);
-        assert!(world.state.agents[&first].unreachable_since.is_some(), "gaps 4");
+        assert!(world.state.agents[&first].unreachable_since.is_some());
         assert_eq!(world.state.agents[&second].unreachable_since, None);
         world.pass_ms(500_000);
         assert!(world.state.agents[&second].unreachable_since.is_some());
     }
 
-    /// semantics 227
     #[test]
-    fn an_agent_comes_back_from_its_own_machine_unless_it_was_given_up() {
+    fn only_an_unreachable_agent_may_reregister_from_another_machine() {
         let mut world = World::new();
         let id = world.agent("cpus:4");
         for (hostname, address) in [("node", "10.0.0.9:5051"), ("other", "127.0.0.1:5051")] {
             let mut back = world.hello(Some(id), "cpus:4");
             back.description.hostname = hostname.into();
             back.description.address = address.into();
-            let refused = world.ask(back.clone()).expect_err("another machine");
-            assert!(matches!(refused, Rejection::AgentDismissed(_)), "{refused}");
+            let rejected = world.ask(back.clone()).expect_err("another machine");
+            assert!(matches!(rejected, Rejection::AgentDismissed(_)), "{rejected}");
             world.disconnect(id);
             world.pass_ms(600_000);
             world.must(back);
@@ -183,14 +182,14 @@ mod tests {
     }
 
     #[test]
-    fn an_id_that_the_cluster_never_gave_is_refused() {
+    fn an_unknown_agent_id_is_rejected() {
         let mut world = World::new();
         let hello = world.hello(Some(AgentId(7)), "cpus:4");
         world.ask(hello).expect_err("unknown");
     }
 
     #[test]
-    fn an_id_is_never_given_twice() {
+    fn agent_ids_are_never_reused() {
         let mut world = World::new();
         let first = world.agent("cpus:4");
         let session = world.state.agents[&first].session().expect("connected");
@@ -198,6 +197,6 @@ mod tests {
         assert!(world.state.agents.is_empty());
         assert_ne!(world.agent("cpus:4"), first);
         let back = world.hello(Some(first), "cpus:4");
-        world.ask(back).expect_err("it left for good");
+        world.ask(back).expect_err("the agent unregistered");
     }
 }

@@ -4,34 +4,34 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::depart::{Farewell, end_tasks};
-use super::forget::trim_gone;
+use super::prune::trim_gone;
+use super::terminate_tasks::{Termination, end_tasks};
 use crate::command::Decide;
 use crate::deadline::Deadline;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Directive, Effect};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::AgentId;
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::status::{Reason, TaskState};
 use crate::time::Time;
 
-/// `MARK_AGENT_GONE`: whatever the agent runs will never be heard of again, and it may not come back.
-/// Nothing happens to one that is gone already (semantics 228).
+/// `MARK_AGENT_GONE`: terminates the agent's tasks and prevents it from re-registering. Has no effect on an agent that
+/// is already gone.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MarkGone {
-    /// Which.
+    /// The agent to mark gone.
     pub agent: AgentId,
 }
 
-/// An agent is gone, with its reservations and volumes.
+/// An agent was marked gone. Its reservations and volumes are removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentGone {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
-    /// When it is forgotten.
+    /// When the record is pruned.
     #[serde(rename = "u")]
     pub until: Time,
 }
@@ -39,19 +39,19 @@ pub struct AgentGone {
 /// An agent that was marked gone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GoneAgent {
-    /// When it was marked.
+    /// When the agent was marked gone.
     #[serde(rename = "a")]
     pub at: Time,
-    /// When it is forgotten.
+    /// When the record is pruned.
     #[serde(rename = "u")]
     pub until: Time,
-    /// Name that frameworks knew it by.
+    /// The agent's hostname.
     #[serde(rename = "h")]
     pub hostname: Arc<str>,
 }
 
-/// What frameworks are told (semantics 229).
-const GONE: Farewell = Farewell {
+/// The status of the tasks of a gone agent.
+const GONE: Termination = Termination {
     aware: (TaskState::GoneByOperator, Reason::AGENT_REMOVED_BY_OPERATOR),
     unaware: (TaskState::Lost, Reason::AGENT_REMOVED),
     message: "Agent has been marked gone",
@@ -66,21 +66,21 @@ impl Decide for MarkGone {
         if !state.agents.contains_key(&self.agent) {
             return Err(Rejection::AgentUnknown(state.agent_text(self.agent).into()));
         }
-        declare_gone(draft, self.agent);
+        mark_agent_gone(draft, self.agent);
         Ok(Reply::Done)
     }
 }
 
-/// Ends what the agent runs and keeps it out from now on.
-pub(crate) fn declare_gone(draft: &mut Draft<'_>, id: AgentId) {
+/// Terminates the agent's tasks and prevents it from re-registering.
+pub(crate) fn mark_agent_gone(draft: &mut Draft<'_>, id: AgentId) {
     end_tasks(draft, id, &GONE);
     let until = draft.context().now.after_ms(draft.context().settings.agent_memory_ms);
     draft.record(AgentGone { id, until });
     trim_gone(draft);
 }
 
-impl Fold for AgentGone {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for AgentGone {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         let hostname = state.agents.get(&self.id).map(|agent| agent.description.hostname.clone());
         let reason = Rejection::AgentGone(state.agent_text(self.id).into());
         state.direct(self.id, Directive::Leave { reason }, effects);
@@ -100,7 +100,7 @@ mod tests {
     use crate::task::{Question, Reconcile};
     use crate::testing::{World, told_states};
 
-    /// A world with a task `t` of a framework on its only agent, which is then marked gone.
+    /// Launches a task `t` on the only agent, then marks the agent gone.
     fn gone(aware: bool, unreachable: bool) -> (World, FrameworkId, AgentId) {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
@@ -126,21 +126,20 @@ mod tests {
             Effect::Framework { .. } | Effect::Agent { .. } => None,
         });
         let removed = OperatorMessage::AgentRemoved(agent);
-        assert!(operators.into_iter().all(|it| *it != removed), "semantics 231");
+        assert!(operators.into_iter().all(|it| *it != removed));
         let failed = sent.iter().any(|effect| {
             let failed = FrameworkMessage::Failed { agent, executor: None };
             matches!(effect, Effect::Framework { message, .. } if *message == failed)
         });
-        assert!(failed, "frameworks hear FAILURE, semantics 209");
+        assert!(failed, "frameworks receive FAILURE");
         let leaves = sent.iter().any(|effect| {
             matches!(effect, Effect::Agent { directive: Directive::Leave { .. }, .. })
         });
-        assert_eq!(leaves, !unreachable, "semantics 228");
+        assert_eq!(leaves, !unreachable);
     }
 
-    /// semantics 229
     #[test]
-    fn frameworks_are_told_that_their_tasks_are_gone() {
+    fn frameworks_receive_a_terminal_update_for_tasks_of_a_gone_agent() {
         let aware = (TaskState::GoneByOperator, Reason::AGENT_REMOVED_BY_OPERATOR);
         let unaware = (TaskState::Lost, Reason::AGENT_REMOVED);
         for unreachable in [false, true] {
@@ -149,10 +148,9 @@ mod tests {
         }
     }
 
-    /// semantics 229 is bettered by gaps 6: tasks of an agent that has not come back to a new leader are
-    /// known, and told of.
+    /// Unlike in Mesos, a new leader knows the tasks of an agent that has not re-registered.
     #[test]
-    fn tasks_of_an_awaited_agent_are_told_too() {
+    fn marking_an_awaited_agent_gone_terminates_its_tasks() {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["*"]);
@@ -166,45 +164,43 @@ mod tests {
         assert_eq!(told, [(TaskState::GoneByOperator, Reason::AGENT_REMOVED_BY_OPERATOR)]);
     }
 
-    /// semantics 228
     #[test]
     fn an_agent_that_is_gone_is_dismissed_at_every_attempt() {
         let (mut world, _, agent) = gone(true, false);
         world.lead(2);
         for _ in 0..2 {
             let back = world.hello(Some(agent), "cpus:4;mem:4096");
-            let refused = world.ask(back).expect_err("gone");
-            assert!(matches!(refused, Rejection::AgentGone(_)), "{refused}");
+            let rejected = world.ask(back).expect_err("gone");
+            assert!(matches!(rejected, Rejection::AgentGone(_)), "{rejected}");
         }
         let events = world.events.len();
         world.must(MarkGone { agent });
         assert_eq!(world.events.len(), events, "nothing is left to do");
         let never = AgentId(9);
-        let refused = world.ask(MarkGone { agent: never }).expect_err("unknown");
-        assert!(matches!(refused, Rejection::AgentUnknown(_)), "{refused}");
+        let rejected = world.ask(MarkGone { agent: never }).expect_err("unknown");
+        assert!(matches!(rejected, Rejection::AgentUnknown(_)), "{rejected}");
     }
 
-    fn asked(world: &mut World, framework: FrameworkId, agent: AgentId) -> Vec<TaskState> {
+    fn reconcile(world: &mut World, framework: FrameworkId, agent: AgentId) -> Vec<TaskState> {
         world.sent();
         let tasks = vec![Question { task: "t".into(), agent: Some(agent.into()) }];
         world.must(Reconcile { framework, tasks });
         told_states(&world.told(framework)).into_iter().map(|(state, _)| state).collect()
     }
 
-    /// semantics 215, 217, 233
     #[test]
-    fn reconciliation_knows_what_is_gone_until_it_is_forgotten() {
+    fn reconciliation_reports_a_gone_agent_until_it_is_pruned() {
         for (aware, told, later) in [
             (true, TaskState::GoneByOperator, TaskState::Unknown),
             (false, TaskState::Lost, TaskState::Lost),
         ] {
             let (mut world, framework, agent) = gone(aware, false);
             let memory_ms = world.settings.agent_memory_ms;
-            assert_eq!(asked(&mut world, framework, agent), [told]);
+            assert_eq!(reconcile(&mut world, framework, agent), [told]);
             world.pass_ms(memory_ms - 1);
-            assert_eq!(asked(&mut world, framework, agent), [told], "not early");
+            assert_eq!(reconcile(&mut world, framework, agent), [told], "not early");
             world.pass_ms(1);
-            assert_eq!(asked(&mut world, framework, agent), [later]);
+            assert_eq!(reconcile(&mut world, framework, agent), [later]);
             assert!(world.state.gone_agents.is_empty());
         }
     }

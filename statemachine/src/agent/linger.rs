@@ -11,82 +11,90 @@ use crate::id::{AgentId, FrameworkId, Role};
 use crate::resources::Resources;
 use crate::state::State;
 
-/// What a framework that is over has on an agent. In use, unless the agent is unreachable: then, as with its tasks,
-/// nothing of it counts before it is back.
+/// The resources that a removed framework still occupies on an agent. Like those of tasks, they are not counted as used
+/// while the agent is unreachable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lingering {
-    /// The framework's id on the wire.
+    /// The framework's wire id.
     #[serde(rename = "w")]
     pub wire_id: Arc<str>,
-    /// What each of its tasks and executors had, and in which role.
+    /// The role and resources of each of its tasks and executors.
     #[serde(rename = "h")]
     pub holds: Vec<(Role, Resources)>,
 }
 
 impl Agent {
-    /// What is in use here of frameworks that are over, each in its role.
+    /// Returns the resources still used by removed frameworks, with their roles.
     pub fn lingers(&self) -> impl Iterator<Item = (FrameworkId, &Role, &Resources)> {
         let in_use = self.lingering.iter().filter(move |_| self.counts());
-        in_use.flat_map(|(id, it)| it.holds.iter().map(move |(role, held)| (*id, role, held)))
+        in_use.flat_map(|(id, it)| {
+            it.holds.iter().map(move |(role, allocated)| (*id, role, allocated))
+        })
     }
 }
 
 impl State {
-    /// A framework is over and may still run on an agent: what it had there stays in use.
-    pub(crate) fn linger(&mut self, id: AgentId, framework: FrameworkId, what: Lingering) {
+    /// Keeps the resources of a removed framework allocated, because its containers may still run on the agent.
+    pub(crate) fn linger(
+        &mut self,
+        id: AgentId,
+        framework: FrameworkId,
+        lingering_resources: Lingering,
+    ) {
         let Some(agent) = self.agent_mut(id) else { return };
         let counts = agent.counts();
-        let what = Arc::new(what);
-        agent.lingering.insert(framework, what.clone());
-        // its tasks left before
+        let lingering_resources = Arc::new(lingering_resources);
+        agent.lingering.insert(framework, lingering_resources.clone());
+        // Removing the framework's tasks may have queued the agent as drained.
         self.emptied.remove(&id);
-        for (role, held) in what.holds.iter().filter(|_| counts) {
-            self.keep(id, framework, role, held);
+        for (role, allocated) in lingering_resources.holds.iter().filter(|_| counts) {
+            self.keep(id, framework, role, allocated);
         }
     }
 
-    /// Nothing of a framework that is over runs on an agent any more.
+    /// Releases the resources of a removed framework whose containers have stopped.
     pub(crate) fn settle(&mut self, id: AgentId, framework: FrameworkId) {
         let Some(agent) = self.agent_mut(id) else { return };
         let counts = agent.counts();
-        let Some(what) = agent.lingering.remove(&framework) else { return };
-        for (role, held) in what.holds.iter().filter(|_| counts) {
-            self.vacate(id, framework, role, held);
+        let Some(lingering_resources) = agent.lingering.remove(&framework) else { return };
+        for (role, allocated) in lingering_resources.holds.iter().filter(|_| counts) {
+            self.release_used(id, framework, role, allocated);
         }
         self.book.retain_roles(framework, &[]);
         self.note_emptied(id);
     }
 
-    /// An agent goes for good, with all that it runs.
+    /// Releases all lingering resources of an agent that is being removed.
     pub(crate) fn drop_lingering(&mut self, id: AgentId) {
         for (framework, _) in self.lingering_on(id) {
             self.settle(id, framework);
         }
     }
 
-    /// An agent is about to be unreachable: what lingers there is not in use before it is back.
+    /// Releases lingering resources while the agent is unreachable. Call before it is marked unreachable.
     pub(crate) fn suspend_lingering(&mut self, id: AgentId) {
-        for (framework, what) in self.lingering_on(id) {
-            for (role, held) in &what.holds {
-                self.vacate(id, framework, role, held);
+        for (framework, lingering_resources) in self.lingering_on(id) {
+            for (role, allocated) in &lingering_resources.holds {
+                self.release_used(id, framework, role, allocated);
             }
         }
     }
 
-    /// An agent that was unreachable is back, and runs what lingers there: that is in use again. Others may have got
-    /// what a task had that its agent had not brought back at once ([`State::may_return`]).
+    /// Allocates lingering resources again when an unreachable agent re-registers. Those of a task that the agent did
+    /// not report at once may have been reallocated ([`State::may_return`]).
     pub(crate) fn restore_lingering(&mut self, id: AgentId) {
-        for (framework, what) in self.lingering_on(id) {
+        for (framework, lingering_resources) in self.lingering_on(id) {
             let mut holds = Vec::new();
-            for (role, held) in &what.holds {
-                if self.agents.get(&id).is_some_and(|agent| agent.has_free(held)) {
-                    self.keep(id, framework, role, held);
-                    holds.push((role.clone(), held.clone()));
+            for (role, allocated) in &lingering_resources.holds {
+                if self.agents.get(&id).is_some_and(|agent| agent.has_free(allocated)) {
+                    self.keep(id, framework, role, allocated);
+                    holds.push((role.clone(), allocated.clone()));
                 }
             }
-            let what = Lingering { wire_id: what.wire_id.clone(), holds };
+            let lingering_resources =
+                Lingering { wire_id: lingering_resources.wire_id.clone(), holds };
             if let Some(agent) = self.agent_mut(id) {
-                agent.lingering.insert(framework, Arc::new(what));
+                agent.lingering.insert(framework, Arc::new(lingering_resources));
             }
         }
     }

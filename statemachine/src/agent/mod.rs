@@ -17,105 +17,105 @@ use crate::state::State;
 use crate::time::Time;
 
 mod carry_over;
-mod count;
+mod counters;
 mod deactivate;
-mod depart;
 mod disconnect;
 mod drain;
-mod forget;
-mod give_up;
+mod force_unreachable;
 mod gone;
 mod linger;
 mod name;
 mod oversubscribe;
+mod prune;
 mod register;
+mod removal_limits;
 mod replace;
-mod spare;
+mod terminate_tasks;
 #[cfg(test)]
 mod tests;
 mod unreachable;
 mod unregister;
 
-pub use count::AgentCounts;
+pub use counters::AgentCounts;
 pub use deactivate::{AgentDeactivated, AgentReactivated, Deactivate, Reactivate};
 pub use disconnect::{AgentDisconnected, Cause, Disconnect};
 pub use drain::{AgentDrained, AgentDraining, Drain, DrainAgent, DrainState};
-pub use forget::AgentForgotten;
-pub use give_up::GiveUp;
+pub use force_unreachable::GiveUp;
 pub use gone::{AgentGone, GoneAgent, MarkGone};
 pub use linger::Lingering;
 pub use name::AgentNamed;
 pub use oversubscribe::{AgentOversubscribed, Oversubscribe};
+pub use prune::AgentForgotten;
 pub use register::{AgentRegistered, AgentReregistered, ExecutorReport, Register, TaskReport};
-pub use spare::{AgentsSpared, Spared};
+pub use removal_limits::{AgentsSpared, Spared};
 pub use unreachable::AgentUnreachable;
 pub use unregister::{AgentUnregistered, Unregister};
 
 pub(crate) use carry_over::convert;
-pub(crate) use depart::{Farewell, end_task, tell_end};
 pub(crate) use drain::finish_drains;
-pub(crate) use forget::forget;
-pub(crate) use spare::Expiry;
-pub(crate) use unregister::send_away;
+pub(crate) use prune::forget;
+pub(crate) use removal_limits::Expiry;
+pub(crate) use terminate_tasks::{Termination, end_task, send_terminal_update};
+pub(crate) use unregister::shut_down_for_maintenance;
 
 /// A registered agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Agent {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
-    /// What it says of itself.
+    /// The description from its latest registration.
     #[serde(rename = "d")]
     pub description: Arc<Description>,
-    /// How it is connected.
+    /// The connection state.
     #[serde(rename = "c")]
     pub connection: Connection,
-    /// Set while it is unreachable: since when. It then runs nothing that counts and has no offers.
+    /// When the agent became unreachable. An unreachable agent has no used resources and no offers.
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
     pub unreachable_since: Option<Time>,
-    /// Set while it is away for long enough to be unreachable, and is not called so: why.
+    /// Set if the agent has timed out but a removal limit defers marking it unreachable.
     #[serde(rename = "s", default, skip_serializing_if = "Option::is_none")]
     pub spared: Option<Spared>,
-    /// Set while an operator wants none of it offered (semantics 240).
+    /// Whether an operator has stopped its offers.
     #[serde(rename = "z", default, skip_serializing_if = "std::ops::Not::not")]
     pub deactivated: bool,
-    /// Set while it is being emptied, and once it is.
+    /// Set while the agent is draining or drained.
     #[serde(rename = "y", default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<Drain>,
     /// First registration.
     #[serde(rename = "r")]
     pub registered_at: Time,
-    /// Latest return, if it ever came back.
+    /// The latest re-registration.
     #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
     pub reregistered_at: Option<Time>,
-    /// All it has, with dynamic reservations and persistent volumes applied, and what is revocable.
+    /// Total resources, with dynamic reservations and persistent volumes applied, including revocable resources.
     #[serde(rename = "t")]
     pub total: Resources,
-    /// How much it would lend out revocably; `total` has that and what is out beyond it.
+    /// The oversubscription estimate. `total` includes it, plus revocable resources allocated in excess of it.
     #[serde(rename = "v", default, skip_serializing_if = "Resources::is_empty")]
     pub estimate: Resources,
-    /// What tasks and executors on it use, and what still runs there of frameworks that are over.
+    /// Resources used by tasks, executors and the remaining containers of removed frameworks.
     #[serde(rename = "u")]
     pub used: Resources,
-    /// What is on the table.
+    /// Resources in outstanding offers.
     #[serde(rename = "o")]
     pub offered: Resources,
-    /// Its tasks that are not over, and those whose end is not acknowledged.
+    /// Active tasks, and terminal tasks with an unacknowledged update.
     #[serde(rename = "k")]
     pub tasks: OrdSet<TaskKey>,
-    /// Operations on its resources that it has not confirmed yet.
+    /// Operations that the agent has not confirmed yet.
     #[serde(rename = "p", default, skip_serializing_if = "OrdSet::is_empty")]
     pub operations: OrdSet<OperationKey>,
-    /// Offers of its resources.
+    /// Outstanding offers.
     #[serde(rename = "f")]
     pub offers: OrdSet<OfferId>,
-    /// What it has not said to have stopped of frameworks that are over.
+    /// Removed frameworks whose containers the agent has not yet reported as stopped.
     #[serde(rename = "l", default, skip_serializing_if = "OrdMap::is_empty")]
     pub lingering: OrdMap<FrameworkId, Arc<Lingering>>,
-    /// Volumes that were destroyed and that it has not confirmed to be without.
+    /// Destroyed volumes whose removal the agent has not confirmed.
     #[serde(rename = "w", default, skip_serializing_if = "OrdMap::is_empty")]
     pub destroyed: Destroyed,
-    /// The [process](Register::process) that was given its id.
+    /// The [process](Register::process) that first registered under this id.
     #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
     pub first_process: Option<Arc<str>>,
     /// The latest adoption, if the agent was ever ahead of the journal.
@@ -123,37 +123,37 @@ pub struct Agent {
     pub adoption: Option<Adoption>,
 }
 
-/// Volumes by role and id, and the number of the decision that destroyed them.
+/// Maps a volume's role and id to the number of the event that destroyed it.
 pub type Destroyed = OrdMap<(Role, Arc<str>), EventNumber>;
 
-/// What an agent says of itself when it registers.
+/// The description that an agent sends when it registers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
-    /// Name that frameworks see.
+    /// The hostname shown to frameworks.
     #[serde(rename = "h")]
     pub hostname: Arc<str>,
     /// host:port of its HTTP API.
     #[serde(rename = "a")]
     pub address: Arc<str>,
-    /// Whether TLS is spoken there.
+    /// Whether the HTTP API uses TLS.
     #[serde(rename = "e", default, skip_serializing_if = "std::ops::Not::not")]
     pub speaks_tls: bool,
     /// Its Mesolith version.
     #[serde(rename = "v")]
     pub version: Arc<str>,
-    /// What it can do.
+    /// The agent's capabilities.
     #[serde(rename = "c")]
     pub capabilities: Capabilities,
-    /// What its flags say it has: static reservations only.
+    /// The resources configured by its flags, with static reservations only.
     #[serde(rename = "r")]
     pub resources: Resources,
-    /// What else its flags say of it, in their order.
+    /// The attributes configured by its flags, in order.
     #[serde(rename = "t", default, skip_serializing_if = "Vec::is_empty")]
     pub attributes: Vec<Attribute>,
-    /// Where it is.
+    /// The fault domain.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<Domain>,
-    /// Whether it says when nothing of a framework that is over runs there any more.
+    /// Whether the agent reports when all containers of a removed framework have stopped.
     #[serde(rename = "s", default, skip_serializing_if = "std::ops::Not::not")]
     pub tells_stops: bool,
     /// The encoded v1 `AgentInfo`, without id and resources.
@@ -161,47 +161,47 @@ pub struct Description {
     pub payload: Bytes,
 }
 
-/// One attribute of an agent, as far as frameworks can ask for it.
+/// An agent attribute, reduced to what offer constraints can match.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attribute {
-    /// Its name; several may have the same.
+    /// The name, which need not be unique.
     #[serde(rename = "n")]
     pub name: Arc<str>,
-    /// Its value, if that is a text.
+    /// The value, if it is of type TEXT.
     #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
     pub text: Option<Arc<str>>,
 }
 
-/// Where an agent or a master is: what fails together.
+/// The fault domain of an agent or a master.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Domain {
-    /// A place far from others.
+    /// The region.
     #[serde(rename = "r")]
     pub region: Arc<str>,
-    /// A part of a region.
+    /// The zone within the region.
     #[serde(rename = "z")]
     pub zone: Arc<str>,
 }
 
 impl Agent {
-    /// Whether its resources may be offered now.
+    /// Returns whether the agent's resources can be offered.
     pub fn is_active(&self) -> bool {
         self.is_reachable() && !self.deactivated
     }
 
-    /// Whether it is there, or is expected back by a new leader.
+    /// Returns whether the agent is connected, or awaited after a leader change.
     pub fn is_reachable(&self) -> bool {
         self.connection.is_active() && self.unreachable_since.is_none()
     }
 }
 
 impl Agent {
-    /// What it is told of its resources.
+    /// Returns the directive that sends the agent its checkpointed resources.
     pub(crate) fn resources_directive(&self, number: EventNumber) -> Directive {
         Directive::Resources { total: self.firm(), destroyed: self.destroyed.clone(), number }
     }
 
-    /// The stream to it, if one is open.
+    /// Returns the agent's session, if it is connected.
     pub fn session(&self) -> Option<Session> {
         match self.connection {
             Connection::Connected(session) => Some(session),
@@ -211,22 +211,22 @@ impl Agent {
 }
 
 impl State {
-    /// The agent, to change; its shared copies stay as they are.
+    /// Returns the agent for modification (copy on write).
     pub(crate) fn agent_mut(&mut self, agent: AgentId) -> Option<&mut Agent> {
         self.agents.get_mut(&agent).map(Arc::make_mut)
     }
 
-    /// Sends `directive` to an agent's stream, if it has one. What must not be lost is derived again
-    /// when the agent comes back ([`crate::outstanding`]).
+    /// Sends `directive` if the agent is connected. Directives that must not be lost are derived again when it
+    /// re-registers ([`crate::outstanding`]).
     pub(crate) fn direct(&self, agent: AgentId, directive: Directive, effects: &mut Vec<Effect>) {
         if let Some(session) = self.agents.get(&agent).and_then(|it| it.session()) {
             effects.push(Effect::Agent { to: agent, session, directive });
         }
     }
 
-    /// Takes an agent out of the books, with the deadline that runs for it.
-    pub(crate) fn forget_agent(&mut self, agent: AgentId) {
-        self.count_out(agent);
+    /// Removes an agent and its deadline from the state.
+    pub(crate) fn remove_agent_record(&mut self, agent: AgentId) {
+        self.remove_from_sums(agent);
         self.book.turns.forget(agent);
         self.emptied.remove(&agent);
         self.maintenance.agents.remove(&agent);
@@ -241,7 +241,7 @@ impl State {
         }
     }
 
-    /// Changes how an agent is connected, and the deadline that goes with it.
+    /// Sets an agent's connection state and the corresponding deadline.
     pub(crate) fn connect_agent(&mut self, agent: AgentId, connection: Connection) {
         let Some(changed) = self.agent_mut(agent) else {
             return;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::AgentId;
 use crate::state::State;
 use crate::time::Time;
@@ -21,8 +21,8 @@ pub struct AgentNamed {
     pub wire_id: Arc<str>,
 }
 
-impl Fold for AgentNamed {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for AgentNamed {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         state.agent_names.insert(self.id, self.wire_id.clone());
         state.agent_ids.insert(self.wire_id.clone(), self.id);
     }

@@ -8,18 +8,18 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::carry_over::{convert, release};
-use super::depart::{Farewell, end_task};
 use super::oversubscribe::{check_estimate, note_estimate};
 use super::replace::replace;
+use super::terminate_tasks::{Termination, end_task};
 use super::{Agent, AgentNamed, Description};
 use crate::command::Decide;
 use crate::connection::Connection;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Directive, Effect, OperatorMessage};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, EventNumber, ExecutorId, ExecutorKey, Session, TaskId, TaskKey};
 use crate::outstanding;
-use crate::quota::clear_the_way;
+use crate::quota::rescind_quota_conflicts;
 use crate::rejection::Rejection;
 use crate::resources::{AGENT_BYTES_MAX, Resources};
 use crate::state::State;
@@ -27,64 +27,64 @@ use crate::status::{Reason, Status, TaskState};
 use crate::task::{ExecutorEnded, Task, TaskUpdated};
 use crate::time::Time;
 
-/// An agent's Hello, its shape checked.
+/// An agent's registration (its `Hello` message), after syntactic validation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Register {
-    /// The id that it brings; none for a new agent.
+    /// The agent's id; none for a new agent.
     pub agent: Option<AgentId>,
-    /// Random, and the same in every Hello of one process: by it a new agent is known that has not heard its id.
+    /// A random id of the agent process. It identifies a new agent that retries before it has received its id.
     pub process: Option<Arc<str>>,
-    /// What it says of itself.
+    /// The agent's description.
     pub description: Description,
-    /// The stream it came over.
+    /// The session that carried the registration.
     pub session: Session,
-    /// Tasks it has, ended ones that are not acknowledged included.
+    /// The agent's tasks, including terminal tasks with unacknowledged updates.
     pub tasks: Vec<TaskReport>,
-    /// Custom executors it runs.
+    /// Running custom executors.
     pub executors: Vec<ExecutorReport>,
-    /// Frameworks of which anything runs, if it tells when they stop.
+    /// Frameworks with running containers, if the agent reports when they stop.
     pub running: BTreeSet<Arc<str>>,
-    /// How far it has taken launches.
+    /// The number of the latest launch that the agent received.
     pub last_launch: EventNumber,
-    /// How much it would lend out revocably.
+    /// The oversubscription estimate.
     pub estimate: Resources,
-    /// What it had under an id that it has lost: the reservations and volumes among it are still there.
+    /// Resources checkpointed under a previous agent id. Their reservations and volumes are carried over.
     pub checkpointed: Resources,
 }
 
-/// A task that an agent has.
+/// A task reported at registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskReport {
-    /// Its framework's wire id.
+    /// The framework's wire id.
     pub framework: Arc<str>,
-    /// Its id.
+    /// The task id.
     pub task: TaskId,
-    /// The newest state that the agent knows.
+    /// The latest state known to the agent.
     pub state: TaskState,
 }
 
-/// An executor that an agent runs.
+/// An executor reported at registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecutorReport {
-    /// Its framework's wire id.
+    /// The framework's wire id.
     pub framework: Arc<str>,
-    /// Its id.
+    /// The executor id.
     pub executor: ExecutorId,
 }
 
 /// An agent registered for the first time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentRegistered {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
-    /// What it says of itself.
+    /// The agent's description.
     #[serde(rename = "d")]
     pub description: Arc<Description>,
-    /// Its stream.
+    /// The agent's session.
     #[serde(rename = "c")]
     pub session: Session,
-    /// All it has, if operations have changed that while it had another id.
+    /// The total resources, if operations under a previous agent id have changed them.
     #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
     pub total: Option<Resources>,
     /// See [`Register::process`].
@@ -92,28 +92,28 @@ pub struct AgentRegistered {
     pub process: Option<Arc<str>>,
 }
 
-/// An agent came back, over a new stream.
+/// An agent re-registered on a new session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentReregistered {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
-    /// What it says of itself now.
+    /// The agent's current description.
     #[serde(rename = "d")]
     pub description: Arc<Description>,
-    /// Its stream.
+    /// The new session.
     #[serde(rename = "c")]
     pub session: Session,
-    /// All it has now for good.
+    /// The total non-revocable resources.
     #[serde(rename = "t")]
     pub total: Resources,
-    /// How far it has taken launches: later ones are sent again.
+    /// The latest launch that the agent received. Later launches are resent.
     #[serde(rename = "l")]
     pub last_launch: EventNumber,
 }
 
-/// What frameworks are told of tasks that were never launched (semantics 83).
-const UNTOLD: Farewell = Farewell {
+/// The status of tasks whose launch never reached the agent.
+const UNDELIVERED: Termination = Termination {
     aware: (TaskState::Dropped, Reason::AGENT_REREGISTERED),
     unaware: (TaskState::Lost, Reason::AGENT_REREGISTERED),
     message: "Agent became unreachable before it received the task",
@@ -127,13 +127,14 @@ impl Decide for Register {
             return Err(Rejection::AgentDismissed(reason.into()));
         }
         check_estimate(&self.estimate)?;
-        if let Some(wrong) = self.description.resources.iter().find(|it| it.revocable) {
-            let fault = format!("an agent's configured resources must not be revocable: {wrong}");
+        if let Some(invalid) = self.description.resources.iter().find(|it| it.revocable) {
+            let fault = format!("an agent's configured resources must not be revocable: {invalid}");
             return Err(Rejection::Invalid(fault.into()));
         }
-        // The leader that registered it may have fallen before it answered, and tasks may be waiting for it by now.
-        let unheard = || draft.state().agent_processes.get(self.process.as_ref()?).copied();
-        let id = self.agent.or_else(unheard);
+        // The leader that registered the agent may have failed before it replied, and tasks may have been launched
+        // since.
+        let by_process = || draft.state().agent_processes.get(self.process.as_ref()?).copied();
+        let id = self.agent.or_else(by_process);
         let known = id.and_then(|id| draft.state().agents.get(&id));
         let counted = known.is_some_and(|agent| agent.unreachable_since.is_none());
         // Adopted tasks are numbered by their adoption, which the agent never sees.
@@ -146,20 +147,20 @@ impl Decide for Register {
             Some(agent) => self.reregister(agent, draft)?,
         };
         note_estimate(draft, id, &self.estimate);
-        // what runs on it and what is reserved there counts from now on, whatever has been offered meanwhile
+        // The agent's usage and reservations now count against quota, so offers made in the meantime may exceed it.
         let agent = draft.state().agents.get(&id).filter(|_| !counted);
         let holds = |agent: &Arc<Agent>| {
             !agent.used.is_empty() || agent.total.iter().any(|it| it.role().is_some())
         };
         if agent.is_some_and(holds) {
-            clear_the_way(draft);
+            rescind_quota_conflicts(draft);
         }
         Ok(Reply::Registered(id))
     }
 }
 
 impl Register {
-    /// A new agent. What it reserved and stored under another id it still has.
+    /// Registers a new agent, keeping the reservations and volumes of its previous id.
     fn register(&self, draft: &mut Draft<'_>) -> Result<AgentId, Rejection> {
         let cluster = &draft.state().cluster;
         let wire_id = format!("{}-S{}", cluster.id_prefix(), cluster.agents).into();
@@ -216,7 +217,7 @@ impl Register {
             release(draft, id, ended);
         }
         self.settle_stopped(&agent, draft);
-        self.drop_untold(&agent, draft);
+        self.drop_undelivered(&agent, draft);
         draft.record(AgentReregistered {
             id,
             description: Arc::new(self.description.clone()),
@@ -230,26 +231,25 @@ impl Register {
         Ok(id)
     }
 
-    /// An agent that was unreachable is not told of launches that it has not heard of: their frameworks
-    /// have been told that the tasks are unreachable or lost, may have started others in their place,
-    /// and their resources are free.
-    fn drop_untold(&self, agent: &Agent, draft: &mut Draft<'_>) {
+    /// Drops launches that an unreachable agent never received. Their frameworks have seen the tasks as unreachable or
+    /// lost and may have replaced them, and their resources are free.
+    fn drop_undelivered(&self, agent: &Agent, draft: &mut Draft<'_>) {
         if agent.unreachable_since.is_none() {
             return;
         }
         for key in &agent.tasks {
             let task = draft.state().tasks.get(key);
-            let is_untold = |task: &Arc<Task>| {
+            let is_undelivered = |task: &Arc<Task>| {
                 task.state == TaskState::Unreachable && task.launched > self.last_launch
             };
-            if task.is_some_and(is_untold) {
-                end_task(draft, key, &UNTOLD);
+            if task.is_some_and(is_undelivered) {
+                end_task(draft, key, &UNDELIVERED);
             }
         }
     }
 
-    /// Tasks of an agent that was unreachable count again, in the state it reports (semantics 224). Of
-    /// those that have ended meanwhile its own update will tell.
+    /// Restores the tasks of an unreachable agent in their reported states. For tasks that have terminated, the agent
+    /// sends its own update.
     fn return_tasks(&self, agent: &Agent, draft: &mut Draft<'_>) {
         if agent.unreachable_since.is_none() {
             return;
@@ -272,8 +272,8 @@ impl Register {
         }
     }
 
-    /// Executors that the agent no longer has are over; those it has not been told of yet are not, unless
-    /// it was unreachable, when it is never told.
+    /// Terminates executors that the agent no longer has. An executor whose launch is still to be resent is kept,
+    /// unless the agent was unreachable, in which case the launch is dropped.
     fn reconcile_executors(&self, agent: &Agent, draft: &mut Draft<'_>) {
         let state = draft.state();
         let (agent, was_unreachable) = (agent.id, agent.unreachable_since.is_some());
@@ -296,26 +296,28 @@ impl Register {
         }
     }
 
-    /// What the agent has of frameworks that are over is to end.
+    /// Shuts down removed frameworks that still run on the agent, and reconciles tasks that it did not report.
     fn dismiss_unknown(&self, agent: AgentId, draft: &mut Draft<'_>) {
         let frameworks = self.tasks.iter().map(|report| &report.framework);
         let frameworks = frameworks.chain(self.executors.iter().map(|report| &report.framework));
         let frameworks = frameworks.chain(&self.running);
         let state = draft.state();
         let lingering = state.agents.get(&agent).map(|agent| &agent.lingering);
-        let is_told = |wire_id: &Arc<str>| {
+        let is_lingering = |wire_id: &Arc<str>| {
             lingering.into_iter().flatten().any(|(_, it)| it.wire_id == *wire_id)
         };
-        let over: BTreeSet<_> = frameworks
-            .filter(|wire_id| state.framework_by_wire_id(wire_id).is_none() && !is_told(wire_id))
+        let removed: BTreeSet<_> = frameworks
+            .filter(|wire_id| {
+                state.framework_by_wire_id(wire_id).is_none() && !is_lingering(wire_id)
+            })
             .cloned()
             .collect();
-        for framework in over {
+        for framework in removed {
             let number = draft.state().cluster.events;
             let directive = Directive::ShutdownFramework { framework, number };
             draft.say(Effect::Agent { to: agent, session: self.session, directive });
         }
-        // after the shutdowns, so that no reconciliation names what is being shut down
+        // Sent after the shutdowns, so that reconciliation does not name tasks that are being shut down.
         let reported: BTreeSet<_> = self
             .tasks
             .iter()
@@ -327,15 +329,14 @@ impl Register {
     }
 }
 
-/// Refuses an agent of which no offer would fit into the journal. What operations make of its resources stays far below, so
-/// that one that has been taken in may come back with some more.
+/// Rejects an agent whose offers would not fit into a journal entry. Operations are limited to a much smaller size, so
+/// a registered agent can re-register with somewhat more resources.
 fn check_size(total: &Resources) -> Result<(), Rejection> {
-    let (bytes, most) = (total.bytes(), 2 * AGENT_BYTES_MAX);
-    if bytes <= most {
+    let (bytes, max) = (total.bytes(), 2 * AGENT_BYTES_MAX);
+    if bytes <= max {
         return Ok(());
     }
-    let fault =
-        format!("the agent's resources take {bytes} bytes to describe; the limit is {most}");
+    let fault = format!("the agent's resources take {bytes} bytes to describe; the limit is {max}");
     Err(Rejection::Invalid(fault.into()))
 }
 
@@ -344,16 +345,16 @@ pub(super) fn key(state: &State, framework: &Arc<str>, task: &TaskId) -> Option<
     Some(TaskKey { framework, task: task.clone() })
 }
 
-/// Whether an agent comes from another machine than the one it is known to be on (semantics 227). An
-/// address that is no more than the hostname does not tell.
+/// Returns whether the agent re-registers from a different machine. An address that is only the hostname is not
+/// compared.
 fn has_moved(agent: &Agent, description: &Description) -> bool {
     let (known, now) = (agent.machine(), description.machine());
     let by_address = known.ip.parse::<IpAddr>().is_ok() && known.ip != now.ip;
     known.hostname != now.hostname || by_address
 }
 
-impl Fold for AgentRegistered {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for AgentRegistered {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         state.cluster.agents = state.cluster.agents.max(self.id.0 + 1);
         state.agent_counts.registered += 1;
         let agent = Agent {
@@ -380,7 +381,7 @@ impl Fold for AgentRegistered {
         };
         state.agent_processes.extend(self.process.clone().map(|process| (process, self.id)));
         state.admit(agent);
-        state.place(self.id, effects);
+        state.index_machine(self.id, effects);
         effects.push(Effect::Operators(OperatorMessage::AgentAdded(self.id)));
         if let Some(agent) = state.agents.get(&self.id).filter(|_| self.total.is_some()) {
             state.direct(self.id, agent.resources_directive(state.cluster.events), effects);
@@ -388,11 +389,11 @@ impl Fold for AgentRegistered {
     }
 }
 
-impl Fold for AgentReregistered {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for AgentReregistered {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         state.count_return(self.id);
         let known = state.agents.get(&self.id);
-        let was_away = known.is_some_and(|agent| {
+        let was_inactive = known.is_some_and(|agent| {
             agent.unreachable_since.is_some()
                 || matches!(agent.connection, Connection::Awaited { .. })
         });
@@ -402,9 +403,10 @@ impl Fold for AgentReregistered {
         };
         let was_unreachable = agent.unreachable_since.is_some();
         let (before, after) = (&agent.description, &self.description);
-        let is_another = (&before.attributes, &before.domain) != (&after.attributes, &after.domain);
-        if is_another {
-            // whoever refused it did not refuse what it is now
+        let has_changed =
+            (&before.attributes, &before.domain) != (&after.attributes, &after.domain);
+        if has_changed {
+            // Existing offer filters were set for the old attributes and domain.
             state.book.filters.clear_agent(self.id);
         }
         if agent.firm() != self.total {
@@ -417,12 +419,12 @@ impl Fold for AgentReregistered {
             agent.fit_revocable();
             agent.reregistered_at = Some(at);
         });
-        state.place(self.id, effects);
+        state.index_machine(self.id, effects);
         if was_unreachable {
             state.restore_executors(self.id);
             state.restore_lingering(self.id);
         }
-        if was_away {
+        if was_inactive {
             effects.push(Effect::Operators(OperatorMessage::AgentAdded(self.id)));
         }
         outstanding::for_agent(state, self.id, self.last_launch, effects);

@@ -2,30 +2,29 @@
 
 use std::sync::Arc;
 
-use super::depart::{Farewell, end_tasks};
+use super::terminate_tasks::{Termination, end_tasks};
 use super::unregister::{AgentUnregistered, LEFT};
 use crate::deadline::Deadline;
 use crate::draft::Draft;
 use crate::id::AgentId;
 
-/// What frameworks are told of the tasks of an agent whose place another takes.
-const REPLACED: Farewell =
-    Farewell { message: "A new agent registered from this agent's address", ..LEFT };
+/// The status of the tasks of a replaced agent.
+const REPLACED: Termination =
+    Termination { message: "A new agent registered from this agent's address", ..LEFT };
 
-/// Ends agents that are away and were reached at `address`, where a new agent is now: an agent that
-/// comes back brings its id, so what was there has lost its work directory. One that is unreachable
-/// may have moved, and is waited for.
+/// Removes disconnected agents at the address of a new agent. A restarted agent would present its id, so the old one
+/// has lost its work directory. An unreachable agent is kept, because it may have moved.
 pub(super) fn replace(draft: &mut Draft<'_>, address: &Arc<str>) {
     let state = draft.state();
-    let away = state.deadlines.iter().filter_map(|(_, deadline)| {
+    let disconnected = state.deadlines.iter().filter_map(|(_, deadline)| {
         if let Deadline::AgentReregister(id) = deadline { Some(*id) } else { None }
     });
-    let is_there = |id: &AgentId| {
+    let has_address = |id: &AgentId| {
         state.agents.get(id).is_some_and(|agent| {
             agent.unreachable_since.is_none() && agent.description.address == *address
         })
     };
-    let replaced: Vec<_> = away.filter(is_there).collect();
+    let replaced: Vec<_> = disconnected.filter(has_address).collect();
     for id in replaced {
         end_tasks(draft, id, &REPLACED);
         draft.record(AgentUnregistered { id, replaced: true });
@@ -41,26 +40,26 @@ mod tests {
     use crate::status::{Reason, TaskState};
     use crate::testing::{World, told_states};
 
-    const HAS: &str = "cpus:4;mem:4096";
+    const AGENT_RESOURCES: &str = "cpus:4;mem:4096";
 
-    /// An agent with a task, away for so long, and a new one at its address, or another.
-    fn check(away_ms: Option<u64>, is_same: bool, replaced: bool) {
+    /// Disconnects an agent with a task for `away_ms`, then registers a new agent at the same or another address.
+    fn check(downtime_ms: Option<u64>, is_same: bool, replaced: bool) {
         let mut world = World::new();
-        let old = world.agent(HAS);
+        let old = world.agent(AGENT_RESOURCES);
         let framework = world.framework(&["*"]);
         world.launch(framework, "t", "cpus:1;mem:64");
-        if let Some(away_ms) = away_ms {
+        if let Some(downtime_ms) = downtime_ms {
             world.disconnect(old);
-            world.pass_ms(away_ms);
+            world.pass_ms(downtime_ms);
         }
         world.sent();
-        let mut hello = world.hello(None, HAS);
+        let mut hello = world.hello(None, AGENT_RESOURCES);
         let address = world.state.agents[&old].description.address.clone();
         if is_same {
             hello.description.address = address;
         }
         world.must(hello);
-        assert_eq!(world.state.agents.contains_key(&old), !replaced, "{away_ms:?} {is_same}");
+        assert_eq!(world.state.agents.contains_key(&old), !replaced, "{downtime_ms:?} {is_same}");
         let sent = world.effects.clone();
         let removed = Effect::Operators(OperatorMessage::AgentRemoved(old));
         assert_eq!(sent.contains(&removed), replaced);
@@ -70,7 +69,6 @@ mod tests {
         assert_eq!(told, lost.into_iter().collect::<Vec<_>>());
     }
 
-    /// semantics 230: what frameworks and operators hear of it
     #[test]
     fn an_agent_without_its_work_directory_is_replaced() {
         check(Some(1000), true, true);
@@ -78,23 +76,24 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_is_there_or_may_be_elsewhere_is_not() {
+    fn a_connected_or_unreachable_agent_is_not_replaced() {
         check(None, true, false);
         check(Some(600_000), true, false);
     }
 
-    /// Whether the leader has fallen, has seen the stream break, or has noticed nothing.
+    /// Covers a leader failover, a detected disconnection and an undetected one.
     #[test]
-    fn an_agent_that_has_not_heard_its_id_is_told_it_again_with_its_tasks() {
-        let mishaps: [fn(&mut World, AgentId); 3] =
+    fn a_retried_first_registration_returns_the_same_id_and_resends_launches() {
+        let failures: [fn(&mut World, AgentId); 3] =
             [|world, _| world.lead(2), |world, id| world.disconnect(id), |_, _| ()];
-        for mishap in mishaps {
+        for failure in failures {
             let mut world = World::new();
-            let hello = Register { process: Some("p".into()), ..world.hello(None, HAS) };
+            let hello =
+                Register { process: Some("p".into()), ..world.hello(None, AGENT_RESOURCES) };
             world.must(hello.clone());
             let framework = world.framework(&["*"]);
             world.launch(framework, "t", "cpus:1;mem:64");
-            mishap(&mut world, AgentId(0));
+            failure(&mut world, AgentId(0));
             world.sent();
             let session = world.session();
             assert_eq!(world.must(Register { session, ..hello }), Reply::Registered(AgentId(0)));
@@ -106,9 +105,9 @@ mod tests {
     }
 
     #[test]
-    fn a_process_is_forgotten_with_its_agent() {
+    fn a_process_id_is_removed_with_its_agent() {
         let mut world = World::new();
-        let hello = Register { process: Some("p".into()), ..world.hello(None, HAS) };
+        let hello = Register { process: Some("p".into()), ..world.hello(None, AGENT_RESOURCES) };
         world.must(hello.clone());
         world.disconnect(AgentId(0));
         let session = world.session();
@@ -118,11 +117,11 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_a_new_leader_waits_for_is_replaced() {
+    fn an_awaited_agent_is_replaced() {
         let mut world = World::new();
-        let old = world.agent(HAS);
+        let old = world.agent(AGENT_RESOURCES);
         world.lead(2);
-        let mut hello = world.hello(None, HAS);
+        let mut hello = world.hello(None, AGENT_RESOURCES);
         hello.description.address = world.state.agents[&old].description.address.clone();
         world.must(hello);
         assert!(!world.state.agents.contains_key(&old));

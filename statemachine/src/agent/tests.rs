@@ -11,13 +11,13 @@ use crate::resources::{Name, Scalar};
 use crate::status::{Reason, Source, Status, TaskState};
 use crate::testing::{World, plus, reserved, resources, told_states, volume};
 
-const HAS: &str = "cpus:4;mem:4096";
+const AGENT_RESOURCES: &str = "cpus:4;mem:4096";
 const AGENT: AgentId = AgentId(0);
 
-/// A running task `t` of a framework that tells lost tasks apart, or not.
+/// Starts a task `t` of a framework that is partition-aware if `aware` is set.
 fn running(aware: bool) -> (World, FrameworkId) {
     let mut world = World::new();
-    world.agent(HAS);
+    world.agent(AGENT_RESOURCES);
     let mut subscribe = world.subscription_of(aware);
     subscribe.description.checkpoint = false;
     let framework = world.subscribe(subscribe);
@@ -26,9 +26,9 @@ fn running(aware: bool) -> (World, FrameworkId) {
     (world, framework)
 }
 
-/// The agent's Hello with all that it should have.
-fn back(world: &mut World) -> Register {
-    let mut hello = world.hello(Some(AGENT), HAS);
+/// Returns a re-registration that reports the running task.
+fn reregistration(world: &mut World) -> Register {
+    let mut hello = world.hello(Some(AGENT), AGENT_RESOURCES);
     hello.last_launch = world.state.cluster.events;
     hello.tasks = vec![TaskReport {
         framework: "c-0000".into(),
@@ -38,7 +38,7 @@ fn back(world: &mut World) -> Register {
     hello
 }
 
-/// The only status that a framework was told.
+/// Returns the only status update that the framework received.
 fn only(world: &mut World, framework: FrameworkId) -> Status {
     let told = world.told(framework);
     let updates = told.iter().filter_map(|message| match message {
@@ -49,18 +49,17 @@ fn only(world: &mut World, framework: FrameworkId) -> Status {
     Status::clone(status)
 }
 
-/// Agents that operators heard were added, and removed.
-fn heard(world: &mut World) -> (usize, usize) {
+/// Returns the numbers of AGENT_ADDED and AGENT_REMOVED events sent to operators.
+fn operator_events(world: &mut World) -> (usize, usize) {
     let sent = world.sent();
     let count = |message: &OperatorMessage| {
-        sent.iter().filter(|it| matches!(it, Effect::Operators(said) if said == message)).count()
+        sent.iter().filter(|it| matches!(it, Effect::Operators(event) if event == message)).count()
     };
     (count(&OperatorMessage::AgentAdded(AGENT)), count(&OperatorMessage::AgentRemoved(AGENT)))
 }
 
-/// semantics 221: what frameworks hear of a task that is out of reach.
 #[test]
-fn who_can_tell_hears_that_a_task_is_out_of_reach() {
+fn only_partition_aware_frameworks_receive_task_unreachable() {
     for (aware, told) in [(true, TaskState::Unreachable), (false, TaskState::Lost)] {
         let (mut world, framework) = running(aware);
         world.allocate();
@@ -78,7 +77,7 @@ fn who_can_tell_hears_that_a_task_is_out_of_reach() {
 }
 
 #[test]
-fn what_is_called_lost_is_counted_as_lost() {
+fn a_task_reported_as_lost_is_counted_as_lost() {
     for (aware, lost) in [(true, None), (false, Some(&1))] {
         let (mut world, framework) = running(aware);
         world.disconnect(AGENT);
@@ -90,32 +89,31 @@ fn what_is_called_lost_is_counted_as_lost() {
     }
 }
 
-/// decisions 0016: a limit binds what is accepted, whoever came back meanwhile.
+/// A quota limit applies to accepted offers even if an agent re-registers in the meantime (decision 0016).
 #[test]
-fn what_comes_back_counts_before_what_is_only_offered() {
+fn returning_tasks_rescind_offers_that_exceed_the_quota() {
     let (mut world, framework) = running(true);
     let limits = [(Name::Cpus, Scalar(1000))].into();
     let quotas = vec![("*".into(), Quota { limits, ..Quota::default() })];
     world.must(SetQuotas { quotas, force: true, before: Before::Any });
     world.disconnect(AGENT);
     world.pass_ms(600_000);
-    world.agent(HAS);
+    world.agent(AGENT_RESOURCES);
     world.allocate();
     let [offer] = world.offers(framework)[..] else { panic!("one offer") };
-    let hello = back(&mut world);
+    let hello = reregistration(&mut world);
     world.sent();
     world.must(hello);
     assert!(world.told(framework).contains(&FrameworkMessage::Rescinded(offer)));
     assert!(world.state.offers.is_empty());
 }
 
-/// An agent that gets another id still has what was reserved and stored on it.
 #[test]
-fn reservations_and_volumes_outlive_the_id_of_their_agent() {
+fn reservations_and_volumes_survive_a_new_agent_id() {
     let mut world = World::new();
-    world.agent(HAS);
+    world.agent(AGENT_RESOURCES);
     let (cpus, volume) = (reserved(&resources("cpus:1"), "a"), volume("v", "a", 64));
-    let has = format!("{HAS};disk:128");
+    let has = format!("{AGENT_RESOURCES};disk:128");
     let mut hello = world.hello(None, &has);
     hello.checkpointed = plus(&plus(&cpus, &volume), &resources("cpus:3;mem:4096;disk:64"));
     world.sent();
@@ -128,14 +126,13 @@ fn reservations_and_volumes_outlive_the_id_of_their_agent() {
     });
     assert_eq!(told, Some(total));
     hello.description.resources = resources("cpus:4;mem:4096;disk:63");
-    let refused = world.ask(hello).expect_err("the volume has no room");
-    assert!(refused.to_string().contains("no longer cover its reservations"), "{refused}");
+    let rejected = world.ask(hello).expect_err("the volume does not fit");
+    assert!(rejected.to_string().contains("no longer cover its reservations"), "{rejected}");
 }
 
-/// semantics 223, bettered (gaps 46): while an agent is only cut off nothing becomes of its tasks, whether
-/// or not their framework checkpoints; its offers are over at once.
+/// Unlike in Mesos, this holds even if the framework does not checkpoint. Offers are rescinded immediately.
 #[test]
-fn tasks_of_an_agent_that_is_cut_off_are_not_lost() {
+fn tasks_of_a_disconnected_agent_are_not_lost() {
     let (mut world, framework) = running(true);
     world.allocate();
     let offer = world.offers(framework)[0];
@@ -146,41 +143,39 @@ fn tasks_of_an_agent_that_is_cut_off_are_not_lost() {
     assert_eq!(world.told(framework), []);
 }
 
-/// semantics 224
 #[test]
-fn a_task_is_told_of_anew_only_if_it_was_out_of_reach() {
+fn reregistration_sends_updates_only_for_unreachable_tasks() {
     let (mut world, framework) = running(true);
-    let hello = back(&mut world);
+    let hello = reregistration(&mut world);
     world.must(hello);
-    assert_eq!(told_states(&world.told(framework)), [], "a short absence");
+    assert_eq!(told_states(&world.told(framework)), [], "a short disconnection");
     world.lead(2);
     let again = world.subscription(Some("c-0000"), &["*"]);
     world.subscribe(again);
-    let hello = back(&mut world);
+    let hello = reregistration(&mut world);
     world.must(hello);
     assert_eq!(told_states(&world.told(framework)), [], "a change of leader");
     world.disconnect(AGENT);
     world.pass_ms(600_000);
     world.sent();
-    let hello = back(&mut world);
+    let hello = reregistration(&mut world);
     world.must(hello);
     let status = only(&mut world, framework);
     assert_eq!((status.state, status.source), (TaskState::Running, Source::Master));
     assert_eq!((status.reason, status.update), (Some(Reason::AGENT_REREGISTERED), None));
 }
 
-/// What runs on an agent is there, whatever its new flags say: with less than that it is not taken back.
 #[test]
-fn an_agent_with_too_little_for_its_tasks_stays_out_of_reach() {
+fn an_agent_whose_resources_do_not_cover_its_tasks_is_rejected() {
     let (mut world, framework) = running(true);
     world.disconnect(AGENT);
     world.pass_ms(600_000);
     world.sent();
-    let mut hello = back(&mut world);
+    let mut hello = reregistration(&mut world);
     for has in ["cpus:0.5;mem:4096", "cpus:0.5;mem:4096;cpus(a):3.5"] {
         hello.description.resources = resources(has);
-        let refused = world.ask(hello.clone()).expect_err("the task has no room").to_string();
-        assert!(refused.contains("no longer cover the resources in use: cpus:1"), "{refused}");
+        let rejected = world.ask(hello.clone()).expect_err("the task does not fit").to_string();
+        assert!(rejected.contains("no longer cover the resources in use: cpus:1"), "{rejected}");
     }
     hello.description.resources = resources("cpus:1;mem:64");
     world.must(hello);
@@ -190,7 +185,7 @@ fn an_agent_with_too_little_for_its_tasks_stays_out_of_reach() {
 #[test]
 fn a_rebooted_agent_may_shrink_below_what_its_tasks_used() {
     let (mut world, framework) = running(true);
-    let mut hello = back(&mut world);
+    let mut hello = reregistration(&mut world);
     hello.description.resources = resources("cpus:0.5;mem:4096");
     hello.tasks[0].state = TaskState::Gone;
     hello.running.clear();
@@ -203,15 +198,14 @@ fn a_rebooted_agent_may_shrink_below_what_its_tasks_used() {
     assert_eq!(told_states(&world.told(framework)).len(), 1);
 }
 
-/// With other attributes it is not what was refused.
 #[test]
-fn refusals_of_an_agent_end_with_its_attributes() {
+fn changed_attributes_clear_an_agents_offer_filters() {
     let (mut world, framework) = running(true);
     world.allocate();
     let offers = world.offers(framework);
     world.must(Decline { framework, offers, refuse_seconds: Some(1e6) });
     for (attributes, left) in [(Vec::new(), 1), (vec![rack("one")], 0)] {
-        let mut hello = back(&mut world);
+        let mut hello = reregistration(&mut world);
         hello.description.attributes = attributes;
         world.must(hello);
         assert_eq!(world.state.book.filters.len(), left);
@@ -222,14 +216,13 @@ fn rack(text: &str) -> Attribute {
     Attribute { name: "rack".into(), text: Some(text.into()) }
 }
 
-/// semantics 225; gaps 7
 #[test]
-fn a_framework_that_is_over_is_shut_down_wherever_it_turns_up() {
+fn a_removed_framework_is_shut_down_on_a_reregistering_agent() {
     let (mut world, framework) = running(true);
     world.disconnect(AGENT);
     world.must(Teardown { framework });
     world.lead(2);
-    let mut hello = back(&mut world);
+    let mut hello = reregistration(&mut world);
     hello.executors = vec![ExecutorReport { framework: "c-0000".into(), executor: "e".into() }];
     world.sent();
     world.must(hello);
@@ -244,27 +237,25 @@ fn a_framework_that_is_over_is_shut_down_wherever_it_turns_up() {
     assert!(world.state.tasks.is_empty() && world.state.agents[&AGENT].used.is_empty());
 }
 
-/// semantics 226: which tasks are asked for.
 #[test]
-fn only_what_the_agent_should_have_is_asked_for() {
+fn only_unreported_tasks_are_reconciled_with_the_agent() {
     let (mut world, framework) = running(true);
     world.launch(framework, "other", "cpus:1;mem:64");
-    let hello = back(&mut world);
+    let hello = reregistration(&mut world);
     world.sent();
     world.must(hello);
-    let asked = |effect: &Effect| match effect {
+    let reconciled = |effect: &Effect| match effect {
         Effect::Agent { directive: Directive::Reconcile { framework, tasks }, .. } => {
             Some((*framework, tasks.clone()))
         }
         _ => None,
     };
-    let asked: Vec<_> = world.sent().iter().filter_map(asked).collect();
-    assert_eq!(asked, [(framework, vec![("other".into(), TaskState::Staging)])]);
+    let reconciled: Vec<_> = world.sent().iter().filter_map(reconciled).collect();
+    assert_eq!(reconciled, [(framework, vec![("other".into(), TaskState::Staging)])]);
 }
 
-/// semantics 230, 231
 #[test]
-fn an_agent_that_leaves_takes_its_tasks_with_it() {
+fn tasks_of_an_unregistering_agent_are_lost() {
     for aware in [true, false] {
         let (mut world, framework) = running(aware);
         let session = world.state.agents[&AGENT].session().expect("connected");
@@ -273,35 +264,37 @@ fn an_agent_that_leaves_takes_its_tasks_with_it() {
         let status = only(&mut world, framework);
         assert_eq!((status.state, status.reason), (TaskState::Lost, Some(Reason::AGENT_REMOVED)));
         world.effects = sent;
-        assert_eq!(heard(&mut world), (0, 1));
+        assert_eq!(operator_events(&mut world), (0, 1));
     }
 }
 
-/// semantics 231
 #[test]
-fn operators_hear_of_agents_that_come_and_are_removed_not_of_those_that_are_away() {
+fn operators_receive_no_event_for_a_disconnected_agent() {
     let mut world = World::new();
-    world.agent(HAS);
-    assert_eq!(heard(&mut world), (1, 0));
-    let hello = back(&mut world);
+    world.agent(AGENT_RESOURCES);
+    assert_eq!(operator_events(&mut world), (1, 0));
+    let hello = reregistration(&mut world);
     world.must(hello);
-    assert_eq!(heard(&mut world), (0, 0), "it was there all the time");
+    assert_eq!(operator_events(&mut world), (0, 0), "the agent stayed connected");
     world.disconnect(AGENT);
     world.pass_ms(600_000);
-    assert_eq!(heard(&mut world), (0, 0));
-    let hello = back(&mut world);
+    assert_eq!(operator_events(&mut world), (0, 0));
+    let hello = reregistration(&mut world);
     world.must(hello);
-    assert_eq!(heard(&mut world), (1, 0), "it was unreachable");
+    assert_eq!(operator_events(&mut world), (1, 0), "it was unreachable");
     world.lead(2);
-    let hello = back(&mut world);
+    let hello = reregistration(&mut world);
     world.must(hello);
-    assert_eq!(heard(&mut world), (1, 0), "who asks a new leader does not know it yet");
+    assert_eq!(
+        operator_events(&mut world),
+        (1, 0),
+        "subscribers of a new leader have not seen the agent yet"
+    );
 }
 
-/// semantics 232, bettered by gaps 5: frameworks hear of each task of an agent that does not come back to a
-/// new leader.
+/// Unlike in Mesos, frameworks receive an update for each task.
 #[test]
-fn an_agent_that_stays_away_from_a_new_leader_is_unreachable_with_its_tasks() {
+fn an_agent_that_does_not_reregister_after_a_failover_becomes_unreachable() {
     let (mut world, framework) = running(true);
     world.lead(2);
     let again = world.subscription(Some("c-0000"), &["*"]);

@@ -4,35 +4,34 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::depart::tell_end;
+use super::terminate_tasks::send_terminal_update;
 use crate::connection::Connection;
 use crate::draft::Draft;
 use crate::effect::{Effect, FrameworkMessage};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::AgentId;
 use crate::state::State;
 use crate::status::{Reason, Status, TaskState};
 use crate::task::TaskUpdated;
 use crate::time::Time;
 
-/// An agent is unreachable. What becomes of its tasks follows as events of their own.
+/// An agent became unreachable. Separate events update its tasks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentUnreachable {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
-    /// When it is forgotten; never if it is not said.
+    /// When the agent is pruned; never if absent.
     #[serde(rename = "u", default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// How many times at which agents were given up, this one included, are to be remembered: as many as
-    /// a limit allows in a while, if there is one.
+    /// How many removal times to retain, including this one: the count of the rate limit, if there is one.
     #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
     pub counted: Option<u32>,
 }
 
-/// Gives an agent up until it returns. Frameworks that can tell hear `TASK_UNREACHABLE`, others `TASK_LOST`; both
-/// may hear of the task again when the agent returns (semantics 221).
-pub(super) fn lose(draft: &mut Draft<'_>, id: AgentId) {
+/// Marks an agent unreachable. Partition-aware frameworks receive `TASK_UNREACHABLE` and others `TASK_LOST`. Both may
+/// receive further updates if the agent re-registers.
+pub(super) fn mark_unreachable(draft: &mut Draft<'_>, id: AgentId) {
     let Some(agent) = draft.state().agents.get(&id).cloned() else {
         return;
     };
@@ -46,7 +45,7 @@ pub(super) fn lose(draft: &mut Draft<'_>, id: AgentId) {
             continue;
         };
         if task.state.is_terminal() {
-            tell_end(draft, key);
+            send_terminal_update(draft, key);
             continue;
         }
         let aware = draft.state().is_partition_aware(key.framework);
@@ -62,22 +61,22 @@ pub(super) fn lose(draft: &mut Draft<'_>, id: AgentId) {
     }
 }
 
-impl Fold for AgentUnreachable {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for AgentUnreachable {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         let until = self.until.unwrap_or(Time(u64::MAX));
         state.count_loss(self.id);
         if let Some(counted) = self.counted {
             state.note_removal(at, counted);
         }
         state.rescind_agent(self.id, effects);
-        state.withdraw_inverse(self.id, effects);
+        state.rescind_inverse_offers(self.id, effects);
         state.connect_agent(self.id, Connection::Disconnected { until });
         state.suspend_executors(self.id);
         state.suspend_lingering(self.id);
         state.alter_agent(self.id, |agent| agent.unreachable_since = Some(at));
         state.book.filters.clear_agent(self.id);
         state.suspend_operations(self.id, effects);
-        state.tell_all(&FrameworkMessage::Failed { agent: self.id, executor: None }, effects);
+        state.broadcast(&FrameworkMessage::Failed { agent: self.id, executor: None }, effects);
     }
 }
 
@@ -93,9 +92,9 @@ mod tests {
     use crate::testing::{World, command_task, resources};
     use bytes::Bytes;
 
-    /// A task whose agent says that it runs and, by the way, that it has ended meanwhile; only the
-    /// first is acknowledged before the agent is gone.
-    fn check(lose: impl Fn(&mut World, AgentId, Session)) {
+    /// Loses an agent after it has sent TASK_RUNNING with the latest state TASK_FINISHED, and only the former has been
+    /// acknowledged.
+    fn check(mark_unreachable: impl Fn(&mut World, AgentId, Session)) {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["*"]);
@@ -116,7 +115,7 @@ mod tests {
         });
         world.acknowledge(framework, "t", 1);
         world.sent();
-        lose(&mut world, agent, session);
+        mark_unreachable(&mut world, agent, session);
         assert_eq!(told(&mut world, framework), [TaskState::Finished]);
         assert!(world.state.tasks.is_empty(), "nothing is left to wait for");
     }
@@ -140,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_is_known_is_told_when_the_agent_is_lost() {
+    fn a_known_terminal_state_is_sent_when_the_agent_becomes_unreachable() {
         check(|world, agent, session| {
             world.must(Disconnect { agent, session, cause: Cause::Closed });
             world.pass_ms(600_000);
@@ -148,14 +147,14 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_is_known_is_told_when_the_agent_leaves() {
+    fn a_known_terminal_state_is_sent_when_the_agent_unregisters() {
         check(|world, agent, session| {
             world.must(Unregister { agent, session });
         });
     }
 
-    /// An agent is lost before it hears of a launch, and comes back.
-    fn check_untold(aware: bool, states: [TaskState; 2]) {
+    /// Loses an agent before it receives a launch, then re-registers it.
+    fn check_undelivered(aware: bool, states: [TaskState; 2]) {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
         let subscribe = world.subscription_of(aware);
@@ -164,7 +163,7 @@ mod tests {
         world.disconnect(agent);
         world.pass_ms(600_000);
         world.sent();
-        // it has heard of nothing
+        // The agent has received no launch.
         let hello = world.hello(Some(agent), "cpus:4;mem:4096");
         world.must(hello);
         let sent = world.effects.clone();
@@ -182,15 +181,14 @@ mod tests {
         assert_eq!(told(&mut world, framework), states[..1]);
     }
 
-    /// semantics 83, 213
     #[test]
-    fn a_launch_that_was_never_heard_of_is_dropped() {
-        check_untold(true, [TaskState::Gone, TaskState::Dropped]);
-        check_untold(false, [TaskState::Lost, TaskState::Lost]);
+    fn an_undelivered_launch_is_dropped() {
+        check_undelivered(true, [TaskState::Gone, TaskState::Dropped]);
+        check_undelivered(false, [TaskState::Lost, TaskState::Lost]);
     }
 
     #[test]
-    fn an_executor_that_was_never_heard_of_is_over() {
+    fn an_executor_with_an_undelivered_launch_is_removed() {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["*"]);

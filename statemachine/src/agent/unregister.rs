@@ -4,46 +4,47 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::depart::{Farewell, end_tasks};
+use super::terminate_tasks::{Termination, end_tasks};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Directive, Effect, OperatorMessage};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, Session};
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::status::{Reason, TaskState};
 use crate::time::Time;
 
-/// The agent says good-bye over its stream.
+/// An agent's request to leave the cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Unregister {
-    /// Who.
+    /// The unregistering agent.
     pub agent: AgentId,
-    /// The stream it said so on.
+    /// The session that carried the request.
     pub session: Session,
 }
 
-/// An agent left: its id is never used again.
+/// An agent left the cluster. Its id is never reused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentUnregistered {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
-    /// Whether another has taken its place.
+    /// Whether a new agent replaced it.
     #[serde(rename = "r", default, skip_serializing_if = "std::ops::Not::not")]
     pub replaced: bool,
 }
 
-/// Mesos says the same to every framework (semantics 230).
-pub(super) const LEFT: Farewell = Farewell {
+/// As in Mesos, partition-aware frameworks also receive `TASK_LOST`.
+pub(super) const LEFT: Termination = Termination {
     aware: (TaskState::Lost, Reason::AGENT_REMOVED),
     unaware: (TaskState::Lost, Reason::AGENT_REMOVED),
     message: "Agent has left the cluster",
 };
 
-/// The same for agents on machines that go out of service.
-const DOWN: Farewell = Farewell { message: "Agent's machine is down for maintenance", ..LEFT };
+/// The status of tasks on a machine that goes down for maintenance.
+const DOWN: Termination =
+    Termination { message: "Agent's machine is down for maintenance", ..LEFT };
 
 impl Decide for Unregister {
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
@@ -59,8 +60,8 @@ impl Decide for Unregister {
     }
 }
 
-/// Ends an agent whose machine goes out of service (semantics 244).
-pub(crate) fn send_away(draft: &mut Draft<'_>, id: AgentId) {
+/// Shuts down and removes an agent whose machine goes down for maintenance.
+pub(crate) fn shut_down_for_maintenance(draft: &mut Draft<'_>, id: AgentId) {
     end_tasks(draft, id, &DOWN);
     let name = draft.state().agent_text(id);
     let reason = format!("the machine of agent {name} is down for maintenance").into();
@@ -68,8 +69,8 @@ pub(crate) fn send_away(draft: &mut Draft<'_>, id: AgentId) {
     draft.record(AgentUnregistered { id, replaced: false });
 }
 
-impl Fold for AgentUnregistered {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for AgentUnregistered {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         if self.replaced {
             state.agent_counts.replaced += 1;
         } else {

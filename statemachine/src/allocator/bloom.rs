@@ -2,19 +2,19 @@
 
 use crate::id::FrameworkId;
 
-/// Frameworks by their ids' last bits.
+/// A set of frameworks, hashed by the low bits of their ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct FrameworkBloom(u128);
 
 impl FrameworkBloom {
-    /// All that there are.
+    /// Matches every framework.
     pub(super) const ALL: Self = Self(u128::MAX);
 
     pub(super) fn add(&mut self, framework: FrameworkId) {
         self.0 |= Self::bit(framework);
     }
 
-    /// Surely no for who was not added and shares its last bits with nobody who was.
+    /// Returns false only if the framework was not added.
     pub(super) fn may_have(self, framework: FrameworkId) -> bool {
         self.0 & Self::bit(framework) != 0
     }
@@ -26,9 +26,9 @@ impl FrameworkBloom {
 
 impl FromIterator<FrameworkId> for FrameworkBloom {
     fn from_iter<I: IntoIterator<Item = FrameworkId>>(frameworks: I) -> Self {
-        let mut crowd = Self::default();
-        frameworks.into_iter().for_each(|framework| crowd.add(framework));
-        crowd
+        let mut bloom = Self::default();
+        frameworks.into_iter().for_each(|framework| bloom.add(framework));
+        bloom
     }
 }
 
@@ -36,13 +36,13 @@ impl FromIterator<FrameworkId> for FrameworkBloom {
 mod tests {
     use super::*;
 
-    fn check(added: &[u32], asked: u32, expected: bool) {
-        let crowd: FrameworkBloom = added.iter().copied().map(FrameworkId).collect();
-        assert_eq!(crowd.may_have(FrameworkId(asked)), expected, "{asked} among {added:?}");
+    fn check(added: &[u32], queried: u32, expected: bool) {
+        let bloom: FrameworkBloom = added.iter().copied().map(FrameworkId).collect();
+        assert_eq!(bloom.may_have(FrameworkId(queried)), expected, "{queried} among {added:?}");
     }
 
     #[test]
-    fn who_is_there_is_found() {
+    fn added_frameworks_always_match() {
         check(&[], 0, false);
         check(&[0, 127, 129], 0, true);
         check(&[0, 127, 129], 127, true);

@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-use super::along::Along;
-use super::filters::{Refusals, blocks};
+use super::cursor::AgentCursor;
+use super::filters::{AgentFilters, blocks};
 use super::free_resources::FreeResources;
+use super::rotation::{ResourceClass, Turn, Turns};
 use super::state::AllocatorState;
 use super::trace::Obstacle;
 use super::tree::Client;
-use super::turns::{About, Turn, Turns};
 use crate::agent::Agent;
 use crate::capability::framework as capability;
 use crate::context::Context;
@@ -21,24 +21,24 @@ use crate::settings::Settings;
 use crate::state::State;
 use crate::time::Time;
 
-/// Makes lots of agents, one after another in the order of their ids.
+/// Builds a [`CandidateAgent`] for each agent, in ascending id order.
 pub(super) struct CandidateAgents<'a> {
     book: &'a AllocatorState,
     settings: &'a Settings,
     now: Time,
-    turns: Along<'a, (AgentId, About), Turn>,
-    refusals: Along<'a, AgentId, Refusals>,
+    turns: AgentCursor<'a, (AgentId, ResourceClass), Turn>,
+    agent_filters: AgentCursor<'a, AgentId, AgentFilters>,
 }
 
 impl<'a> CandidateAgents<'a> {
     pub(super) fn new(state: &'a State, context: &'a Context) -> Self {
         let (book, settings, now) = (&state.book, &*context.settings, context.now);
-        let (turns, refusals) = (book.turns.along(), book.filters.along());
-        Self { book, settings, now, turns, refusals }
+        let (turns, agent_filters) = (book.turns.cursor(), book.filters.cursor());
+        Self { book, settings, now, turns, agent_filters }
     }
 
-    /// An agent with all that is free on it. What each of most agents has is not looked at one by one:
-    /// sums say enough (decision 0034).
+    /// Returns the candidate for an agent. Precomputed `sums` avoid inspecting each resource on most agents (decision
+    /// 0034).
     pub(super) fn next(
         &mut self,
         agent: &'a Agent,
@@ -48,22 +48,25 @@ impl<'a> CandidateAgents<'a> {
         let sums = sums.filter(|_| !self.book.special.contains(&agent.id));
         let may_have_gpus = settings.filter_gpu_resources && sums.is_none();
         let has_gpus = may_have_gpus && agent.total.scalar(&Name::Gpus) > Scalar(0);
-        let ours = settings.region.as_ref();
-        let is_remote = ours.is_some_and(|ours| {
+        let master_region = settings.region.as_ref();
+        let is_remote = master_region.is_some_and(|master_region| {
             let domain = agent.description.domain.as_ref();
-            domain.is_some_and(|domain| domain.region != *ours)
+            domain.is_some_and(|domain| domain.region != *master_region)
         });
         let turn = self.turns.next(agent.id);
         let turns = turn.is_some().then_some(&self.book.turns);
-        let of_free = turn.filter(|((_, about), _)| *about == About::Free);
-        let of_free = of_free.and_then(|(_, turn)| turn.counting(&unused(agent, sums)));
+        let of_free = turn.filter(|((_, class), _)| *class == ResourceClass::Free);
+        let of_free = of_free.and_then(|(_, turn)| turn.if_current(&unused(agent, sums)));
         CandidateAgent {
             agent,
             has_gpus,
             is_remote,
             settings,
             now: self.now,
-            refusals: self.refusals.next(agent.id).map(|(_, refusals)| refusals),
+            agent_filters: self
+                .agent_filters
+                .next(agent.id)
+                .map(|(_, agent_filters)| agent_filters),
             of_free,
             turns,
             free: match sums {
@@ -74,7 +77,7 @@ impl<'a> CandidateAgents<'a> {
     }
 }
 
-/// How much of an agent no task uses, given how much of it is free if nothing of it is special.
+/// Returns the quantities that no task uses. `free` can be given for an agent without special resources.
 fn unused(agent: &Agent, free: Option<&Quantities>) -> Quantities {
     let Some(free) = free else { return agent.unused() };
     let mut unused = free.clone();
@@ -83,43 +86,43 @@ fn unused(agent: &Agent, free: Option<&Quantities>) -> Quantities {
     unused
 }
 
-/// See [`CandidateAgents`].
+/// An agent and its free resources during an allocation cycle.
 pub(super) struct CandidateAgent<'a> {
     pub(super) agent: &'a Agent,
-    /// Frameworks that take no GPUs are not to have it.
+    /// Whether the agent is withheld from frameworks without GPU_RESOURCES.
     has_gpus: bool,
-    /// It is in another region than the masters.
+    /// Whether the agent is in a different region than the masters.
     is_remote: bool,
     settings: &'a Settings,
     now: Time,
-    pub(super) refusals: Option<&'a Refusals>,
-    /// Who was asked about all that is free.
+    pub(super) agent_filters: Option<&'a AgentFilters>,
+    /// The offer rotation for the agent's free resources.
     of_free: Option<&'a Turn>,
-    /// Where to find who was asked about anything, if somebody was.
+    /// All rotations, if the agent has any.
     turns: Option<&'a Turns>,
-    /// What is still free in the middle of a cycle.
+    /// The resources still free in this cycle.
     pub(super) free: FreeResources,
 }
 
 impl<'a> CandidateAgent<'a> {
-    /// What anybody wants at least who does not say otherwise.
+    /// Returns the default minimum allocatable resources.
     pub(super) fn minimums(&self) -> &'a [Amounts] {
         &self.settings.offer_minimums
     }
 
-    /// What a framework can take of what is open to its role (semantics 176).
+    /// Returns the part of the resources available to a role that the framework can be offered.
     pub(super) fn fit(
         &self,
         client: &Client<'_>,
         open: &FreeResources,
-        too_little: Obstacle,
+        insufficient: Obstacle,
     ) -> Result<FreeResources, Obstacle> {
         if !self.settings.is_whitelisted(self.agent) {
             return Err(Obstacle::Whitelist);
         }
         let minimums = client.minimums.unwrap_or(self.minimums());
         if !open.meets(minimums) {
-            return Err(too_little);
+            return Err(insufficient);
         }
         let capabilities = client.capabilities;
         if self.has_gpus && !capabilities.has(capability::GPU_RESOURCES) {
@@ -132,38 +135,42 @@ impl<'a> CandidateAgent<'a> {
         if !framework.constraints.allow(client.role, &self.agent.description) {
             return Err(Obstacle::Constraints);
         }
-        let fit = open.understood(capabilities);
+        let fit = open.supported_by(capabilities);
         let lacks_some = matches!(fit, Cow::Owned(_));
         if fit.is_empty() || lacks_some && !fit.meets(minimums) {
             return Err(Obstacle::TooLittle);
         }
-        let refusals = self.refusals.filter(|refusals| refusals.may_be_of(framework.id));
-        let blocks = |refusals| blocks(refusals, &client.key(), fit.resources(), self.now);
-        if refusals.is_some_and(blocks) { Err(Obstacle::Filter) } else { Ok(fit.into_owned()) }
+        let agent_filters =
+            self.agent_filters.filter(|agent_filters| agent_filters.may_contain(framework.id));
+        let blocks =
+            |agent_filters| blocks(agent_filters, &client.key(), fit.resources(), self.now);
+        if agent_filters.is_some_and(blocks) { Err(Obstacle::Filter) } else { Ok(fit.into_owned()) }
     }
 
-    /// Who was asked already.
-    pub(super) fn asked(&self, about: About) -> Option<&'a Turn> {
+    /// Returns the rotation of frameworks that have already declined the agent.
+    pub(super) fn rotation(&self, class: ResourceClass) -> Option<&'a Turn> {
         let turns = self.turns?;
-        if about == About::Free {
+        if class == ResourceClass::Free {
             return self.of_free;
         }
-        turns.of(self.agent.id, about)?.counting(&self.agent.unused())
+        turns.of(self.agent.id, class)?.if_current(&self.agent.unused())
     }
 }
 
-/// Whether a framework that describes itself so could be made this offer (semantics 62, 176).
-pub(crate) fn could_have(
+/// Returns whether the framework, as currently configured, would be eligible for this offer.
+pub(crate) fn is_eligible_for(
     (state, context): (&State, &Context),
     framework: &Framework,
     offer: &Offer,
 ) -> bool {
     let Some(agent) = state.agents.get(&offer.agent) else { return false };
-    // what it refused since, it was offered all the same
-    let lot =
-        CandidateAgent { refusals: None, ..CandidateAgents::new(state, context).next(agent, None) };
+    // Filters set after the offer was made do not apply to it.
+    let candidate = CandidateAgent {
+        agent_filters: None,
+        ..CandidateAgents::new(state, context).next(agent, None)
+    };
     let client = Client::new(framework, &offer.role);
-    let fit = lot.fit(&client, &offer.resources.clone().into(), Obstacle::TooLittle);
+    let fit = candidate.fit(&client, &offer.resources.clone().into(), Obstacle::TooLittle);
     framework.wants(&offer.role) && fit.is_ok_and(|fit| *fit.resources() == offer.resources)
 }
 

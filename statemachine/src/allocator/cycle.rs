@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use super::along::Along;
 use super::candidate::{CandidateAgent, CandidateAgents, is_enough};
+use super::coalescing::below_minimum;
+use super::cursor::AgentCursor;
 use super::free_resources::FreeResources;
-use super::least::lacking;
-use super::line::Lookout;
-use super::search::{Round, Search, Taker};
+use super::search::{Choice, Pass, Search};
 use super::shuffle::shuffle;
+use super::siblings::PartitionMask;
 use super::trace::{Skip, Trace};
 use super::tree::Tree;
 use crate::context::Context;
@@ -19,17 +19,17 @@ use crate::quota::{Amounts, Headroom};
 use crate::resources::{Quantities, Scalar};
 use crate::state::State;
 
-/// After how many offers a cycle ends, so that the journal's entry stays within a few MB. The next one
-/// goes on, at once.
+/// The number of offers that ends a cycle, which keeps the journal entry within a few MB. The next cycle starts
+/// immediately.
 pub(crate) const OFFERS_PER_CYCLE_MAX: usize = 20_000;
-/// After how many bytes of resources it ends.
+/// The encoded size of offered resources that ends a cycle.
 pub(crate) const OFFER_BYTES_PER_CYCLE: usize = 5 << 20;
 
-/// How much effort goes into matching agents with patterns before a cycle ends: some 20,000 host names with small ones.
-/// Everybody waits meanwhile.
+/// The pattern matching effort that ends a cycle, about 20,000 hostnames with small patterns. The leader handles
+/// nothing else during a cycle.
 const EFFORT_PER_CYCLE: usize = 20_000;
 
-/// What to offer to whom: a pure function of its arguments. Looks at `agents`, or at all.
+/// Computes the offers for `agents`, or for all agents. A pure function of its arguments.
 pub fn allocate(
     state: &State,
     context: &Context,
@@ -39,7 +39,8 @@ pub fn allocate(
     run(state, context, (agents, &BTreeSet::new()), trace).0
 }
 
-/// The same, where pieces add up on `busy` agents, and whether the cycle ended before its time: the next one goes on.
+/// Like [`allocate`], but coalesces freed resources on `busy` agents. Also returns whether a limit ended the cycle
+/// early.
 pub(super) fn run(
     state: &State,
     context: &Context,
@@ -52,55 +53,57 @@ pub(super) fn run(
         return (Vec::new(), false);
     }
     let anything = [Amounts::new()];
-    // who has a minimum of its own may want less than others
-    let least: &[Amounts] = if tree.has_minimums() { &anything } else { &settings.offer_minimums };
-    let mut lots = lots((state, context), agents, least, trace);
-    let lacking = lacking(state, context, busy);
-    lots.retain(|lot| !lacking.contains(&lot.agent.id));
-    shuffle(&mut lots, context.seed);
+    // A framework's own minimum may be lower than the default.
+    let lowest_minimums: &[Amounts] =
+        if tree.has_minimums() { &anything } else { &settings.offer_minimums };
+    let mut candidates = candidates((state, context), agents, lowest_minimums, trace);
+    let below_minimum = below_minimum(state, context, busy);
+    candidates.retain(|candidate| !below_minimum.contains(&candidate.agent.id));
+    shuffle(&mut candidates, context.seed);
     let headroom = Headroom::new(state);
     if !headroom.is_empty() {
         tree.open_accounts(&headroom);
     }
-    let offers = Vec::with_capacity(lots.len().min(OFFERS_PER_CYCLE_MAX));
-    let (round, bytes, effort) = (Round::Guarantees, 0, 0);
-    let mut cycle = Cycle { tree, headroom, least, round, trace, offers, bytes, effort };
-    for lot in &mut lots {
+    let offers = Vec::with_capacity(candidates.len().min(OFFERS_PER_CYCLE_MAX));
+    let (pass, bytes, effort) = (Pass::Guarantees, 0, 0);
+    let mut cycle = Cycle { tree, headroom, lowest_minimums, pass, trace, offers, bytes, effort };
+    for candidate in &mut candidates {
         if cycle.headroom.is_met() || cycle.is_full() {
             break;
         }
-        cycle.give_out(lot);
+        cycle.allocate_agent(candidate);
     }
-    cycle.round = Round::Shares;
-    for lot in &mut lots {
+    cycle.pass = Pass::Shares;
+    for candidate in &mut candidates {
         if cycle.is_full() {
             break;
         }
-        cycle.give_out(lot);
+        cycle.allocate_agent(candidate);
     }
     let is_full = cycle.is_full();
     (cycle.offers, is_full)
 }
 
-/// Agents on which enough is free for any offer.
-fn lots<'a>(
+/// Returns the agents with enough free resources for an offer.
+fn candidates<'a>(
     (state, context): (&'a State, &'a Context),
     agents: Option<&[AgentId]>,
-    least: &[Amounts],
+    lowest_minimums: &[Amounts],
     trace: &mut impl Trace,
 ) -> Vec<CandidateAgent<'a>> {
-    let most = agents.map_or(state.book.free.len(), <[_]>::len);
-    let (mut found, mut lots) = (Vec::with_capacity(most), CandidateAgents::new(state, context));
-    let mut along = Along::new(&state.agents);
+    let max = agents.map_or(state.book.free.len(), <[_]>::len);
+    let (mut found, mut candidates) =
+        (Vec::with_capacity(max), CandidateAgents::new(state, context));
+    let mut cursor = AgentCursor::new(&state.agents);
     let mut consider = |id: AgentId, free: Option<&Quantities>| {
         // Ranges and sets are counted later, so that this check need not load the agent.
-        if !free.is_some_and(|free| is_enough(least, free, |_| Scalar(i64::MAX))) {
+        if !free.is_some_and(|free| is_enough(lowest_minimums, free, |_| Scalar(i64::MAX))) {
             trace.skipped(id, Skip::TooLittle);
-        } else if let Some((_, agent)) = along
+        } else if let Some((_, agent)) = cursor
             .next(id)
             .filter(|(_, agent)| agent.is_active() && context.settings.is_whitelisted(agent))
         {
-            found.push(lots.next(agent, free));
+            found.push(candidates.next(agent, free));
         } else {
             trace.skipped(id, Skip::Inactive);
         }
@@ -123,14 +126,14 @@ fn lots<'a>(
 struct Cycle<'a, 's, T> {
     tree: Tree<'s>,
     headroom: Headroom<'s>,
-    /// What anybody wants at least.
-    least: &'a [Amounts],
-    round: Round,
+    /// No framework accepts less than this.
+    lowest_minimums: &'a [Amounts],
+    pass: Pass,
     trace: &'a mut T,
     offers: Vec<OfferSpec>,
-    /// What all that is offered takes in the journal.
+    /// The encoded size of the offered resources.
     bytes: usize,
-    /// How much went into matching agents with patterns.
+    /// The pattern matching effort so far.
     effort: usize,
 }
 
@@ -141,74 +144,78 @@ impl<'s, T: Trace> Cycle<'_, 's, T> {
             || self.effort >= EFFORT_PER_CYCLE
     }
 
-    /// Gives out what is free on one agent; what nobody can take stays. What is revocable goes into
-    /// offers of its own, so that taking it back rescinds nothing else (gaps 62).
-    fn give_out(&mut self, lot: &mut CandidateAgent<'s>) {
-        let free = std::mem::take(&mut lot.free);
+    /// Offers one agent's free resources. Revocable resources go into separate offers, so that rescinding them affects
+    /// nothing else.
+    fn allocate_agent(&mut self, candidate: &mut CandidateAgent<'s>) {
+        let free = std::mem::take(&mut candidate.free);
         if !free.has_revocable() {
-            lot.free = self.give_out_alike(lot, free);
+            candidate.free = self.allocate_pool(candidate, free);
             return;
         }
-        let (revocable, firm) = free.parted();
-        let firm = self.give_out_alike(lot, firm).into_resources();
-        let mut left = self.give_out_alike(lot, revocable).into_resources();
-        left.add_all(&firm);
-        lot.free = left.into();
+        let (revocable, regular) = free.split_revocable();
+        let regular = self.allocate_pool(candidate, regular).into_resources();
+        let mut left = self.allocate_pool(candidate, revocable).into_resources();
+        left.add_all(&regular);
+        candidate.free = left.into();
     }
 
-    fn give_out_alike(
+    fn allocate_pool(
         &mut self,
-        lot: &CandidateAgent<'s>,
+        candidate: &CandidateAgent<'s>,
         mut left: FreeResources,
     ) -> FreeResources {
         while !left.is_empty() {
-            let Some(taker) = self.taker(lot, &left) else { break };
-            left = left.without(taker.1.resources());
-            self.give(lot, taker);
+            let Some(choose) = self.choose(candidate, &left) else { break };
+            left = left.without(choose.1.resources());
+            self.make_offer(candidate, choose);
         }
         left
     }
 
-    fn give(&mut self, lot: &CandidateAgent<'s>, (seat, pile): Taker) {
-        let Some(role) = self.tree.kind(seat.group).group().map(|group| group.role) else { return };
-        let Some(framework) = self.tree.team(seat.group).map(|it| it.framework(seat.index)) else {
+    fn make_offer(&mut self, candidate: &CandidateAgent<'s>, (location, pool): Choice) {
+        let Some(role) = self.tree.kind(location.group).group().map(|group| group.role) else {
             return;
         };
-        self.headroom.charge(self.tree.account(seat.group), &pile.counted());
-        let charge = pile.charge();
-        let (role, agent, resources) = (role.clone(), lot.agent.id, pile.into_resources());
+        let Some(framework) =
+            self.tree.sorter(location.group).map(|it| it.framework(location.index))
+        else {
+            return;
+        };
+        self.headroom.charge(self.tree.account(location.group), &pool.counted());
+        let charge = pool.charge();
+        let (role, agent, resources) = (role.clone(), candidate.agent.id, pool.into_resources());
         let offer = OfferSpec { framework, role, agent, resources };
-        self.trace.offered(&offer, self.tree.share_of(seat));
+        self.trace.offered(&offer, self.tree.share_of(location));
         self.bytes += offer.resources.bytes();
         self.offers.push(offer);
-        self.tree.charge(seat, &charge);
-        if self.round == Round::Guarantees {
-            self.tree.note_met(seat.group, &self.headroom);
+        self.tree.charge(location, &charge);
+        if self.pass == Pass::Guarantees {
+            self.tree.note_met(location.group, &self.headroom);
         }
     }
 
-    fn taker(&mut self, lot: &CandidateAgent<'s>, left: &FreeResources) -> Option<Taker> {
-        let Self { tree, headroom, least, round, trace, effort, .. } = self;
-        let (tree, headroom, round, trace) = (&*tree, &*headroom, *round, &mut **trace);
-        let (lookout, waiting, mut spent) = (Lookout::ALL, Vec::new(), Vec::new());
-        let sink = &mut spent;
+    fn choose(&mut self, candidate: &CandidateAgent<'s>, left: &FreeResources) -> Option<Choice> {
+        let Self { tree, headroom, lowest_minimums, pass, trace, effort, .. } = self;
+        let (tree, headroom, pass, trace) = (&*tree, &*headroom, *pass, &mut **trace);
+        let (mask, deferred, mut exhausted) = (PartitionMask::ALL, Vec::new(), Vec::new());
+        let sink = &mut exhausted;
         let search = Search {
             tree,
             headroom,
-            least,
-            round,
+            lowest_minimums,
+            pass,
             trace,
-            lot,
+            candidate,
             left,
             effort,
-            spent: sink,
-            lookout,
-            waiting,
+            exhausted: sink,
+            mask,
+            deferred,
         };
-        let taker = search.taker();
-        for (group, names) in spent {
-            self.tree.spend(group, names);
+        let choose = search.choose();
+        for (group, names) in exhausted {
+            self.tree.mark_exhausted(group, names);
         }
-        taker
+        choose
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::candidate::{CandidateAgent, CandidateAgents, is_enough};
 use super::cycle::allocate;
-use super::filters::refused_until;
+use super::filters::filtered_until;
 use super::free_resources::FreeResources;
 use super::trace::{Obstacle, Step};
 use super::tree::{Client, Tree};
@@ -20,98 +20,96 @@ use crate::resources::{Quantities, Resource, Resources, amount_of};
 use crate::state::State;
 use crate::time::Time;
 
-/// What is asked.
+/// The framework, roles and agents to explain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Question {
-    /// Of whom.
+    /// The framework.
     pub framework: FrameworkId,
-    /// For which of its roles; none for all.
+    /// One of its roles; none for all.
     pub role: Option<Role>,
-    /// On which agent; none for all.
+    /// One agent; none for all.
     pub agent: Option<AgentId>,
-    /// What an offer would have to have, beside the usual minimum.
+    /// Resources that an offer must contain, in addition to the usual minimum.
     pub needs: Amounts,
 }
 
-/// How a framework stands in one of its roles.
+/// The explanation for one of a framework's roles.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RoleAnswer {
     /// The role.
     pub role: Role,
-    /// Whether offers are made to it at all.
+    /// Whether the framework receives offers for the role.
     pub standing: Standing,
-    /// The dominant share of the role with all below it, before its weight; none while nobody takes
-    /// offers for it.
+    /// The unweighted dominant share of the role and its descendants; none if no framework accepts offers for it.
     pub share: Option<f64>,
-    /// What stands between it and each agent; empty if no offers are made to it.
+    /// The verdict for each agent; empty if the framework receives no offers.
     pub agents: Vec<(AgentId, Verdict)>,
 }
 
-/// Whether offers are made to a framework for a role at all.
+/// Whether a framework receives offers for a role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// They are.
+    /// The framework receives offers.
     Asking,
-    /// It has suppressed the role (semantics 110).
+    /// The framework has suppressed the role.
     Suppressed,
-    /// It is not connected.
+    /// The framework is disconnected.
     Disconnected,
 }
 
-/// What stands between a framework and one agent.
+/// Why a framework is or is not offered one agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing: it has this offer.
+    /// The framework holds this offer.
     Offered(OfferId),
-    /// Nothing: the next cycle makes an offer.
+    /// The next cycle makes the framework an offer.
     Next,
-    /// Nothing but chance: the next cycle draws who is offered it.
+    /// The framework is eligible, and the random sorter picks the recipient in the next cycle.
     Drawn,
-    /// The next cycle makes an offer, but to these, who come before it by their shares or by what
-    /// they are guaranteed; to nobody, if other offers of the cycle use up what a quota allows.
+    /// The next cycle offers the agent to these frameworks, which come first by share or by guarantee. Empty if other
+    /// offers of the cycle exhaust a quota.
     OthersFirst(Vec<(FrameworkId, Role)>),
-    /// Nothing of the agent is offered to anybody.
+    /// The agent is not offered to any framework.
     Inactive(Inactive),
-    /// It would not do even if nothing of it were in use.
+    /// The agent would be unsuitable even if it were idle.
     Unfit(Obstacle),
-    /// It would, but for what is reserved for these roles.
+    /// The agent would be suitable without the reservations for these roles.
     Reserved(Vec<Role>),
-    /// Others would have to give back what it could take.
+    /// The required resources are in offers or held by removed frameworks.
     Taken(Taken),
-    /// Tasks would have to end: no more than this is not in use, as far as the role may have it.
+    /// Tasks use the required resources. The value is the unused quantity available to the role.
     Used(Quantities),
-    /// It refused as much or more until then (semantics 107).
+    /// An offer filter covers the resources until this time.
     Refused(Time),
-    /// Quotas leave it less than an offer needs (semantics 181).
+    /// Quota leaves the role less than an offer requires.
     Bound(Bound),
 }
 
-/// Who has what is not just in use, as far as that could be offered for the role.
+/// The holders of resources that no active task uses and that the role could be offered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Taken {
-    /// Offers, those of the framework itself among them.
+    /// Outstanding offers, including the framework's own.
     pub offers: Vec<(FrameworkId, Role, OfferId)>,
-    /// Frameworks that are over, by their ids on the wire: the agent has yet to end what they ran.
+    /// The wire ids of removed frameworks whose containers the agent has not stopped yet.
     pub over: Vec<Arc<str>>,
 }
 
-/// Why nothing of an agent is offered.
+/// Why an agent is not offered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inactive {
-    /// It has not been heard of for so long that its tasks count as unreachable.
+    /// The agent is unreachable.
     Unreachable,
-    /// It is not connected.
+    /// The agent is disconnected.
     Disconnected,
-    /// It is being drained.
+    /// The agent is draining.
     Draining,
-    /// It is drained.
+    /// The agent is drained.
     Drained,
-    /// An operator deactivated it.
+    /// An operator deactivated the agent.
     Deactivated,
 }
 
-/// Answers for the state as it is, each role of the framework that is asked for. Empty if there is no
-/// such framework, or it has no such role.
+/// Explains the current allocation for each requested role. Returns nothing for an unknown framework or role.
 pub fn explain(state: &State, context: &Context, question: &Question) -> Vec<RoleAnswer> {
     let Some(framework) = state.frameworks.get(&question.framework) else { return Vec::new() };
     let mut steps = Vec::new();
@@ -124,25 +122,26 @@ pub fn explain(state: &State, context: &Context, question: &Question) -> Vec<Rol
     }
     let (tree, headroom) =
         (Tree::new(state, &context.settings, context.seed), Headroom::new(state));
-    let asked = Asked { state, context, question, framework, next, tree, headroom };
+    let explainer = Explainer { state, context, question, framework, next, tree, headroom };
     let roles = framework.description.roles.iter();
-    let roles = roles.filter(|role| question.role.as_ref().is_none_or(|asked| asked == *role));
-    roles.map(|role| asked.role(role)).collect()
+    let roles =
+        roles.filter(|role| question.role.as_ref().is_none_or(|explainer| explainer == *role));
+    roles.map(|role| explainer.role(role)).collect()
 }
 
-/// A question, with what is the same for all agents.
-struct Asked<'a> {
+/// A query, with the data shared by all agents.
+struct Explainer<'a> {
     state: &'a State,
     context: &'a Context,
     question: &'a Question,
     framework: &'a Framework,
-    /// To whom the next cycle offers what is free on each agent.
+    /// The recipients of each agent's free resources in the next cycle.
     next: BTreeMap<AgentId, Vec<(FrameworkId, Role)>>,
     tree: Tree<'a>,
     headroom: Headroom<'a>,
 }
 
-impl Asked<'_> {
+impl Explainer<'_> {
     fn role(&self, role: &Role) -> RoleAnswer {
         let standing = if !self.framework.connection.is_connected() {
             Standing::Disconnected
@@ -166,7 +165,7 @@ impl Asked<'_> {
         }
     }
 
-    /// What never changes is named before what time or others may change.
+    /// Returns the verdict for one agent. Permanent causes take precedence over temporary ones.
     fn verdict(&self, client: &Client<'_>, agent: &Agent) -> Verdict {
         let role = client.role;
         let offers = agent.offers.iter().filter_map(|id| self.state.offers.get(id));
@@ -174,33 +173,35 @@ impl Asked<'_> {
         if let Some(offer) = own.find(|offer| self.suffices(&offer.resources)) {
             return Verdict::Offered(offer.id);
         }
-        if let Some(why) = inactive(agent) {
-            return Verdict::Inactive(why);
+        if let Some(cause) = inactive(agent) {
+            return Verdict::Inactive(cause);
         }
-        let mut lot = CandidateAgents::new(self.state, self.context).next(agent, None);
-        let refusals = lot.refusals.take();
+        let mut candidate = CandidateAgents::new(self.state, self.context).next(agent, None);
+        let agent_filters = candidate.agent_filters.take();
         let total = FreeResources::from(agent.total.clone());
-        if let Err(why) = self.fit(client, &lot, &total.open_to(role)) {
-            let is_reserved = why == Obstacle::TooLittle && self.fit(client, &lot, &total).is_ok();
+        if let Err(cause) = self.fit(client, &candidate, &total.open_to(role)) {
+            let is_reserved =
+                cause == Obstacle::TooLittle && self.fit(client, &candidate, &total).is_ok();
             return if is_reserved {
-                Verdict::Reserved(others(role, agent))
+                Verdict::Reserved(other_reserving_roles(role, agent))
             } else {
-                Verdict::Unfit(why)
+                Verdict::Unfit(cause)
             };
         }
-        let free = lot.free.open_to(role);
-        if self.fit(client, &lot, &free).is_err() {
-            return self.taken(client, &lot, agent);
+        let free = candidate.free.open_to(role);
+        if self.fit(client, &candidate, &free).is_err() {
+            return self.taken(client, &candidate, agent);
         }
         let account = self.headroom.account(role);
         let cut = self.headroom.cut(account, free.resources(), &free.counted());
-        let bound = cut.as_ref().map(|(_, why)| *why);
+        let bound = cut.as_ref().map(|(_, cause)| *cause);
         let open = cut.map_or(free, |(part, _)| Cow::Owned(part.into()));
-        let Ok(fit) = self.fit(client, &lot, &open) else {
+        let Ok(fit) = self.fit(client, &candidate, &open) else {
             return bound.map_or(Verdict::Unfit(Obstacle::TooLittle), Verdict::Bound);
         };
         let now = self.context.now;
-        let until = refusals.and_then(|it| refused_until(it, &client.key(), fit.resources(), now));
+        let until =
+            agent_filters.and_then(|it| filtered_until(it, &client.key(), fit.resources(), now));
         if let Some(until) = until {
             return Verdict::Refused(until);
         }
@@ -214,18 +215,18 @@ impl Asked<'_> {
         }
     }
 
-    /// Who has what it would need, if it is not in use: offers that may still be refused, and what agents have yet to end.
-    fn taken(&self, client: &Client<'_>, lot: &CandidateAgent<'_>, agent: &Agent) -> Verdict {
+    /// Returns the verdict when too little is free: offers or removed frameworks hold the resources, or tasks use them.
+    fn taken(&self, client: &Client<'_>, candidate: &CandidateAgent<'_>, agent: &Agent) -> Verdict {
         let role = client.role;
-        let (mut idle, mut taken) = (lot.free.resources().clone(), Taken::default());
+        let (mut idle, mut taken) = (candidate.free.resources().clone(), Taken::default());
         let open = |idle: &Resources| FreeResources::from(idle.clone()).open_to(role).into_owned();
-        let would_do = |idle: &Resources| self.fit(client, lot, &open(idle)).is_ok();
+        let is_sufficient = |idle: &Resources| self.fit(client, candidate, &open(idle)).is_ok();
         let offers = agent.offers.iter().filter_map(|id| self.state.offers.get(id));
         for offer in offers.filter(|it| role_may_have(role, &it.resources)) {
             idle.add_all(&offer.resources);
             taken.offers.push((offer.framework, offer.role.clone(), offer.id));
         }
-        if would_do(&idle) {
+        if is_sufficient(&idle) {
             return Verdict::Taken(taken);
         }
         for over in agent.lingering.values() {
@@ -234,21 +235,21 @@ impl Asked<'_> {
                 taken.over.push(over.wire_id.clone());
             }
         }
-        if would_do(&idle) {
+        if is_sufficient(&idle) {
             Verdict::Taken(taken)
         } else {
             Verdict::Used(open(&idle).quantities().clone())
         }
     }
 
-    /// What the framework could take of these, if that is enough for an offer and for what is asked.
+    /// Returns the resources that the framework could be offered, if they meet both its minimum and the query's needs.
     fn fit(
         &self,
         client: &Client<'_>,
-        lot: &CandidateAgent<'_>,
+        candidate: &CandidateAgent<'_>,
         open: &FreeResources,
     ) -> Result<FreeResources, Obstacle> {
-        let fit = lot.fit(client, open, Obstacle::TooLittle)?;
+        let fit = candidate.fit(client, open, Obstacle::TooLittle)?;
         if self.suffices(fit.resources()) { Ok(fit) } else { Err(Obstacle::TooLittle) }
     }
 
@@ -258,14 +259,15 @@ impl Asked<'_> {
     }
 }
 
-/// The roles that hold something of an agent which is not for this one.
-fn others(role: &Role, agent: &Agent) -> Vec<Role> {
+/// Returns the roles whose reservations on the agent are unavailable to `role`.
+fn other_reserving_roles(role: &Role, agent: &Agent) -> Vec<Role> {
     let reserved = agent.total.iter().filter_map(Resource::role);
-    let others: BTreeSet<_> = reserved.filter(|other| !role.is_within(other)).collect();
-    others.into_iter().cloned().collect()
+    let other_reserving_roles: BTreeSet<_> =
+        reserved.filter(|other| !role.is_within(other)).collect();
+    other_reserving_roles.into_iter().cloned().collect()
 }
 
-/// Whether some of these could be offered for this role.
+/// Returns whether any of the resources could be offered to the role.
 fn role_may_have(role: &Role, resources: &Resources) -> bool {
     !FreeResources::from(resources.clone()).open_to(role).is_empty()
 }
@@ -277,10 +279,10 @@ fn inactive(agent: &Agent) -> Option<Inactive> {
     if !agent.connection.is_active() {
         return Some(Inactive::Disconnected);
     }
-    let why = match agent.drain.as_ref().map(|drain| drain.state) {
+    let cause = match agent.drain.as_ref().map(|drain| drain.state) {
         Some(DrainState::Draining) => Inactive::Draining,
         Some(DrainState::Drained) => Inactive::Drained,
         None => Inactive::Deactivated,
     };
-    (!agent.is_active()).then_some(why)
+    (!agent.is_active()).then_some(cause)
 }

@@ -5,83 +5,82 @@ use std::collections::BTreeMap;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::along::Along;
 use super::bloom::FrameworkBloom;
-use super::turns::ClientKey;
+use super::cursor::AgentCursor;
+use super::rotation::ClientKey;
 use crate::id::{AgentId, FrameworkId, Role};
 use crate::resources::Resources;
 use crate::time::Time;
 
-/// How many refusals of one agent's resources are kept for one framework and role; beyond that the
-/// one that ends first is forgotten.
+/// The maximum number of filters per agent, framework and role. Beyond it, the filter that expires first is dropped.
 pub const OFFER_FILTERS_MAX: usize = 16;
 
-/// A framework does not want these resources of an agent, nor fewer (semantics 107).
+/// Withholds these resources of an agent, and any subset of them, from a framework.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OfferFilter {
-    /// What was refused.
+    /// The declined resources.
     #[serde(rename = "r")]
     pub resources: Resources,
-    /// How long it counts.
+    /// When the filter expires.
     #[serde(rename = "u")]
     pub until: Time,
 }
 
-/// Of how many refusals of one agent it is worth to know whose they may be.
-const CROWD_MAX: usize = 64;
+/// The number of clients per agent above which the Bloom filter is no longer useful.
+const BLOOM_CLIENTS_MAX: usize = 64;
 
-/// What is refused of one agent.
+/// The offer filters of one agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "OrdMap<ClientKey, Vec<OfferFilter>>", into = "OrdMap<ClientKey, Vec<OfferFilter>>")]
-pub(super) struct Refusals {
+pub(super) struct AgentFilters {
     clients: OrdMap<ClientKey, Vec<OfferFilter>>,
-    /// Of those who refused.
-    crowd: FrameworkBloom,
+    /// The frameworks in `clients`.
+    bloom: FrameworkBloom,
 }
 
-impl From<OrdMap<ClientKey, Vec<OfferFilter>>> for Refusals {
+impl From<OrdMap<ClientKey, Vec<OfferFilter>>> for AgentFilters {
     fn from(clients: OrdMap<ClientKey, Vec<OfferFilter>>) -> Self {
-        let mut refusals = Self { clients, crowd: FrameworkBloom::default() };
-        refusals.crowd = refusals.count();
-        refusals
+        let mut agent_filters = Self { clients, bloom: FrameworkBloom::default() };
+        agent_filters.bloom = agent_filters.count();
+        agent_filters
     }
 }
 
-impl From<Refusals> for OrdMap<ClientKey, Vec<OfferFilter>> {
-    fn from(refusals: Refusals) -> Self {
-        refusals.clients
+impl From<AgentFilters> for OrdMap<ClientKey, Vec<OfferFilter>> {
+    fn from(agent_filters: AgentFilters) -> Self {
+        agent_filters.clients
     }
 }
 
-impl Refusals {
-    /// What a client refused.
+impl AgentFilters {
+    /// Returns a client's filters.
     pub(super) fn of(&self, client: &ClientKey) -> Option<&Vec<OfferFilter>> {
         self.clients.get(client)
     }
 
-    /// Whether it may be that a framework refused something.
-    pub(super) fn may_be_of(&self, framework: FrameworkId) -> bool {
-        self.crowd.may_have(framework)
+    /// Returns false only if the framework has no filter.
+    pub(super) fn may_contain(&self, framework: FrameworkId) -> bool {
+        self.bloom.may_have(framework)
     }
 
     fn insert(&mut self, client: ClientKey, filters: Vec<OfferFilter>) {
-        self.crowd.add(client.0);
+        self.bloom.add(client.0);
         self.clients.insert(client, filters);
-        if self.clients.len() > CROWD_MAX {
-            self.crowd = FrameworkBloom::ALL;
+        if self.clients.len() > BLOOM_CLIENTS_MAX {
+            self.bloom = FrameworkBloom::ALL;
         }
     }
 
     fn remove(&mut self, client: &ClientKey) -> Vec<OfferFilter> {
         let removed = self.clients.remove(client);
         if removed.is_some() {
-            self.crowd = self.count();
+            self.bloom = self.count();
         }
         removed.unwrap_or_default()
     }
 
     fn count(&self) -> FrameworkBloom {
-        if self.clients.len() > CROWD_MAX {
+        if self.clients.len() > BLOOM_CLIENTS_MAX {
             return FrameworkBloom::ALL;
         }
         self.clients.keys().map(|client| client.0).collect()
@@ -92,31 +91,31 @@ impl Refusals {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Filters {
     #[serde(rename = "a")]
-    agents: OrdMap<AgentId, Refusals>,
+    agents: OrdMap<AgentId, AgentFilters>,
     #[serde(rename = "f")]
     clients: OrdSet<(FrameworkId, Role, AgentId)>,
     #[serde(rename = "e")]
-    ends: OrdSet<(Time, FrameworkId, Role, AgentId)>,
+    expiries: OrdSet<(Time, FrameworkId, Role, AgentId)>,
 }
 
 impl Filters {
-    /// What is refused of an agent; none if nothing is.
+    /// Returns an agent's filters, if it has any.
     #[cfg(test)]
-    pub(super) fn of(&self, agent: AgentId) -> Option<&Refusals> {
+    pub(super) fn of(&self, agent: AgentId) -> Option<&AgentFilters> {
         self.agents.get(&agent)
     }
 
-    /// The same for one agent after another.
-    pub(super) fn along(&self) -> Along<'_, AgentId, Refusals> {
-        Along::new(&self.agents)
+    /// Returns a cursor over the filters of all agents.
+    pub(super) fn cursor(&self) -> AgentCursor<'_, AgentId, AgentFilters> {
+        AgentCursor::new(&self.agents)
     }
 
-    /// How many there are.
+    /// Returns the number of filters.
     pub fn len(&self) -> usize {
         self.agents.values().flat_map(|it| it.clients.values()).map(Vec::len).sum()
     }
 
-    /// How many count at `now`, for each role that has any.
+    /// Returns the number of filters active at `now`, for each role that has any.
     pub fn by_role(&self, now: Time) -> BTreeMap<&Role, usize> {
         let mut counts = BTreeMap::new();
         for ((_, role), filters) in self.agents.values().flat_map(|it| &it.clients) {
@@ -125,12 +124,12 @@ impl Filters {
         counts
     }
 
-    /// None at all.
+    /// Returns whether there are no filters.
     pub fn is_empty(&self) -> bool {
         self.agents.is_empty()
     }
 
-    /// Remembers a refusal. What it says already need not be remembered as well.
+    /// Adds a filter, and drops those that it subsumes.
     pub(crate) fn add(
         &mut self,
         agent: AgentId,
@@ -139,10 +138,10 @@ impl Filters {
         filter: OfferFilter,
     ) {
         let key = (framework, role.clone());
-        let held = self.agents.get(&agent).and_then(|refusals| refusals.of(&key));
-        let mut filters = held.cloned().unwrap_or_default();
-        filters.retain(|held| {
-            held.until > filter.until || !filter.resources.contains(&held.resources)
+        let existing = self.agents.get(&agent).and_then(|agent_filters| agent_filters.of(&key));
+        let mut filters = existing.cloned().unwrap_or_default();
+        filters.retain(|existing| {
+            existing.until > filter.until || !filter.resources.contains(&existing.resources)
         });
         filters.push(filter);
         if filters.len() > OFFER_FILTERS_MAX {
@@ -154,7 +153,7 @@ impl Filters {
         self.store(agent, key, filters);
     }
 
-    /// Forgets the refusals of a framework, for one role or for all.
+    /// Removes a framework's filters for one role or for all roles.
     pub(crate) fn clear_framework(&mut self, framework: FrameworkId, role: Option<&Role>) {
         let first = (framework, role.cloned().unwrap_or_else(|| Role::from("")), AgentId(0));
         let keys: Vec<_> = self
@@ -168,67 +167,67 @@ impl Filters {
         }
     }
 
-    /// Forgets the refusals of an agent's resources.
+    /// Removes an agent's filters.
     pub(crate) fn clear_agent(&mut self, agent: AgentId) {
-        let refusals = self.agents.get(&agent).cloned().unwrap_or_default();
-        for key in refusals.clients.keys() {
+        let agent_filters = self.agents.get(&agent).cloned().unwrap_or_default();
+        for key in agent_filters.clients.keys() {
             self.store(agent, key.clone(), Vec::new());
         }
     }
 
-    /// Forgets what no longer counts at `now`.
+    /// Removes the filters that have expired at `now`.
     pub(crate) fn expire(&mut self, now: Time) {
-        while let Some(first) = self.ends.get_min().filter(|first| first.0 <= now).cloned() {
+        while let Some(first) = self.expiries.get_min().filter(|first| first.0 <= now).cloned() {
             let (_, framework, role, agent) = first;
             let key = (framework, role);
-            let held = self.agents.get(&agent).and_then(|refusals| refusals.of(&key));
-            let mut filters = held.cloned().unwrap_or_default();
+            let existing = self.agents.get(&agent).and_then(|agent_filters| agent_filters.of(&key));
+            let mut filters = existing.cloned().unwrap_or_default();
             filters.retain(|filter| filter.until > now);
             self.store(agent, key, filters);
         }
     }
 
-    /// Replaces what is refused under one key: the only place that changes the three maps.
+    /// Replaces the filters under one key. This is the only function that modifies the three collections.
     fn store(&mut self, agent: AgentId, key: (FrameworkId, Role), filters: Vec<OfferFilter>) {
         let (framework, role) = key.clone();
-        let refusals = self.agents.entry(agent).or_default();
-        let before = refusals.remove(&key);
+        let agent_filters = self.agents.entry(agent).or_default();
+        let before = agent_filters.remove(&key);
         for filter in before {
-            self.ends.remove(&(filter.until, framework, role.clone(), agent));
+            self.expiries.remove(&(filter.until, framework, role.clone(), agent));
         }
         for filter in &filters {
-            self.ends.insert((filter.until, framework, role.clone(), agent));
+            self.expiries.insert((filter.until, framework, role.clone(), agent));
         }
         if filters.is_empty() {
             self.clients.remove(&(framework, role, agent));
         } else {
             self.clients.insert((framework, role, agent));
-            refusals.insert(key, filters);
+            agent_filters.insert(key, filters);
         }
-        if refusals.clients.is_empty() {
+        if agent_filters.clients.is_empty() {
             self.agents.remove(&agent);
         }
     }
 }
 
-/// Whether what is refused of an agent stands in the way of this candidate.
+/// Returns whether a filter covers the candidate resources.
 pub(super) fn blocks(
-    refusals: &Refusals,
+    agent_filters: &AgentFilters,
     client: &ClientKey,
     candidate: &Resources,
     now: Time,
 ) -> bool {
-    refused_until(refusals, client, candidate, now).is_some()
+    filtered_until(agent_filters, client, candidate, now).is_some()
 }
 
-/// How long what is refused of an agent stands in the way of this candidate.
-pub(super) fn refused_until(
-    refusals: &Refusals,
+/// Returns when the last filter that covers the candidate resources expires.
+pub(super) fn filtered_until(
+    agent_filters: &AgentFilters,
     client: &ClientKey,
     candidate: &Resources,
     now: Time,
 ) -> Option<Time> {
-    let filters = refusals.of(client).into_iter().flatten();
+    let filters = agent_filters.of(client).into_iter().flatten();
     let blocking = filters.filter(|filter| filter.until > now);
     blocking.filter(|filter| filter.resources.contains(candidate)).map(|filter| filter.until).max()
 }
@@ -246,8 +245,8 @@ mod tests {
         filters.add(AgentId(agent), FrameworkId(framework), &role.into(), filter);
     }
 
-    /// Six refusals: of agents 0 and 1, by frameworks 0 and 1, in roles `a` and `b`.
-    fn some() -> Filters {
+    /// Returns six filters, for agents 0 and 1, frameworks 0 and 1, and roles `a` and `b`.
+    fn sample_filters() -> Filters {
         let mut filters = Filters::default();
         for (agent, framework, role) in
             [(0, 0, "a"), (0, 0, "b"), (0, 1, "a"), (1, 0, "a"), (1, 1, "a"), (1, 1, "b")]
@@ -259,15 +258,15 @@ mod tests {
     }
 
     fn check(change: impl FnOnce(&mut Filters), left: usize) {
-        let mut filters = some();
+        let mut filters = sample_filters();
         change(&mut filters);
         assert_eq!(filters.len(), left);
-        assert_eq!((filters.clients.len(), filters.ends.len()), (left, left));
+        assert_eq!((filters.clients.len(), filters.expiries.len()), (left, left));
         assert_eq!(filters.is_empty(), left == 0);
     }
 
     #[test]
-    fn refusals_are_forgotten_by_framework_role_agent_and_time() {
+    fn filters_are_removed_by_framework_role_agent_and_expiry() {
         check(|_| {}, 6);
         check(|it| it.clear_framework(FrameworkId(0), None), 3);
         check(|it| it.clear_framework(FrameworkId(1), Some(&"b".into())), 5);
@@ -278,27 +277,33 @@ mod tests {
         check(|it| it.expire(Time(101)), 0);
     }
 
-    /// Few or many, whoever refused something is known, and a snapshot knows the same.
+    /// The Bloom filter is correct on both sides of its size limit, and equals the one rebuilt from a snapshot.
     #[test]
-    fn whose_refusals_they_may_be_is_kept() {
-        for count in [1, CROWD_MAX as u32, CROWD_MAX as u32 + 1] {
-            let mut refusals = Refusals::default();
+    fn the_bloom_filter_tracks_frameworks_with_filters() {
+        for count in [1, BLOOM_CLIENTS_MAX as u32, BLOOM_CLIENTS_MAX as u32 + 1] {
+            let mut agent_filters = AgentFilters::default();
             let client = |number: u32| (FrameworkId(number), Role::from("a"));
             for number in 0..count {
-                refusals.insert(client(number), vec![filter("cpus:1", 1)]);
+                agent_filters.insert(client(number), vec![filter("cpus:1", 1)]);
             }
-            let kept = |it: &Refusals| *it == Refusals::from(it.clients.clone());
-            assert!(kept(&refusals), "{count}");
-            assert!((0..count).all(|number| refusals.may_be_of(FrameworkId(number))), "{count}");
-            refusals.remove(&client(0));
-            assert!(kept(&refusals) && !refusals.may_be_of(FrameworkId(0)), "{count}");
+            let is_consistent = |it: &AgentFilters| *it == AgentFilters::from(it.clients.clone());
+            assert!(is_consistent(&agent_filters), "{count}");
+            assert!(
+                (0..count).all(|number| agent_filters.may_contain(FrameworkId(number))),
+                "{count}"
+            );
+            agent_filters.remove(&client(0));
+            assert!(
+                is_consistent(&agent_filters) && !agent_filters.may_contain(FrameworkId(0)),
+                "{count}"
+            );
         }
     }
 
     #[test]
-    fn refusals_are_counted_by_role_while_they_count() {
+    fn active_filters_are_counted_by_role() {
         let check = |now: u64, expected: [usize; 2]| {
-            let filters = some();
+            let filters = sample_filters();
             let counts = filters.by_role(Time(now));
             assert_eq!(["a", "b"].map(|role| counts[&Role::from(role)]), expected, "at {now}");
         };
@@ -308,46 +313,48 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_already_is_not_kept_twice() {
+    fn subsumed_filters_are_dropped() {
         let mut filters = Filters::default();
         let steps = [
             ("cpus:1", 50, 1),
-            ("cpus:2", 60, 1), // says all that the first does, and longer
-            ("cpus:3", 40, 2), // more, but not for as long
+            ("cpus:2", 60, 1), // Subsumes the first filter.
+            ("cpus:3", 40, 2), // Covers more resources, but expires earlier.
             ("mem:64", 90, 3),
             ("cpus:4;mem:64", 95, 1),
         ];
         for (text, until, count) in steps {
             add(&mut filters, 0, 0, "a", filter(text, until));
-            assert_eq!((filters.len(), filters.ends.len()), (count, count), "{text}");
+            assert_eq!((filters.len(), filters.expiries.len()), (count, count), "{text}");
         }
     }
 
     #[test]
-    fn one_client_cannot_fill_the_memory() {
+    fn filters_per_client_are_bounded() {
         let mut filters = Filters::default();
         for port in 0..100u64 {
             let until = 1000 + port;
             add(&mut filters, 0, 0, "a", filter(&format!("ports:[{port}-{port}]"), until));
         }
         assert_eq!(filters.len(), OFFER_FILTERS_MAX);
-        assert_eq!(filters.ends.get_min().expect("one").0, Time(1100 - OFFER_FILTERS_MAX as u64));
+        assert_eq!(
+            filters.expiries.get_min().expect("one").0,
+            Time(1100 - OFFER_FILTERS_MAX as u64)
+        );
     }
 
-    /// semantics 107, 108
     #[test]
     fn a_larger_candidate_passes() {
         let mut filters = Filters::default();
         add(&mut filters, 0, 0, "a", filter("cpus:2;mem:64", 50));
-        let refusals = filters.of(AgentId(0)).expect("refusals");
+        let agent_filters = filters.of(AgentId(0)).expect("refusals");
         let client = |role: &str| (FrameworkId(0), Role::from(role));
         let blocked = |role: &str, text: &str, now: u64| {
-            blocks(refusals, &client(role), &resources(text), Time(now))
+            blocks(agent_filters, &client(role), &resources(text), Time(now))
         };
-        assert!(blocked("a", "cpus:2;mem:64", 49), "semantics 107");
-        assert!(blocked("a", "cpus:1", 49), "semantics 107");
-        assert!(!blocked("a", "cpus:2.001", 49), "semantics 107");
-        assert!(!blocked("a", "cpus:1", 50), "it has ended");
-        assert!(!blocked("b", "cpus:1", 49), "semantics 108");
+        assert!(blocked("a", "cpus:2;mem:64", 49));
+        assert!(blocked("a", "cpus:1", 49));
+        assert!(!blocked("a", "cpus:2.001", 49));
+        assert!(!blocked("a", "cpus:1", 50), "the filter has expired");
+        assert!(!blocked("b", "cpus:1", 49));
     }
 }

@@ -2,46 +2,46 @@
 
 use std::borrow::Cow;
 
-use super::held::Holding;
-use super::lottery::Lottery;
-use super::queue::{Place, Queue};
+use super::allocations::Holding;
+use super::queue::{Position, Queue};
 use super::roster::Members;
+use super::sampler::Sampler;
 use crate::id::{FrameworkId, Role};
 use crate::resources::Quantities;
 use crate::state::State;
 
-/// See the module.
+/// The frameworks of one role, in allocation order.
 pub(super) struct FrameworkSorter<'a> {
     /// In the order of their wire ids, so that a lower index breaks ties.
     members: Vec<Member<'a>>,
-    line: Queue,
-    /// Decides, if shares do not.
-    lottery: Option<Lottery>,
+    queue: Queue,
+    /// Set if the random sorter replaces DRF.
+    sampler: Option<Sampler>,
 }
 
 struct Member<'a> {
     framework: FrameworkId,
-    /// Nothing is copied of those who are given nothing: most are not.
+    /// Borrowed until the framework receives an offer, which most do not in a given cycle.
     held: Cow<'a, Quantities>,
-    place: Place,
+    position: Position,
 }
 
-/// What who holds nothing holds.
+/// The allocation of a framework that has none.
 static NOTHING: Quantities = Quantities::NONE;
 
 impl<'a> FrameworkSorter<'a> {
-    /// All of these, with what they hold in the role, which lies so deep.
+    /// Sorts `members` by their allocations in the role at the given depth.
     pub(super) fn new(
         state: &'a State,
         (role, depth): (&Role, usize),
         members: &Members,
         total: &Quantities,
-        lottery: Option<Lottery>,
+        sampler: Option<Sampler>,
     ) -> Self {
         let holdings: Vec<_> = state.book.held.in_role(role).collect();
         let mut next = 0;
         let member = |(index, framework): (usize, &FrameworkId)| {
-            // ids mostly grow as wire ids do, so that the next is the one that is looked for
+            // Ids usually ascend with wire ids, so the next entry is the likely match.
             let is_next = holdings.get(next).is_some_and(|it| it.0 == *framework);
             let search = || holdings.binary_search_by_key(framework, |it| it.0).ok();
             let found = is_next.then_some(next).or_else(search);
@@ -49,31 +49,31 @@ impl<'a> FrameworkSorter<'a> {
             let held = found.map(|at| holdings[at].1);
             let offers = held.map_or(0, |held| held.offers_below(depth));
             let held = Cow::Borrowed(held.map_or(&NOTHING, |held| &held.quantities));
-            let mut member = Member { framework: *framework, held, place: (0, offers, index) };
-            member.settle(total, lottery);
+            let mut member = Member { framework: *framework, held, position: (0, offers, index) };
+            member.update_key(total, sampler);
             member
         };
         let members: Vec<_> = members.values().enumerate().map(member).collect();
-        let line = members.iter().map(|member| member.place).collect::<Vec<_>>().into();
-        Self { members, line, lottery }
+        let queue = members.iter().map(|member| member.position).collect::<Vec<_>>().into();
+        Self { members, queue, sampler }
     }
 
-    /// Their indexes, who comes first first.
+    /// Returns the members' indexes in allocation order.
     pub(super) fn in_order(&self) -> impl Iterator<Item = usize> + '_ {
-        self.line.iter().map(|place| place.2)
+        self.queue.iter().map(|position| position.2)
     }
 
-    /// Who that is.
+    /// Returns the framework at an index.
     pub(super) fn framework(&self, index: usize) -> FrameworkId {
         self.members[index].framework
     }
 
-    /// The dominant share of one of them.
+    /// Returns a member's dominant share.
     pub(super) fn share(&self, index: usize, total: &Quantities) -> f64 {
         self.members[index].held.share_of(total)
     }
 
-    /// So much goes to one of them, which moves back in the line.
+    /// Adds an offer to a member's allocation and repositions the member.
     pub(super) fn charge(
         &mut self,
         index: usize,
@@ -81,21 +81,21 @@ impl<'a> FrameworkSorter<'a> {
         (depth, total): (usize, &Quantities),
     ) {
         let member = &mut self.members[index];
-        self.line.remove(&member.place);
+        self.queue.remove(&member.position);
         member.held.to_mut().add_all(&charge.quantities);
-        member.place.1 += charge.offers_below(depth);
-        member.settle(total, self.lottery);
-        self.line.insert(member.place);
+        member.position.1 += charge.offers_below(depth);
+        member.update_key(total, self.sampler);
+        self.queue.insert(member.position);
     }
 }
 
 impl Member<'_> {
-    /// Finds its place after its holdings have changed.
-    fn settle(&mut self, total: &Quantities, lottery: Option<Lottery>) {
-        let (last, _, index) = self.place;
-        self.place.0 = match lottery {
+    /// Recomputes the sort key after the allocation has changed.
+    fn update_key(&mut self, total: &Quantities, sampler: Option<Sampler>) {
+        let (last, _, index) = self.position;
+        self.position.0 = match sampler {
             None => self.held.share_of(total).to_bits(),
-            Some(lottery) => lottery.moment(index, last, 1.0),
+            Some(sampler) => sampler.next_arrival(index, last, 1.0),
         };
     }
 }

@@ -2,42 +2,42 @@
 
 use std::borrow::Cow;
 
+use super::allocations::Holding;
 use super::candidate::is_enough;
-use super::held::Holding;
-use super::turns::outermost;
+use super::rotation::outermost;
 use crate::capability::{Capabilities, framework as capability};
 use crate::id::Role;
 use crate::quota::{Amounts, counts};
 use crate::resources::{Quantities, Resource, Resources, amount_of};
 
-/// Some resources of one agent.
+/// A subset of one agent's resources.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FreeResources {
     resources: Resources,
     quantities: Quantities,
-    /// Some are reserved.
+    /// Whether any resource is reserved.
     has_reserved: bool,
-    /// Some are revocable.
+    /// Whether any resource is revocable.
     has_revocable: bool,
-    /// Some are not for frameworks that do not say that they understand them (semantics 176).
+    /// Whether any resource requires a framework capability.
     has_special: bool,
 }
 
 impl From<Resources> for FreeResources {
     fn from(resources: Resources) -> Self {
-        let mut pile = Self::default();
+        let mut pool = Self::default();
         for resource in &resources {
-            pile.quantities.add(resource);
-            pile.has_reserved |= !resource.reservations.is_empty();
-            pile.has_revocable |= resource.revocable;
-            pile.has_special |= !understands(Capabilities::default(), resource);
+            pool.quantities.add(resource);
+            pool.has_reserved |= !resource.reservations.is_empty();
+            pool.has_revocable |= resource.revocable;
+            pool.has_special |= !supports(Capabilities::default(), resource);
         }
-        Self { resources, ..pile }
+        Self { resources, ..pool }
     }
 }
 
 impl FreeResources {
-    /// What is known to have such sums, and nothing that is not for everybody.
+    /// Wraps resources whose sums are known, and that are unreserved and require no capability.
     pub(super) fn plain(resources: Resources, quantities: Quantities) -> Self {
         debug_assert_eq!(quantities, Quantities::of(&resources), "of {resources}");
         Self { resources, quantities, ..Self::default() }
@@ -55,7 +55,7 @@ impl FreeResources {
         self.resources
     }
 
-    /// The sums of all.
+    /// Returns the scalar sums.
     pub(super) fn quantities(&self) -> &Quantities {
         &self.quantities
     }
@@ -71,7 +71,7 @@ impl FreeResources {
         is_enough(minimums, &self.unreserved(), |name| amount_of(unreserved(), name))
     }
 
-    /// What somebody holds more who is offered it.
+    /// Returns the allocation that an offer of these resources adds.
     pub(super) fn charge(&self) -> Holding {
         let mut charge = Holding { quantities: self.quantities.clone(), ..Holding::default() };
         if self.has_reserved {
@@ -86,19 +86,19 @@ impl FreeResources {
         self.has_revocable
     }
 
-    /// The outermost of the roles that it is reserved for, if all of it is.
+    /// Returns the shallowest reservation role, if all resources are reserved.
     pub(super) fn reserved_for(&self) -> Option<&Role> {
         let is_all = self.has_reserved
             && self.resources.iter().all(|resource| !resource.reservations.is_empty());
         is_all.then(|| outermost(&self.resources))?
     }
 
-    /// The sums of what is not reserved.
+    /// Returns the sums of the unreserved resources.
     pub(super) fn unreserved(&self) -> Cow<'_, Quantities> {
         self.sums(!self.has_reserved, |resource| resource.reservations.is_empty())
     }
 
-    /// The sums of what counts for quotas.
+    /// Returns the sums of the resources that count against quota.
     pub(super) fn counted(&self) -> Cow<'_, Quantities> {
         self.sums(!self.has_reserved && !self.has_revocable, counts)
     }
@@ -110,14 +110,13 @@ impl FreeResources {
         Cow::Owned(Quantities::of(self.resources.iter().filter(|resource| of(resource))))
     }
 
-    /// What is revocable, and what is not.
-    pub(super) fn parted(self) -> (Self, Self) {
+    /// Splits the resources into revocable and non-revocable.
+    pub(super) fn split_revocable(self) -> (Self, Self) {
         let part = |revocable| self.resources.filtered(|it| it.revocable == revocable).into();
         (part(true), part(false))
     }
 
-    /// What a role may be given of it: what is not reserved, and what is reserved for it or an ancestor
-    /// (semantics 175).
+    /// Returns the resources available to a role: unreserved, or reserved for it or an ancestor.
     pub(super) fn open_to(&self, role: &Role) -> Cow<'_, Self> {
         if !self.has_reserved {
             return Cow::Borrowed(self);
@@ -126,26 +125,26 @@ impl FreeResources {
         Cow::Owned(self.resources.filtered(is_open).into())
     }
 
-    /// What a framework understands of it.
-    pub(super) fn understood(&self, capabilities: Capabilities) -> Cow<'_, Self> {
+    /// Returns the resources that a framework with these capabilities supports.
+    pub(super) fn supported_by(&self, capabilities: Capabilities) -> Cow<'_, Self> {
         if !self.has_special {
             return Cow::Borrowed(self);
         }
-        let fit = self.resources.filtered(|resource| understands(capabilities, resource));
+        let fit = self.resources.filtered(|resource| supports(capabilities, resource));
         if fit.len() == self.resources.len() {
             return Cow::Borrowed(self);
         }
         Cow::Owned(fit.into())
     }
 
-    /// What is left without another, which lies within it.
+    /// Subtracts `other`, which must be a subset.
     pub(super) fn without(mut self, other: &Resources) -> Self {
         self.resources.remove_all(other);
         self.resources.into()
     }
 }
 
-fn understands(capabilities: Capabilities, resource: &Resource) -> bool {
+fn supports(capabilities: Capabilities, resource: &Resource) -> bool {
     (!resource.shared || capabilities.has(capability::SHARED_RESOURCES))
         && (!resource.revocable || capabilities.has(capability::REVOCABLE_RESOURCES))
         && (resource.reservations.len() < 2 || capabilities.has(capability::RESERVATION_REFINEMENT))
@@ -156,19 +155,19 @@ mod tests {
     use super::*;
     use crate::testing::{plus, reserved, resources, revocable};
 
-    fn check(found: &FreeResources, want: &Resources) {
-        assert_eq!(found.resources, *want);
-        assert_eq!(found.quantities, Quantities::of(want));
+    fn check(found: &FreeResources, expected: &Resources) {
+        assert_eq!(found.resources, *expected);
+        assert_eq!(found.quantities, Quantities::of(expected));
     }
 
     #[test]
-    fn roles_have_what_is_free_and_what_is_theirs() {
+    fn a_role_gets_unreserved_resources_and_its_own_reservations() {
         let all = resources("cpus:4;cpus(a):2;cpus(b):1;ports:[1-9]");
-        let pile = FreeResources::from(all);
-        check(&pile.open_to(&"a/x".into()), &resources("cpus:4;cpus(a):2;ports:[1-9]"));
-        check(&pile.open_to(&"c".into()), &resources("cpus:4;ports:[1-9]"));
-        assert_eq!(*pile.unreserved(), Quantities::of(&resources("cpus:4")));
-        assert!(pile.reserved_for().is_none() && FreeResources::default().reserved_for().is_none());
+        let pool = FreeResources::from(all);
+        check(&pool.open_to(&"a/x".into()), &resources("cpus:4;cpus(a):2;ports:[1-9]"));
+        check(&pool.open_to(&"c".into()), &resources("cpus:4;ports:[1-9]"));
+        assert_eq!(*pool.unreserved(), Quantities::of(&resources("cpus:4")));
+        assert!(pool.reserved_for().is_none() && FreeResources::default().reserved_for().is_none());
         let reserved = FreeResources::from(resources("cpus(a):2;mem(a/b):5"));
         assert_eq!(reserved.reserved_for(), Some(&"a".into()));
         let plain = FreeResources::from(resources("cpus:4"));
@@ -176,19 +175,20 @@ mod tests {
     }
 
     #[test]
-    fn frameworks_have_what_they_understand() {
+    fn special_resources_require_framework_capabilities() {
         let refined = reserved(&resources("cpus(a):1"), "a/b");
-        let lent = revocable(&resources("cpus:2"));
-        let pile = FreeResources::from(plus(&plus(&resources("mem:64"), &refined), &lent));
+        let oversubscribed = revocable(&resources("cpus:2"));
+        let pool =
+            FreeResources::from(plus(&plus(&resources("mem:64"), &refined), &oversubscribed));
         let none = Capabilities::default();
-        check(&pile.understood(none), &resources("mem:64"));
+        check(&pool.supported_by(none), &resources("mem:64"));
         let some = none.with(capability::REVOCABLE_RESOURCES);
-        check(&pile.understood(some), &plus(&resources("mem:64"), &lent));
+        check(&pool.supported_by(some), &plus(&resources("mem:64"), &oversubscribed));
         let all = some.with(capability::RESERVATION_REFINEMENT);
-        check(&pile.understood(all), pile.resources());
-        assert_eq!(*pile.counted(), Quantities::of(&resources("mem:64")));
-        let (revocable, firm) = pile.parted();
-        check(&revocable, &lent);
-        check(&firm, &plus(&resources("mem:64"), &refined));
+        check(&pool.supported_by(all), pool.resources());
+        assert_eq!(*pool.counted(), Quantities::of(&resources("mem:64")));
+        let (revocable, regular) = pool.split_revocable();
+        check(&revocable, &oversubscribed);
+        check(&regular, &plus(&resources("mem:64"), &refined));
     }
 }

@@ -5,68 +5,69 @@
 //! - [`Roster`]: the frameworks that accept offers for each role.
 //! - [`allocate`]: offers each agent to the first eligible framework in the role tree.
 
-mod along;
+mod allocations;
 mod bloom;
+mod build_tree;
 mod candidate;
+mod coalescing;
+mod cursor;
 mod cycle;
+mod describe;
 mod explain;
 mod filters;
 mod framework_sorter;
 mod free_resources;
-mod held;
-mod least;
-mod line;
-mod lottery;
-mod plant;
 mod proposal;
 mod queue;
 mod roster;
+mod rotation;
+mod sampler;
 mod search;
 mod shuffle;
+mod siblings;
 mod state;
 #[cfg(test)]
 mod tests;
 mod trace;
 mod tree;
-mod turns;
-mod words;
 
 #[expect(deprecated, reason = "keeps the released name")]
 pub use crate::compat::Book;
-pub(crate) use candidate::could_have;
+pub use allocations::{Held, Holding};
+pub(crate) use candidate::is_eligible_for;
 pub use cycle::allocate;
 pub(crate) use cycle::{OFFER_BYTES_PER_CYCLE, OFFERS_PER_CYCLE_MAX};
 pub use explain::{Inactive, Question, RoleAnswer, Standing, Taken, Verdict, explain};
 pub use filters::{Filters, OFFER_FILTERS_MAX, OfferFilter};
-pub use held::{Held, Holding};
 pub use proposal::{OfferProposal, ProposeOffers, Recipient, changed_between};
 pub use roster::Roster;
+pub(crate) use rotation::ClientKey;
+pub use rotation::{ASKED_MAX, Turns};
 pub use state::AllocatorState;
 pub(crate) use state::exclusive;
 pub use trace::{Obstacle, Skip, Step, Trace};
-pub(crate) use turns::ClientKey;
-pub use turns::{ASKED_MAX, Turns};
 
 use std::collections::BTreeSet;
 
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::id::{AgentId, OfferId};
-use crate::maintenance::ask_back;
+use crate::maintenance::make_inverse_offers;
 use crate::offer::{OfferSpec, OffersMade};
 use crate::rejection::Rejection;
 
-/// Offer what is free to whom it is due.
+/// Runs an allocation cycle.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Allocate {
-    /// Agents to look at; none for all.
+    /// The agents to allocate; none for all.
     pub agents: Option<Vec<AgentId>>,
-    /// On these pieces add up: nothing is offered before there is as much as anybody wants at least (decision 0041).
+    /// Agents whose freed resources are coalesced: they are not offered until every framework's minimum is met
+    /// (decision 0041).
     pub busy: BTreeSet<AgentId>,
 }
 
 impl Allocate {
-    /// What is free on these agents.
+    /// Returns a cycle limited to these agents.
     pub fn of(agents: Vec<AgentId>) -> Self {
         Self { agents: Some(agents), busy: BTreeSet::new() }
     }
@@ -79,7 +80,7 @@ impl Allocate {
             let first = Some(OfferId(draft.state().cluster.offers));
             draft.record(OffersMade { offers, until, first });
         }
-        ask_back(draft, self.agents.as_deref());
+        make_inverse_offers(draft, self.agents.as_deref());
         if is_cut_short { Reply::Unfinished } else { Reply::Done }
     }
 }

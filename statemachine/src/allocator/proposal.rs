@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::candidate::{CandidateAgent, CandidateAgents};
+use super::coalescing::below_minimum;
 use super::free_resources::FreeResources;
-use super::least::lacking;
 use super::trace::Obstacle;
 use super::tree::Client;
 use super::{Allocate, OFFER_BYTES_PER_CYCLE, OFFERS_PER_CYCLE_MAX};
@@ -99,12 +99,12 @@ impl ProposeOffers {
         if let Some(scope) = &self.cycle.agents {
             ids = scope.iter().copied().filter(|id| ids.contains(id)).collect();
         }
-        let coalescing = lacking(state, context, &self.cycle.busy);
+        let coalescing = below_minimum(state, context, &self.cycle.busy);
         let mut candidates = CandidateAgents::new(state, context);
         let candidate = |id: &AgentId| {
             let agent = state.agents.get(id).filter(|agent| agent.is_active())?;
             let mut agent = candidates.next(agent, Some(state.book.free.get(id)?));
-            let (revocable, regular) = std::mem::take(&mut agent.free).parted();
+            let (revocable, regular) = std::mem::take(&mut agent.free).split_revocable();
             Some((*id, (agent, [regular, revocable])))
         };
         ids.difference(&coalescing).filter_map(candidate).collect()

@@ -4,17 +4,18 @@
 use std::collections::VecDeque;
 use std::collections::vec_deque::Iter;
 
-/// Weighted share (its bits sort as the positive number does) or what was drawn in its stead, offers had, index.
-pub(super) type Place = (u64, u64, usize);
+/// A sort key: the bits of the weighted share (which sort like the positive number) or of the random arrival time, then
+/// the offer count, then the index.
+pub(super) type Position = (u64, u64, usize);
 
-/// Places, least first.
+/// Positions in ascending order.
 #[derive(Default)]
-pub(super) struct Queue(VecDeque<Place>);
+pub(super) struct Queue(VecDeque<Position>);
 
-impl From<Vec<Place>> for Queue {
-    fn from(mut places: Vec<Place>) -> Self {
-        places.sort_unstable();
-        Self(places.into())
+impl From<Vec<Position>> for Queue {
+    fn from(mut positions: Vec<Position>) -> Self {
+        positions.sort_unstable();
+        Self(positions.into())
     }
 }
 
@@ -25,24 +26,24 @@ impl Queue {
         self.0.is_empty()
     }
 
-    pub(super) fn iter(&self) -> Iter<'_, Place> {
+    pub(super) fn iter(&self) -> Iter<'_, Position> {
         self.0.iter()
     }
 
-    /// The one that stands behind so many.
-    pub(super) fn get(&self, before: usize) -> Option<&Place> {
+    /// Returns the entry at an index.
+    pub(super) fn get(&self, before: usize) -> Option<&Position> {
         self.0.get(before)
     }
 
-    pub(super) fn insert(&mut self, place: Place) {
-        let at = self.0.partition_point(|other| *other < place);
-        self.0.insert(at, place);
+    pub(super) fn insert(&mut self, position: Position) {
+        let at = self.0.partition_point(|other| *other < position);
+        self.0.insert(at, position);
     }
 
-    pub(super) fn remove(&mut self, place: &Place) {
-        if self.0.front() == Some(place) {
+    pub(super) fn remove(&mut self, position: &Position) {
+        if self.0.front() == Some(position) {
             self.0.pop_front();
-        } else if let Ok(at) = self.0.binary_search(place) {
+        } else if let Ok(at) = self.0.binary_search(position) {
             self.0.remove(at);
         }
     }
@@ -53,12 +54,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_stay_in_order() {
+    fn positions_stay_sorted() {
         let mut queue = Queue::from(vec![(3, 0, 2), (1, 0, 0), (2, 1, 1)]);
         queue.remove(&(1, 0, 0));
         queue.remove(&(9, 0, 9));
         queue.insert((2, 0, 0));
-        let indexes: Vec<_> = queue.iter().map(|place| place.2).collect();
+        let indexes: Vec<_> = queue.iter().map(|position| position.2).collect();
         assert_eq!(indexes, [0, 1, 2]);
         assert!(!queue.is_empty() && Queue::EMPTY.is_empty());
     }

@@ -8,71 +8,71 @@ use crate::framework::Framework;
 use crate::id::{FrameworkId, Role};
 use crate::state::State;
 
-/// The frameworks that take offers for one role, by wire id.
+/// The frameworks that accept offers for one role, by wire id.
 pub(super) type Members = OrdMap<Arc<str>, FrameworkId>;
 
-/// All that take offers at present. It follows from the frameworks, and is in no snapshot.
+/// All frameworks that currently accept offers. Derived from the frameworks, and not stored in snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roster {
     roles: OrdMap<Role, Members>,
-    /// How many of them say what an offer must have at least.
-    choosy: usize,
+    /// The number of entries whose framework sets its own minimum allocatable resources.
+    with_minimums: usize,
 }
 
 impl<'a> FromIterator<&'a Framework> for Roster {
     fn from_iter<I: IntoIterator<Item = &'a Framework>>(frameworks: I) -> Self {
         let mut roster = Self::default();
-        frameworks.into_iter().for_each(|framework| roster.list(framework));
+        frameworks.into_iter().for_each(|framework| roster.insert(framework));
         roster
     }
 }
 
 impl Roster {
-    /// Each role that somebody takes offers for, without those above it.
+    /// Returns each role that has an active framework, without its ancestors.
     pub(super) fn roles(&self) -> impl Iterator<Item = (&Role, &Members)> {
         self.roles.iter()
     }
 
-    /// Somebody says what an offer must have at least.
+    /// Returns whether any framework sets its own minimum allocatable resources.
     pub(super) fn has_minimums(&self) -> bool {
-        self.choosy > 0
+        self.with_minimums > 0
     }
 
-    /// A framework is another from now on, or there only before or after.
+    /// Updates the index for an added, changed or removed framework.
     pub(crate) fn replace(
         &mut self,
         before: Option<&Arc<Framework>>,
         after: Option<&Arc<Framework>>,
     ) {
-        let says = |framework: &Arc<Framework>| {
+        let indexed_fields = |framework: &Arc<Framework>| {
             let Framework { wire_id, description, connection, suppressed, .. } = &**framework;
             (wire_id.clone(), description.clone(), *connection, suppressed.clone())
         };
-        if before.map(says) != after.map(says) {
+        if before.map(indexed_fields) != after.map(indexed_fields) {
             if let Some(framework) = before {
-                self.strike(framework);
+                self.remove(framework);
             }
             if let Some(framework) = after {
-                self.list(framework);
+                self.insert(framework);
             }
         }
     }
 
-    /// A framework is there, or is what it is from now on.
-    fn list(&mut self, framework: &Framework) {
-        for role in asking(framework) {
+    /// Adds a framework's entries.
+    fn insert(&mut self, framework: &Framework) {
+        for role in active_roles(framework) {
             let members = self.roles.entry(role.clone()).or_default();
             members.insert(framework.wire_id.clone(), framework.id);
-            self.choosy += is_choosy(framework);
+            self.with_minimums += minimums_count(framework);
         }
     }
 
-    /// A framework is gone, or will be another than it was.
-    fn strike(&mut self, framework: &Framework) {
-        for role in asking(framework) {
+    /// Removes a framework's entries.
+    fn remove(&mut self, framework: &Framework) {
+        for role in active_roles(framework) {
             let Some(members) = self.roles.get_mut(role) else { continue };
             members.remove(&framework.wire_id);
-            self.choosy -= is_choosy(framework);
+            self.with_minimums -= minimums_count(framework);
             if members.is_empty() {
                 self.roles.remove(role);
             }
@@ -80,36 +80,36 @@ impl Roster {
     }
 }
 
-/// The roles that a framework takes offers for at present.
-fn asking(framework: &Framework) -> impl Iterator<Item = &Role> {
+/// Returns the roles for which a framework currently accepts offers.
+fn active_roles(framework: &Framework) -> impl Iterator<Item = &Role> {
     let roles = framework.description.roles.iter();
-    let is_there = framework.connection.is_connected();
-    roles.filter(move |role| is_there && !framework.suppressed.contains(*role))
+    let is_connected = framework.connection.is_connected();
+    roles.filter(move |role| is_connected && !framework.suppressed.contains(*role))
 }
 
-fn is_choosy(framework: &Framework) -> usize {
+fn minimums_count(framework: &Framework) -> usize {
     usize::from(!framework.description.minimums.is_empty())
 }
 
 impl State {
-    /// Changes whether a framework takes offers, and for what.
+    /// Modifies a framework and keeps the index consistent.
     pub(crate) fn alter_framework(&mut self, id: FrameworkId, change: impl FnOnce(&mut Framework)) {
         let Some(framework) = self.frameworks.get_mut(&id).map(Arc::make_mut) else { return };
-        self.book.roster.strike(framework);
+        self.book.roster.remove(framework);
         change(framework);
-        self.book.roster.list(framework);
+        self.book.roster.insert(framework);
     }
 
-    /// A framework is there.
+    /// Adds a framework to the state and the index.
     pub(crate) fn add_framework(&mut self, framework: Framework) {
-        self.book.roster.list(&framework);
+        self.book.roster.insert(&framework);
         self.frameworks.insert(framework.id, Arc::new(framework));
     }
 
-    /// A framework is there no more.
+    /// Removes a framework from the state and the index.
     pub(crate) fn take_framework(&mut self, id: FrameworkId) -> Option<Arc<Framework>> {
         let framework = self.frameworks.remove(&id)?;
-        self.book.roster.strike(&framework);
+        self.book.roster.remove(&framework);
         Some(framework)
     }
 }
@@ -120,8 +120,8 @@ mod tests {
     use crate::framework::{Disconnect, Revive, Suppress, Teardown};
     use crate::testing::World;
 
-    /// Who takes offers for which role, in a state and in the one that its snapshot makes.
-    fn check(world: &World, want: &[(&str, &[&str])]) {
+    /// Checks the index, both in the state and after a snapshot round trip.
+    fn check(world: &World, expected: &[(&str, &[&str])]) {
         let read = State::decode(&world.state.encode()).expect("a state");
         assert_eq!(read, world.state);
         let names = |members: &Members| members.keys().map(ToString::to_string).collect();
@@ -129,13 +129,13 @@ mod tests {
         let found: Vec<(String, Vec<String>)> =
             roles.map(|(role, members)| (role.to_string(), names(members))).collect();
         let text = |names: &&[&str]| names.iter().map(ToString::to_string).collect();
-        let want: Vec<_> =
-            want.iter().map(|(role, names)| (role.to_string(), text(names))).collect();
-        assert_eq!(found, want);
+        let expected: Vec<_> =
+            expected.iter().map(|(role, names)| (role.to_string(), text(names))).collect();
+        assert_eq!(found, expected);
     }
 
     #[test]
-    fn those_are_listed_who_take_offers() {
+    fn the_index_lists_connected_unsuppressed_frameworks() {
         let mut world = World::new();
         world.agent("cpus:4;mem:64;cpus(a):1");
         check(&world, &[]);

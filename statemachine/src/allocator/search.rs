@@ -5,212 +5,219 @@ use std::collections::BTreeSet;
 
 use super::candidate::CandidateAgent;
 use super::free_resources::FreeResources;
-use super::line::{Lookout, Names};
+use super::rotation::{ResourceClass, Turn};
+use super::siblings::{PartitionMask, ResourceFlags};
 use super::trace::{Obstacle, Trace};
-use super::tree::{Client, Kind, ROOT, Seat, Tree};
-use super::turns::{About, Turn};
+use super::tree::{Client, ClientIndex, Kind, ROOT, Tree};
 use crate::id::{FrameworkId, Role};
 use crate::quota::{Amounts, Bound, Headroom};
 use crate::resources::{Resource, Resources, Scalar};
 
-/// To whom a round over the agents gives.
+/// A pass over the agents.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Round {
-    /// Roles that are due something by a guarantee.
+pub(super) enum Pass {
+    /// Allocates to roles with unmet guarantees.
     Guarantees,
-    /// All, by their shares.
+    /// Allocates to all roles by share.
     Shares,
 }
 
-/// A client's seat, and what it takes.
-pub(super) type Taker = (Seat, FreeResources);
+/// The chosen client and the resources that it is offered.
+pub(super) type Choice = (ClientIndex, FreeResources);
 
 pub(super) struct Search<'a, 's, T> {
     pub(super) tree: &'a Tree<'s>,
     pub(super) headroom: &'a Headroom<'s>,
-    /// What anybody wants at least.
-    pub(super) least: &'a [Amounts],
-    pub(super) round: Round,
+    /// No framework accepts less than this.
+    pub(super) lowest_minimums: &'a [Amounts],
+    pub(super) pass: Pass,
     pub(super) trace: &'a mut T,
-    pub(super) lot: &'a CandidateAgent<'s>,
+    pub(super) candidate: &'a CandidateAgent<'s>,
     pub(super) left: &'a FreeResources,
-    /// Grows with each agent that is matched with patterns.
+    /// The pattern matching effort so far.
     pub(super) effort: &'a mut usize,
-    /// Groups that were found to have no room for more, and of what.
-    pub(super) spent: &'a mut Vec<(usize, Names)>,
-    /// Whom to look at.
-    pub(super) lookout: Lookout,
-    /// Clients that are behind, each with how many were asked before it.
-    pub(super) waiting: Vec<(usize, Seat)>,
+    /// Groups that have reached a quota limit, with the exhausted resources.
+    pub(super) exhausted: &'a mut Vec<(usize, ResourceFlags)>,
+    /// The partitions to search.
+    pub(super) mask: PartitionMask,
+    /// Clients deferred by the offer rotation, each with its position in it.
+    pub(super) deferred: Vec<(usize, ClientIndex)>,
 }
 
-/// Who stands behind those that have not been asked yet.
+/// Which clients the offer rotation defers.
 #[derive(Clone, Copy)]
-enum Behind<'a> {
-    Nobody,
-    /// These, and who would be offered nothing but reservations and was asked about those.
-    Asked(Option<&'a Turn>),
+enum Deferral<'a> {
+    Disabled,
+    /// The clients in this rotation, and those that would get only reserved resources and are in that reservation's
+    /// rotation.
+    Rotation(Option<&'a Turn>),
 }
 
 impl<T: Trace> Search<'_, '_, T> {
-    /// Who comes first, and what that is. When nothing unreserved is left to speak of, only those under
-    /// a reservation are asked.
-    pub(super) fn taker(mut self) -> Option<Taker> {
-        if self.trace.is_deaf() && !self.left.meets(self.least) {
+    /// Returns the first eligible client and its offer. If the unreserved resources are below the minimum, only roles
+    /// with reservations are searched.
+    pub(super) fn choose(mut self) -> Option<Choice> {
+        if self.trace.is_deaf() && !self.left.meets(self.lowest_minimums) {
             return None;
         }
-        self.lookout = self.lookout();
-        if self.round == Round::Guarantees {
+        self.mask = self.mask();
+        if self.pass == Pass::Guarantees {
             return self.due();
         }
-        if self.left.unreserved_meets(self.least) {
+        if self.left.unreserved_meets(self.lowest_minimums) {
             return self.of(ROOT, self.open());
         }
-        let mut roles = separate(self.left.resources()).into_iter();
-        roles.find_map(|role| self.of(self.tree.role(role)?, About::Reserved(role.clone())))
+        let mut roles = topmost_roles(self.left.resources()).into_iter();
+        roles.find_map(|role| self.of(self.tree.role(role)?, ResourceClass::Reserved(role.clone())))
     }
 
-    /// What is not reserved is revocable all, or nothing of it is.
-    fn open(&self) -> About {
-        if self.left.has_revocable() { About::Revocable } else { About::Free }
+    /// Returns the rotation of the unreserved resources, which are either all revocable or all non-revocable.
+    fn open(&self) -> ResourceClass {
+        if self.left.has_revocable() { ResourceClass::Revocable } else { ResourceClass::Free }
     }
 
-    /// Who may have enough of what is left, as far as quotas go. What does not count for quotas may be
-    /// enough for anybody.
-    fn lookout(&self) -> Lookout {
-        let minimums = self.lot.minimums();
-        let bounds_all = self.tree.has_spent() && !self.tree.has_minimums();
+    /// Returns the partitions whose quota allows an offer of the remaining resources. Resources that do not count
+    /// against quota can satisfy any role.
+    fn mask(&self) -> PartitionMask {
+        let minimums = self.candidate.minimums();
+        let bounds_all = self.tree.has_exhausted() && !self.tree.has_minimums();
         if !bounds_all || minimums.is_empty() || !self.trace.is_deaf() {
-            return Lookout::ALL;
+            return PartitionMask::ALL;
         }
         let (all, counted) = (self.left.quantities(), self.left.counted());
-        let wanted = |minimum: &Amounts| {
-            let wanted = minimum
-                .iter()
-                .filter(|(name, least)| **least > Scalar(0) && all.get(name) == counted.get(name));
-            Names::of(wanted.map(|it| it.0))
+        let required = |minimum: &Amounts| {
+            let required = minimum.iter().filter(|(name, lowest_minimums)| {
+                **lowest_minimums > Scalar(0) && all.get(name) == counted.get(name)
+            });
+            ResourceFlags::of(required.map(|it| it.0))
         };
         let possible = minimums.iter().filter(|it| self.left.meets(std::slice::from_ref(it)));
-        Lookout::any_of(possible.map(wanted))
+        PartitionMask::any_of(possible.map(required))
     }
 
-    /// The first of those that are due something; who was asked already waits for the other round.
-    fn due(&mut self) -> Option<Taker> {
-        let asked = self.lot.asked(self.open());
-        let is_many = asked.is_some_and(|asked| asked.last_of_many().is_some());
+    /// Returns the first client with an unmet guarantee. Clients in the rotation wait for the second pass.
+    fn due(&mut self) -> Option<Choice> {
+        let rotation = self.candidate.rotation(self.open());
+        let is_many = rotation.is_some_and(|rotation| rotation.last_of_many().is_some());
         if is_many || !self.headroom.requires(self.left.resources()) {
             return None;
         }
         let tree = self.tree;
-        tree.due().find_map(|node| self.below(node, Behind::Asked(asked)))
+        tree.due().find_map(|node| self.below(node, Deferral::Rotation(rotation)))
     }
 
-    /// The first below a node: by share among those not asked yet, then who was asked longest ago.
-    fn of(&mut self, node: usize, about: About) -> Option<Taker> {
+    /// Returns the first client below a node: by share among those not in the rotation, then in rotation order.
+    fn of(&mut self, node: usize, class: ResourceClass) -> Option<Choice> {
         let tree = self.tree;
-        let asked = self.lot.asked(about);
-        if let Some(last) = asked.and_then(Turn::last_of_many) {
+        let rotation = self.candidate.rotation(class);
+        if let Some(last) = rotation.and_then(Turn::last_of_many) {
             return tree.clients_after(last).find_map(|client| self.one(node, client));
         }
-        let first = self.below(node, Behind::Asked(asked));
+        let first = self.below(node, Deferral::Rotation(rotation));
         if first.is_some() {
             return first;
         }
-        let mut waiting = std::mem::take(&mut self.waiting);
-        waiting.sort_by_key(|it| it.0);
-        waiting.into_iter().find_map(|(_, client)| self.one(node, client))
+        let mut deferred = std::mem::take(&mut self.deferred);
+        deferred.sort_by_key(|it| it.0);
+        deferred.into_iter().find_map(|(_, client)| self.one(node, client))
     }
 
-    /// A client, if it stands below a node.
-    fn one(&mut self, above: usize, seat: Seat) -> Option<Taker> {
-        let is_below = self.tree.is_below(seat.group, above);
-        is_below.then(|| self.among(seat.group, std::iter::once(seat.index), Behind::Nobody))?
+    /// Tries one client, if it is below the given node.
+    fn one(&mut self, ancestor: usize, location: ClientIndex) -> Option<Choice> {
+        let is_below = self.tree.is_below(location.group, ancestor);
+        is_below.then(|| {
+            self.among(location.group, std::iter::once(location.index), Deferral::Disabled)
+        })?
     }
 
-    fn below(&mut self, node: usize, behind: Behind<'_>) -> Option<Taker> {
+    fn below(&mut self, node: usize, deferral: Deferral<'_>) -> Option<Choice> {
         let tree = self.tree;
         match tree.kind(node) {
             Kind::Role(_) => {
-                let mut children = tree.children(node, self.lookout);
-                children.find_map(|child| self.below(child, behind))
+                let mut children = tree.children(node, self.mask);
+                children.find_map(|child| self.below(child, deferral))
             }
-            Kind::Group(_) => self.among(node, tree.team(node)?.in_order(), behind),
+            Kind::Group(_) => self.among(node, tree.sorter(node)?.in_order(), deferral),
         }
     }
 
-    /// The first of some clients of one role.
+    /// Returns the first eligible client among those of one role.
     fn among(
         &mut self,
         group: usize,
         mut clients: impl Iterator<Item = usize>,
-        behind: Behind<'_>,
-    ) -> Option<Taker> {
+        deferral: Deferral<'_>,
+    ) -> Option<Choice> {
         let tree = self.tree;
-        let (role, team) = (tree.kind(group).group()?.role, tree.team(group)?);
+        let (role, sorter) = (tree.kind(group).group()?.role, tree.sorter(group)?);
         let account = tree.account(group);
         let open = self.left.open_to(role);
         let cut = self.headroom.cut(account, open.resources(), &open.counted());
-        let bound = cut.as_ref().map(|(_, why)| *why);
+        let bound = cut.as_ref().map(|(_, obstacle)| *obstacle);
         let open = cut.map_or(open, |(part, _)| Cow::Owned(part.into()));
         if bound.is_some() {
-            self.spent.push((group, Names::of(self.headroom.spent(account))));
+            self.exhausted.push((group, ResourceFlags::of(self.headroom.spent(account))));
         }
-        if self.round == Round::Guarantees && !self.headroom.is_due(account, open.resources()) {
+        if self.pass == Pass::Guarantees && !self.headroom.is_due(account, open.resources()) {
             return None;
         }
-        let too_little = match bound {
+        let insufficient = match bound {
             Some(Bound::Limit) => Obstacle::Limit,
             Some(Bound::Guarantees) => Obstacle::Guarantees,
             None => Obstacle::TooLittle,
         };
-        if self.trace.is_deaf() && !open.meets(self.least) {
-            return None; // it is too little for any of them
+        if self.trace.is_deaf() && !open.meets(self.lowest_minimums) {
+            return None; // Below every client's minimum.
         }
         clients.find_map(|index| {
-            let (id, seat) = (team.framework(index), Seat { group, index });
-            if self.trace.is_deaf() && self.was_asked((id, role), seat, None, behind) {
-                return None; // what it can take is looked at if nobody else takes anything
+            let (id, location) = (sorter.framework(index), ClientIndex { group, index });
+            if self.trace.is_deaf() && self.defer((id, role), location, None, deferral) {
+                return None; // Reconsidered only if no other client is eligible.
             }
             let client = Client::new(tree.framework(id)?, role);
             *self.effort += client.framework.constraints.effort(role);
-            let fit = self.lot.fit(&client, &open, too_little);
+            let fit = self.candidate.fit(&client, &open, insufficient);
             let fit = fit.and_then(|fit| {
-                let is_behind = self.was_asked((id, role), seat, Some(&fit), behind);
-                if is_behind { Err(Obstacle::Turn) } else { Ok((seat, fit)) }
+                let is_deferred = self.defer((id, role), location, Some(&fit), deferral);
+                if is_deferred { Err(Obstacle::Turn) } else { Ok((location, fit)) }
             });
-            fit.map_err(|why| self.trace.passed_over(self.lot.agent.id, (id, role), why)).ok()
+            fit.map_err(|obstacle| {
+                self.trace.passed_over(self.candidate.agent.id, (id, role), obstacle)
+            })
+            .ok()
         })
     }
 
-    /// Whether others are to be asked before a client, for which it waits then. If it is known what it
-    /// can take, who was asked about what of that is reserved counts as well.
-    fn was_asked(
+    /// Returns whether the rotation defers a client, and queues it if so. If `fit` is known, the rotation of its
+    /// reserved resources applies too.
+    fn defer(
         &mut self,
         client: (FrameworkId, &Role),
-        seat: Seat,
+        location: ClientIndex,
         fit: Option<&FreeResources>,
-        behind: Behind<'_>,
+        deferral: Deferral<'_>,
     ) -> bool {
-        let Behind::Asked(asked) = behind else { return false };
-        let place = |asked: Option<&Turn>| asked.and_then(|asked| asked.place(client));
+        let Deferral::Rotation(rotation) = deferral else { return false };
+        let position =
+            |rotation: Option<&Turn>| rotation.and_then(|rotation| rotation.position(client));
         let of_reserved = || {
             let role = fit.and_then(FreeResources::reserved_for)?;
-            place(self.lot.asked(About::Reserved(role.clone())))
+            position(self.candidate.rotation(ResourceClass::Reserved(role.clone())))
         };
-        let place = place(asked).or_else(of_reserved);
-        self.waiting.extend(place.map(|place| (place, seat)));
-        place.is_some()
+        let position = position(rotation).or_else(of_reserved);
+        self.deferred.extend(position.map(|position| (position, location)));
+        position.is_some()
     }
 }
 
-/// The roles that resources are reserved for, without those below another of them.
-fn separate(resources: &Resources) -> Vec<&Role> {
+/// Returns the reservation roles of the resources, without those that descend from another.
+fn topmost_roles(resources: &Resources) -> Vec<&Role> {
     let roles: BTreeSet<&Role> = resources.iter().filter_map(Resource::role).collect();
-    let mut separate: Vec<&Role> = Vec::new();
+    let mut topmost_roles: Vec<&Role> = Vec::new();
     for role in roles {
-        if !separate.iter().any(|above| role.is_below(above)) {
-            separate.push(role);
+        if !topmost_roles.iter().any(|ancestor| role.is_below(ancestor)) {
+            topmost_roles.push(role);
         }
     }
-    separate
+    topmost_roles
 }

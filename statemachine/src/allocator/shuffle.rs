@@ -1,6 +1,6 @@
 //! A deterministic, seeded shuffle.
 
-/// Puts `items` in an order chosen by `seed`, any with the same chance (Fisher and Yates).
+/// Shuffles `items` uniformly (Fisher-Yates), in an order determined by `seed`.
 pub(super) fn shuffle<T>(items: &mut [T], seed: u64) {
     let mut state = seed;
     for last in (1..items.len()).rev() {
@@ -9,7 +9,7 @@ pub(super) fn shuffle<T>(items: &mut [T], seed: u64) {
     }
 }
 
-/// The generator `SplitMix64` (Steele, Lea and Flood 2014): every seed will do.
+/// Advances the `SplitMix64` generator (Steele, Lea and Flood 2014), which accepts any seed.
 pub(super) fn next(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut mixed = *state;
@@ -29,7 +29,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_lost_and_the_seed_alone_decides() {
+    fn the_result_is_a_permutation_determined_by_the_seed() {
         let mut sorted = shuffled(7);
         assert_eq!(sorted, shuffled(7));
         assert_ne!(sorted, shuffled(8));
@@ -38,13 +38,13 @@ mod tests {
     }
 
     #[test]
-    fn every_place_is_about_as_likely() {
+    fn positions_are_uniformly_distributed() {
         let mut counts = [0u32; 5];
         for seed in 0..5000 {
             let mut items = [0, 1, 2, 3, 4];
             shuffle(&mut items, seed);
-            let place = items.iter().position(|item| *item == 0).unwrap_or_default();
-            counts[place] += 1;
+            let position = items.iter().position(|item| *item == 0).unwrap_or_default();
+            counts[position] += 1;
         }
         assert!(counts.iter().all(|count| (850..1150).contains(count)), "{counts:?}");
     }

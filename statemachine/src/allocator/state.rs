@@ -4,54 +4,51 @@
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::along::Along;
+use super::allocations::{Held, Holding};
+use super::cursor::AgentCursor;
 use super::filters::Filters;
-use super::held::{Held, Holding};
 use super::roster::Roster;
-use super::turns::{ClientKey, Turns};
+use super::rotation::{ClientKey, Turns};
 use crate::alter::alter;
 use crate::id::{AgentId, FrameworkId, Role};
 use crate::quota::counts;
 use crate::resources::{Name, Quantities, Resource, Resources};
 use crate::state::State;
 
-/// Sums and filters.
+/// The allocator's sums, offer filters and indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AllocatorState {
-    /// What each framework holds in each role.
+    /// The allocation of each framework in each role.
     #[serde(rename = "h")]
     pub held: Held,
-    /// How many copies of each shared resource each framework holds in each role: in its share it
-    /// counts once (semantics 174).
+    /// The number of copies of each shared resource per framework and role. A shared resource counts once in a share.
     #[serde(rename = "s")]
     pub copies: OrdMap<(FrameworkId, Role, AgentId, Resource), u32>,
-    /// What is reserved for each role on all agents that are not unreachable, used or not.
+    /// The resources reserved for each role, used or not, on agents that are not unreachable.
     #[serde(rename = "r", default, skip_serializing_if = "OrdMap::is_empty")]
     pub reserved: OrdMap<Role, Quantities>,
-    /// What all agents have that are not unreachable.
+    /// The total resources of agents that are not unreachable.
     #[serde(rename = "t")]
     pub total: Quantities,
-    /// What is free on each of them that has something free; shared resources always are, and do not
-    /// count here.
+    /// The free resources of each such agent that has any. Shared resources are always available and are not included.
     #[serde(rename = "e")]
     pub free: OrdMap<AgentId, Quantities>,
-    /// What frameworks do not want to see again for a while.
+    /// The offer filters.
     #[serde(rename = "f")]
     pub filters: Filters,
-    /// Who was asked about what is free and took nothing of it.
+    /// The offer rotations: frameworks that were offered an agent's free resources and used none.
     #[serde(rename = "w", default, skip_serializing_if = "Turns::is_empty")]
     pub turns: Turns,
-    /// Agents with something that is not for everybody: reserved, revocable or shared, or GPUs. Follows
-    /// from what agents have, and is in no snapshot.
+    /// Agents with reserved, revocable or shared resources, or with GPUs. Derived, and not stored in snapshots.
     #[serde(skip)]
     pub special: OrdSet<AgentId>,
-    /// Who takes offers. Follows from the frameworks, and is in no snapshot.
+    /// The frameworks that accept offers. Derived, and not stored in snapshots.
     #[serde(skip)]
     pub roster: Roster,
 }
 
 impl AllocatorState {
-    /// A framework is offered something in a role.
+    /// Adds an offer to a client's allocation and offer count.
     pub(crate) fn offer(&mut self, client: &ClientKey, agent: AgentId, resources: &Resources) {
         let first = self.first_copies(client, agent, resources);
         self.held.change(client, |holding| {
@@ -60,13 +57,13 @@ impl AllocatorState {
         });
     }
 
-    /// A framework holds more in a role: all of this.
+    /// Adds resources to a client's allocation.
     pub(crate) fn charge(&mut self, client: &ClientKey, agent: AgentId, resources: &Resources) {
         let first = self.first_copies(client, agent, resources);
         self.held.change(client, |holding| first.iter().for_each(|it| holding.add(it)));
     }
 
-    /// Counts copies of what is shared; says what counts for a share.
+    /// Increments the copy counts of shared resources, and returns the resources that newly count toward the share.
     fn first_copies(
         &mut self,
         client: &ClientKey,
@@ -91,7 +88,7 @@ impl AllocatorState {
         first.into()
     }
 
-    /// A framework holds less in a role.
+    /// Removes resources from a client's allocation.
     pub(crate) fn refund(&mut self, client: &ClientKey, agent: AgentId, resources: &Resources) {
         if self.held.of(client).is_none() {
             return;
@@ -100,7 +97,7 @@ impl AllocatorState {
         self.held.change(client, |holding| last.iter().for_each(|it| holding.remove(it)));
     }
 
-    /// Counts copies of what is shared; says what no longer counts for a share.
+    /// Decrements the copy counts of shared resources, and returns the resources that no longer count toward the share.
     fn last_copies(
         &mut self,
         client: &ClientKey,
@@ -127,15 +124,14 @@ impl AllocatorState {
         last.into()
     }
 
-    /// Forgets how many offers a framework has had in roles that are no longer its own and in which it
-    /// holds nothing.
+    /// Drops a framework's offer counts in roles that it has left and in which it has no allocation.
     pub(crate) fn retain_roles(&mut self, framework: FrameworkId, roles: &[Role]) {
-        let is_over =
+        let is_obsolete =
             |role: &Role, held: &Holding| !roles.contains(role) && held.quantities.is_empty();
-        self.held.forget(framework, is_over);
+        self.held.forget(framework, is_obsolete);
     }
 
-    /// An agent's resources become part of the cluster's.
+    /// Adds an agent's resources to the cluster totals.
     pub(crate) fn include(&mut self, agent: AgentId, total: &Resources) {
         self.mark(agent, total);
         self.total.add_all(&Quantities::of(total));
@@ -146,7 +142,7 @@ impl AllocatorState {
         }
     }
 
-    /// An agent's resources are no longer part of the cluster's.
+    /// Removes an agent's resources from the cluster totals.
     pub(crate) fn exclude(&mut self, agent: AgentId, total: &Resources) {
         self.special.remove(&agent);
         self.total.remove_all(&Quantities::of(total));
@@ -160,19 +156,19 @@ impl AllocatorState {
         }
     }
 
-    /// Remembers whether an agent has something that is not for everybody.
+    /// Indexes an agent if it has special resources.
     fn mark(&mut self, agent: AgentId, total: &Resources) {
         if total.iter().any(is_special) {
             self.special.insert(agent);
         }
     }
 
-    /// Less is free on an agent.
+    /// Decreases an agent's free resources.
     pub(crate) fn shrink(&mut self, agent: AgentId, resources: &Resources) {
         self.change_free(agent, |free| exclusive(resources).for_each(|it| free.remove(it)));
     }
 
-    /// More is free on an agent.
+    /// Increases an agent's free resources.
     pub(crate) fn grow(&mut self, agent: AgentId, resources: &Resources) {
         self.change_free(agent, |free| exclusive(resources).for_each(|it| free.add(it)));
     }
@@ -187,7 +183,7 @@ impl AllocatorState {
         }
     }
 
-    /// What is free on an agent, summed up anew.
+    /// Replaces an agent's free resources with a recomputed sum.
     pub(crate) fn set_free(&mut self, agent: AgentId, free: Quantities) {
         if free.is_empty() {
             self.free.remove(&agent);
@@ -197,14 +193,14 @@ impl AllocatorState {
     }
 }
 
-/// Whether it is not for everybody.
+/// Returns whether only some frameworks can be offered the resource.
 fn is_special(resource: &Resource) -> bool {
     let is_common = !resource.revocable && !resource.shared && resource.name != Name::Gpus;
     !is_common || !resource.reservations.is_empty()
 }
 
 impl State {
-    /// Adds what snapshots leave out, since it follows from the rest.
+    /// Rebuilds the derived indexes that snapshots omit.
     pub(crate) fn complete(&mut self) {
         self.book.roster = self.frameworks.values().map(|framework| &**framework).collect();
         for agent in self.agents.values().filter(|agent| agent.counts()) {
@@ -212,12 +208,11 @@ impl State {
         }
     }
 
-    /// How much is free on all agents of which anything may be offered and counts for quotas: it is
-    /// neither used nor offered, nor reserved, nor revocable.
+    /// Returns the free resources of active agents that count against quota: not used, offered, reserved or revocable.
     pub(crate) fn free_for_quotas(&self) -> Quantities {
-        let (mut sum, mut agents) = (Quantities::default(), Along::new(&self.agents));
+        let (mut sum, mut agents) = (Quantities::default(), AgentCursor::new(&self.agents));
         let is_special = |id: &AgentId| self.book.special.contains(id);
-        // most agents have nothing left to be read in a cluster that is in use
+        // In a busy cluster, most agents have no free resources and need not be read.
         let some = self.book.free.iter().filter(|(id, free)| !free.is_empty() || is_special(id));
         for (id, free) in some {
             match agents.next(*id).filter(|(_, agent)| agent.is_active()) {
@@ -232,7 +227,7 @@ impl State {
     }
 }
 
-/// Resources that only one at a time can have.
+/// Returns the non-shared resources.
 pub(crate) fn exclusive(resources: &Resources) -> impl Iterator<Item = &Resource> {
     resources.iter().filter(|resource| !resource.shared)
 }

@@ -3,17 +3,17 @@
 use crate::id::{AgentId, FrameworkId, Role};
 use crate::offer::OfferSpec;
 
-/// Told of each step of an allocation cycle. `()` hears nothing and costs nothing.
+/// Receives each step of an allocation cycle. `()` ignores them at no cost.
 pub trait Trace {
     /// An agent was not considered.
-    fn skipped(&mut self, _agent: AgentId, _why: Skip) {}
-    /// A framework came before all others that were left, but could not take what there was.
-    fn passed_over(&mut self, _agent: AgentId, _client: (FrameworkId, &Role), _why: Obstacle) {}
-    /// It hears nothing: whom a search can do without, it need not look at.
+    fn skipped(&mut self, _agent: AgentId, _cause: Skip) {}
+    /// A framework was first among the remaining ones, but was not eligible for the resources.
+    fn passed_over(&mut self, _agent: AgentId, _client: (FrameworkId, &Role), _cause: Obstacle) {}
+    /// Returns whether all steps are ignored, which lets the search skip clients that cannot affect the result.
     fn is_deaf(&self) -> bool {
         false
     }
-    /// A framework gets this; its dominant share was the second value before.
+    /// A framework is made an offer. `_share` is its dominant share before the offer.
     fn offered(&mut self, _offer: &OfferSpec, _share: f64) {}
 }
 
@@ -26,39 +26,37 @@ impl Trace for () {
 /// Why an agent was not considered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Skip {
-    /// It is not there or not reachable.
+    /// The agent is inactive or not whitelisted.
     Inactive,
-    /// Too little is free on it for any offer (semantics 178).
+    /// The agent's free resources are below the minimum for an offer.
     TooLittle,
 }
 
-/// What stood between a framework and an agent's resources.
+/// Why a framework was not offered an agent's resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// Less than an offer's minimum is open to its role or within its capabilities (semantics 175,
-    /// 176, 178).
+    /// The resources available to its role and capabilities are below the minimum for an offer.
     TooLittle,
-    /// The agent has GPUs and the framework takes none (semantics 176).
+    /// The agent has GPUs, and the framework lacks `GPU_RESOURCES`.
     Gpus,
-    /// The agent is in another region than the masters, and the framework knows nothing of regions
-    /// (semantics 176).
+    /// The agent is in a different region than the masters, and the framework lacks `REGION_AWARE`.
     Region,
-    /// The agent is not what the framework wants for this role (semantics 72).
+    /// The framework's offer constraints for this role exclude the agent.
     Constraints,
-    /// It refused as much or more not long ago (semantics 107).
+    /// An offer filter covers the resources.
     Filter,
-    /// It was offered as much not long ago and took nothing, and others have not been asked since
-    /// (decision 0021).
+    /// The framework recently declined these resources, and other frameworks have not been offered them since (decision
+    /// 0021).
     Turn,
-    /// The role, or one above it, has all that its quota allows (semantics 181).
+    /// The role or an ancestor has reached its quota limit.
     Limit,
-    /// What is free is kept for roles that have less than they are guaranteed (semantics 181).
+    /// The free resources are held back for unmet quota guarantees.
     Guarantees,
     /// The agent is not in `--whitelist`.
     Whitelist,
 }
 
-/// One step, as a list of them keeps it.
+/// A recorded step of an allocation cycle.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     /// See [`Trace::skipped`].
@@ -70,12 +68,12 @@ pub enum Step {
 }
 
 impl Trace for Vec<Step> {
-    fn skipped(&mut self, agent: AgentId, why: Skip) {
-        self.push(Step::Skipped(agent, why));
+    fn skipped(&mut self, agent: AgentId, cause: Skip) {
+        self.push(Step::Skipped(agent, cause));
     }
 
-    fn passed_over(&mut self, agent: AgentId, client: (FrameworkId, &Role), why: Obstacle) {
-        self.push(Step::PassedOver(agent, client.0, client.1.clone(), why));
+    fn passed_over(&mut self, agent: AgentId, client: (FrameworkId, &Role), cause: Obstacle) {
+        self.push(Step::PassedOver(agent, client.0, client.1.clone(), cause));
     }
 
     fn offered(&mut self, offer: &OfferSpec, share: f64) {

@@ -5,13 +5,13 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
+use super::allocations::Holding;
 use super::framework_sorter::FrameworkSorter;
-use super::held::Holding;
-use super::line::{InOrder, Line, Lookout, Names};
-use super::lottery::Lottery;
-use super::queue::Place;
+use super::queue::Position;
 use super::roster::Members;
-use super::turns::ClientKey;
+use super::rotation::ClientKey;
+use super::sampler::Sampler;
+use super::siblings::{InOrder, PartitionMask, ResourceFlags, Siblings};
 use crate::capability::Capabilities;
 use crate::framework::Framework;
 use crate::id::{FrameworkId, Role};
@@ -19,30 +19,29 @@ use crate::quota::{Amounts, Headroom, Index};
 use crate::resources::Quantities;
 use crate::state::State;
 
-/// Where all roles hang.
+/// The index of the root node.
 pub(super) const ROOT: usize = 0;
 
-/// The tree; it is made by `plant`. Nodes are created in the order of their names, so that a lower
-/// index breaks ties.
+/// The role tree of one cycle. Nodes are created in name order, so a lower index breaks ties.
 pub(super) struct Tree<'a> {
     pub(super) state: &'a State,
     pub(super) nodes: Vec<Node<'a>>,
     pub(super) roles: Index<'a>,
-    /// What shares are parts of.
+    /// The cluster total, which is the denominator of shares.
     pub(super) total: Quantities,
-    /// Somebody may have no more of something in this cycle.
-    pub(super) has_spent: bool,
-    /// Decides between roles, if shares do not.
-    pub(super) role_lottery: Option<Lottery>,
-    /// Decides between the frameworks of a role, if shares do not.
-    pub(super) framework_lottery: Option<Lottery>,
-    /// Made when somebody is looked up by its id.
-    pub(super) clients: OnceCell<BTreeMap<(FrameworkId, &'a Role), Seat>>,
+    /// Whether any node has exhausted a quota limit in this cycle.
+    pub(super) has_exhausted: bool,
+    /// Set if roles are ordered randomly instead of by share.
+    pub(super) role_sampler: Option<Sampler>,
+    /// Set if a role's frameworks are ordered randomly instead of by share.
+    pub(super) framework_sampler: Option<Sampler>,
+    /// An index of clients, built on first use.
+    pub(super) clients: OnceCell<BTreeMap<(FrameworkId, &'a Role), ClientIndex>>,
 }
 
-/// Where a framework that takes offers for a role stands: the node of its group, and its index there.
+/// The location of a client: its group's node and its index in the group.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Seat {
+pub(super) struct ClientIndex {
     pub(super) group: usize,
     pub(super) index: usize,
 }
@@ -51,25 +50,25 @@ pub(super) struct Node<'a> {
     pub(super) kind: Kind<'a>,
     pub(super) parent: usize,
     weight: f64,
-    /// How deep the role lies that it stands below.
+    /// The depth of the parent role.
     depth: usize,
     held: Quantities,
-    /// Among its siblings: its share as it was last, and the offers that count there.
-    pub(super) place: Place,
-    /// Of a role: what stands below it, sorted by places.
-    pub(super) children: Line,
-    /// What it and all below it may have no more of in this cycle; of roles of the top level, whether
-    /// they are due something.
-    spent: Names,
-    /// The account of its role's quota.
+    /// The sort key among its siblings.
+    pub(super) position: Position,
+    /// A role's children, in allocation order.
+    pub(super) children: Siblings,
+    /// The resources that the whole subtree has exhausted in this cycle. For a top-level role, also whether it has an
+    /// unmet guarantee.
+    exhausted: ResourceFlags,
+    /// The quota account of the node's role.
     account: Option<usize>,
 }
 
-/// What a node stands for.
+/// The kind of a node.
 pub(super) enum Kind<'a> {
-    /// A role with all below it; the root has no name.
+    /// A role with its descendants. The root's name is empty.
     Role(&'a str),
-    /// The frameworks of this role itself.
+    /// The frameworks subscribed to the role itself.
     Group(Group<'a>),
 }
 
@@ -77,16 +76,16 @@ pub(super) enum Kind<'a> {
 pub(super) struct Group<'a> {
     pub(super) role: &'a Role,
     pub(super) members: &'a Members,
-    /// Once somebody has looked at them.
-    pub(super) team: OnceCell<FrameworkSorter<'a>>,
+    /// Built on first use.
+    pub(super) sorter: OnceCell<FrameworkSorter<'a>>,
 }
 
-/// A framework that takes offers for a role.
+/// A framework that accepts offers for a role.
 pub(super) struct Client<'a> {
     pub(super) framework: &'a Framework,
     pub(super) role: &'a Role,
     pub(super) capabilities: Capabilities,
-    /// What its offers must have at least, if it says so.
+    /// The framework's own minimum allocatable resources for the role.
     pub(super) minimums: Option<&'a [Amounts]>,
 }
 
@@ -103,89 +102,89 @@ impl<'a> Client<'a> {
 }
 
 impl<'a> Tree<'a> {
-    /// Nobody takes offers.
+    /// Returns whether no framework accepts offers.
     pub(super) fn is_empty(&self) -> bool {
         self.roles.is_empty()
     }
 
-    /// Somebody says what an offer must have at least.
+    /// Returns whether any framework sets its own minimum allocatable resources.
     pub(super) fn has_minimums(&self) -> bool {
         self.state.book.roster.has_minimums()
     }
 
-    /// Somebody may have no more of something in this cycle.
-    pub(super) fn has_spent(&self) -> bool {
-        self.has_spent
+    /// Returns whether any node has exhausted a quota limit in this cycle.
+    pub(super) fn has_exhausted(&self) -> bool {
+        self.has_exhausted
     }
 
-    /// The node of a role, if anybody in it or below takes offers.
+    /// Returns a role's node, if the role or a descendant has an active framework.
     pub(super) fn role(&self, role: &str) -> Option<usize> {
         self.roles.get(role)
     }
 
-    /// All clients in the order of their ids, beginning with the first after this one.
+    /// Returns all clients in id order, starting after `last` and wrapping around.
     pub(super) fn clients_after<'b>(
         &'b self,
         last: &'b ClientKey,
-    ) -> impl Iterator<Item = Seat> + 'b {
-        let clients: &BTreeMap<(FrameworkId, &Role), Seat> = self.clients();
+    ) -> impl Iterator<Item = ClientIndex> + 'b {
+        let clients: &BTreeMap<(FrameworkId, &Role), ClientIndex> = self.clients();
         let last = (last.0, &last.1);
         let after = clients.range((Excluded(last), Unbounded));
-        after.chain(clients.range(..=last)).map(|(_, seat)| *seat)
+        after.chain(clients.range(..=last)).map(|(_, location)| *location)
     }
 
-    fn clients(&self) -> &BTreeMap<(FrameworkId, &'a Role), Seat> {
+    fn clients(&self) -> &BTreeMap<(FrameworkId, &'a Role), ClientIndex> {
         self.clients.get_or_init(|| {
             let nodes = self.nodes.iter().enumerate();
             let groups = nodes.filter_map(|(node, it)| Some((node, it.kind.group()?)));
-            let seats = groups.flat_map(|(group, it)| {
+            let locations = groups.flat_map(|(group, it)| {
                 let members = it.members.values().enumerate();
-                members.map(move |(index, id)| ((*id, it.role), Seat { group, index }))
+                members.map(move |(index, id)| ((*id, it.role), ClientIndex { group, index }))
             });
-            seats.collect()
+            locations.collect()
         })
     }
 
-    /// Somebody who takes offers.
+    /// Returns a framework by id.
     pub(super) fn framework(&self, id: FrameworkId) -> Option<&'a Framework> {
         self.state.frameworks.get(&id).map(|framework| &**framework)
     }
 
-    /// The frameworks of a group, if it is one.
-    pub(super) fn team(&self, node: usize) -> Option<&FrameworkSorter<'a>> {
+    /// Returns the sorted frameworks of a group node.
+    pub(super) fn sorter(&self, node: usize) -> Option<&FrameworkSorter<'a>> {
         let Node { kind: Kind::Group(group), depth, .. } = &self.nodes[node] else { return None };
-        let lottery = self.framework_lottery.map(|lottery| lottery.apart(node));
-        let team = || {
+        let sampler = self.framework_sampler.map(|sampler| sampler.apart(node));
+        let sorter = || {
             FrameworkSorter::new(
                 self.state,
                 (group.role, *depth),
                 group.members,
                 &self.total,
-                lottery,
+                sampler,
             )
         };
-        Some(group.team.get_or_init(team))
+        Some(group.sorter.get_or_init(sorter))
     }
 
-    /// Whether a node stands below another.
-    pub(super) fn is_below(&self, mut node: usize, above: usize) -> bool {
-        while node != ROOT && node != above {
+    /// Returns whether `node` is in the subtree of the other node.
+    pub(super) fn is_below(&self, mut node: usize, ancestor: usize) -> bool {
+        while node != ROOT && node != ancestor {
             node = self.nodes[node].parent;
         }
-        node == above
+        node == ancestor
     }
 
-    /// What a node stands for.
+    /// Returns a node's kind.
     pub(super) fn kind(&self, node: usize) -> &Kind<'a> {
         &self.nodes[node].kind
     }
 
-    /// The nodes below that are to be looked at, who comes first first.
-    pub(super) fn children(&self, node: usize, lookout: Lookout) -> InOrder<'_> {
-        self.nodes[node].children.in_order(lookout)
+    /// Returns the selected children in allocation order.
+    pub(super) fn children(&self, node: usize, mask: PartitionMask) -> InOrder<'_> {
+        self.nodes[node].children.in_order(mask)
     }
 
-    /// The node's role of the top level.
+    /// Returns a node's top-level role.
     fn top(&self, mut node: usize) -> usize {
         while self.nodes[node].parent != ROOT {
             node = self.nodes[node].parent;
@@ -193,12 +192,12 @@ impl<'a> Tree<'a> {
         node
     }
 
-    /// The account of a group's quota.
+    /// Returns a group's quota account.
     pub(super) fn account(&self, group: usize) -> Option<usize> {
         self.nodes[group].account
     }
 
-    /// Finds the accounts of all, and which roles of the top level are due something.
+    /// Assigns quota accounts to all nodes, and flags the top-level roles with unmet guarantees.
     pub(super) fn open_accounts(&mut self, headroom: &Headroom<'_>) {
         let mut of = headroom.accounts();
         for node in &mut self.nodes {
@@ -209,85 +208,87 @@ impl<'a> Tree<'a> {
         }
         let is_due = |node: &Node<'_>| node.parent == ROOT && node.may_be_due(headroom);
         for node in self.nodes.iter_mut().skip(1).filter(|node| is_due(node)) {
-            node.spent = Names::DUE;
+            node.exhausted = ResourceFlags::DUE;
         }
-        let mut line = std::mem::take(&mut self.nodes[ROOT].children);
-        line.part_due(|place| self.nodes[place.2].spent == Names::DUE);
-        self.nodes[ROOT].children = line;
+        let mut siblings = std::mem::take(&mut self.nodes[ROOT].children);
+        siblings.part_due(|position| self.nodes[position.2].exhausted == ResourceFlags::DUE);
+        self.nodes[ROOT].children = siblings;
     }
 
-    /// A group may have no more of these, and so may what is above it, if all below that may not.
-    pub(super) fn spend(&mut self, mut node: usize, mut names: Names) {
+    /// Marks resources as exhausted for a group, and for each ancestor whose children have all exhausted them.
+    pub(super) fn mark_exhausted(&mut self, mut node: usize, mut names: ResourceFlags) {
         while node != ROOT {
-            let Node { spent: before, place, parent, .. } = self.nodes[node];
+            let Node { exhausted: before, position, parent, .. } = self.nodes[node];
             let after = before.or(names);
             if after == before {
                 return;
             }
-            self.has_spent = true;
-            self.nodes[node].spent = after;
-            let line = &mut self.nodes[parent].children;
-            line.remove(before, &place);
-            line.insert(after, place);
-            names = line.spent();
+            self.has_exhausted = true;
+            self.nodes[node].exhausted = after;
+            let siblings = &mut self.nodes[parent].children;
+            siblings.remove(before, &position);
+            siblings.insert(after, position);
+            names = siblings.exhausted();
             node = parent;
         }
     }
 
-    /// The roles of the top level in or below which somebody is due something, who comes first first.
+    /// Returns the top-level roles with an unmet guarantee in their subtree, in allocation order.
     pub(super) fn due(&self) -> InOrder<'_> {
-        self.children(ROOT, Lookout::DUE)
+        self.children(ROOT, PartitionMask::DUE)
     }
 
-    /// The role of the top level that a group is in or below may be due nothing any more.
+    /// Clears the flag of a group's top-level role if its guarantees are now met.
     pub(super) fn note_met(&mut self, group: usize, headroom: &Headroom<'_>) {
         let top = self.top(group);
-        let Node { place, spent: before, .. } = self.nodes[top];
-        if before.and(Names::DUE) != Names::DUE || self.nodes[top].may_be_due(headroom) {
+        let Node { position, exhausted: before, .. } = self.nodes[top];
+        if before.and(ResourceFlags::DUE) != ResourceFlags::DUE
+            || self.nodes[top].may_be_due(headroom)
+        {
             return;
         }
-        let after = before.without(Names::DUE);
-        self.nodes[top].spent = after;
-        let line = &mut self.nodes[ROOT].children;
-        line.remove(before, &place);
-        line.insert(after, place);
+        let after = before.without(ResourceFlags::DUE);
+        self.nodes[top].exhausted = after;
+        let siblings = &mut self.nodes[ROOT].children;
+        siblings.remove(before, &position);
+        siblings.insert(after, position);
     }
 
-    /// The dominant share of a node, without its weight.
+    /// Returns a node's unweighted dominant share.
     pub(super) fn share(&self, node: usize) -> f64 {
         self.nodes[node].held.share_of(&self.total)
     }
 
-    /// The dominant share of a client.
-    pub(super) fn share_of(&self, seat: Seat) -> f64 {
-        self.team(seat.group).map_or(0.0, |team| team.share(seat.index, &self.total))
+    /// Returns a client's dominant share.
+    pub(super) fn share_of(&self, location: ClientIndex) -> f64 {
+        self.sorter(location.group).map_or(0.0, |sorter| sorter.share(location.index, &self.total))
     }
 
-    /// So much goes to a client; it and all above it move back in their lines.
-    pub(super) fn charge(&mut self, seat: Seat, charge: &Holding) {
-        let Node { kind, depth, .. } = &mut self.nodes[seat.group];
+    /// Adds an offer to the allocations of a client and its ancestors, and repositions them.
+    pub(super) fn charge(&mut self, location: ClientIndex, charge: &Holding) {
+        let Node { kind, depth, .. } = &mut self.nodes[location.group];
         if let Kind::Group(group) = kind
-            && let Some(team) = group.team.get_mut()
+            && let Some(sorter) = group.sorter.get_mut()
         {
-            team.charge(seat.index, charge, (*depth, &self.total));
+            sorter.charge(location.index, charge, (*depth, &self.total));
         }
-        let mut node = seat.group;
+        let mut node = location.group;
         while node != ROOT {
             let charged = &mut self.nodes[node];
-            let (before, parent, spent) = (charged.place, charged.parent, charged.spent);
+            let (before, parent, exhausted) = (charged.position, charged.parent, charged.exhausted);
             charged.hold(charge);
-            charged.settle(&self.total, self.role_lottery);
-            let after = charged.place;
-            let line = &mut self.nodes[parent].children;
-            line.remove(spent, &before);
-            line.insert(spent, after);
+            charged.update_key(&self.total, self.role_sampler);
+            let after = charged.position;
+            let siblings = &mut self.nodes[parent].children;
+            siblings.remove(exhausted, &before);
+            siblings.insert(exhausted, after);
             node = parent;
         }
     }
 }
 
 impl<'a> Kind<'a> {
-    /// The frameworks of one role, if that is what it is.
+    /// Returns the group, if this is one.
     pub(super) fn group(&self) -> Option<&Group<'a>> {
         match self {
             Self::Role(_) => None,
@@ -297,35 +298,35 @@ impl<'a> Kind<'a> {
 }
 
 impl<'a> Node<'a> {
-    /// A node that holds nothing yet, at the end of the list of all.
+    /// Creates a node without an allocation.
     pub(super) fn new(
         kind: Kind<'a>,
         (index, parent): (usize, usize),
         weight: f64,
         depth: usize,
     ) -> Self {
-        let (held, children) = (Quantities::default(), Line::default());
-        let (spent, account, place) = (Names::default(), None, (0, 0, index));
-        Self { kind, parent, weight, depth, held, place, children, spent, account }
+        let (held, children) = (Quantities::default(), Siblings::default());
+        let (exhausted, account, position) = (ResourceFlags::default(), None, (0, 0, index));
+        Self { kind, parent, weight, depth, held, position, children, exhausted, account }
     }
 
-    /// Whether it is a role that is due something, or has one below it.
+    /// Returns whether this is a role with an unmet guarantee in its subtree.
     fn may_be_due(&self, headroom: &Headroom<'_>) -> bool {
         matches!(self.kind, Kind::Role(role) if headroom.may_be_due(self.account, role))
     }
 
-    /// It, or what is below it, holds so much more.
+    /// Adds to the allocation of the node's subtree.
     pub(super) fn hold(&mut self, holding: &Holding) {
         self.held.add_all(&holding.quantities);
-        self.place.1 += holding.offers_below(self.depth);
+        self.position.1 += holding.offers_below(self.depth);
     }
 
-    /// Finds its place after its holdings have changed.
-    pub(super) fn settle(&mut self, total: &Quantities, lottery: Option<Lottery>) {
-        let (last, _, index) = self.place;
-        self.place.0 = match lottery {
+    /// Recomputes the sort key after the allocation has changed.
+    pub(super) fn update_key(&mut self, total: &Quantities, sampler: Option<Sampler>) {
+        let (last, _, index) = self.position;
+        self.position.0 = match sampler {
             None => (self.held.share_of(total) / self.weight).to_bits(),
-            Some(lottery) => lottery.moment(index, last, self.weight),
+            Some(sampler) => sampler.next_arrival(index, last, self.weight),
         };
     }
 }

@@ -10,7 +10,7 @@ use super::Cluster;
 use crate::connection::Connection;
 use crate::draft::Draft;
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::framework::FrameworkDisconnected;
 use crate::id::EventNumber;
 use crate::state::State;
@@ -81,8 +81,8 @@ fn extend_overdue_failovers(draft: &mut Draft<'_>) {
     }
 }
 
-impl Fold for EpochStarted {
-    fn fold(&self, state: &mut State, at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for EpochStarted {
+    fn apply(&self, state: &mut State, at: Time, _effects: &mut Vec<Effect>) {
         let cluster = &mut state.cluster;
         cluster.events = cluster.events.max(self.first);
         cluster.offers = cluster.offers.max(self.first.0);

@@ -8,7 +8,7 @@ use super::epoch::start_epoch;
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::EventNumber;
 use crate::rejection::Rejection;
 use crate::state::State;
@@ -104,8 +104,8 @@ impl Decide for RaiseFeatureLevel {
     }
 }
 
-impl Fold for FeatureLevelRaised {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for FeatureLevelRaised {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         state.cluster.feature_level = self.level;
     }
 }

@@ -9,31 +9,31 @@ use serde::{Deserialize, Serialize};
 use crate::deadline::Deadline;
 use crate::draft::Draft;
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::FrameworkId;
 use crate::settings::Retention;
 use crate::state::State;
 use crate::task::Task;
 use crate::time::Time;
 
-/// What is old enough is forgotten at most so often in its time: forgetting looks at every framework.
+/// The maximum number of pruning rounds per retention period. Each round scans all frameworks.
 const ROUNDS_PER_AGE: u64 = 64;
-/// And never more often than this.
+/// The minimum interval between pruning rounds.
 const ROUND_MIN_MS: u64 = 1000;
 
-/// What was over by then is not remembered any more.
+/// Tasks and frameworks that completed by the given times were pruned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryForgotten {
-    /// Tasks, with all that is known of them.
+    /// The cutoff for completed tasks.
     #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
     pub tasks_before: Option<Time>,
-    /// Frameworks, with their tasks; their ids stay refused.
+    /// The cutoff for completed frameworks and their tasks. Their ids are still rejected.
     #[serde(rename = "f", default, skip_serializing_if = "Option::is_none")]
     pub frameworks_before: Option<Time>,
 }
 
-/// Forgets what is too old now.
-pub(super) fn forget_history(draft: &mut Draft<'_>) {
+/// Prunes the history that exceeds the retention periods.
+pub(super) fn prune_history(draft: &mut Draft<'_>) {
     let (now, retention) = (draft.context().now, draft.state().cluster.retention);
     let before = |age_ms: Option<u64>| age_ms.map(|age_ms| Time(now.0.saturating_sub(age_ms)));
     draft.record(HistoryForgotten {
@@ -42,8 +42,8 @@ pub(super) fn forget_history(draft: &mut Draft<'_>) {
     });
 }
 
-impl Fold for HistoryForgotten {
-    fn fold(&self, state: &mut State, at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for HistoryForgotten {
+    fn apply(&self, state: &mut State, at: Time, _effects: &mut Vec<Effect>) {
         if let Some(before) = self.tasks_before {
             let old: Vec<FrameworkId> = state
                 .frameworks
@@ -64,47 +64,46 @@ impl Fold for HistoryForgotten {
                 completed.pop_front();
             }
         }
-        state.plan_forgetting(at);
+        state.schedule_pruning(at);
     }
 }
 
-/// Whether the oldest of these tasks was over by then.
+/// Returns whether the oldest of these tasks completed by `before`.
 fn is_old(completed: &Vector<Arc<Task>>, before: Time) -> bool {
-    completed.front().is_some_and(|task| over_at(task) <= before)
+    completed.front().is_some_and(|task| completion_time(task) <= before)
 }
 
-/// When a task became history; those that did before this was noted count from their launch.
-fn over_at(task: &Task) -> Time {
+/// Returns when a task completed. Tasks from before that was recorded use their launch time.
+fn completion_time(task: &Task) -> Time {
     task.completed_at.unwrap_or(task.launched_at)
 }
 
 impl State {
-    /// Something has become history at `at`: it will be forgotten, if there is no earlier reason to
-    /// look.
+    /// Schedules pruning for an item that completed at `at`, unless pruning is already scheduled.
     pub(crate) fn note_history(&mut self, at: Time, age_ms: Option<u64>) {
         if let (Some(age_ms), None) = (age_ms, self.cluster.forgets_at) {
-            self.forget_at(Some(at.after_ms(age_ms)));
+            self.set_pruning_deadline(Some(at.after_ms(age_ms)));
         }
     }
 
-    /// Finds out when there is next something to forget.
-    pub(crate) fn plan_forgetting(&mut self, now: Time) {
+    /// Schedules the next pruning round.
+    pub(crate) fn schedule_pruning(&mut self, now: Time) {
         let Retention { completed_task_age_ms, completed_framework_age_ms, .. } =
             self.cluster.retention;
         let task = completed_task_age_ms.and_then(|age_ms| {
             let oldest = self.frameworks.values().filter_map(|it| it.completed.front());
-            Some((oldest.map(|task| over_at(task)).min()?, age_ms))
+            Some((oldest.map(|task| completion_time(task)).min()?, age_ms))
         });
         let framework = completed_framework_age_ms
             .and_then(|age_ms| Some((self.completed_frameworks.front()?.ended_at, age_ms)));
-        let due = |(over_at, age_ms): (Time, u64)| {
+        let due = |(completion_time, age_ms): (Time, u64)| {
             let round_ms = (age_ms / ROUNDS_PER_AGE).max(ROUND_MIN_MS);
-            over_at.after_ms(age_ms).max(now.after_ms(round_ms))
+            completion_time.after_ms(age_ms).max(now.after_ms(round_ms))
         };
-        self.forget_at([task, framework].into_iter().flatten().map(due).min());
+        self.set_pruning_deadline([task, framework].into_iter().flatten().map(due).min());
     }
 
-    fn forget_at(&mut self, at: Option<Time>) {
+    fn set_pruning_deadline(&mut self, at: Option<Time>) {
         if let Some(before) = std::mem::replace(&mut self.cluster.forgets_at, at) {
             self.deadlines.remove(&(before, Deadline::HistoryForgotten));
         }
@@ -121,7 +120,7 @@ mod tests {
 
     const HOUR_MS: u64 = 3_600_000;
 
-    /// A world that keeps tasks and frameworks for an hour and for two.
+    /// Creates a cluster that retains tasks for one hour and frameworks for two.
     fn world() -> World {
         let mut world = World::new();
         world.settings.retention = Retention {
@@ -136,7 +135,7 @@ mod tests {
 
     fn finish(world: &mut World, framework: FrameworkId, task: &str) {
         world.launch(framework, task, "cpus:1;mem:64");
-        world.update(framework, task, TaskState::Finished, 1).expect("taken");
+        world.update(framework, task, TaskState::Finished, 1).expect("accepted");
         world.acknowledge(framework, task, 1);
     }
 
@@ -145,9 +144,8 @@ mod tests {
         completed.iter().map(|task| task.key.task.to_string()).collect()
     }
 
-    /// gaps 9
     #[test]
-    fn tasks_are_forgotten_by_age() {
+    fn completed_tasks_are_pruned_by_age() {
         let mut world = world();
         let framework = world.framework(&["*"]);
         finish(&mut world, framework, "a");
@@ -161,15 +159,14 @@ mod tests {
         assert_eq!(tasks(&world, framework), [""; 0]);
         let events = world.events.len();
         world.pass_ms(10 * HOUR_MS);
-        assert_eq!(world.events.len(), events, "there is nothing left to forget");
+        assert_eq!(world.events.len(), events, "there is nothing left to prune");
         finish(&mut world, framework, "c");
         world.pass_ms(HOUR_MS);
         assert_eq!(tasks(&world, framework), [""; 0]);
     }
 
-    /// gaps 7, 9
     #[test]
-    fn frameworks_are_forgotten_by_age_and_may_not_come_back_all_the_same() {
+    fn pruned_frameworks_still_cannot_resubscribe() {
         let mut world = world();
         let framework = world.framework(&["*"]);
         finish(&mut world, framework, "a");
@@ -180,11 +177,11 @@ mod tests {
         world.pass_ms(HOUR_MS / 16);
         assert!(world.state.completed_frameworks.is_empty());
         let again = world.subscription(Some("c-0000"), &["*"]);
-        world.ask(again).expect_err("over for ever");
+        world.ask(again).expect_err("the framework stays removed");
     }
 
     #[test]
-    fn many_ends_are_few_rounds() {
+    fn pruning_is_batched() {
         let mut world = world();
         let framework = world.framework(&["*"]);
         for number in 0..100 {
@@ -201,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn another_leader_may_keep_things_longer_or_shorter() {
+    fn a_new_leader_applies_its_own_retention() {
         let mut world = world();
         let framework = world.framework(&["*"]);
         finish(&mut world, framework, "a");

@@ -1,13 +1,13 @@
 //! Cluster-wide state: identity, leader, feature level and id counters.
 
+mod elect;
 mod epoch;
 mod feature_level;
 mod history;
-mod lead;
 #[cfg(test)]
 mod tests;
 mod tick;
-mod weigh;
+mod weights;
 
 use std::sync::Arc;
 
@@ -18,30 +18,30 @@ use crate::id::EventNumber;
 use crate::settings::Retention;
 use crate::time::Time;
 
+pub use elect::{Lead, LeaderElected};
 pub(crate) use epoch::start_epoch;
 pub use epoch::{EPOCHS_MAX, EpochStarted};
 pub use feature_level::{FeatureLevel, FeatureLevelRaised, RaiseFeatureLevel, UnsupportedLevel};
 pub use history::HistoryForgotten;
-pub use lead::{Lead, LeaderElected};
 pub use tick::{DEADLINES_PER_TICK_MAX, Tick};
-pub use weigh::{Weigh, WeightsUpdated};
+pub use weights::{Weigh, WeightsUpdated};
 
-/// The cluster's own fields.
+/// Cluster-wide state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// Made when the quorum was formed; the prefix of all wire ids.
+    /// The cluster id, generated when the quorum was formed. It prefixes all wire ids.
     #[serde(rename = "i")]
     pub id: Arc<str>,
-    /// Raft term of the leader that decides.
+    /// The current leader's Raft term.
     #[serde(rename = "t")]
     pub term: u64,
-    /// Raft node that leads.
+    /// The current leader's Raft node id.
     #[serde(rename = "l")]
     pub leader: u64,
-    /// Where it has clients sent, as host:port, if that is not where the other masters reach it.
+    /// The host:port that clients are redirected to, if it differs from the leader's quorum address.
     #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
     pub public: Option<Arc<str>>,
-    /// When it was elected.
+    /// When the leader was elected.
     #[serde(rename = "e")]
     pub elected_at: Time,
     /// When the last event was decided.
@@ -50,22 +50,22 @@ pub struct Cluster {
     /// The number of the last applied event.
     #[serde(rename = "v")]
     pub events: EventNumber,
-    /// Numbers given out so far.
+    /// The next framework number.
     #[serde(rename = "f")]
     pub frameworks: u32,
-    /// Numbers given out so far.
+    /// The next agent number.
     #[serde(rename = "a")]
     pub agents: u32,
-    /// Numbers given out so far.
+    /// The next offer number.
     #[serde(rename = "o")]
     pub offers: u64,
-    /// When agents were last given up, oldest first: as many as a limit on that has to know.
+    /// The times at which agents were last marked unreachable, oldest first, as many as the rate limit needs.
     #[serde(rename = "g", default, skip_serializing_if = "Vector::is_empty")]
     pub removals: Vector<Time>,
-    /// What is kept of what is over.
+    /// The retention of completed tasks and frameworks.
     #[serde(rename = "r")]
     pub retention: Retention,
-    /// When it is looked for what is too old, if anything will be.
+    /// When history is next pruned, if there is any to prune.
     #[serde(rename = "h", default, skip_serializing_if = "Option::is_none")]
     pub forgets_at: Option<Time>,
     /// Determines which event kinds, fields and formats may be written.

@@ -15,7 +15,7 @@ use crate::status::TaskState;
 use crate::task::{ExecutorSpec, Kill};
 use crate::testing::{World, command_task, reserved, resources};
 
-/// A cluster in which something of everything is going on.
+/// Creates a cluster that uses every kind of state.
 fn busy() -> World {
     let mut world = World::new();
     let agents = ["a", "b", "c", "d", "e", "f"].map(|host| {
@@ -25,12 +25,12 @@ fn busy() -> World {
         agent
     });
     let [busy, drained, deactivated, gone, lost, down] = agents;
-    let over = world.framework(&["old"]);
-    world.must(Teardown { framework: over });
+    let removed = world.framework(&["old"]);
+    world.must(Teardown { framework: removed });
     let framework = world.framework(&["eng", "ops"]);
     world.must(crate::framework::Suppress { framework, roles: vec!["ops".into()] });
     world.launch(framework, "ended", "cpus:1;mem:64");
-    world.update(framework, "ended", TaskState::Finished, 1).expect("taken");
+    world.update(framework, "ended", TaskState::Finished, 1).expect("accepted");
     world.acknowledge(framework, "ended", 1);
     work(&mut world, framework);
     world.must(DrainAgent { agent: drained, max_grace_ns: Some(5), mark_gone: false });
@@ -48,7 +48,7 @@ fn busy() -> World {
     windows.push(Window { machines, unavailability });
     world.must(UpdateSchedule { windows });
     world.allocate();
-    assert!(!world.state.maintenance.offers.is_empty(), "asked back");
+    assert!(!world.state.maintenance.offers.is_empty(), "an inverse offer is outstanding");
     assert!(world.state.agents.contains_key(&busy));
     let limits = [(Name::Cpus, Scalar(100_000))].into();
     let quotas = vec![("eng".into(), Quota { limits, ..Quota::default() })];
@@ -58,7 +58,7 @@ fn busy() -> World {
     world
 }
 
-/// Everything that a framework can have: tasks, an executor, an operation, offers and refusals.
+/// Gives a framework tasks, an executor, an operation, offers and offer filters.
 fn work(world: &mut World, framework: crate::FrameworkId) {
     world.allocate();
     let offers = world.offers(framework);
@@ -73,11 +73,11 @@ fn work(world: &mut World, framework: crate::FrameworkId) {
     ];
     world.accept(framework, &offers[..1], operations);
     world.must(Kill { framework, task: "t".into(), agent: None, policy: Bytes::new() });
-    world.update(framework, "custom", TaskState::Running, 2).expect("taken");
+    world.update(framework, "custom", TaskState::Running, 2).expect("accepted");
     world.must(Decline { framework, offers: offers[1..2].to_vec(), refuse_seconds: Some(1e6) });
 }
 
-/// A state but for who leads, and whom that one awaits.
+/// Returns the state without the leader's identity and the connection states that an election changes.
 fn without_leader(state: &State) -> State {
     let mut state = state.clone();
     state.cluster.term = 0;
@@ -87,20 +87,19 @@ fn without_leader(state: &State) -> State {
     let reachable = state.agents.values().filter(|agent| agent.unreachable_since.is_none());
     let reachable: Vec<_> = reachable.map(|agent| agent.id).collect();
     let frameworks: Vec<_> = state.frameworks.keys().copied().collect();
-    let nobody = Connection::Connected(crate::Session(0));
+    let placeholder = Connection::Connected(crate::Session(0));
     for agent in reachable {
-        state.connect_agent(agent, nobody);
+        state.connect_agent(agent, placeholder);
     }
     for framework in frameworks {
-        state.connect_framework(framework, nobody);
+        state.connect_framework(framework, placeholder);
     }
     state
 }
 
-/// semantics 248, 249 and 250, bettered by gaps 1, 7 to 13 and 15 to 20: nothing is forgotten, and least of all
-/// what Mesos keeps.
+/// This includes much that Mesos loses in a failover.
 #[test]
-fn a_new_leader_knows_all_that_the_last_one_knew() {
+fn a_failover_preserves_all_state() {
     let mut world = busy();
     let before = without_leader(&world.state);
     let is_empty = [
@@ -119,18 +118,18 @@ fn a_new_leader_knows_all_that_the_last_one_knew() {
         before.agents.values().all(|it| it.unreachable_since.is_none()),
         before.agents.values().all(|it| it.drain.is_none()),
     ];
-    assert_eq!(is_empty, [false; 14], "the world is as busy as it should be");
+    assert_eq!(is_empty, [false; 14], "the fixture uses every kind of state");
     for term in 2..5 {
         world.lead(term);
         assert_eq!(without_leader(&world.state), before, "term {term}");
     }
     let known = &world.state.frameworks[&crate::FrameworkId(1)];
-    assert_eq!(known.registered_at, crate::Time(1_000_000), "gaps 15");
+    assert_eq!(known.registered_at, crate::Time(1_000_000));
 }
 
-/// semantics 251 differs: ids are made of the cluster's id and go on where they were (decisions 0004).
+/// Unlike in Mesos, ids derive from the cluster id and continue after a failover (decision 0004).
 #[test]
-fn ids_outlive_leaders() {
+fn ids_remain_valid_and_unique_after_a_failover() {
     let mut world = World::new();
     let first = world.agent("cpus:1;mem:64");
     world.framework(&["a"]);

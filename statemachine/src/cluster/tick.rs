@@ -1,21 +1,21 @@
 //! Fires expired deadlines.
 
-use super::history::forget_history;
+use super::history::prune_history;
 use crate::agent::{Expiry, forget};
 use crate::command::Decide;
 use crate::deadline::Deadline;
 use crate::draft::{Draft, Reply};
-use crate::framework::{absent, remove};
+use crate::framework::{mark_absent, remove};
 use crate::offer::OffersRescinded;
 use crate::rejection::Rejection;
 
-/// How many deadlines one tick fires at most; the rest fire with the next.
+/// The maximum number of deadlines that one tick fires. The next tick fires the rest.
 pub const DEADLINES_PER_TICK_MAX: usize = 1000;
-/// After how many events a tick fires no more: each task of an agent that is given up has one, and the journal takes only so
-/// much at a time.
+/// The number of events that ends a tick. Each task of an unreachable agent adds one, and journal entries are limited
+/// in size.
 const EVENTS_PER_TICK: usize = 20_000;
 
-/// Do what is due.
+/// Fires the deadlines that have expired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tick;
 
@@ -31,21 +31,21 @@ impl Decide for Tick {
             .map(|(_, deadline)| *deadline)
             .collect();
         let mut expired = Vec::new();
-        let mut away = Expiry::default();
+        let mut agent_expiry = Expiry::default();
         for deadline in due {
             if draft.len() >= EVENTS_PER_TICK {
                 break;
             }
             match deadline {
-                Deadline::FrameworkAbsent(id) => absent(draft, id),
+                Deadline::FrameworkAbsent(id) => mark_absent(draft, id),
                 Deadline::FrameworkFailover(id) => remove(draft, id),
-                Deadline::AgentReregister(id) => away.of(draft, id),
+                Deadline::AgentReregister(id) => agent_expiry.of(draft, id),
                 Deadline::AgentForgotten(id) => forget(draft, id),
                 Deadline::OfferExpiry(id) => expired.push(id),
-                Deadline::HistoryForgotten => forget_history(draft),
+                Deadline::HistoryForgotten => prune_history(draft),
             }
         }
-        away.finish(draft);
+        agent_expiry.finish(draft);
         expired.retain(|offer| draft.state().offers.contains_key(offer));
         if !expired.is_empty() {
             draft.record(OffersRescinded { offers: expired });

@@ -22,42 +22,42 @@ use reader::Reader;
 /// predates feature levels rejects the snapshot instead of ignoring its new fields.
 const LEVEL_MARKER: u8 = 0xc1;
 
-/// What one turn of the leader decided: one entry of the journal.
+/// The events of one iteration of the leader loop, which form one journal entry.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Batch {
-    /// When. Never earlier than the batch before.
+    /// The time of the decisions. Never earlier than that of the previous batch.
     #[serde(rename = "t")]
     pub at: Time,
-    /// One for each command that something came of, in order.
+    /// One record for each command that produced events, in order.
     #[serde(rename = "r")]
     pub records: Vec<Record>,
 }
 
-/// What came of one command.
+/// The events of one command.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Record {
-    /// Name of the command.
+    /// The command's name.
     #[serde(rename = "c")]
     pub cause: String,
-    /// On whose behalf, as far as the request said: nobody had to prove it.
+    /// The principal named in the request, which is not necessarily authenticated.
     #[serde(rename = "p", default)]
     pub principal: Option<Principal>,
-    /// The address that an operator's request came from; none for all others.
+    /// The client address of an operator's request; none for other commands.
     #[serde(rename = "o", default)]
     pub origin: Option<Arc<str>>,
-    /// What happened.
+    /// The events, in order.
     #[serde(rename = "e", deserialize_with = "events")]
     pub events: Vec<Event>,
 }
 
-/// Bytes that are no batch or state, or one of a newer version.
+/// A batch or snapshot that is malformed or was written by a newer version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// An event of a kind that this version does not know. A replica must stop here: skipping it
-    /// would make its state another one.
+    /// An event kind that this version does not know. A replica must stop, because skipping the event would make its
+    /// state diverge.
     #[error("event kind {0} is not known to this version; a newer master wrote it")]
     UnknownKind(u16),
-    /// Not what it should be.
+    /// The data is malformed.
     #[error("{0}")]
     Malformed(String),
 }
@@ -70,7 +70,7 @@ struct BatchOut<'a> {
     records: &'a [Written],
 }
 
-/// A record as it lies in an entry of the journal.
+/// An encoded [`Record`].
 #[derive(Clone, Debug, Serialize)]
 pub struct Written {
     #[serde(rename = "c")]
@@ -83,7 +83,8 @@ pub struct Written {
     events: Vec<(u16, ByteBuf)>,
 }
 
-/// Events lie in an entry as their numbers and their contents. Each is read right to where it stays: there are millions.
+/// Decodes a list of (kind, content) pairs directly into events, without intermediate copies, because replay reads
+/// millions.
 struct Events;
 
 impl<'de> Visitor<'de> for Events {
@@ -127,7 +128,7 @@ impl Decoder for FromBytes<'_> {
     }
 }
 
-/// `MessagePack` with named fields: our own types always serialise.
+/// Encodes as `MessagePack` with named fields. The crate's types always serialize.
 fn to_bytes<T: Serialize>(content: &T) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(128);
     append(&mut bytes, content);
@@ -144,7 +145,7 @@ fn from_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, DecodeError>
 }
 
 impl Record {
-    /// As it lies in an entry of the journal.
+    /// Encodes the record for a journal entry.
     pub fn write(&self) -> Written {
         let write = |event: &Event| (event.kind(), ByteBuf::from(event.encode(ToBytes)));
         Written {
@@ -157,21 +158,21 @@ impl Record {
 }
 
 impl Written {
-    /// How many bytes it has, but for a few.
+    /// Returns the approximate encoded size.
     pub fn bytes(&self) -> usize {
-        // each event has its number and its length beside it
+        // Each event also stores its kind and length.
         self.events.iter().map(|(_, content)| content.len() + 9).sum()
     }
 }
 
 impl Batch {
-    /// As an entry of the journal.
+    /// Encodes the batch as a journal entry.
     pub fn encode(&self) -> Vec<u8> {
         let records: Vec<_> = self.records.iter().map(Record::write).collect();
         Self::join(self.at, &records)
     }
 
-    /// The entry of the journal that these records make.
+    /// Joins encoded records into a journal entry.
     pub fn join(at: Time, records: &[Written]) -> Vec<u8> {
         let size: usize = records.iter().map(|it| it.bytes() + it.cause.len() + 8).sum();
         let mut bytes = Vec::with_capacity(size + 20);
@@ -179,15 +180,15 @@ impl Batch {
         bytes
     }
 
-    /// An entry of the journal.
+    /// Decodes a journal entry.
     ///
     /// # Errors
-    /// When the bytes are no batch, or hold an event of a newer version.
+    /// Fails if the bytes are malformed or contain an event of a newer version.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         from_bytes(bytes)
     }
 
-    /// Folds all of it into `state`, as every replica does.
+    /// Applies all events to `state`, discarding their effects.
     pub fn apply(&self, state: &mut State) {
         let mut effects = Vec::new();
         for event in self.records.iter().flat_map(|record| &record.events) {
@@ -198,7 +199,7 @@ impl Batch {
 }
 
 impl State {
-    /// As a snapshot.
+    /// Encodes the state as a snapshot.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = to_bytes(self);
         if !self.cluster.feature_level.is_initial() {
@@ -210,7 +211,7 @@ impl State {
     /// Decodes the output of [`Self::encode`] or [`Self::encode_framed`].
     ///
     /// # Errors
-    /// When the bytes are no state that this version can read.
+    /// Fails if the bytes are not a snapshot that this version can read.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         if let Some(frames) = bytes.strip_prefix(&FRAMED_SNAPSHOT) {
             return frames::decode(frames);
@@ -220,7 +221,7 @@ impl State {
         Ok(state)
     }
 
-    /// A fingerprint of everything in the state: equal on all replicas at the same index.
+    /// Returns a hash of the whole state. It is equal on all replicas at the same journal index.
     pub fn digest(&self) -> [u8; 32] {
         *blake3::hash(&self.encode()).as_bytes()
     }

@@ -7,29 +7,28 @@ use crate::command::Decide;
 use crate::connection::Connection;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Effect, FrameworkMessage};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{FrameworkId, Session};
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// The stream named by `session` has ended.
+/// Reports that a scheduler's session has ended.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Disconnect {
-    /// Whose stream.
+    /// The session's framework.
     pub framework: FrameworkId,
-    /// Which; news of any but the current one means nothing.
+    /// The session. Any but the framework's current session is ignored.
     pub session: Session,
 }
 
-/// A framework is away: its offers are over, and it is removed at `until` unless it comes back
-/// (semantics 75).
+/// A framework disconnected. Its offers are removed, and it is removed at `until` unless it resubscribes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameworkDisconnected {
-    /// Its number.
+    /// The framework's number.
     #[serde(rename = "i")]
     pub id: FrameworkId,
-    /// When it is removed.
+    /// When the failover timeout expires.
     #[serde(rename = "u")]
     pub until: Time,
 }
@@ -51,9 +50,9 @@ impl Decide for Disconnect {
     }
 }
 
-/// An awaited framework has not come back in time. It keeps at least the minimum that the settings
-/// give to schedulers after a change of leader, counted from the election.
-pub(crate) fn absent(draft: &mut Draft<'_>, id: FrameworkId) {
+/// Disconnects an awaited framework that did not resubscribe in time. Its failover timeout counts from the election,
+/// and is at least the configured minimum.
+pub(crate) fn mark_absent(draft: &mut Draft<'_>, id: FrameworkId) {
     let state = draft.state();
     let Some(framework) = state.frameworks.get(&id) else {
         return;
@@ -65,9 +64,9 @@ pub(crate) fn absent(draft: &mut Draft<'_>, id: FrameworkId) {
     draft.record(FrameworkDisconnected { id, until });
 }
 
-impl Fold for FrameworkDisconnected {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
-        // a half-open stream may still be there when the framework was only awaited
+impl Apply for FrameworkDisconnected {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+        // Closes a half-open stream that may remain.
         state.tell(self.id, FrameworkMessage::Closed, effects);
         state.connect_framework(self.id, Connection::Disconnected { until: self.until });
         let Some(framework) = state.framework_mut(self.id) else {
@@ -75,10 +74,10 @@ impl Fold for FrameworkDisconnected {
         };
         framework.disconnected_at = Some(at);
         for offer in framework.offers.clone() {
-            state.lift(offer);
+            state.remove_offer(offer);
         }
         state.book.filters.clear_framework(self.id, None);
-        state.drop_inverse(self.id, false);
+        state.remove_inverse_offers(self.id, false);
     }
 }
 
@@ -92,9 +91,8 @@ mod tests {
         world.must(Disconnect { framework, session });
     }
 
-    /// semantics 75
     #[test]
-    fn the_timer_removes_who_does_not_come_back() {
+    fn a_framework_is_removed_after_its_failover_timeout() {
         let mut world = World::new();
         let id = world.framework(&["*"]);
         disconnect(&mut world, id);
@@ -104,9 +102,8 @@ mod tests {
         assert!(!world.state.frameworks.contains_key(&id));
     }
 
-    /// semantics 76
     #[test]
-    fn coming_back_stops_the_timer_and_a_later_disconnect_starts_a_new_one() {
+    fn resubscription_resets_the_failover_timeout() {
         let mut world = World::new();
         let id = world.framework(&["*"]);
         disconnect(&mut world, id);
@@ -120,21 +117,19 @@ mod tests {
         assert!(world.state.frameworks.contains_key(&id));
     }
 
-    /// semantics 75
     #[test]
-    fn without_a_failover_timeout_it_is_removed_at_once() {
+    fn a_framework_without_failover_timeout_is_removed_on_disconnection() {
         let mut world = World::new();
         let mut subscribe = world.subscription(None, &["*"]);
         subscribe.description.failover_timeout_ms = 0;
         let id = world.subscribe(subscribe);
         disconnect(&mut world, id);
-        assert!(!world.state.frameworks.contains_key(&id), "semantics 75");
+        assert!(!world.state.frameworks.contains_key(&id));
         assert!(world.state.deadlines.is_empty());
     }
 
-    /// semantics 75
     #[test]
-    fn offers_end_with_the_stream() {
+    fn disconnection_removes_offers() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         let id = world.framework(&["*"]);
@@ -144,11 +139,11 @@ mod tests {
         assert!(world.state.offers.is_empty());
         assert!(!world.state.frameworks[&id].connection.is_active());
         world.allocate();
-        assert!(world.state.offers.is_empty(), "it is not offered anything while it is away");
+        assert!(world.state.offers.is_empty(), "a disconnected framework gets no offers");
     }
 
     #[test]
-    fn news_of_an_old_stream_means_nothing() {
+    fn disconnection_of_a_stale_session_is_ignored() {
         let mut world = World::new();
         let id = world.framework(&["*"]);
         let old = world.state.frameworks[&id].session().expect("connected");
@@ -158,9 +153,8 @@ mod tests {
         assert!(world.state.frameworks[&id].connection.is_connected());
     }
 
-    /// semantics 76; gaps 8
     #[test]
-    fn a_running_timer_survives_any_number_of_leaders() {
+    fn the_failover_deadline_survives_leader_changes() {
         let mut world = World::new();
         let id = world.framework(&["*"]);
         disconnect(&mut world, id);
@@ -174,9 +168,9 @@ mod tests {
         assert!(!world.state.frameworks.contains_key(&id));
     }
 
-    /// semantics 76; decisions 0006
+    /// See decision 0006.
     #[test]
-    fn who_does_not_come_back_to_a_new_leader_has_ten_minutes_from_the_election() {
+    fn an_awaited_framework_has_at_least_ten_minutes_from_the_election() {
         let mut world = World::new();
         let mut subscribe = world.subscription(None, &["*"]);
         subscribe.description.failover_timeout_ms = 0;

@@ -18,7 +18,7 @@ use crate::state::State;
 use crate::task::Task;
 use crate::time::Time;
 
-mod count;
+mod counters;
 mod disconnect;
 mod outcome;
 mod remove;
@@ -28,7 +28,7 @@ mod subscribe;
 mod suppress;
 mod update;
 
-pub use count::FrameworkCounts;
+pub use counters::FrameworkCounts;
 pub use disconnect::{Disconnect, FrameworkDisconnected};
 pub use outcome::{Fate, OUTCOMES_MAX, Outcome};
 pub use remove::{FrameworkRemoved, Teardown};
@@ -40,32 +40,32 @@ pub use subscribe::{
 pub use suppress::{RolesSuppressed, Suppress};
 pub use update::{FrameworkUpdated, Update};
 
-pub(crate) use disconnect::absent;
+pub(crate) use disconnect::mark_absent;
 pub(crate) use remove::remove;
 
-/// How many ends of executors are kept for a framework that is away. Their tasks' ends are told in any
-/// case.
+/// The number of executor terminations retained for a disconnected framework. The terminal updates of their tasks are
+/// always delivered.
 pub const UNHEARD_MAX: usize = 1000;
 
-/// A framework that is not over.
+/// A framework that has not been removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Framework {
-    /// Its number in the core.
+    /// The framework's number.
     #[serde(rename = "i")]
     pub id: FrameworkId,
-    /// Its id on the wire.
+    /// The framework's wire id.
     #[serde(rename = "w")]
     pub wire_id: Arc<str>,
-    /// What it says of itself.
+    /// The framework's latest `FrameworkInfo`.
     #[serde(rename = "d")]
     pub description: Arc<Description>,
-    /// How it is connected.
+    /// The connection state.
     #[serde(rename = "c")]
     pub connection: Connection,
-    /// Roles that want no offers at present.
+    /// The suppressed roles.
     #[serde(rename = "s")]
     pub suppressed: OrdSet<Role>,
-    /// What it wants of the agents that it is offered.
+    /// The offer constraints.
     #[serde(rename = "q", default, skip_serializing_if = "OfferConstraints::is_empty")]
     pub constraints: OfferConstraints,
     /// First subscription.
@@ -77,50 +77,50 @@ pub struct Framework {
     /// Latest disconnection.
     #[serde(rename = "u", default, skip_serializing_if = "Option::is_none")]
     pub disconnected_at: Option<Time>,
-    /// Offers it holds.
+    /// Outstanding offers.
     #[serde(rename = "o")]
     pub offers: OrdSet<OfferId>,
-    /// Executors that ended while it was not there to hear of it: where, which, and their raw wait
-    /// status. Oldest first, and [`UNHEARD_MAX`] at most.
+    /// Executors that terminated while the framework was disconnected: agent, executor and raw wait status. Oldest
+    /// first, and at most [`UNHEARD_MAX`].
     #[serde(rename = "x", default, skip_serializing_if = "Vector::is_empty")]
     pub unheard: Vector<(AgentId, ExecutorId, i32)>,
-    /// What became of what it asked for, as far as no other book has it: oldest first, and [`OUTCOMES_MAX`] at most.
+    /// Outcomes of tasks and operations that are stored nowhere else: oldest first, and at most [`OUTCOMES_MAX`].
     #[serde(rename = "a", default, skip_serializing_if = "Vector::is_empty")]
     pub outcomes: Vector<Outcome>,
-    /// The newest offer that it has taken or refused since there were [outcomes](Self::outcomes).
+    /// The newest offer that it has accepted or declined while it had [outcomes](Self::outcomes).
     #[serde(rename = "v", default, skip_serializing_if = "Option::is_none")]
     pub answered: Option<OfferId>,
-    /// Its ended tasks, oldest first, as many as the retention allows.
+    /// Completed tasks, oldest first, limited by the retention settings.
     #[serde(rename = "k")]
     pub completed: Vector<Arc<Task>>,
-    /// What has happened to it how often.
+    /// Offer and task counters.
     #[serde(rename = "n", default, skip_serializing_if = "FrameworkCounts::is_empty")]
     pub counts: FrameworkCounts,
 }
 
-/// What a framework says of itself (v1 `FrameworkInfo`).
+/// A framework's description (v1 `FrameworkInfo`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
-    /// Who it is, for authorization and as reserver.
+    /// The principal, used for authorization and reservations.
     #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Principal>,
-    /// Unix user its tasks run as by default.
+    /// The default Unix user of its tasks.
     #[serde(rename = "u")]
     pub user: Arc<str>,
-    /// Roles it takes offers for, without repetition.
+    /// The subscribed roles, without duplicates.
     #[serde(rename = "r")]
     pub roles: Arc<[Role]>,
-    /// What it understands.
+    /// The framework's capabilities.
     #[serde(rename = "c")]
     pub capabilities: Capabilities,
-    /// Whether its tasks survive an agent's restart. Ours always do; kept because clients ask.
+    /// Whether its tasks should survive an agent restart. They always do; the value is stored because clients read it.
     #[serde(rename = "k")]
     pub checkpoint: bool,
-    /// What an offer must have at least, for roles that say so: any one of several quantities; an
-    /// empty list takes anything (semantics 178).
+    /// The minimum allocatable resources per role. An offer must meet any one alternative; an empty list accepts any
+    /// offer.
     #[serde(rename = "m", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub minimums: BTreeMap<Role, Vec<Amounts>>,
-    /// How long it may be away before it is removed.
+    /// How long the framework may stay disconnected before it is removed.
     #[serde(rename = "f")]
     pub failover_timeout_ms: u64,
     /// The encoded v1 `FrameworkInfo`, without id, principal, user and checkpoint.
@@ -129,25 +129,25 @@ pub struct Description {
 }
 
 impl Description {
-    /// Whether it can tell lost tasks apart (`PARTITION_AWARE`).
+    /// Returns whether the framework has the `PARTITION_AWARE` capability.
     pub fn is_partition_aware(&self) -> bool {
         self.capabilities.has(capability::framework::PARTITION_AWARE)
     }
 }
 
-/// A framework that is over: refused when it comes back (semantics 59), shown to operators.
+/// A removed framework, retained for operators. It cannot resubscribe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompletedFramework {
-    /// As it was at its end, with its completed tasks.
+    /// The framework's final state, with its completed tasks.
     #[serde(rename = "f")]
     pub framework: Arc<Framework>,
-    /// When it ended.
+    /// When it was removed.
     #[serde(rename = "t")]
     pub ended_at: Time,
 }
 
 impl Framework {
-    /// The stream to it, if one is open.
+    /// Returns the framework's session, if it is connected.
     pub fn session(&self) -> Option<Session> {
         match self.connection {
             Connection::Connected(session) => Some(session),
@@ -155,25 +155,25 @@ impl Framework {
         }
     }
 
-    /// When it last subscribed. What was said since then without being acknowledged it may not have heard: nobody
-    /// knows when it stopped listening.
+    /// Returns when the framework last subscribed. It may have missed any unacknowledged message since then, because
+    /// the time of the connection failure is unknown.
     pub(crate) fn subscribed_at(&self) -> Time {
         self.reregistered_at.unwrap_or(self.registered_at)
     }
 
-    /// Whether it takes offers for this role at present.
+    /// Returns whether the framework is subscribed to the role and has not suppressed it.
     pub fn wants(&self, role: &Role) -> bool {
         self.description.roles.contains(role) && !self.suppressed.contains(role)
     }
 }
 
 impl State {
-    /// The framework, to change; its shared copies stay as they are.
+    /// Returns the framework for modification (copy on write).
     pub(crate) fn framework_mut(&mut self, framework: FrameworkId) -> Option<&mut Framework> {
         self.frameworks.get_mut(&framework).map(Arc::make_mut)
     }
 
-    /// The framework that a wire id names, if it is not over.
+    /// Returns the framework with this wire id, unless it has been removed.
     pub fn framework_by_wire_id(&self, wire_id: &str) -> Option<&Arc<Framework>> {
         self.frameworks.get(self.framework_ids.get(wire_id)?)
     }
@@ -189,13 +189,13 @@ impl State {
         })
     }
 
-    /// Whether a framework is there and can tell lost tasks apart.
+    /// Returns whether a framework exists and is partition-aware.
     pub(crate) fn is_partition_aware(&self, framework: FrameworkId) -> bool {
         let framework = self.frameworks.get(&framework);
         framework.is_some_and(|framework| framework.description.is_partition_aware())
     }
 
-    /// Sends `message` to a framework's stream, if it has one.
+    /// Sends `message` if the framework is connected.
     pub(crate) fn tell(
         &self,
         framework: FrameworkId,
@@ -207,9 +207,9 @@ impl State {
         }
     }
 
-    /// A framework is described anew; its agents hear of it if that changes anything (semantics 74). Says
-    /// whether it does.
-    pub(crate) fn redescribe(
+    /// Replaces a framework's description, suppressed roles and constraints. If the description changed, notifies its
+    /// agents and returns true.
+    pub(crate) fn update_description(
         &mut self,
         id: FrameworkId,
         description: &Arc<Description>,
@@ -225,8 +225,8 @@ impl State {
         if before == *description {
             return false;
         }
-        for left in before.roles.iter().filter(|role| !description.roles.contains(role)) {
-            self.book.filters.clear_framework(id, Some(left));
+        for dropped_role in before.roles.iter().filter(|role| !description.roles.contains(role)) {
+            self.book.filters.clear_framework(id, Some(dropped_role));
         }
         self.book.retain_roles(id, &description.roles);
         let agents: BTreeSet<AgentId> = self.tasks_of(id).map(|task| task.agent).collect();
@@ -236,9 +236,13 @@ impl State {
         true
     }
 
-    /// Tells a framework that an executor has ended, or keeps that until it is there to hear of it
-    /// (gaps 26).
-    pub(crate) fn tell_end(&mut self, key: &ExecutorKey, status: i32, effects: &mut Vec<Effect>) {
+    /// Notifies a framework that an executor terminated, or queues the notification until it resubscribes.
+    pub(crate) fn notify_executor_exit(
+        &mut self,
+        key: &ExecutorKey,
+        status: i32,
+        effects: &mut Vec<Effect>,
+    ) {
         let Some(framework) = self.framework_mut(key.framework) else { return };
         if framework.session().is_none() {
             framework.unheard.push_back((key.agent, key.executor.clone(), status));
@@ -251,17 +255,17 @@ impl State {
         self.tell(key.framework, FrameworkMessage::Failed { agent: key.agent, executor }, effects);
     }
 
-    /// Drops the deadline that runs for a framework.
-    pub(crate) fn forget_deadline(&mut self, framework: FrameworkId) {
+    /// Removes a framework's deadline.
+    pub(crate) fn remove_deadline(&mut self, framework: FrameworkId) {
         let connection = self.frameworks.get(&framework).map(|framework| framework.connection);
         if let Some(deadline) = connection.and_then(|connection| deadline(framework, connection)) {
             self.deadlines.remove(&deadline);
         }
     }
 
-    /// Changes how a framework is connected, and the deadline that goes with it.
+    /// Sets a framework's connection state and the corresponding deadline.
     pub(crate) fn connect_framework(&mut self, framework: FrameworkId, connection: Connection) {
-        self.forget_deadline(framework);
+        self.remove_deadline(framework);
         if !self.frameworks.contains_key(&framework) {
             return;
         }

@@ -18,19 +18,19 @@ use crate::operation::{Followed, OperationRefused};
 use crate::state::State;
 use crate::task::TaskRefused;
 
-/// How many outcomes are kept of a framework that has read them, the latest.
+/// The number of outcomes retained after the framework has received them.
 pub const OUTCOMES_MAX: usize = 1000;
-/// How many of one that may not have: as many as one call can bring about.
+/// The number retained while it may not have received them: the most that one call can produce.
 const UNREAD_MAX: usize = 10_000;
 
-/// What became of one task or operation.
+/// The outcome of one task or operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
-    /// What.
+    /// The outcome.
     #[serde(rename = "w")]
     pub what: Fate,
-    /// The first offer that was made later: who answers it has read this. None if a task of the same id is over since,
-    /// which was the last word on it.
+    /// The first offer made after the outcome. A response to it shows that the framework received the outcome. None if
+    /// a later task with the same id has terminated, which supersedes the outcome.
     #[serde(rename = "n")]
     pub next: Option<OfferId>,
 }
@@ -38,79 +38,80 @@ pub struct Outcome {
 /// See [`Outcome`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fate {
-    /// A task was not launched.
+    /// A task was rejected.
     #[serde(rename = "t")]
     TaskRefused(TaskRefused),
-    /// An operation was not carried out.
+    /// An operation was rejected.
     #[serde(rename = "o")]
     OperationRefused(OperationRefused),
-    /// An operation is finished, and its framework has acknowledged that.
+    /// An operation finished, and its framework acknowledged the update.
     #[serde(rename = "f")]
     OperationFinished(Arc<Followed>),
-    /// An operation will never be done: its agent is gone.
+    /// An operation's agent was removed before confirming it.
     #[serde(rename = "g")]
     OperationGone(Arc<Followed>),
 }
 
 impl Fate {
-    /// One of the offers that it was asked for on; none if it was decided before events said so.
+    /// Returns one of the offers of the ACCEPT call; none for events that predate this field.
     pub(crate) fn offer(&self) -> Option<OfferId> {
         match self {
-            Self::TaskRefused(refused) => refused.offer,
-            Self::OperationRefused(refused) => refused.offer,
-            Self::OperationFinished(followed) | Self::OperationGone(followed) => followed.offer,
+            Self::TaskRefused(rejected) => rejected.offer,
+            Self::OperationRefused(rejected) => rejected.offer,
+            Self::OperationFinished(tracked) | Self::OperationGone(tracked) => tracked.offer,
         }
     }
 
-    /// What is said of it, which nobody has to acknowledge.
+    /// Returns the update for this outcome, which needs no acknowledgement.
     pub(crate) fn message(&self) -> FrameworkMessage {
         match self {
-            Self::TaskRefused(refused) => refused.message(),
-            Self::OperationRefused(refused) => refused.message(),
-            Self::OperationFinished(followed) => {
-                let mut update = followed.status();
+            Self::TaskRefused(rejected) => rejected.message(),
+            Self::OperationRefused(rejected) => rejected.message(),
+            Self::OperationFinished(tracked) => {
+                let mut update = tracked.status();
                 update.update = None;
                 FrameworkMessage::OperationUpdated(update)
             }
-            Self::OperationGone(followed) => FrameworkMessage::OperationUpdated(followed.gone()),
+            Self::OperationGone(tracked) => FrameworkMessage::OperationUpdated(tracked.gone()),
         }
     }
 }
 
 impl Framework {
-    /// What it may not have read of what nobody acknowledges, oldest first, each if it is the last word on its id.
+    /// Returns the outcomes that the framework may have missed, oldest first, except those superseded by a later use of
+    /// the same id.
     pub(crate) fn unread(&self, state: &State) -> Vec<FrameworkMessage> {
         let mut settled = BTreeSet::new();
         let mut is_settled =
             |key: &OperationKey| !settled.insert(key.clone()) || state.operations.contains_key(key);
-        let is_last_word = |outcome: &&Outcome| match &outcome.what {
-            Fate::TaskRefused(refused) => {
-                let key = TaskKey { framework: self.id, task: refused.task.clone() };
+        let is_latest = |outcome: &&Outcome| match &outcome.what {
+            Fate::TaskRefused(rejected) => {
+                let key = TaskKey { framework: self.id, task: rejected.task.clone() };
                 !state.tasks.contains_key(&key)
             }
-            Fate::OperationRefused(refused) => !is_settled(&refused.key),
-            Fate::OperationGone(followed) => !is_settled(&followed.key),
-            Fate::OperationFinished(followed) => {
-                is_settled(&followed.key);
+            Fate::OperationRefused(rejected) => !is_settled(&rejected.key),
+            Fate::OperationGone(tracked) => !is_settled(&tracked.key),
+            Fate::OperationFinished(tracked) => {
+                is_settled(&tracked.key);
                 false
             }
         };
-        let news = self.unread_outcomes().filter(is_last_word);
-        let mut messages: Vec<_> = news.map(|outcome| outcome.what.message()).collect();
+        let pending = self.unread_outcomes().filter(is_latest);
+        let mut messages: Vec<_> = pending.map(|outcome| outcome.what.message()).collect();
         messages.reverse();
         messages
     }
 
-    /// A task is over, which is the last word on its id: that another of that id was refused before is no news.
-    pub(crate) fn outdate_refusals(&mut self, task: &TaskId) {
-        let is_its = |outcome: &Outcome| matches!(&outcome.what, Fate::TaskRefused(refused) if refused.task == *task);
-        if self.unread_outcomes().any(is_its) {
-            let outdated = self.outcomes.iter_mut().filter(|outcome| is_its(outcome));
+    /// Marks earlier rejections of this task id as superseded, because a task with the id has terminated.
+    pub(crate) fn supersede_rejections(&mut self, task: &TaskId) {
+        let is_rejection = |outcome: &Outcome| matches!(&outcome.what, Fate::TaskRefused(rejected) if rejected.task == *task);
+        if self.unread_outcomes().any(is_rejection) {
+            let outdated = self.outcomes.iter_mut().filter(|outcome| is_rejection(outcome));
             outdated.for_each(|outcome| outcome.next = None);
         }
     }
 
-    /// What became of what it may not have read, latest first.
+    /// Returns the outcomes that the framework may have missed, latest first.
     fn unread_outcomes(&self) -> impl Iterator<Item = &Outcome> {
         let may_be_unread = |outcome: &&Outcome| outcome.next.is_none() || self.is_unread(outcome);
         self.outcomes
@@ -124,7 +125,7 @@ impl Framework {
         self.answered < outcome.next
     }
 
-    /// Keeps one more, and forgets the oldest if there are too many.
+    /// Appends an outcome and drops the oldest beyond the limit.
     fn keep_outcome(&mut self, outcome: Outcome) {
         self.outcomes.push_back(outcome);
         while let Some(oldest) = self.outcomes.front()
@@ -136,8 +137,8 @@ impl Framework {
 }
 
 impl State {
-    /// Keeps what became of something that this framework asked for. Old events do not say on which offer that was, and
-    /// must lead to the states that snapshots have of them.
+    /// Retains an outcome. Old events that name no offer are ignored, so that replaying them reproduces the states in
+    /// old snapshots.
     pub(crate) fn note_outcome(&mut self, framework: FrameworkId, what: Fate) {
         if what.offer().is_none() {
             return;
@@ -148,10 +149,10 @@ impl State {
         }
     }
 
-    /// A framework took or refused an offer, which matters if it may have read something before.
+    /// Records that a framework responded to an offer, which shows that it received earlier outcomes.
     pub(crate) fn note_answer(&mut self, offer: &Offer) {
-        let has_asked = |framework: &Arc<Framework>| !framework.outcomes.is_empty();
-        if self.frameworks.get(&offer.framework).is_some_and(has_asked)
+        let has_outcomes = |framework: &Arc<Framework>| !framework.outcomes.is_empty();
+        if self.frameworks.get(&offer.framework).is_some_and(has_outcomes)
             && let Some(framework) = self.framework_mut(offer.framework)
         {
             framework.answered = framework.answered.max(Some(offer.id));
@@ -167,7 +168,7 @@ mod tests {
     use crate::offer::Operation;
     use crate::testing::{World, command_task};
 
-    /// Events of before outcomes were kept name no offer, and lead to the states that old snapshots have.
+    /// Events that predate outcomes name no offer, and must reproduce the states in old snapshots.
     #[test]
     fn old_events_lead_to_old_states() {
         let mut world = World::new();
@@ -178,8 +179,8 @@ mod tests {
         let mut state = world.state.clone();
         let mut note = |offer: Option<OfferId>, answered: &Offer| {
             let key = OperationKey { framework, operation: "o".into() };
-            let refused = OperationRefused { key, message: "why".into(), offer };
-            state.note_outcome(framework, Fate::OperationRefused(refused));
+            let rejected = OperationRefused { key, message: "why".into(), offer };
+            state.note_outcome(framework, Fate::OperationRefused(rejected));
             state.note_answer(answered);
             state.clone()
         };
@@ -188,12 +189,12 @@ mod tests {
     }
 
     #[test]
-    fn of_who_is_gone_nothing_is_kept() {
+    fn outcomes_are_dropped_with_their_framework() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["a"]);
-        let greedy = command_task("t", AgentId(0), "cpus:99");
-        world.operate(framework, vec![Operation::Launch(vec![greedy])]);
+        let oversized = command_task("t", AgentId(0), "cpus:99");
+        world.operate(framework, vec![Operation::Launch(vec![oversized])]);
         assert_eq!(world.state.frameworks[&framework].outcomes.len(), 1);
         world.must(Teardown { framework });
         assert!(world.state.completed_frameworks[0].framework.outcomes.is_empty());

@@ -11,7 +11,7 @@ use crate::agent::Lingering;
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Directive, Effect, FrameworkMessage, OperatorMessage};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, FrameworkId, Role};
 use crate::rejection::Rejection;
 use crate::resources::Resources;
@@ -22,19 +22,19 @@ use crate::time::Time;
 /// TEARDOWN, by the scheduler or by an operator.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Teardown {
-    /// What ends.
+    /// The framework to remove.
     pub framework: FrameworkId,
 }
 
-/// A framework ended: its tasks are killed, and it may not come back (semantics 77). That they have stopped, each
-/// agent says in its own time ([`super::FrameworkStopped`]).
+/// A framework was removed: its tasks are killed and it cannot resubscribe. Each agent reports later that the
+/// containers have stopped ([`super::FrameworkStopped`]).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameworkRemoved {
-    /// Its number.
+    /// The framework's number.
     #[serde(rename = "i")]
     pub id: FrameworkId,
-    /// Agents on which something of it may run, and that will say when nothing does: until then what it had there
-    /// is in use (gaps 51).
+    /// Agents that may still run its containers and will report when they have stopped. Until then, its resources there
+    /// remain in use.
     #[serde(rename = "l", default, skip_serializing_if = "Vec::is_empty")]
     pub lingers: Vec<AgentId>,
 }
@@ -49,18 +49,18 @@ impl Decide for Teardown {
     }
 }
 
-/// Ends a framework.
+/// Removes a framework.
 pub(crate) fn remove(draft: &mut Draft<'_>, id: FrameworkId) {
     let state = draft.state();
-    let will_tell = |agent: &AgentId| {
+    let reports_stops = |agent: &AgentId| {
         state.agents.get(agent).is_some_and(|agent| agent.description.tells_stops)
     };
-    let lingers = held_by(state, id).into_keys().filter(will_tell).collect();
+    let lingers = held_by(state, id).into_keys().filter(reports_stops).collect();
     draft.record(FrameworkRemoved { id, lingers });
 }
 
-/// What a framework's tasks and executors have, each in its role, on the agents on which any of them may run. What is
-/// on an unreachable agent counts if it did before.
+/// Returns the role and resources of a framework's tasks and executors, by agent. Those on an unreachable agent are
+/// included.
 fn held_by(state: &State, id: FrameworkId) -> BTreeMap<AgentId, Vec<(Role, Resources)>> {
     let is_lost = |agent: &AgentId| state.agents.get(agent).is_none_or(|agent| !agent.counts());
     let tasks = state
@@ -80,14 +80,14 @@ fn held_by(state: &State, id: FrameworkId) -> BTreeMap<AgentId, Vec<(Role, Resou
     held
 }
 
-impl Fold for FrameworkRemoved {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for FrameworkRemoved {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         let Some(framework) = state.frameworks.get(&self.id).cloned() else {
             return;
         };
         state.tell(self.id, FrameworkMessage::Closed, effects);
         for offer in &framework.offers {
-            state.lift(*offer);
+            state.remove_offer(*offer);
         }
         let mut held = held_by(state, self.id);
         let agents = end_all(state, self.id, at, effects);
@@ -105,18 +105,18 @@ impl Fold for FrameworkRemoved {
         }
         let operations: Vec<_> = state.operations_of(self.id).map(|it| it.key.clone()).collect();
         for key in operations {
-            state.unfollow(&key);
+            state.untrack_operation(&key);
         }
         state.book.filters.clear_framework(self.id, None);
-        state.drop_inverse(self.id, true);
+        state.remove_inverse_offers(self.id, true);
         state.book.retain_roles(self.id, &[]);
-        state.forget_deadline(self.id);
+        state.remove_deadline(self.id);
         complete(state, self.id, at, effects);
     }
 }
 
-/// Ends every task and executor of a framework in the books, and says on which agents there were any. Operators hear of
-/// it; no update is sent, for nobody listens.
+/// Terminates all tasks and executors of a framework, and returns their agents. Operators are notified, but no status
+/// update is sent, because the framework is gone.
 fn end_all(
     state: &mut State,
     framework: FrameworkId,
@@ -154,7 +154,7 @@ fn complete(state: &mut State, id: FrameworkId, at: Time, effects: &mut Vec<Effe
         return;
     };
     if !framework.outcomes.is_empty() {
-        // nobody can ask any more
+        // A removed framework cannot retry calls.
         Arc::make_mut(&mut framework).outcomes = Vector::new();
     }
     effects.push(Effect::Operators(OperatorMessage::FrameworkRemoved(framework.clone())));
@@ -170,9 +170,8 @@ mod tests {
     use super::*;
     use crate::testing::World;
 
-    /// semantics 77
     #[test]
-    fn tasks_are_killed_in_the_books_and_agents_are_told() {
+    fn teardown_kills_tasks_and_notifies_agents() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         let id = world.framework(&["*"]);
@@ -192,7 +191,7 @@ mod tests {
         });
         assert!(to_it.eq([&FrameworkMessage::Closed]), "no update reaches it: {sent:?}");
         let removed = |effect: &Effect| matches!(effect, Effect::Operators(OperatorMessage::FrameworkRemoved(it)) if it.id == id);
-        let removed = sent.iter().position(removed).expect("operators hear of it");
+        let removed = sent.iter().position(removed).expect("operators are notified");
         let killed = |effect: &Effect| match effect {
             Effect::Operators(OperatorMessage::TaskUpdated(task, _)) => {
                 task.state == TaskState::Killed
@@ -202,8 +201,8 @@ mod tests {
         let killed = sent.iter().position(killed).expect("and of its tasks");
         assert!(killed < removed, "{sent:?}");
 
-        let over = world.state.completed_frameworks.back().expect("it is remembered");
-        let task = over.framework.completed.back().expect("its task, too");
+        let completed = world.state.completed_frameworks.back().expect("a completed framework");
+        let task = completed.framework.completed.back().expect("its task, too");
         let last = task.statuses.last().expect("a status");
         let found = (task.state, last.state, last.reason);
         let expected = (TaskState::Killed, TaskState::Killed, Some(Reason::FRAMEWORK_REMOVED));

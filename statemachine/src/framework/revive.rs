@@ -6,7 +6,7 @@ use super::suppress::subscribed;
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{FrameworkId, Role};
 use crate::rejection::Rejection;
 use crate::state::State;
@@ -15,19 +15,19 @@ use crate::time::Time;
 /// REVIVE.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Revive {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
-    /// For which roles; empty for all (semantics 109).
+    /// The roles to revive; empty for all.
     pub roles: Vec<Role>,
 }
 
-/// These roles of a framework get offers again, and its refusals for them are forgotten.
+/// A framework revived offers for these roles, which clears their filters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolesRevived {
-    /// Who.
+    /// The framework.
     #[serde(rename = "i")]
     pub framework: FrameworkId,
-    /// Which.
+    /// The revived roles.
     #[serde(rename = "r")]
     pub roles: Vec<Role>,
 }
@@ -42,12 +42,12 @@ impl Decide for Revive {
     }
 }
 
-impl Fold for RolesRevived {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for RolesRevived {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         for role in &self.roles {
             state.book.filters.clear_framework(self.framework, Some(role));
         }
-        state.unfilter_inverse(self.framework);
+        state.clear_inverse_filters(self.framework);
         state.alter_framework(self.framework, |framework| {
             for role in &self.roles {
                 framework.suppressed.remove(role);

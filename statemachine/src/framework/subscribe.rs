@@ -6,13 +6,13 @@ use imbl::{OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 
 use super::{Description, Framework, FrameworkCounts};
-use crate::allocator::could_have;
+use crate::allocator::is_eligible_for;
 use crate::command::Decide;
 use crate::connection::Connection;
 use crate::context::Context;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Effect, FrameworkMessage, OperatorMessage};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{FrameworkId, OfferId, Role, Session};
 use crate::offer::OfferConstraints;
 use crate::outstanding;
@@ -20,69 +20,69 @@ use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// How many roles a framework may have. Mesos knows no limit.
+/// The maximum number of roles per framework. Mesos has no limit.
 pub const ROLES_MAX: usize = 1000;
-/// How long a role's name may be. Mesos knows no limit.
+/// The maximum length of a role name. Mesos has no limit.
 pub const ROLE_BYTES_MAX: usize = 255;
 
-/// SUBSCRIBE, its shape checked.
+/// SUBSCRIBE, after syntactic validation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Subscribe {
-    /// The id that the framework brings; none for a new one.
+    /// The framework's id; none for a new framework.
     pub wire_id: Option<Arc<str>>,
-    /// What it says of itself.
+    /// The framework's description.
     pub description: Description,
-    /// Roles that want no offers yet; a subset of its roles.
+    /// The initially suppressed roles, a subset of its roles.
     pub suppressed: Vec<Role>,
-    /// What it wants of the agents that it is offered; for some of its roles.
+    /// Offer constraints for some of its roles.
     pub constraints: OfferConstraints,
-    /// The stream it came over.
+    /// The session that carried the call.
     pub session: Session,
 }
 
 /// A framework subscribed for the first time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameworkSubscribed {
-    /// Its number.
+    /// The framework's number.
     #[serde(rename = "i")]
     pub id: FrameworkId,
-    /// Its id on the wire.
+    /// The framework's wire id.
     #[serde(rename = "w")]
     pub wire_id: Arc<str>,
-    /// What it says of itself.
+    /// The framework's description.
     #[serde(rename = "d")]
     pub description: Arc<Description>,
-    /// Roles that want no offers yet.
+    /// The initially suppressed roles.
     #[serde(rename = "s", default, skip_serializing_if = "Vec::is_empty")]
     pub suppressed: Vec<Role>,
-    /// What it wants of the agents that it is offered (semantics 62).
+    /// The offer constraints.
     #[serde(rename = "q", default, skip_serializing_if = "OfferConstraints::is_empty")]
     pub constraints: OfferConstraints,
-    /// Its stream.
+    /// The framework's session.
     #[serde(rename = "c")]
     pub session: Session,
 }
 
-/// A framework subscribed again, over a new stream.
+/// A framework resubscribed on a new session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameworkResubscribed {
-    /// Its number.
+    /// The framework's number.
     #[serde(rename = "i")]
     pub id: FrameworkId,
-    /// What it says of itself now.
+    /// The framework's current description.
     #[serde(rename = "d")]
     pub description: Arc<Description>,
-    /// Roles that want no offers: exactly these from now on (semantics 62).
+    /// The suppressed roles, which replace the previous set.
     #[serde(rename = "s", default, skip_serializing_if = "Vec::is_empty")]
     pub suppressed: Vec<Role>,
-    /// What it wants of the agents that it is offered (semantics 62).
+    /// The offer constraints, which replace the previous ones.
     #[serde(rename = "q", default, skip_serializing_if = "OfferConstraints::is_empty")]
     pub constraints: OfferConstraints,
-    /// Its new stream.
+    /// The new session.
     #[serde(rename = "c")]
     pub session: Session,
-    /// Offers that end: all of them when another scheduler took over (semantics 60). Otherwise offers made
-    /// before a change of leader stand, but for those that could not be made to it as it is now.
+    /// The offers that are removed: all of them if another scheduler took over. Otherwise, offers from before a leader
+    /// change remain valid unless the framework is no longer eligible for them.
     #[serde(rename = "o", default, skip_serializing_if = "Vec::is_empty")]
     pub discarded: Vec<OfferId>,
 }
@@ -99,12 +99,12 @@ impl Decide for Subscribe {
     }
 }
 
-/// What the cluster refuses whatever the framework was before.
+/// Rejects a description that the master's flags or limits do not allow.
 pub(super) fn check_description(
     description: &Description,
     context: &Context,
 ) -> Result<(), Rejection> {
-    // who names no user runs as the agent does
+    // An empty user means the agent's own user.
     if matches!(&*description.user, "root" | "") && !context.settings.root_submissions {
         return Err(Rejection::FrameworkInvalid(
             "frameworks with user 'root' are not allowed to subscribe (--root_submissions=false)"
@@ -121,21 +121,21 @@ pub(super) fn check_description(
     }
 }
 
-/// Refuses roles without end: each is kept, shown and sorted with all its ancestors.
+/// Rejects too many or too long roles, because each is stored, displayed and sorted with all its ancestors.
 fn check_roles(roles: &[Role]) -> Result<(), Rejection> {
-    let fault = if roles.len() > ROLES_MAX {
+    let reason = if roles.len() > ROLES_MAX {
         format!("a framework may have at most {ROLES_MAX} roles, not {}", roles.len())
     } else if roles.iter().any(|role| role.len() > ROLE_BYTES_MAX) {
         format!("a role name may be at most {ROLE_BYTES_MAX} bytes long")
     } else {
         return Ok(());
     };
-    Err(Rejection::FrameworkInvalid(fault.into()))
+    Err(Rejection::FrameworkInvalid(reason.into()))
 }
 
 impl Subscribe {
     fn subscribe(&self, draft: &mut Draft<'_>) -> Reply {
-        let (id, wire_id) = fresh(draft.state(), self.wire_id.as_ref());
+        let (id, wire_id) = next_id(draft.state(), self.wire_id.as_ref());
         draft.record(FrameworkSubscribed {
             id,
             wire_id: wire_id.clone(),
@@ -152,15 +152,16 @@ impl Subscribe {
         let Some(framework) = state.frameworks.get(&id) else {
             return Err(Rejection::FrameworkRemoved);
         };
-        // one that had none may prove to be somebody: else nobody's frameworks would survive that it is asked for
+        // A framework without a principal may authenticate as one. Otherwise, enabling authentication would lock it
+        // out.
         let (before, after) = (&framework.description.principal, &self.description.principal);
-        let is_proven = after.is_some() && draft.context().principal == *after;
-        if before != after && !(before.is_none() && is_proven) {
+        let is_authenticated = after.is_some() && draft.context().principal == *after;
+        if before != after && !(before.is_none() && is_authenticated) {
             return Err(Rejection::FrameworkInvalid(
                 "Changing framework's principal is not allowed.".into(),
             ));
         }
-        // user and checkpoint never change over SUBSCRIBE (semantics 61)
+        // SUBSCRIBE never changes the user or the checkpoint flag.
         let description = Arc::new(Description {
             user: framework.description.user.clone(),
             checkpoint: framework.description.checkpoint,
@@ -175,7 +176,8 @@ impl Subscribe {
         };
         let stays = |offer: &OfferId| {
             let offer = state.offers.get(offer);
-            !taken_over && offer.is_some_and(|it| could_have((state, draft.context()), &now, it))
+            !taken_over
+                && offer.is_some_and(|it| is_eligible_for((state, draft.context()), &now, it))
         };
         let discarded = framework.offers.iter().filter(|offer| !stays(offer)).copied().collect();
         let wire_id = framework.wire_id.clone();
@@ -191,11 +193,11 @@ impl Subscribe {
     }
 }
 
-/// The next number and, unless the client brings one, the wire id made from it (semantics 57). An
-/// id that a client has brought along already is passed over.
-fn fresh(state: &State, brought: Option<&Arc<str>>) -> (FrameworkId, Arc<str>) {
+/// Returns the next framework number with the client's wire id, or with one derived from the number. Ids that clients
+/// have already used are skipped.
+fn next_id(state: &State, requested: Option<&Arc<str>>) -> (FrameworkId, Arc<str>) {
     let mut number = state.cluster.frameworks;
-    if let Some(wire_id) = brought {
+    if let Some(wire_id) = requested {
         return (FrameworkId(number), wire_id.clone());
     }
     loop {
@@ -207,8 +209,8 @@ fn fresh(state: &State, brought: Option<&Arc<str>>) -> (FrameworkId, Arc<str>) {
     }
 }
 
-impl Fold for FrameworkSubscribed {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for FrameworkSubscribed {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         state.cluster.frameworks = state.cluster.frameworks.max(self.id.0 + 1);
         state.framework_ids.insert(self.wire_id.clone(), self.id);
         let framework = Framework {
@@ -233,8 +235,8 @@ impl Fold for FrameworkSubscribed {
     }
 }
 
-impl Fold for FrameworkResubscribed {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for FrameworkResubscribed {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         let failed_over = FrameworkMessage::Failure("Framework failed over".into());
         state.tell(self.id, failed_over, effects);
         let since = state.frameworks.get(&self.id).map(|it| it.subscribed_at());
@@ -242,7 +244,7 @@ impl Fold for FrameworkResubscribed {
         state.connect_framework(self.id, Connection::Connected(self.session));
         for offer in &self.discarded {
             if taken_over {
-                state.lift(*offer);
+                state.remove_offer(*offer);
             } else {
                 state.rescind(*offer, effects);
             }
@@ -250,8 +252,8 @@ impl Fold for FrameworkResubscribed {
         if let Some(framework) = state.framework_mut(self.id) {
             framework.reregistered_at = Some(at);
         }
-        let wishes = (&*self.suppressed, &self.constraints);
-        state.redescribe(self.id, &self.description, wishes, effects);
+        let offer_settings = (&*self.suppressed, &self.constraints);
+        state.update_description(self.id, &self.description, offer_settings, effects);
         effects.push(Effect::Operators(OperatorMessage::FrameworkUpdated(self.id)));
         outstanding::for_framework(state, self.id, since, effects);
         if let Some(framework) = state.framework_mut(self.id) {
@@ -271,7 +273,6 @@ mod tests {
         Framework::clone(&world.state.frameworks[&id])
     }
 
-    /// semantics 57
     #[test]
     fn new_frameworks_are_numbered_and_named_after_the_cluster() {
         let mut world = World::new();
@@ -285,16 +286,15 @@ mod tests {
         assert_eq!(world.sent(), added);
     }
 
-    /// semantics 58
     #[test]
-    fn any_id_is_believed_and_never_handed_out_again() {
+    fn a_client_chosen_id_is_accepted_and_never_assigned_again() {
         let mut world = World::new();
-        let brought = world.subscription(Some("c-0001"), &["*"]);
-        let brought = world.subscribe(brought);
-        assert_eq!(&*framework(&world, brought).wire_id, "c-0001");
+        let requested = world.subscription(Some("c-0001"), &["*"]);
+        let requested = world.subscribe(requested);
+        assert_eq!(&*framework(&world, requested).wire_id, "c-0001");
         let made = world.framework(&["*"]);
         assert_eq!(&*framework(&world, made).wire_id, "c-0002");
-        assert_ne!(brought, made);
+        assert_ne!(requested, made);
     }
 
     #[test]
@@ -317,7 +317,6 @@ mod tests {
         assert_eq!(world.state.offers.len(), 1, "a deep tree is walked");
     }
 
-    /// semantics 60
     #[test]
     fn the_newest_stream_wins() {
         let mut world = World::new();
@@ -334,15 +333,14 @@ mod tests {
             session: old,
             message: FrameworkMessage::Failure("Framework failed over".into()),
         };
-        // semantics 74: whoever shows frameworks knows that it is connected
+        // Operator streams learn that the framework is connected.
         let updated = Effect::Operators(OperatorMessage::FrameworkUpdated(id));
         assert_eq!(world.sent(), [failed_over, updated], "offers are not rescinded");
         assert!(world.state.offers.is_empty(), "but they are gone");
     }
 
-    /// semantics 62, 176
     #[test]
-    fn offers_outlive_a_leader_if_they_could_be_made_anew() {
+    fn offers_survive_a_failover_if_the_framework_is_still_eligible() {
         let check = |change: fn(&mut Subscribe), stays: bool| {
             let mut world = World::new();
             let mut hello = world.hello(None, "cpus:4;mem:4096");
@@ -376,9 +374,8 @@ mod tests {
         check(nowhere, false);
     }
 
-    /// semantics 61, 62
     #[test]
-    fn user_and_checkpoint_stay_and_the_rest_changes() {
+    fn resubscription_updates_everything_but_user_and_checkpoint() {
         let mut world = World::new();
         let id = world.framework(&["a", "b"]);
         let mut again = world.subscription(Some("c-0000"), &["b"]);
@@ -394,24 +391,22 @@ mod tests {
         assert!(!framework.wants(&"b".into()));
     }
 
-    /// semantics 61
     #[test]
     fn the_principal_may_not_change() {
         let mut world = World::new();
         world.framework(&["*"]);
         let mut again = world.subscription(Some("c-0000"), &["*"]);
         again.description.principal = Some("other".into());
-        let refused = world.ask(again.clone()).expect_err("refused");
-        assert_eq!(refused.to_string(), "Changing framework's principal is not allowed.");
+        let rejected = world.ask(again.clone()).expect_err("rejected");
+        assert_eq!(rejected.to_string(), "Changing framework's principal is not allowed.");
         world.principal = Some("other".into());
         again.session = world.session();
         world.must(again.clone());
         world.principal = None;
         again.description.principal = None;
-        world.ask(again).expect_err("it is somebody now");
+        world.ask(again).expect_err("the framework now has a principal");
     }
 
-    /// semantics 66
     #[test]
     fn without_roles_there_are_no_offers() {
         let mut world = World::new();
@@ -422,7 +417,6 @@ mod tests {
         assert!(world.state.offers.is_empty());
     }
 
-    /// semantics 57
     #[test]
     fn agents_are_named_after_the_cluster_and_so_are_offers() {
         let mut world = World::new();
@@ -435,21 +429,19 @@ mod tests {
         assert_eq!(offers, ["c-O0", "c-O1"]);
     }
 
-    /// semantics 64
     #[test]
-    fn root_is_refused_where_the_flag_says_so() {
+    fn root_is_rejected_without_root_submissions() {
         let mut world = World::new();
         world.settings.root_submissions = false;
         let mut subscribe = world.subscription(None, &["*"]);
         subscribe.description.user = "root".into();
-        world.ask(subscribe.clone()).expect_err("refused");
+        world.ask(subscribe.clone()).expect_err("rejected");
         world.settings.root_submissions = true;
         world.must(subscribe);
     }
 
-    /// semantics 59, 249; gaps 7
     #[test]
-    fn a_removed_framework_stays_removed_whoever_leads() {
+    fn a_removed_framework_stays_removed_after_a_failover() {
         let mut world = World::new();
         let id = world.framework(&["*"]);
         world.must(crate::framework::Teardown { framework: id });

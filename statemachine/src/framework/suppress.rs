@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{FrameworkId, Role};
 use crate::rejection::Rejection;
 use crate::state::State;
@@ -14,19 +14,19 @@ use crate::time::Time;
 /// SUPPRESS.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Suppress {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
-    /// For which roles; empty for all (semantics 110).
+    /// The roles to suppress; empty for all.
     pub roles: Vec<Role>,
 }
 
-/// These roles of a framework get no offers from now on. Filters stay.
+/// A framework suppressed offers for these roles. Its filters are unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolesSuppressed {
-    /// Who.
+    /// The framework.
     #[serde(rename = "i")]
     pub framework: FrameworkId,
-    /// Which.
+    /// The suppressed roles.
     #[serde(rename = "r")]
     pub roles: Vec<Role>,
 }
@@ -41,8 +41,8 @@ impl Decide for Suppress {
     }
 }
 
-/// The roles that a SUPPRESS or REVIVE is about: the named ones, or all. None at all if one of
-/// those named is not among the framework's (semantics 111: the whole call means nothing then).
+/// Returns the roles that a SUPPRESS or REVIVE applies to: the named roles, or all. As in Mesos, the whole call is
+/// ignored if it names a role that the framework is not subscribed to.
 pub(super) fn subscribed(
     state: &State,
     framework: FrameworkId,
@@ -57,8 +57,8 @@ pub(super) fn subscribed(
     Ok(if known { named.to_vec() } else { Vec::new() })
 }
 
-impl Fold for RolesSuppressed {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for RolesSuppressed {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         let roles = self.roles.iter().cloned();
         state.alter_framework(self.framework, |framework| framework.suppressed.extend(roles));
     }
@@ -70,27 +70,25 @@ mod tests {
     use crate::framework::Revive;
     use crate::testing::World;
 
-    fn check(named: &[&str], want: &[&str]) {
+    fn check(named: &[&str], expected: &[&str]) {
         let mut world = World::new();
         let framework = world.framework(&["a", "b"]);
         let roles = named.iter().map(|role| Role::from(*role)).collect();
         world.must(Suppress { framework, roles });
         let suppressed = &world.state.frameworks[&framework].suppressed;
-        assert!(suppressed.iter().map(|role| &**role).eq(want.iter().copied()), "{named:?}");
+        assert!(suppressed.iter().map(|role| &**role).eq(expected.iter().copied()), "{named:?}");
         world.must(Revive { framework, roles: Vec::new() });
         assert!(world.state.frameworks[&framework].suppressed.is_empty());
     }
 
-    /// semantics 109, 110
     #[test]
     fn named_roles_are_suppressed_or_all() {
         check(&["a"], &["a"]);
         check(&[], &["a", "b"]);
     }
 
-    /// semantics 111
     #[test]
-    fn one_foreign_role_makes_the_call_mean_nothing() {
+    fn a_call_with_an_unsubscribed_role_is_ignored() {
         for named in [["a", "c"], ["a", "not//valid"]] {
             check(&named, &[]);
             let mut world = World::new();
@@ -101,9 +99,8 @@ mod tests {
         }
     }
 
-    /// semantics 112; gaps 11
     #[test]
-    fn suppression_outlives_streams_and_leaders_and_not_the_next_subscription() {
+    fn suppression_lasts_until_the_next_subscription() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["a", "b"]);

@@ -9,42 +9,42 @@ use super::subscribe::check_description;
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Effect, OperatorMessage};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{FrameworkId, OfferId, Role};
 use crate::offer::OfferConstraints;
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// `UPDATE_FRAMEWORK`, its shape checked (semantics 61, 73, 74).
+/// `UPDATE_FRAMEWORK`, after syntactic validation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Update {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
-    /// What it says of itself from now on.
+    /// The new description.
     pub description: Description,
-    /// Roles that want no offers from now on; a subset of its roles.
+    /// The new suppressed roles, a subset of its roles.
     pub suppressed: Vec<Role>,
-    /// What it wants of the agents that it is offered from now on; for some of its roles.
+    /// The new offer constraints, for some of its roles.
     pub constraints: OfferConstraints,
 }
 
-/// A framework changed what it says of itself.
+/// A framework updated its `FrameworkInfo`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameworkUpdated {
-    /// Who.
+    /// The framework's number.
     #[serde(rename = "i")]
     pub id: FrameworkId,
-    /// What it says of itself now.
+    /// The new description.
     #[serde(rename = "d")]
     pub description: Arc<Description>,
-    /// Roles that want no offers: exactly these from now on.
+    /// The suppressed roles, which replace the previous set.
     #[serde(rename = "s", default, skip_serializing_if = "Vec::is_empty")]
     pub suppressed: Vec<Role>,
-    /// What it wants of the agents that it is offered: exactly this from now on.
+    /// The offer constraints, which replace the previous ones.
     #[serde(rename = "q", default, skip_serializing_if = "OfferConstraints::is_empty")]
     pub constraints: OfferConstraints,
-    /// Offers for roles that it left (semantics 63).
+    /// Offers for roles that the framework left.
     #[serde(rename = "o", default, skip_serializing_if = "Vec::is_empty")]
     pub rescinded: Vec<OfferId>,
 }
@@ -79,9 +79,9 @@ impl Decide for Update {
     }
 }
 
-/// What may not change while the framework lives (semantics 61).
+/// Rejects a change of the principal, user or checkpoint flag.
 fn check_unchanged(before: &Description, after: &Description) -> Result<(), Rejection> {
-    let fault = if before.principal != after.principal {
+    let reason = if before.principal != after.principal {
         "Changing framework's principal is not allowed.".to_owned()
     } else if before.user != after.user {
         unsupported("user", &before.user, &after.user)
@@ -90,7 +90,7 @@ fn check_unchanged(before: &Description, after: &Description) -> Result<(), Reje
     } else {
         return Ok(());
     };
-    Err(Rejection::FrameworkInvalid(format!("FrameworkInfo update is not valid: {fault}").into()))
+    Err(Rejection::FrameworkInvalid(format!("FrameworkInfo update is not valid: {reason}").into()))
 }
 
 fn unsupported(
@@ -101,13 +101,13 @@ fn unsupported(
     format!("'FrameworkInfo.{field}' cannot be updated from '{before}' to '{after}'")
 }
 
-impl Fold for FrameworkUpdated {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for FrameworkUpdated {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         for offer in &self.rescinded {
             state.rescind(*offer, effects);
         }
-        let wishes = (&*self.suppressed, &self.constraints);
-        if state.redescribe(self.id, &self.description, wishes, effects) {
+        let offer_settings = (&*self.suppressed, &self.constraints);
+        if state.update_description(self.id, &self.description, offer_settings, effects) {
             effects.push(Effect::Operators(OperatorMessage::FrameworkUpdated(self.id)));
         }
     }
@@ -132,7 +132,6 @@ mod tests {
         *effect == Effect::Operators(OperatorMessage::FrameworkUpdated(id))
     }
 
-    /// semantics 63
     #[test]
     fn offers_of_roles_that_were_left_are_rescinded() {
         let mut world = World::new();
@@ -148,9 +147,8 @@ mod tests {
         assert_eq!(&*world.state.offers[&offer].role, "b");
     }
 
-    /// semantics 63
     #[test]
-    fn tasks_of_roles_that_were_left_go_on_and_count_there() {
+    fn tasks_of_a_dropped_role_keep_running_and_count_toward_it() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["a"]);
@@ -164,13 +162,12 @@ mod tests {
             held.share_of(&world.state.book.total)
         };
         assert!((share(&world) - 0.25).abs() < 1e-9, "{}", share(&world));
-        world.update(framework, "t", crate::TaskState::Finished, 1).expect("taken");
+        world.update(framework, "t", crate::TaskState::Finished, 1).expect("accepted");
         assert!(share(&world) < 1e-9, "{}", share(&world));
     }
 
-    /// semantics 74
     #[test]
-    fn agents_and_operators_hear_of_a_changed_description_only() {
+    fn agents_and_operators_are_notified_only_of_a_changed_description() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         world.agent("cpus:4;mem:4096");
@@ -198,16 +195,15 @@ mod tests {
         assert_eq!(directed, [agent]);
     }
 
-    /// semantics 61
     #[test]
-    fn some_things_never_change() {
-        let check = |change: fn(&mut Description), words: &str| {
+    fn principal_user_and_checkpoint_are_immutable() {
+        let check = |change: fn(&mut Description), message: &str| {
             let mut world = World::new();
             let framework = world.framework(&["a"]);
             let mut update = update(&world, framework, &["a"]);
             change(&mut update.description);
-            let refused = world.ask(update).expect_err("refused").to_string();
-            assert!(refused.contains(words), "{refused}");
+            let rejected = world.ask(update).expect_err("rejected").to_string();
+            assert!(rejected.contains(message), "{rejected}");
         };
         check(|it| it.principal = Some("p".into()), "principal is not allowed");
         check(|it| it.user = "other".into(), "'FrameworkInfo.user' cannot be updated");

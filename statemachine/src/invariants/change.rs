@@ -10,7 +10,7 @@ use crate::offer::Offer;
 use crate::state::State;
 use crate::task::Task;
 
-/// What most invariants speak of is found once for all of them.
+/// The differences that most invariants need, computed once.
 pub(super) struct Change<'a> {
     pub(super) before: &'a State,
     pub(super) after: &'a State,
@@ -32,12 +32,12 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Agents that changed and are there.
+    /// Returns the added and modified agents.
     pub(super) fn agents_after(&self) -> impl Iterator<Item = &'a Agent> {
         self.agents.iter().filter_map(|it| it.after).map(|agent| &**agent)
     }
 
-    /// Frameworks that are there no more.
+    /// Returns the removed frameworks.
     pub(super) fn frameworks_gone(&self) -> impl Iterator<Item = FrameworkId> {
         self.frameworks.iter().filter(|it| it.after.is_none()).map(|it| *it.key)
     }

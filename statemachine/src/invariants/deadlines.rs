@@ -20,7 +20,7 @@ const NAME: &str = "deadlines";
 
 type Entry = (Time, Deadline);
 
-/// How often each is missing in the index; less than never if it is stale.
+/// How many times each entry is missing from the index; negative for a stale entry.
 #[derive(Default)]
 struct Missing(BTreeMap<Entry, i32>);
 

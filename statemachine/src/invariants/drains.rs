@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::change::Change;
-use super::{Violation, demand};
+use super::{Violation, ensure};
 use crate::changes::{changes, moved};
 use crate::id::AgentId;
 use crate::state::State;
@@ -25,18 +25,18 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
 fn check_agent(state: &State, id: AgentId, violations: &mut Vec<Violation>) {
     let agent = state.agents.get(&id);
     let emptied = agent.is_some_and(|agent| agent.is_emptied());
-    demand(violations, NAME, emptied == state.emptied.contains(&id), || {
+    ensure(violations, NAME, emptied == state.emptied.contains(&id), || {
         format!("agent {id} is empty: {emptied}, but the index disagrees")
     });
     let Some(agent) = agent else { return };
-    demand(violations, NAME, agent.drain.is_none() || agent.deactivated, || {
+    ensure(violations, NAME, agent.drain.is_none() || agent.deactivated, || {
         format!("agent {id} is draining but not deactivated")
     });
     let is_drained = agent.drain.as_ref().is_some_and(|drain| !drain.runs());
-    demand(violations, NAME, !is_drained || agent.tasks.is_empty(), || {
+    ensure(violations, NAME, !is_drained || agent.tasks.is_empty(), || {
         format!("agent {id} is drained and has tasks {:?}", agent.tasks)
     });
-    demand(violations, NAME, !state.gone_agents.contains_key(&id), || {
+    ensure(violations, NAME, !state.gone_agents.contains_key(&id), || {
         format!("agent {id} is gone and registered")
     });
 }

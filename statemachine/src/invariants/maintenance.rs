@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::change::Change;
-use super::{Violation, demand};
+use super::{Violation, ensure};
 use crate::state::State;
 
 const NAME: &str = "maintenance";
@@ -19,13 +19,13 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
         for agent in change.agents_after() {
             let concerned = maintenance.machines.contains_key(&agent.machine());
             let counted = maintenance.agents.contains(&agent.id);
-            demand(&mut violations, NAME, concerned == counted, || {
+            ensure(&mut violations, NAME, concerned == counted, || {
                 format!("agent {} is on a scheduled machine: {concerned}, not {counted}", agent.id)
             });
         }
     }
     for id in change.agents.iter().filter(|it| it.after.is_none()).map(|it| it.key) {
-        demand(&mut violations, NAME, !maintenance.agents.contains(id), || {
+        ensure(&mut violations, NAME, !maintenance.agents.contains(id), || {
             format!("agent {id} does not exist, but is listed on a scheduled machine")
         });
     }
@@ -38,28 +38,28 @@ fn check_all(state: &State) -> Vec<Violation> {
     let named: BTreeSet<_> =
         maintenance.windows.iter().flat_map(|window| &window.machines).collect();
     let kept: BTreeSet<_> = maintenance.machines.keys().collect();
-    demand(&mut violations, NAME, named == kept, || {
+    ensure(&mut violations, NAME, named == kept, || {
         format!("the schedule names {named:?}, but machines are {kept:?}")
     });
     let concerned = state.agents.values().filter(|agent| kept.contains(&agent.machine()));
     let concerned: BTreeSet<_> = concerned.map(|agent| agent.id).collect();
     let counted: BTreeSet<_> = maintenance.agents.iter().copied().collect();
-    demand(&mut violations, NAME, concerned == counted, || {
+    ensure(&mut violations, NAME, concerned == counted, || {
         format!("agents {concerned:?} are on scheduled machines, not {counted:?}")
     });
     for (key, inverse) in &maintenance.inverse {
         let known = counted.contains(&key.0) && state.frameworks.contains_key(&key.1);
-        demand(&mut violations, NAME, known, || {
+        ensure(&mut violations, NAME, known, || {
             format!("framework {} has an unexpected inverse offer for agent {}", key.1, key.0)
         });
         let filed = inverse.offer.is_none_or(|offer| maintenance.offers.get(&offer) == Some(key));
-        demand(&mut violations, NAME, filed, || {
+        ensure(&mut violations, NAME, filed, || {
             format!("an inverse offer to framework {} about agent {} is not indexed", key.1, key.0)
         });
     }
     let outstanding =
         maintenance.inverse.values().filter(|inverse| inverse.offer.is_some()).count();
-    demand(&mut violations, NAME, outstanding == maintenance.offers.len(), || {
+    ensure(&mut violations, NAME, outstanding == maintenance.offers.len(), || {
         format!(
             "{outstanding} inverse offers are outstanding, but {} are indexed",
             maintenance.offers.len()

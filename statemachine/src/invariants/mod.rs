@@ -20,12 +20,12 @@ use std::fmt;
 use self::change::Change;
 use crate::state::State;
 
-/// A broken invariant: a fault of this crate or a journal that was tampered with.
+/// A violated invariant, caused by a bug in this crate or by a modified journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which invariant.
+    /// The invariant's name.
     pub invariant: &'static str,
-    /// What breaks it, with the ids concerned.
+    /// A description with the ids involved.
     pub text: String,
 }
 
@@ -35,12 +35,13 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Everything that is broken in `state`; empty when all is well.
+/// Returns all violations in `state`.
 pub fn check(state: &State) -> Vec<Violation> {
     check_change(&State::default(), state)
 }
 
-/// What a change has broken in a state in which nothing was. Takes as long as much has changed.
+/// Returns the violations that a change introduced into a valid state. The cost is proportional to the size of the
+/// change.
 pub fn check_change(before: &State, after: &State) -> Vec<Violation> {
     let change = Change::new(before, after);
     [
@@ -56,8 +57,8 @@ pub fn check_change(before: &State, after: &State) -> Vec<Violation> {
     .concat()
 }
 
-/// A violation when `holds` is false.
-fn demand(
+/// Adds a violation if `holds` is false.
+fn ensure(
     violations: &mut Vec<Violation>,
     invariant: &'static str,
     holds: bool,

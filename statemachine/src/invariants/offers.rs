@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use imbl::OrdSet;
 
 use super::change::Change;
-use super::{Violation, demand};
+use super::{Violation, ensure};
 use crate::changes::moved;
 use crate::id::OfferId;
 use crate::state::State;
@@ -18,7 +18,7 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
     let mut listed =
         |before: Option<&OrdSet<OfferId>>, after: Option<&OrdSet<OfferId>>, active: bool| {
             ids.extend(moved(before, after));
-            // who stops to be active has to let go of them
+            // An inactive framework or agent must have no offers.
             ids.extend(after.filter(|_| !active).into_iter().flatten());
         };
     for it in &change.frameworks {
@@ -31,7 +31,7 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
     }
     let mut violations = Vec::new();
     let (numbered, before) = (state.cluster.offers, change.before.cluster.offers);
-    demand(&mut violations, NAME, numbered >= before, || {
+    ensure(&mut violations, NAME, numbered >= before, || {
         format!("the offer counter decreased from {before} to {numbered}")
     });
     for id in ids {
@@ -43,23 +43,23 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
 
 fn check_offer(state: &State, id: OfferId, violations: &mut Vec<Violation>) {
     let Some(offer) = state.offers.get(&id) else { return };
-    demand(violations, NAME, id.0 < state.cluster.offers, || {
+    ensure(violations, NAME, id.0 < state.cluster.offers, || {
         format!("offer {id} has a number that was never assigned")
     });
-    demand(violations, NAME, !offer.resources.is_empty(), || format!("offer {id} offers nothing"));
+    ensure(violations, NAME, !offer.resources.is_empty(), || format!("offer {id} offers nothing"));
     let framework = state.frameworks.get(&offer.framework);
     let held = framework.is_some_and(|it| it.offers.contains(&id) && it.connection.is_active());
-    demand(violations, NAME, held, || {
+    ensure(violations, NAME, held, || {
         format!("offer {id} is not held by an active framework {}", offer.framework)
     });
     let agent = state.agents.get(&offer.agent);
     let made = agent.is_some_and(|it| it.offers.contains(&id) && it.is_active());
-    demand(violations, NAME, made, || {
+    ensure(violations, NAME, made, || {
         format!("offer {id} does not belong to an active agent {}", offer.agent)
     });
 }
 
-/// Nobody else lists it, and nobody lists what is not there.
+/// Checks that frameworks and agents list only their own existing offers.
 fn check_lists(change: &Change<'_>, violations: &mut Vec<Violation>) {
     let state = change.after;
     let old = || change.offers.iter().filter_map(|it| it.before);
@@ -70,7 +70,7 @@ fn check_lists(change: &Change<'_>, violations: &mut Vec<Violation>) {
     for (framework, id) in by_frameworks.chain(old().map(|offer| (offer.framework, offer.id))) {
         let lists = state.frameworks.get(&framework).is_some_and(|it| it.offers.contains(&id));
         let is_own = state.offers.get(&id).is_some_and(|offer| offer.framework == framework);
-        demand(violations, NAME, !lists || is_own, || {
+        ensure(violations, NAME, !lists || is_own, || {
             format!("framework {framework} lists offer {id}, which it does not hold")
         });
     }
@@ -81,7 +81,7 @@ fn check_lists(change: &Change<'_>, violations: &mut Vec<Violation>) {
     for (agent, id) in by_agents.chain(old().map(|offer| (offer.agent, offer.id))) {
         let lists = state.agents.get(&agent).is_some_and(|it| it.offers.contains(&id));
         let is_own = state.offers.get(&id).is_some_and(|offer| offer.agent == agent);
-        demand(violations, NAME, !lists || is_own, || {
+        ensure(violations, NAME, !lists || is_own, || {
             format!("agent {agent} lists offer {id}, which belongs to another agent")
         });
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::change::Change;
-use super::{Violation, demand};
+use super::{Violation, ensure};
 use crate::changes::{changes, moved};
 use crate::id::{OperationId, OperationKey};
 
@@ -23,7 +23,7 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
         let [old, new] = [it.before, it.after].map(|it| it.map(|agent| &agent.operations));
         for key in moved(old, new) {
             let known = state.operations.contains_key(key);
-            demand(&mut violations, NAME, known || !new.is_some_and(|it| it.contains(key)), || {
+            ensure(&mut violations, NAME, known || !new.is_some_and(|it| it.contains(key)), || {
                 format!("agent {} lists operation {}, which does not exist", it.key, key.operation)
             });
             keys.insert(key);
@@ -39,14 +39,14 @@ fn check_operation(change: &Change<'_>, key: &OperationKey, violations: &mut Vec
     let state = change.after;
     let lists = |agent| state.agents.get(&agent).is_some_and(|it| it.operations.contains(key));
     let name = || format!("operation {} of framework {}", key.operation, key.framework);
-    let Some(followed) = state.operations.get(key) else {
+    let Some(tracked) = state.operations.get(key) else {
         let left = change.before.operations.get(key).is_some_and(|it| lists(it.agent));
-        demand(violations, NAME, !left, || format!("{} is gone, and its agent lists it", name()));
+        ensure(violations, NAME, !left, || format!("{} is gone, and its agent lists it", name()));
         return;
     };
-    let filed = *key == followed.key && state.frameworks.contains_key(&key.framework);
-    demand(violations, NAME, filed, || format!("{} has no framework", name()));
-    demand(violations, NAME, lists(followed.agent) == followed.finished_at.is_none(), || {
-        format!("{} and agent {} disagree on whether it has finished", name(), followed.agent)
+    let filed = *key == tracked.key && state.frameworks.contains_key(&key.framework);
+    ensure(violations, NAME, filed, || format!("{} has no framework", name()));
+    ensure(violations, NAME, lists(tracked.agent) == tracked.finished_at.is_none(), || {
+        format!("{} and agent {} disagree on whether it has finished", name(), tracked.agent)
     });
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::change::Change;
-use super::{Violation, demand};
+use super::{Violation, ensure};
 use crate::changes::{changes, moved};
 use crate::id::{EventNumber, ExecutorKey, TaskKey};
 use crate::state::State;
@@ -14,16 +14,16 @@ const NAME: &str = "tasks";
 pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
     let state = change.after;
     let mut violations = Vec::new();
-    for key in concerned(change) {
+    for key in affected_tasks(change) {
         let Some(task) = state.tasks.get(key) else { continue };
         let name = || format!("task {} of framework {}", key.task, key.framework);
-        demand(&mut violations, NAME, *key == task.key, || {
+        ensure(&mut violations, NAME, *key == task.key, || {
             format!("{} is stored under the wrong key", name())
         });
-        demand(&mut violations, NAME, state.frameworks.contains_key(&key.framework), || {
+        ensure(&mut violations, NAME, state.frameworks.contains_key(&key.framework), || {
             format!("{} has no framework", name())
         });
-        agrees(state, task, &name, &mut violations);
+        check_task(state, task, &name, &mut violations);
     }
     check_lists(change, &mut violations);
     check_launches(change, &mut violations);
@@ -31,8 +31,8 @@ pub(super) fn check(change: &Change<'_>) -> Vec<Violation> {
     violations
 }
 
-/// Tasks that changed, or whose agent or framework did.
-fn concerned<'a>(change: &Change<'a>) -> BTreeSet<&'a TaskKey> {
+/// Returns the tasks that changed, or whose agent or framework changed.
+fn affected_tasks<'a>(change: &Change<'a>) -> BTreeSet<&'a TaskKey> {
     let state = change.after;
     let mut keys: BTreeSet<&TaskKey> = change.tasks.iter().map(|it| it.key).collect();
     for framework in change.frameworks_gone() {
@@ -40,7 +40,7 @@ fn concerned<'a>(change: &Change<'a>) -> BTreeSet<&'a TaskKey> {
     }
     for it in &change.agents {
         keys.extend(moved(it.before.map(|it| &it.tasks), it.after.map(|it| &it.tasks)));
-        // tasks that ended on it before it left may not be acknowledged yet
+        // Terminal tasks from before the agent's removal may still be unacknowledged.
         if it.before.is_none() && it.key.0 < change.before.cluster.agents {
             let on_it = state.tasks.values().filter(|task| task.agent == *it.key);
             keys.extend(on_it.map(|task| &task.key));
@@ -49,7 +49,7 @@ fn concerned<'a>(change: &Change<'a>) -> BTreeSet<&'a TaskKey> {
     keys
 }
 
-/// Agents list their own tasks and nothing else.
+/// Checks that agents list only their own tasks.
 fn check_lists(change: &Change<'_>, violations: &mut Vec<Violation>) {
     let state = change.after;
     let moved = change.agents.iter().flat_map(|it| {
@@ -60,33 +60,33 @@ fn check_lists(change: &Change<'_>, violations: &mut Vec<Violation>) {
     for (agent, key) in moved.chain(old) {
         let lists = state.agents.get(&agent).is_some_and(|it| it.tasks.contains(key));
         let is_own = state.tasks.get(key).is_some_and(|task| task.agent == agent);
-        demand(violations, NAME, !lists || is_own, || {
+        ensure(violations, NAME, !lists || is_own, || {
             format!("agent {agent} lists task {}, which does not exist", key.task)
         });
     }
 }
 
-/// What was launched by one event is one group, or one task (semantics 93), and stays where it was launched.
+/// Checks that each launch event has one task or one task group, and that tasks never move.
 fn check_launches(change: &Change<'_>, violations: &mut Vec<Violation>) {
-    let place = |task: &Task| (task.agent, task.executor.clone(), task.grouped);
+    let placement = |task: &Task| (task.agent, task.executor.clone(), task.grouped);
     let mut launches: BTreeMap<EventNumber, &Task> = BTreeMap::new();
     for it in &change.tasks {
         let Some(task) = it.after else { continue };
         if let Some(before) = it.before.filter(|before| before.launched == task.launched) {
-            demand(violations, NAME, place(before) == place(task), || {
+            ensure(violations, NAME, placement(before) == placement(task), || {
                 format!("task {} is not where it was launched", it.key.task)
             });
             continue;
         }
-        demand(violations, NAME, task.launched > change.before.cluster.events, || {
+        ensure(violations, NAME, task.launched > change.before.cluster.events, || {
             format!("task {} is new, but has an old launch number", it.key.task)
         });
         let first = launches.entry(task.launched).or_insert(task);
         let same = first.key == task.key
             || (first.grouped
-                && place(first) == place(task)
+                && placement(first) == placement(task)
                 && first.key.framework == task.key.framework);
-        demand(violations, NAME, same, || {
+        ensure(violations, NAME, same, || {
             format!("tasks {} and {} share their launch", first.key.task, task.key.task)
         });
     }
@@ -107,31 +107,36 @@ fn check_executors(change: &Change<'_>, violations: &mut Vec<Violation>) {
         let known = state.agents.contains_key(&key.agent)
             && state.frameworks.contains_key(&key.framework)
             && executor.key == *key;
-        demand(violations, NAME, known, || {
+        ensure(violations, NAME, known, || {
             format!("executor {} has no agent {} or framework", key.executor, key.agent)
         });
     }
 }
 
-fn agrees(state: &State, task: &Task, name: &dyn Fn() -> String, violations: &mut Vec<Violation>) {
+fn check_task(
+    state: &State,
+    task: &Task,
+    name: &dyn Fn() -> String,
+    violations: &mut Vec<Violation>,
+) {
     let agent = state.agents.get(&task.agent);
-    // an agent may have left; then only ends that are not acknowledged are kept
+    // A removed agent leaves only unacknowledged terminal tasks.
     let placed = match agent {
         Some(agent) => agent.tasks.contains(&task.key),
         None => task.state.is_terminal(),
     };
-    demand(violations, NAME, placed, || format!("{} is not on its agent {}", name(), task.agent));
-    // its end may be known before it is told: earlier updates are acknowledged first
-    let over = task.state.is_terminal() && task.is_end_told();
-    demand(violations, NAME, !over || task.pending.is_some(), || {
+    ensure(violations, NAME, placed, || format!("{} is not on its agent {}", name(), task.agent));
+    // The terminal state may be known before it is forwarded, because earlier updates are acknowledged first.
+    let is_finished = task.state.is_terminal() && task.has_terminal_status();
+    ensure(violations, NAME, !is_finished || task.pending.is_some(), || {
         format!("{} is terminal without a pending update", name())
     });
     let pending = task.pending.as_ref();
-    demand(violations, NAME, pending.is_none_or(|pending| pending.update.is_some()), || {
+    ensure(violations, NAME, pending.is_none_or(|pending| pending.update.is_some()), || {
         format!("{} has a pending update without a UUID", name())
     });
     let acknowledged = pending.is_some_and(|it| it.update == task.acknowledged);
-    demand(violations, NAME, !acknowledged, || {
+    ensure(violations, NAME, !acknowledged, || {
         format!("{} has a pending update that is already acknowledged", name())
     });
 }

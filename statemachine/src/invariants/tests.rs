@@ -12,14 +12,14 @@ use crate::task::Task;
 use crate::testing::{World, resources};
 use crate::time::Time;
 
-const MINE: FrameworkId = FrameworkId(0);
+const FRAMEWORK: FrameworkId = FrameworkId(0);
 
-/// Two agents, and a framework with a task on the first and an offer of the second.
+/// Creates two agents, and a framework with a task on the first and an offer of the second.
 fn world() -> World {
     let mut world = World::new();
     world.agent("cpus:4;mem:64;cpus(a):1");
     let framework = world.framework(&["a"]);
-    assert_eq!(framework, MINE);
+    assert_eq!(framework, FRAMEWORK);
     world.run(framework, "cpus:1;mem:32");
     world.agent("cpus:4;mem:64");
     world.allocate();
@@ -27,7 +27,7 @@ fn world() -> World {
 }
 
 fn task() -> TaskKey {
-    TaskKey { framework: MINE, task: "t".into() }
+    TaskKey { framework: FRAMEWORK, task: "t".into() }
 }
 
 fn agent(state: &mut State, id: u32) -> &mut Agent {
@@ -35,26 +35,26 @@ fn agent(state: &mut State, id: u32) -> &mut Agent {
 }
 
 fn framework(state: &mut State) -> &mut Framework {
-    state.framework_mut(MINE).expect("a framework")
+    state.framework_mut(FRAMEWORK).expect("a framework")
 }
 
 fn change_task(state: &mut State, change: impl FnOnce(&mut Task)) {
     change(Arc::make_mut(state.tasks.get_mut(&task()).expect("a task")));
 }
 
-fn check(invariant: &str, break_it: impl FnOnce(&mut State)) {
+fn check(invariant: &str, corrupt: impl FnOnce(&mut State)) {
     let before = world().state;
     let mut after = before.clone();
-    break_it(&mut after);
+    corrupt(&mut after);
     for found in [super::check(&after), super::check_change(&before, &after)] {
         assert!(found.iter().any(|it| it.invariant == invariant), "{invariant}: {found:?}");
     }
 }
 
 #[test]
-fn deadlines_are_those_that_run() {
+fn stale_and_missing_deadlines_are_detected() {
     check("deadlines", |state| {
-        state.deadlines.insert((Time(1), Deadline::FrameworkAbsent(MINE)));
+        state.deadlines.insert((Time(1), Deadline::FrameworkAbsent(FRAMEWORK)));
     });
     check("deadlines", |state| {
         let until = Time(1);
@@ -63,7 +63,7 @@ fn deadlines_are_those_that_run() {
 }
 
 #[test]
-fn what_drains_is_known() {
+fn inconsistent_drains_are_detected() {
     check("drains", |state| _ = state.emptied.insert(AgentId(0)));
     check("drains", |state| _ = state.emptied.insert(AgentId(9)));
     check("drains", |state| {
@@ -74,21 +74,21 @@ fn what_drains_is_known() {
 }
 
 #[test]
-fn only_what_is_over_lingers() {
+fn lingering_resources_of_a_live_framework_are_detected() {
     check("lingering", |state| {
         let wire_id = framework(state).wire_id.clone();
         let lingering = Lingering { wire_id, holds: Vec::new() };
-        agent(state, 0).lingering.insert(MINE, Arc::new(lingering));
+        agent(state, 0).lingering.insert(FRAMEWORK, Arc::new(lingering));
     });
 }
 
 #[test]
-fn agents_on_scheduled_machines_are_known() {
+fn an_inconsistent_maintenance_index_is_detected() {
     check("maintenance", |state| _ = state.maintenance.agents.insert(AgentId(0)));
 }
 
 #[test]
-fn offers_have_two_sides() {
+fn inconsistent_offer_lists_are_detected() {
     let first = |state: &State| *state.agents[&AgentId(1)].offers.iter().next().expect("an offer");
     check("offers", |state| {
         let id = first(state);
@@ -110,15 +110,15 @@ fn offers_have_two_sides() {
 }
 
 #[test]
-fn operations_are_followed_on_both_sides() {
+fn inconsistent_operation_lists_are_detected() {
     check("operations", |state| {
-        let key = OperationKey { framework: MINE, operation: "o".into() };
+        let key = OperationKey { framework: FRAMEWORK, operation: "o".into() };
         agent(state, 0).operations.insert(key);
     });
 }
 
 #[test]
-fn nothing_is_in_two_hands() {
+fn resource_accounting_errors_are_detected() {
     check("resources", |state| agent(state, 0).used = Resources::default());
     check("resources", |state| agent(state, 0).offered = resources("cpus:9"));
     check("resources", |state| agent(state, 0).total = resources("cpus:1"));
@@ -128,22 +128,22 @@ fn nothing_is_in_two_hands() {
     check("resources", |state| _ = state.book.free.insert(AgentId(1), Quantities::default()));
     check("resources", |state| state.book.special.clear());
     check("resources", |state| {
-        state.book.charge(&(MINE, "a".into()), AgentId(0), &resources("cpus:1"));
+        state.book.charge(&(FRAMEWORK, "a".into()), AgentId(0), &resources("cpus:1"));
     });
     check("resources", |state| _ = framework(state).suppressed.insert("a".into()));
 }
 
 #[test]
-fn tasks_are_where_they_are_said_to_be() {
+fn inconsistent_task_lists_are_detected() {
     check("tasks", |state| _ = agent(state, 0).tasks.remove(&task()));
     check("tasks", |state| _ = agent(state, 1).tasks.insert(task()));
     check("tasks", |state| _ = state.tasks.remove(&task()));
-    check("tasks", |state| _ = state.frameworks.remove(&MINE));
+    check("tasks", |state| _ = state.frameworks.remove(&FRAMEWORK));
     check("tasks", |state| _ = state.agents.remove(&AgentId(0)));
     check("tasks", |state| change_task(state, |task| task.agent = AgentId(1)));
     check("tasks", |state| change_task(state, |task| task.pending = task.statuses.last().cloned()));
     check("tasks", |state| {
-        let twin = TaskKey { framework: MINE, task: "twin".into() };
+        let twin = TaskKey { framework: FRAMEWORK, task: "twin".into() };
         let mut task = state.tasks.get(&task()).expect("a task").as_ref().clone();
         task.key = twin.clone();
         agent(state, task.agent.0).tasks.insert(twin.clone());
@@ -151,7 +151,7 @@ fn tasks_are_where_they_are_said_to_be() {
     });
 }
 
-/// What had been launched before cannot have been launched by what came since.
+/// A new launch cannot have the number of an earlier event.
 #[test]
 fn launches_are_not_repeated() {
     let before = world().state;

@@ -8,39 +8,38 @@ use super::{Inverse, InverseOffer};
 use crate::allocator::OFFERS_PER_CYCLE_MAX;
 use crate::draft::Draft;
 use crate::effect::{Effect, FrameworkMessage};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, FrameworkId, OfferId};
 use crate::state::State;
 use crate::time::Time;
 
-/// Inverse offers made together. Their ids are the next ones, in order.
+/// The inverse offers of one allocation cycle. They take the next offer ids, in order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InverseOffersMade {
-    /// Whom, and about what.
+    /// The framework and agent of each.
     #[serde(rename = "o")]
     pub offers: Vec<(FrameworkId, AgentId)>,
     /// The id of the first, as in [`OffersMade`](crate::offer::OffersMade); none in old events.
     #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
     pub first: Option<OfferId>,
-    /// When those that are not answered are taken back, and made again; never if it is not said.
+    /// When unanswered inverse offers are rescinded and made again; never if absent.
     #[serde(rename = "u", default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
 }
 
-/// Asks everybody who is to be asked now: active frameworks that have something on an agent that will be
-/// out of service, and neither have an inverse offer for it nor answered one lately (semantics 115). One that has
-/// not been answered for as long as offers last is made anew.
-pub(crate) fn ask_back(draft: &mut Draft<'_>, agents: Option<&[AgentId]>) {
+/// Makes inverse offers to active frameworks with resources on agents scheduled for maintenance, unless one is
+/// outstanding or filtered. An inverse offer that exceeds the offer timeout is replaced.
+pub(crate) fn make_inverse_offers(draft: &mut Draft<'_>, agents: Option<&[AgentId]>) {
     let state = draft.state();
     if state.maintenance.agents.is_empty() {
         return;
     }
     let now = draft.context().now;
-    let looked_at = |agent: &&AgentId| agents.is_none_or(|agents| agents.contains(agent));
+    let in_scope = |agent: &&AgentId| agents.is_none_or(|agents| agents.contains(agent));
     let mut offers = Vec::new();
-    for agent in state.maintenance.agents.iter().filter(looked_at) {
-        let is_there = state.agents.get(agent).is_some_and(|it| it.is_reachable());
-        let holders = if is_there { holders(state, *agent) } else { BTreeSet::new() };
+    for agent in state.maintenance.agents.iter().filter(in_scope) {
+        let is_reachable = state.agents.get(agent).is_some_and(|it| it.is_reachable());
+        let holders = if is_reachable { holders(state, *agent) } else { BTreeSet::new() };
         let due = holders.into_iter().filter(|framework| is_due(state, *agent, *framework, now));
         offers.extend(due.map(|framework| (framework, *agent)));
     }
@@ -52,7 +51,7 @@ pub(crate) fn ask_back(draft: &mut Draft<'_>, agents: Option<&[AgentId]>) {
     }
 }
 
-/// Who uses or is offered something on an agent.
+/// Returns the frameworks with used or offered resources on an agent.
 fn holders(state: &State, agent: AgentId) -> BTreeSet<FrameworkId> {
     let Some(known) = state.agents.get(&agent) else {
         return BTreeSet::new();
@@ -71,8 +70,8 @@ fn is_due(state: &State, agent: AgentId, framework: FrameworkId, now: Time) -> b
     is_active && inverse.until.map_or(inverse.offer.is_none(), |until| until <= now)
 }
 
-impl Fold for InverseOffersMade {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for InverseOffersMade {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         let mut by_framework: BTreeMap<FrameworkId, Vec<InverseOffer>> = BTreeMap::new();
         for (framework, agent) in &self.offers {
             let id = OfferId(state.cluster.offers);

@@ -14,127 +14,127 @@ use crate::id::{AgentId, FrameworkId, OfferId};
 use crate::state::State;
 use crate::time::Time;
 
-mod answer;
 mod inverse;
 mod modes;
+mod respond;
 mod schedule;
 #[cfg(test)]
 mod tests;
 
-pub use answer::{AnswerInverseOffers, InverseOffersAnswered};
 pub use inverse::InverseOffersMade;
 pub use modes::{MachinesDowned, MachinesUpped, StartMaintenance, StopMaintenance};
+pub use respond::{AnswerInverseOffers, InverseOffersAnswered};
 pub use schedule::{MaintenanceScheduled, UpdateSchedule};
 
-pub(crate) use inverse::ask_back;
+pub(crate) use inverse::make_inverse_offers;
 
-/// A machine: its hostname in lower case and its IPv4 address, of which one may be empty.
+/// A machine, identified by hostname and IPv4 address. One of them may be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Machine {
-    /// Its hostname, in lower case.
+    /// The hostname, in lower case.
     #[serde(rename = "h")]
     pub hostname: Arc<str>,
-    /// Its address.
+    /// The IPv4 address.
     #[serde(rename = "i")]
     pub ip: Arc<str>,
 }
 
-/// When machines are out of service. Nanoseconds since the Unix epoch, as the wire has them.
+/// A maintenance period, in nanoseconds as in the v1 API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unavailability {
-    /// From when on.
+    /// The start, since the Unix epoch.
     #[serde(rename = "s")]
     pub start_ns: i64,
-    /// For how long; without end if it is not said.
+    /// The duration; indefinite if absent.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
     pub duration_ns: Option<i64>,
 }
 
-/// Some machines that are out of service together.
+/// A maintenance period for a set of machines.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Window {
-    /// Which.
+    /// The machines.
     #[serde(rename = "m")]
     pub machines: Vec<Machine>,
-    /// When.
+    /// The period.
     #[serde(rename = "u")]
     pub unavailability: Unavailability,
 }
 
-/// How a machine that the schedule names is.
+/// The mode of a scheduled machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mode {
-    /// It will be out of service.
+    /// The machine is scheduled for maintenance.
     #[serde(rename = "r")]
     Draining,
-    /// It is: its agents have been sent away.
+    /// The machine is down, and its agents have been shut down.
     #[serde(rename = "d")]
     Down,
 }
 
-/// What stands between a framework and an agent that will be out of service.
+/// The inverse offer state of one framework on one scheduled agent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inverse {
-    /// The inverse offer that it has not answered.
+    /// The outstanding inverse offer.
     #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
     pub offer: Option<OfferId>,
-    /// Whether it accepted the last one it answered, and when.
+    /// Whether the framework accepted the last inverse offer that it responded to, and when.
     #[serde(rename = "a", default, skip_serializing_if = "Option::is_none")]
     pub answer: Option<(bool, Time)>,
-    /// When it is asked again, whether or not it has answered by then.
+    /// When the next inverse offer is made, with or without a response by then.
     #[serde(rename = "u", default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
 }
 
-/// An inverse offer as its framework is told of it.
+/// An inverse offer, as sent to its framework.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InverseOffer {
-    /// Its number; offers and inverse offers are counted together (semantics 57).
+    /// The number, from the same sequence as offers.
     pub id: OfferId,
-    /// Whose resources are asked back.
+    /// The framework that should release its resources.
     pub framework: FrameworkId,
-    /// Where.
+    /// The agent.
     pub agent: AgentId,
-    /// When the machine is out of service.
+    /// The machine's maintenance period.
     pub unavailability: Unavailability,
 }
 
-/// All about maintenance.
+/// The maintenance state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Maintenance {
     /// The schedule.
     #[serde(rename = "w")]
     pub windows: Vec<Window>,
-    /// Machines that the schedule names.
+    /// The machines in the schedule.
     #[serde(rename = "m")]
     pub machines: OrdMap<Machine, (Mode, Unavailability)>,
-    /// Agents on machines that the schedule names.
+    /// The agents on those machines.
     #[serde(rename = "a")]
     pub agents: OrdSet<AgentId>,
-    /// What frameworks were asked, and said.
+    /// The inverse offer state of each agent and framework.
     #[serde(rename = "i")]
     pub inverse: OrdMap<(AgentId, FrameworkId), Inverse>,
-    /// Inverse offers that are not answered.
+    /// The outstanding inverse offers.
     #[serde(rename = "o")]
     pub offers: OrdMap<OfferId, (AgentId, FrameworkId)>,
 }
 
 impl Machine {
-    /// A machine by what is known of it.
+    /// Creates a machine id, converting the hostname to lower case.
     pub fn new(hostname: &str, ip: &str) -> Self {
         Self { hostname: hostname.to_lowercase().into(), ip: ip.into() }
     }
 }
 
 impl Agent {
-    /// The machine that it runs on (semantics 242).
+    /// Returns the agent's machine.
     pub fn machine(&self) -> Machine {
         self.description.machine()
     }
 }
 
 impl crate::agent::Description {
-    /// The machine that this agent runs on.
+    /// Returns the agent's machine.
     pub fn machine(&self) -> Machine {
         let address = &*self.address;
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -143,14 +143,14 @@ impl crate::agent::Description {
 }
 
 impl Maintenance {
-    /// Whether there is nothing of it.
+    /// Returns whether there is no maintenance state.
     pub fn is_empty(&self) -> bool {
         self.windows.is_empty() && self.machines.is_empty() && self.inverse.is_empty()
     }
 }
 
 impl State {
-    /// When the machine of an agent is out of service; none if the schedule does not name it.
+    /// Returns the maintenance period of an agent's machine, if it is scheduled.
     pub fn unavailability(&self, agent: AgentId) -> Option<Unavailability> {
         if !self.maintenance.agents.contains(&agent) {
             return None;
@@ -159,34 +159,33 @@ impl State {
         self.maintenance.machines.get(&machine).map(|(_, unavailability)| *unavailability)
     }
 
-    /// Whether a machine is down.
+    /// Returns whether a machine is down.
     pub(crate) fn is_down(&self, machine: &Machine) -> bool {
         self.maintenance.machines.get(machine).is_some_and(|(mode, _)| *mode == Mode::Down)
     }
 
-    /// Notes whether the schedule names an agent's machine; what was said of another machine that it
-    /// was on means nothing any more.
-    pub(crate) fn place(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
+    /// Records whether an agent's machine is scheduled. If it no longer is, its inverse offers are rescinded.
+    pub(crate) fn index_machine(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
         let machine = self.agents.get(&agent).map(|agent| agent.machine());
         let named = machine.is_some_and(|it| self.maintenance.machines.contains_key(&it));
         if named {
             self.maintenance.agents.insert(agent);
         } else if self.maintenance.agents.remove(&agent).is_some() {
-            self.withdraw_inverse(agent, effects);
+            self.rescind_inverse_offers(agent, effects);
         }
     }
 
-    /// Takes back all that frameworks were asked about an agent, and forgets what they said.
-    pub(crate) fn withdraw_inverse(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
+    /// Rescinds an agent's inverse offers and discards the responses.
+    pub(crate) fn rescind_inverse_offers(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
         let first = (agent, FrameworkId(0));
-        let asked: Vec<_> = self
+        let entries: Vec<_> = self
             .maintenance
             .inverse
             .range(first..)
             .take_while(|(key, _)| key.0 == agent)
             .map(|(key, inverse)| (*key, inverse.offer))
             .collect();
-        for (key, offer) in asked {
+        for (key, offer) in entries {
             self.maintenance.inverse.remove(&key);
             if let Some(offer) = offer {
                 self.maintenance.offers.remove(&offer);
@@ -195,25 +194,25 @@ impl State {
         }
     }
 
-    /// A framework is away, or over: what it was asked is void. What it said stays for operators to see
-    /// until it is over.
-    pub(crate) fn drop_inverse(&mut self, framework: FrameworkId, is_over: bool) {
+    /// Removes the inverse offers of a disconnected or removed framework. Its responses remain visible to operators
+    /// until it is removed.
+    pub(crate) fn remove_inverse_offers(&mut self, framework: FrameworkId, is_removed: bool) {
         let inverse = &mut self.maintenance.inverse;
         let keys: Vec<_> = inverse.keys().filter(|key| key.1 == framework).copied().collect();
         for key in keys {
-            let Some(held) = inverse.get_mut(&key) else { continue };
-            if let Some(offer) = held.offer.take() {
+            let Some(entry) = inverse.get_mut(&key) else { continue };
+            if let Some(offer) = entry.offer.take() {
                 self.maintenance.offers.remove(&offer);
-                held.until = None;
+                entry.until = None;
             }
-            if is_over || held.answer.is_none() {
+            if is_removed || entry.answer.is_none() {
                 inverse.remove(&key);
             }
         }
     }
 
-    /// A framework may be asked again at once (semantics 109).
-    pub(crate) fn unfilter_inverse(&mut self, framework: FrameworkId) {
+    /// Clears a framework's inverse offer filters.
+    pub(crate) fn clear_inverse_filters(&mut self, framework: FrameworkId) {
         let keys: Vec<_> =
             self.maintenance.inverse.keys().filter(|key| key.1 == framework).copied().collect();
         for key in keys {
@@ -224,7 +223,7 @@ impl State {
         }
     }
 
-    /// The inverse offers that a framework has not answered.
+    /// Returns a framework's outstanding inverse offers.
     pub fn inverse_offers(&self, framework: FrameworkId) -> Vec<InverseOffer> {
         let offers = self.maintenance.offers.iter().filter(|(_, key)| key.1 == framework);
         offers

@@ -4,42 +4,42 @@ use serde::{Deserialize, Serialize};
 
 use super::schedule::check_machine;
 use super::{Machine, Mode, Window};
-use crate::agent::send_away;
+use crate::agent::shut_down_for_maintenance;
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::AgentId;
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// `START_MAINTENANCE`: draining machines go down, and their agents are sent away (semantics 243, 244).
+/// `START_MAINTENANCE`: takes draining machines down and shuts down their agents.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StartMaintenance {
-    /// Which.
+    /// The machines.
     pub machines: Vec<Machine>,
 }
 
-/// `STOP_MAINTENANCE`: machines that are down are up again, and leave the schedule.
+/// `STOP_MAINTENANCE`: brings machines back up and removes them from the schedule.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StopMaintenance {
-    /// Which.
+    /// The machines.
     pub machines: Vec<Machine>,
 }
 
-/// Machines are out of service.
+/// Machines went down for maintenance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachinesDowned {
-    /// Which.
+    /// The machines.
     #[serde(rename = "m")]
     pub machines: Vec<Machine>,
 }
 
-/// Machines are in service again.
+/// Machines came back up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachinesUpped {
-    /// Which.
+    /// The machines.
     #[serde(rename = "m")]
     pub machines: Vec<Machine>,
 }
@@ -55,14 +55,14 @@ impl Decide for StartMaintenance {
             .iter()
             .filter(|id| {
                 let agent = state.agents.get(*id);
-                // one that is out of reach is dismissed when it comes back
+                // An unreachable agent is rejected when it re-registers.
                 let agent = agent.filter(|agent| agent.unreachable_since.is_none());
                 agent.is_some_and(|agent| state.is_down(&agent.machine()))
             })
             .copied()
             .collect();
         for agent in agents {
-            send_away(draft, agent);
+            shut_down_for_maintenance(draft, agent);
         }
         Ok(Reply::Done)
     }
@@ -76,27 +76,27 @@ impl Decide for StopMaintenance {
     }
 }
 
-/// Every machine must be in the schedule, and in the mode that it is to leave (semantics 243).
+/// Checks that every machine is scheduled and in the mode `from`.
 fn check(state: &State, machines: &[Machine], from: Mode) -> Result<(), Rejection> {
-    let refuse = |fault: String| Err(Rejection::Invalid(fault.into()));
+    let reject = |reason: String| Err(Rejection::Invalid(reason.into()));
     if machines.is_empty() {
-        return refuse("no machines specified".to_owned());
+        return reject("no machines specified".to_owned());
     }
     for (number, machine) in machines.iter().enumerate() {
-        check_machine(machine).or_else(refuse)?;
+        check_machine(machine).or_else(reject)?;
         if machines.iter().take(number).any(|other| other == machine) {
-            return refuse(format!("machine {machine} is listed twice"));
+            return reject(format!("machine {machine} is listed twice"));
         }
         match state.maintenance.machines.get(machine) {
             None => {
-                return refuse(format!("Machine {machine} is not part of a maintenance schedule"));
+                return reject(format!("Machine {machine} is not part of a maintenance schedule"));
             }
             Some((mode, _)) if *mode != from => {
                 let wrong = match from {
                     Mode::Draining => "is not in DRAINING mode and cannot be brought down",
                     Mode::Down => "is not in DOWN mode and cannot be brought up",
                 };
-                return refuse(format!("Machine {machine} {wrong}"));
+                return reject(format!("Machine {machine} {wrong}"));
             }
             Some(_) => {}
         }
@@ -104,8 +104,8 @@ fn check(state: &State, machines: &[Machine], from: Mode) -> Result<(), Rejectio
     Ok(())
 }
 
-impl Fold for MachinesDowned {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for MachinesDowned {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         for machine in &self.machines {
             if let Some((mode, _)) = state.maintenance.machines.get_mut(machine) {
                 *mode = Mode::Down;
@@ -114,8 +114,8 @@ impl Fold for MachinesDowned {
     }
 }
 
-impl Fold for MachinesUpped {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for MachinesUpped {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         let left = |window: &Window| Window {
             machines: window
                 .machines

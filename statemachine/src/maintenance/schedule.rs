@@ -9,31 +9,30 @@ use super::{Machine, Mode, Unavailability, Window};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::AgentId;
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// `UPDATE_MAINTENANCE_SCHEDULE`: the whole schedule as it is to be from now on.
+/// `UPDATE_MAINTENANCE_SCHEDULE`: replaces the whole schedule.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UpdateSchedule {
-    /// Its windows.
+    /// The new windows.
     pub windows: Vec<Window>,
 }
 
-/// The schedule is another one. Machines that it names for the first time drain; those that it names
-/// no more are up.
+/// The schedule was replaced. Added machines are DRAINING, and removed machines are UP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MaintenanceScheduled {
-    /// Its windows.
+    /// The new windows.
     #[serde(rename = "w")]
     pub windows: Vec<Window>,
 }
 
 impl Decide for UpdateSchedule {
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
-        check(&self.windows, draft.state()).map_err(|fault| Rejection::Invalid(fault.into()))?;
+        check(&self.windows, draft.state()).map_err(|reason| Rejection::Invalid(reason.into()))?;
         if draft.state().maintenance.windows != self.windows {
             draft.record(MaintenanceScheduled { windows: self.windows.clone() });
         }
@@ -41,7 +40,7 @@ impl Decide for UpdateSchedule {
     }
 }
 
-/// The rules of semantics 242.
+/// Validates a schedule by the rules of Mesos.
 fn check(windows: &[Window], state: &State) -> Result<(), String> {
     let mut named = BTreeMap::new();
     for (number, window) in windows.iter().enumerate() {
@@ -71,7 +70,7 @@ fn check(windows: &[Window], state: &State) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that a machine is named at all, and by a real address.
+/// Checks that a machine has a hostname or an address, and that the address is valid.
 pub(super) fn check_machine(machine: &Machine) -> Result<(), String> {
     if machine.hostname.is_empty() && machine.ip.is_empty() {
         return Err("a machine has neither a hostname nor an ip".to_owned());
@@ -88,15 +87,15 @@ impl std::fmt::Display for Machine {
     }
 }
 
-impl Fold for MaintenanceScheduled {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for MaintenanceScheduled {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         state.reschedule(self.windows.clone(), effects);
     }
 }
 
 impl State {
-    /// Replaces the schedule. Offers and inverse offers of agents whose machines it says something new
-    /// about are void, answers to the old plan too (semantics 245).
+    /// Replaces the schedule. For agents whose maintenance period changed, offers and inverse offers are rescinded and
+    /// earlier responses are discarded.
     pub(super) fn reschedule(&mut self, windows: Vec<Window>, effects: &mut Vec<Effect>) {
         let before = std::mem::take(&mut self.maintenance.machines);
         for window in &windows {
@@ -120,8 +119,8 @@ impl State {
             .collect();
         for agent in affected {
             self.rescind_agent(agent, effects);
-            self.withdraw_inverse(agent, effects);
-            self.place(agent, effects);
+            self.rescind_inverse_offers(agent, effects);
+            self.index_machine(agent, effects);
         }
     }
 }

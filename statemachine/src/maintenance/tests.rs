@@ -8,7 +8,7 @@ use crate::rejection::Rejection;
 use crate::status::{Reason, TaskState};
 use crate::testing::{World, told_states};
 
-const HAS: &str = "cpus:4;mem:4096";
+const AGENT_RESOURCES: &str = "cpus:4;mem:4096";
 
 fn machine(number: u8) -> Machine {
     Machine::new(&format!("Node{number}"), &format!("10.0.0.{number}"))
@@ -23,7 +23,7 @@ fn schedule(world: &mut World, windows: Vec<Window>) {
     world.must(UpdateSchedule { windows });
 }
 
-/// An agent on the machine of this number.
+/// Registers an agent on the machine with this number.
 fn agent_on(world: &mut World, number: u8) -> AgentId {
     let hello = hello_from(world, None, number);
     match world.must(hello) {
@@ -33,13 +33,13 @@ fn agent_on(world: &mut World, number: u8) -> AgentId {
 }
 
 fn hello_from(world: &mut World, agent: Option<AgentId>, number: u8) -> crate::agent::Register {
-    let mut hello = world.hello(agent, HAS);
+    let mut hello = world.hello(agent, AGENT_RESOURCES);
     hello.description.hostname = format!("node{number}").into();
     hello.description.address = format!("10.0.0.{number}:5051").into();
     hello
 }
 
-/// A task of a framework on an agent on machine 1, and the rest of the agent on the table.
+/// Creates an agent on machine 1, with a running task and an offer of the remaining resources.
 fn busy() -> (World, FrameworkId, AgentId) {
     let mut world = World::new();
     let agent = agent_on(&mut world, 1);
@@ -50,7 +50,7 @@ fn busy() -> (World, FrameworkId, AgentId) {
     (world, framework, agent)
 }
 
-fn asked(messages: &[FrameworkMessage]) -> Vec<InverseOffer> {
+fn inverse_offers(messages: &[FrameworkMessage]) -> Vec<InverseOffer> {
     let offers = messages.iter().filter_map(|message| match message {
         FrameworkMessage::InverseOffers(offers) => Some(offers.clone()),
         _ => None,
@@ -58,22 +58,21 @@ fn asked(messages: &[FrameworkMessage]) -> Vec<InverseOffer> {
     offers.flatten().collect()
 }
 
-/// What a framework is asked in one allocation cycle.
+/// Runs an allocation cycle and returns the framework's new inverse offers.
 fn cycle(world: &mut World, framework: FrameworkId) -> Vec<InverseOffer> {
     world.sent();
     world.allocate();
-    asked(&world.told(framework))
+    inverse_offers(&world.told(framework))
 }
 
-fn check_schedule(windows: Vec<Window>, fault: &str) {
+fn check_schedule(windows: Vec<Window>, message: &str) {
     let mut world = World::new();
     schedule(&mut world, vec![window(&[9], 1)]);
     world.must(StartMaintenance { machines: vec![machine(9)] });
-    let refused = world.ask(UpdateSchedule { windows }).expect_err(fault);
-    assert!(refused.to_string().contains(fault), "{refused}");
+    let rejected = world.ask(UpdateSchedule { windows }).expect_err(message);
+    assert!(rejected.to_string().contains(message), "{rejected}");
 }
 
-/// semantics 242
 #[test]
 fn schedules_are_checked() {
     let down = || window(&[9], 1);
@@ -93,9 +92,8 @@ fn schedules_are_checked() {
     assert!(world.state.maintenance.is_empty());
 }
 
-/// semantics 242
 #[test]
-fn a_machine_is_its_hostname_in_any_case_and_its_address() {
+fn machines_match_by_address_and_case_insensitive_hostname() {
     let mut world = World::new();
     let agent = agent_on(&mut world, 1);
     schedule(&mut world, vec![window(&[1], 7)]);
@@ -105,15 +103,14 @@ fn a_machine_is_its_hostname_in_any_case_and_its_address() {
     assert_eq!(world.state.unavailability(agent), None);
 }
 
-/// semantics 115, 245
 #[test]
-fn holders_are_asked_back_at_once_and_once() {
+fn frameworks_on_a_scheduled_machine_get_one_inverse_offer() {
     let (mut world, framework, agent) = busy();
     schedule(&mut world, vec![window(&[1], 7)]);
     let rescinded = world.told(framework);
     assert!(matches!(rescinded[..], [FrameworkMessage::Rescinded(_)]), "{rescinded:?}");
-    let asked = cycle(&mut world, framework);
-    let [offer] = asked[..] else { panic!("{asked:?}") };
+    let inverse_offers = cycle(&mut world, framework);
+    let [offer] = inverse_offers[..] else { panic!("{inverse_offers:?}") };
     assert_eq!((offer.agent, offer.unavailability.start_ns), (agent, 7));
     assert_eq!(cycle(&mut world, framework), [], "one is outstanding");
     schedule(&mut world, vec![window(&[1], 8)]);
@@ -121,12 +118,11 @@ fn holders_are_asked_back_at_once_and_once() {
     assert!(told.contains(&FrameworkMessage::InverseRescinded(offer.id)), "{told:?}");
     assert_eq!(cycle(&mut world, framework).len(), 1);
     let idle = world.framework(&["*"]);
-    assert_eq!(cycle(&mut world, idle), [], "it has nothing there");
+    assert_eq!(cycle(&mut world, idle), [], "the framework has no resources on the agent");
 }
 
-/// semantics 114: whoever missed an inverse offer is asked again.
 #[test]
-fn what_is_not_answered_expires_and_is_asked_anew() {
+fn an_unanswered_inverse_offer_expires_and_is_replaced() {
     let (mut world, framework, _) = busy();
     world.settings.offer_timeout_ms = Some(60_000);
     schedule(&mut world, vec![window(&[1], 7)]);
@@ -139,16 +135,15 @@ fn what_is_not_answered_expires_and_is_asked_anew() {
     world.allocate();
     let told = world.told(framework);
     assert!(told.contains(&FrameworkMessage::InverseRescinded(first[0].id)), "{told:?}");
-    let [again] = asked(&told)[..] else { panic!("{told:?}") };
+    let [again] = inverse_offers(&told)[..] else { panic!("{told:?}") };
     assert_eq!(world.state.maintenance.offers.keys().copied().collect::<Vec<_>>(), [again.id]);
 }
 
-/// semantics 114, 109; gaps 12
 #[test]
-fn answers_are_kept_and_asked_for_again() {
+fn responses_survive_a_failover_and_filter_further_inverse_offers() {
     let (mut world, framework, agent) = busy();
     schedule(&mut world, vec![window(&[1], 7)]);
-    for (accepts, refuse_seconds, silent_ms) in [(true, None, 5_000), (false, Some(60.0), 60_000)] {
+    for (accepts, refuse_seconds, filter_ms) in [(true, None, 5_000), (false, Some(60.0), 60_000)] {
         let offers: Vec<_> = cycle(&mut world, framework).iter().map(|it| it.id).collect();
         assert_eq!(offers.len(), 1);
         let named = vec![offers[0], offers[0], OfferId(999)];
@@ -160,7 +155,7 @@ fn answers_are_kept_and_asked_for_again() {
         world.must(back);
         let inverse = world.state.maintenance.inverse[&(agent, framework)];
         assert_eq!(inverse.answer, Some((accepts, world.now)));
-        world.pass_ms(silent_ms - 1);
+        world.pass_ms(filter_ms - 1);
         assert_eq!(cycle(&mut world, framework), [], "not yet");
         world.pass_ms(1);
     }
@@ -172,18 +167,21 @@ fn answers_are_kept_and_asked_for_again() {
         refuse_seconds: Some(60.0),
     });
     world.must(Revive { framework, roles: Vec::new() });
-    assert_eq!(cycle(&mut world, framework).len(), 1, "semantics 109");
+    assert_eq!(cycle(&mut world, framework).len(), 1);
 }
 
-/// semantics 115
 #[test]
-fn who_is_away_is_asked_when_it_is_back() {
+fn a_disconnected_framework_gets_inverse_offers_after_resubscribing() {
     let (mut world, framework, _) = busy();
     schedule(&mut world, vec![window(&[1], 7)]);
     let first = cycle(&mut world, framework);
     let again = world.subscription(Some("c-0000"), &["*"]);
     world.subscribe(again);
-    assert_eq!(asked(&world.told(framework)), first, "a new stream is told what is outstanding");
+    assert_eq!(
+        inverse_offers(&world.told(framework)),
+        first,
+        "outstanding inverse offers are resent"
+    );
     let session = world.state.frameworks[&framework].session().expect("connected");
     world.must(Disconnect { framework, session });
     assert!(world.state.maintenance.offers.is_empty());
@@ -193,15 +191,14 @@ fn who_is_away_is_asked_when_it_is_back() {
     assert_eq!(cycle(&mut world, framework).len(), 1);
 }
 
-fn check_mode(command: impl Into<crate::Command>, fault: &str) {
+fn check_mode(command: impl Into<crate::Command>, message: &str) {
     let mut world = World::new();
     schedule(&mut world, vec![window(&[1, 9], 1)]);
     world.must(StartMaintenance { machines: vec![machine(9)] });
-    let refused = world.ask(command).expect_err(fault);
-    assert!(refused.to_string().contains(fault), "{refused}");
+    let rejected = world.ask(command).expect_err(message);
+    assert!(rejected.to_string().contains(message), "{rejected}");
 }
 
-/// semantics 243
 #[test]
 fn machines_go_down_from_draining_and_up_from_down() {
     let down = |numbers: &[u8]| StartMaintenance {
@@ -218,9 +215,8 @@ fn machines_go_down_from_draining_and_up_from_down() {
     check_mode(up(&[9, 9]), "twice");
 }
 
-/// semantics 230, 235, 244
 #[test]
-fn agents_on_machines_that_are_down_are_sent_away() {
+fn agents_on_down_machines_are_shut_down_and_rejected() {
     let (mut world, framework, agent) = busy();
     let elsewhere = agent_on(&mut world, 2);
     schedule(&mut world, vec![window(&[1], 7), window(&[3], 9)]);
@@ -232,12 +228,12 @@ fn agents_on_machines_that_are_down_are_sent_away() {
     });
     assert!(leaves);
     let lost = (TaskState::Lost, Reason::AGENT_REMOVED);
-    assert_eq!(told_states(&world.told(framework)), [lost], "though it tells lost tasks apart");
+    assert_eq!(told_states(&world.told(framework)), [lost], "even for a partition-aware framework");
     assert_eq!(world.state.agents.keys().collect::<Vec<_>>(), [&elsewhere]);
     for known in [None, Some(elsewhere)] {
         let hello = hello_from(&mut world, known, 1);
-        let refused = world.ask(hello).expect_err("down");
-        assert!(matches!(refused, Rejection::AgentDismissed(_)), "{refused}");
+        let rejected = world.ask(hello).expect_err("down");
+        assert!(matches!(rejected, Rejection::AgentDismissed(_)), "{rejected}");
     }
     world.must(StopMaintenance { machines: vec![machine(1)] });
     assert_eq!(world.state.maintenance.windows, [window(&[3], 9)]);
@@ -245,21 +241,20 @@ fn agents_on_machines_that_are_down_are_sent_away() {
     assert_eq!(world.state.unavailability(back), None);
 }
 
-/// semantics 236
 #[test]
-fn what_is_scheduled_is_not_drained_by_itself() {
+fn an_agent_on_a_scheduled_machine_cannot_be_drained() {
     let (mut world, _, agent) = busy();
     schedule(&mut world, vec![window(&[1], 7)]);
-    let asked = DrainAgent { agent, max_grace_ns: None, mark_gone: false };
-    let refused = world.ask(asked).expect_err("scheduled");
-    assert!(refused.to_string().contains("maintenance schedule"), "{refused}");
+    let inverse_offers = DrainAgent { agent, max_grace_ns: None, mark_gone: false };
+    let rejected = world.ask(inverse_offers).expect_err("scheduled");
+    assert!(rejected.to_string().contains("maintenance schedule"), "{rejected}");
 }
 
 #[test]
-fn what_was_asked_ends_with_the_agent() {
+fn inverse_offers_are_rescinded_when_the_agent_is_removed() {
     let (mut world, framework, agent) = busy();
     schedule(&mut world, vec![window(&[1], 7)]);
-    let [offer] = cycle(&mut world, framework)[..] else { panic!("not asked") };
+    let [offer] = cycle(&mut world, framework)[..] else { panic!("no inverse offer") };
     world.must(MarkGone { agent });
     assert!(world.told(framework).contains(&FrameworkMessage::InverseRescinded(offer.id)));
     assert!(world.state.maintenance.inverse.is_empty());

@@ -10,17 +10,17 @@ use serde::{Deserialize, Serialize};
 use crate::agent;
 use crate::id::Role;
 
-/// How long a pattern may be, in bytes.
+/// The maximum length of a pattern, in bytes.
 pub const PATTERN_BYTES_MAX: usize = 1000;
-/// How many patterns a framework may have: the leader matches them with agents while everybody waits.
+/// The maximum number of patterns per framework. Matching them blocks the leader.
 pub const PATTERNS_MAX: usize = 1000;
-/// How large patterns become when they are compiled, in bytes. Most are small; more than the last of these is refused, and is
-/// more than twice what Mesos lets through by default.
+/// The size classes of compiled patterns, in bytes. Larger patterns are rejected; the limit is more than twice the
+/// default of Mesos.
 const COMPILED_BYTES: [usize; 2] = [1 << 10, 8 << 10];
-/// How deep its groups may nest.
+/// The maximum nesting depth of a pattern's groups.
 const DEPTH_MAX: u32 = 50;
 
-/// A framework's constraints; roles that are not there have none.
+/// A framework's offer constraints. Roles without an entry are unconstrained.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct OfferConstraints(pub Arc<BTreeMap<Role, Vec<Group>>>);
@@ -28,59 +28,58 @@ pub struct OfferConstraints(pub Arc<BTreeMap<Role, Vec<Group>>>);
 /// Constraints that must all hold.
 pub type Group = Vec<Constraint>;
 
-/// What must hold of one thing about an agent.
+/// A predicate on one property of an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constraint {
-    /// Of what.
+    /// The property.
     #[serde(rename = "s")]
     pub selector: Selector,
-    /// What.
+    /// The condition.
     #[serde(rename = "p")]
     pub predicate: Predicate,
 }
 
-/// Something about an agent.
+/// A property of an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Selector {
-    /// Its first attribute of this name.
+    /// The first attribute with this name.
     #[serde(rename = "a")]
     Attribute(Arc<str>),
-    /// Its host name.
+    /// The hostname.
     #[serde(rename = "h")]
     Hostname,
-    /// The region it is in.
+    /// The fault domain's region.
     #[serde(rename = "r")]
     Region,
-    /// The zone it is in.
+    /// The fault domain's zone.
     #[serde(rename = "z")]
     Zone,
 }
 
-/// What is asked of it.
+/// A condition on a property.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Predicate {
-    /// The agent has it.
+    /// The property exists.
     #[serde(rename = "e")]
     Exists,
-    /// The agent has no such thing.
+    /// The property does not exist.
     #[serde(rename = "n")]
     NotExists,
-    /// Its text is this.
+    /// The text equals this value.
     #[serde(rename = "q")]
     TextEquals(Arc<str>),
-    /// Its text is not this, or there is none.
+    /// The text differs from this value, or the property does not exist.
     #[serde(rename = "u")]
     TextNotEquals(Arc<str>),
-    /// The whole of its text matches.
+    /// The whole text matches.
     #[serde(rename = "m")]
     TextMatches(Pattern),
-    /// The whole of its text does not match, or there is none.
+    /// The whole text does not match, or the property does not exist.
     #[serde(rename = "x")]
     TextNotMatches(Pattern),
 }
 
-/// A regular expression. One that was read from the journal is compiled when it is first needed. It matches in time
-/// linear in the text.
+/// A regular expression that matches in linear time. A pattern read from the journal is compiled on first use.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(from = "Arc<str>", into = "Arc<str>")]
 pub struct Pattern {
@@ -88,23 +87,23 @@ pub struct Pattern {
     compiled: Arc<OnceLock<Option<Program>>>,
 }
 
-/// A pattern that can be matched, and how large it is at most, in KiB.
+/// A compiled pattern and an upper bound on its size, in KiB.
 #[derive(Debug)]
 struct Program(Regex, usize);
 
-/// Why a text is no pattern.
+/// Why a pattern is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
-    /// It is longer than [`PATTERN_BYTES_MAX`].
+    /// The pattern is longer than [`PATTERN_BYTES_MAX`].
     #[error("the pattern is {0} bytes long; the limit is {PATTERN_BYTES_MAX}")]
     TooLong(usize),
-    /// It does not compile, or not to anything small enough.
+    /// The pattern does not compile, or exceeds the compiled size limit.
     #[error("the pattern '{0}' is not valid: {1}")]
     Invalid(Arc<str>, String),
 }
 
 impl Pattern {
-    /// A pattern that is valid and small.
+    /// Compiles a pattern and checks its size.
     pub fn new(text: &str) -> Result<Self, PatternError> {
         if text.len() > PATTERN_BYTES_MAX {
             return Err(PatternError::TooLong(text.len()));
@@ -117,19 +116,19 @@ impl Pattern {
         }
     }
 
-    /// As it was given.
+    /// Returns the pattern's source text.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// Whether the whole text matches. What is not valid, which a journal of another version could
-    /// hold, matches nothing.
+    /// Returns whether the whole text matches. An invalid pattern, which another version could have written to the
+    /// journal, matches nothing.
     pub fn is_match(&self, text: &str) -> bool {
         let compiled = self.compiled.get_or_init(|| compile(&self.text).ok());
         compiled.as_ref().is_some_and(|program| program.0.is_match(text))
     }
 
-    /// How much work it is to match it, next to others. To compile it is as much as to match a large one.
+    /// Returns the relative cost of matching. Compiling costs as much as matching a large pattern.
     fn effort(&self) -> usize {
         self.compiled.get().and_then(|it| it.as_ref()).map_or(8, |program| program.1)
     }
@@ -143,14 +142,13 @@ fn compile(text: &str) -> Result<Program, String> {
     };
     let [small, large] = COMPILED_BYTES;
     let text = &*without_quotes(text);
-    // by itself first: `a)|(b` would be valid within the group
+    // Compiled alone first, because `a)|(b` would be valid inside the group.
     build(text, large)?;
     let whole = format!("^(?:{text})$");
     build(&whole, small).or_else(|_| build(&whole, large))
 }
 
-/// The pattern with what stands between `\Q` and `\E` escaped character by character: that is how Java quotes, and RE2
-/// knows it, but not `regex-lite`.
+/// Escapes each character between `\Q` and `\E`. Java and RE2 support this quoting, but `regex-lite` does not.
 fn without_quotes(text: &str) -> Cow<'_, str> {
     if !text.contains(r"\Q") {
         return text.into();
@@ -163,7 +161,7 @@ fn without_quotes(text: &str) -> Cow<'_, str> {
             plain += &regex_lite::escape(literal);
             rest = next;
         } else {
-            // the next character is escaped, and may be a backslash itself
+            // The next character is escaped, and may itself be a backslash.
             let mut next = after.chars();
             plain.push('\\');
             plain.extend(next.next());
@@ -193,22 +191,22 @@ impl PartialEq for Pattern {
 
 impl Eq for Pattern {}
 
-/// What an agent has of what is asked for.
+/// The value of a selected property.
 #[derive(Clone, Copy)]
-enum Found<'a> {
+enum Property<'a> {
     Nothing,
     Text(&'a str),
-    /// An attribute that is no text.
+    /// An attribute that is not of type TEXT.
     Other,
 }
 
 impl OfferConstraints {
-    /// Nothing is asked for.
+    /// Returns whether there are no constraints.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// How many patterns there are.
+    /// Returns the number of patterns.
     pub fn patterns(&self) -> usize {
         let is_pattern = |it: &&Constraint| {
             matches!(it.predicate, Predicate::TextMatches(_) | Predicate::TextNotMatches(_))
@@ -216,7 +214,7 @@ impl OfferConstraints {
         self.0.values().flatten().flatten().filter(is_pattern).count()
     }
 
-    /// How much work it is to find out whether an agent may be offered to this role.
+    /// Returns the relative cost of checking one agent for this role.
     pub(crate) fn effort(&self, role: &Role) -> usize {
         let constraints = self.0.get(role).into_iter().flatten().flatten();
         constraints
@@ -232,7 +230,7 @@ impl OfferConstraints {
             .sum()
     }
 
-    /// Whether an agent may be offered to this role.
+    /// Returns whether an agent may be offered to this role.
     pub fn allow(&self, role: &Role, agent: &agent::Description) -> bool {
         let groups = self.0.get(role);
         groups.is_none_or(|groups| {
@@ -245,22 +243,24 @@ impl Constraint {
     fn holds(&self, agent: &agent::Description) -> bool {
         let found = self.selector.find(agent);
         match (&self.predicate, found) {
-            (Predicate::Exists, found) => !matches!(found, Found::Nothing),
-            (Predicate::NotExists, found) => matches!(found, Found::Nothing),
-            // what is no text is held to be right whatever it is compared with
-            (_, Found::Other)
-            | (Predicate::TextNotEquals(_) | Predicate::TextNotMatches(_), Found::Nothing) => true,
-            (Predicate::TextEquals(_) | Predicate::TextMatches(_), Found::Nothing) => false,
-            (Predicate::TextEquals(wanted), Found::Text(text)) => **wanted == *text,
-            (Predicate::TextNotEquals(unwanted), Found::Text(text)) => **unwanted != *text,
-            (Predicate::TextMatches(pattern), Found::Text(text)) => pattern.is_match(text),
-            (Predicate::TextNotMatches(pattern), Found::Text(text)) => !pattern.is_match(text),
+            (Predicate::Exists, found) => !matches!(found, Property::Nothing),
+            (Predicate::NotExists, found) => matches!(found, Property::Nothing),
+            // As in Mesos, a non-text attribute satisfies every text predicate.
+            (_, Property::Other)
+            | (Predicate::TextNotEquals(_) | Predicate::TextNotMatches(_), Property::Nothing) => {
+                true
+            }
+            (Predicate::TextEquals(_) | Predicate::TextMatches(_), Property::Nothing) => false,
+            (Predicate::TextEquals(wanted), Property::Text(text)) => **wanted == *text,
+            (Predicate::TextNotEquals(unwanted), Property::Text(text)) => **unwanted != *text,
+            (Predicate::TextMatches(pattern), Property::Text(text)) => pattern.is_match(text),
+            (Predicate::TextNotMatches(pattern), Property::Text(text)) => !pattern.is_match(text),
         }
     }
 }
 
 impl Selector {
-    fn find<'a>(&self, agent: &'a agent::Description) -> Found<'a> {
+    fn find<'a>(&self, agent: &'a agent::Description) -> Property<'a> {
         let domain = agent.domain.as_ref();
         let text = match self {
             Self::Hostname => Some(&*agent.hostname),
@@ -269,13 +269,13 @@ impl Selector {
             Self::Attribute(name) => {
                 let mut named = agent.attributes.iter().filter(|attribute| attribute.name == *name);
                 return match named.next().map(|attribute| &attribute.text) {
-                    None => Found::Nothing,
-                    Some(None) => Found::Other,
-                    Some(Some(text)) => Found::Text(text),
+                    None => Property::Nothing,
+                    Some(None) => Property::Other,
+                    Some(Some(text)) => Property::Text(text),
                 };
             }
         };
-        text.map_or(Found::Nothing, Found::Text)
+        text.map_or(Property::Nothing, Property::Text)
     }
 }
 
@@ -315,7 +315,6 @@ mod tests {
         Predicate::TextMatches(Pattern::new(pattern).expect("a pattern"))
     }
 
-    /// semantics 72
     #[test]
     fn the_first_attribute_of_a_name_counts() {
         check(attribute("rack"), Predicate::TextEquals("a".into()), true);
@@ -325,9 +324,8 @@ mod tests {
         check(attribute("rack"), Predicate::NotExists, false);
     }
 
-    /// semantics 72
     #[test]
-    fn what_is_no_text_agrees_and_what_is_not_there_only_with_denials() {
+    fn non_text_attributes_always_match_and_missing_ones_only_negations() {
         let pattern = || Pattern::new("x").expect("a pattern");
         for (name, denied, asserted) in [("cores", true, true), ("none", true, false)] {
             check(attribute(name), Predicate::TextEquals("x".into()), asserted);
@@ -352,22 +350,21 @@ mod tests {
         check(Selector::Zone, Predicate::TextEquals("eu-1".into()), true);
     }
 
-    /// semantics 71
     #[test]
-    fn patterns_without_end_are_refused() {
+    fn invalid_and_oversized_patterns_are_rejected() {
         for pattern in ["(", "a{1000}{1000}", "\\w{5000}", "(?P<x", "a)|(b", &"a".repeat(1001)] {
-            let refused = Pattern::new(pattern).expect_err("no pattern").to_string();
-            assert!(refused.starts_with("the pattern"), "{refused}");
-            assert!(!refused.contains('\n'), "{refused}");
+            let rejected = Pattern::new(pattern).expect_err("no pattern").to_string();
+            assert!(rejected.starts_with("the pattern"), "{rejected}");
+            assert!(!rejected.contains('\n'), "{rejected}");
         }
-        Pattern::new(r"[a-z0-9._-]{1,63}(\.example\.com)?").expect("what Mesos takes");
+        Pattern::new(r"[a-z0-9._-]{1,63}(\.example\.com)?").expect("Mesos accepts this pattern");
         let deep = format!("{}{}", "(".repeat(100), ")".repeat(100));
         assert!(Pattern::new(&deep).is_err());
-        assert!(!Pattern::from(Arc::from("(")).is_match("("), "nothing breaks");
+        assert!(!Pattern::from(Arc::from("(")).is_match("("), "an invalid pattern matches nothing");
     }
 
     #[test]
-    fn any_group_whose_constraints_all_hold_will_do() {
+    fn one_fully_satisfied_group_is_sufficient() {
         let rack = |rack: &str| Constraint {
             selector: attribute("rack"),
             predicate: Predicate::TextEquals(rack.into()),

@@ -2,32 +2,32 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::filter::refuse;
+use super::filter::record_filter;
 use crate::allocator::OFFER_BYTES_PER_CYCLE;
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{FrameworkId, OfferId};
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// DECLINE. Ids that name no offer of the framework mean nothing (semantics 103).
+/// DECLINE. Ids that are not offers of the framework are ignored.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decline {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
-    /// Which.
+    /// The offers.
     pub offers: Vec<OfferId>,
-    /// For how long; none if the call has no filters.
+    /// How long to filter the resources; none if the call has no filters.
     pub refuse_seconds: Option<f64>,
 }
 
-/// A framework gave offers back.
+/// A framework declined offers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffersDeclined {
-    /// Which.
+    /// The declined offers.
     #[serde(rename = "o")]
     pub offers: Vec<OfferId>,
 }
@@ -51,23 +51,29 @@ impl Decide for Decline {
             return Ok(Reply::Done);
         }
         draft.record(OffersDeclined { offers: declined.iter().map(|offer| offer.id).collect() });
-        // A refusal names all that it is about. Offers of many cycles, given back at once, would be more than the journal takes:
-        // the last of them are given back without one.
-        let mut room = OFFER_BYTES_PER_CYCLE;
+        // Each filter stores its resources. Declining the offers of many cycles at once could exceed the journal's
+        // entry size, so the last ones get no filter.
+        let mut budget = OFFER_BYTES_PER_CYCLE;
         for offer in declined {
-            let Some(left) = room.checked_sub(offer.resources.bytes()) else { break };
-            room = left;
-            let place = (offer.role.clone(), offer.agent);
-            refuse(draft, self.framework, place, offer.resources.clone(), self.refuse_seconds);
+            let Some(left) = budget.checked_sub(offer.resources.bytes()) else { break };
+            budget = left;
+            let target = (offer.role.clone(), offer.agent);
+            record_filter(
+                draft,
+                self.framework,
+                target,
+                offer.resources.clone(),
+                self.refuse_seconds,
+            );
         }
         Ok(Reply::Done)
     }
 }
 
-impl Fold for OffersDeclined {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for OffersDeclined {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         for offer in &self.offers {
-            if let Some(offer) = state.lift(*offer) {
+            if let Some(offer) = state.remove_offer(*offer) {
                 state.count_of(offer.framework, |counts| counts.offers_declined += 1);
                 state.note_answer(&offer);
             }
@@ -80,19 +86,18 @@ mod tests {
     use super::*;
     use crate::testing::World;
 
-    /// semantics 103
     #[test]
-    fn ids_that_name_no_offer_of_the_framework_mean_nothing() {
+    fn unknown_and_foreign_offer_ids_are_ignored() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["*"]);
         world.allocate();
         let offer = world.offers(framework)[0];
-        let stranger = world.framework(&["*"]);
+        let other = world.framework(&["*"]);
         let before = world.state.clone();
         let decline = |framework, offers| Decline { framework, offers, refuse_seconds: None };
         world.must(decline(framework, vec![OfferId(99)]));
-        world.must(decline(stranger, vec![offer]));
+        world.must(decline(other, vec![offer]));
         assert_eq!(world.state, before);
         world.must(decline(framework, vec![OfferId(99), offer, offer]));
         assert!(world.offers(framework).is_empty(), "those that are known are declined");

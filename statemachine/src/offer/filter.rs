@@ -6,38 +6,38 @@ use crate::allocator::OfferFilter;
 use crate::context::Context;
 use crate::draft::Draft;
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, FrameworkId, Role};
 use crate::resources::Resources;
 use crate::state::State;
 use crate::time::Time;
 
-/// How long a refusal counts that says nothing about it (semantics 104).
+/// The default duration of an offer filter.
 pub const REFUSE_DEFAULT_MS: u64 = 5_000;
-/// How long a refusal counts at most: 365 days (semantics 105).
+/// The maximum duration of an offer filter: 365 days.
 pub const REFUSE_MAX_MS: u64 = 31_536_000_000;
 
-/// A framework is not to be offered these resources, or fewer, of this agent for this role.
+/// An offer filter was set: these resources, and any subset, are withheld from the framework in this role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffersFiltered {
-    /// Who refused.
+    /// The declining framework.
     #[serde(rename = "f")]
     pub framework: FrameworkId,
-    /// For which role.
+    /// The offer's role.
     #[serde(rename = "l")]
     pub role: Role,
-    /// Of which agent.
+    /// The offer's agent.
     #[serde(rename = "a")]
     pub agent: AgentId,
-    /// What.
+    /// The declined resources.
     #[serde(rename = "r")]
     pub resources: Resources,
-    /// For how long.
+    /// When the filter expires.
     #[serde(rename = "u")]
     pub until: Time,
 }
 
-/// How long `refuse_seconds` asks for; none for no filter at all (semantics 105, 106).
+/// Returns the filter duration for `refuse_seconds`, or none if no filter is requested.
 pub fn refusal_ms(refuse_seconds: Option<f64>, context: &Context) -> Option<u64> {
     let milliseconds = match refuse_seconds {
         None => REFUSE_DEFAULT_MS,
@@ -49,11 +49,11 @@ pub fn refusal_ms(refuse_seconds: Option<f64>, context: &Context) -> Option<u64>
     Some(milliseconds.max(context.settings.allocation_interval_ms))
 }
 
-/// Records a refusal, unless nothing was refused or the framework wants no filter.
-pub(crate) fn refuse(
+/// Records an offer filter, unless the resources are empty or no filter is requested.
+pub(crate) fn record_filter(
     draft: &mut Draft<'_>,
     framework: FrameworkId,
-    place: (Role, AgentId),
+    target: (Role, AgentId),
     resources: Resources,
     refuse_seconds: Option<f64>,
 ) {
@@ -64,12 +64,12 @@ pub(crate) fn refuse(
         return;
     }
     let until = draft.context().now.after_ms(milliseconds);
-    let (role, agent) = place;
+    let (role, agent) = target;
     draft.record(OffersFiltered { framework, role, agent, resources, until });
 }
 
-impl Fold for OffersFiltered {
-    fn fold(&self, state: &mut State, at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for OffersFiltered {
+    fn apply(&self, state: &mut State, at: Time, _effects: &mut Vec<Effect>) {
         state.book.filters.expire(at);
         let filter = OfferFilter { resources: self.resources.clone(), until: self.until };
         state.book.filters.add(self.agent, self.framework, &self.role, filter);
@@ -84,14 +84,13 @@ mod tests {
     use crate::testing::World;
     use std::sync::Arc;
 
-    fn check(refuse_seconds: Option<f64>, want: Option<u64>) {
+    fn check(refuse_seconds: Option<f64>, expected: Option<u64>) {
         let context = Context { now: Time(0), seed: 0, principal: None, settings: Arc::default() };
-        assert_eq!(refusal_ms(refuse_seconds, &context), want, "{refuse_seconds:?}");
+        assert_eq!(refusal_ms(refuse_seconds, &context), expected, "{refuse_seconds:?}");
     }
 
-    /// semantics 104, 105, 106
     #[test]
-    fn refusals_last_no_shorter_than_an_allocation_and_no_longer_than_a_year() {
+    fn filters_last_between_the_allocation_interval_and_a_year() {
         check(None, Some(5_000));
         check(Some(0.0), None);
         check(Some(-3.0), Some(5_000));
@@ -104,9 +103,8 @@ mod tests {
         check(Some(f64::INFINITY), Some(31_536_000_000));
     }
 
-    /// semantics 113; gaps 11
     #[test]
-    fn refusals_outlive_leaders_and_not_streams() {
+    fn filters_survive_a_failover_but_not_a_disconnection() {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
         let id = world.framework(&["*"]);
@@ -119,12 +117,12 @@ mod tests {
         let back = world.hello(Some(agent), "cpus:4;mem:4096");
         world.must(back);
         world.allocate();
-        assert!(world.offers(id).is_empty(), "it is still refused");
+        assert!(world.offers(id).is_empty(), "the filter still applies");
         let session = world.state.frameworks[&id].session().expect("connected");
         world.must(Disconnect { framework: id, session });
         let again = world.subscription(Some("c-0000"), &["*"]);
         world.subscribe(again);
         world.allocate();
-        assert_eq!(world.offers(id).len(), 1, "a new stream is a new beginning");
+        assert_eq!(world.offers(id).len(), 1, "a disconnection clears the filters");
     }
 }

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use super::accept::Hand;
-use super::launch::{check_alone, check_unmixed, new_executor, refuse};
+use super::accept::AcceptContext;
+use super::launch::{check_task, check_unmixed, new_executor, reject_task};
 use crate::draft::Draft;
 use crate::resources::Resources;
 use crate::state::State;
 use crate::status::Reason;
 use crate::task::{Fault, GroupLaunched, GroupSpec, Grouped, NewExecutor, TaskSpec};
 
-/// Starts a group, or refuses every task of it for the same reason. One without tasks is nothing.
-pub(super) fn launch_group(draft: &mut Draft<'_>, hand: &mut Hand, group: &GroupSpec) {
+/// Launches a group, or rejects all of its tasks with the same reason. An empty group is ignored.
+pub(super) fn launch_group(draft: &mut Draft<'_>, accepted: &mut AcceptContext, group: &GroupSpec) {
     if group.tasks.is_empty() {
         return;
     }
@@ -24,24 +24,23 @@ pub(super) fn launch_group(draft: &mut Draft<'_>, hand: &mut Hand, group: &Group
     };
     let checked = match unauthorized {
         Some(fault) => Err((Reason::TASK_GROUP_UNAUTHORIZED, fault)),
-        None => {
-            check(draft.state(), hand, group).map_err(|fault| (Reason::TASK_GROUP_INVALID, fault))
-        }
+        None => check(draft.state(), accepted, group)
+            .map_err(|fault| (Reason::TASK_GROUP_INVALID, fault)),
     };
     match checked {
-        Ok((needed, executor)) => start(draft, hand, group, (&needed, executor)),
+        Ok((needed, executor)) => start(draft, accepted, group, (&needed, executor)),
         Err((reason, fault)) => {
             for task in &group.tasks {
-                refuse(draft, hand, task, (reason, &fault));
+                reject_task(draft, accepted, task, (reason, &fault));
             }
         }
     }
 }
 
-/// Checks a group, and says what it needs in all and whether it starts its executor.
+/// Validates a group. Returns the resources that it needs, and the executor if the group starts it.
 fn check(
     state: &State,
-    hand: &Hand,
+    accepted: &AcceptContext,
     group: &GroupSpec,
 ) -> Result<(Resources, Option<NewExecutor>), String> {
     if let Some(Fault::Id(fault)) = &group.fault {
@@ -52,11 +51,11 @@ fn check(
         let unique = if ids.insert(&task.id) {
             Ok(())
         } else {
-            // Mesos aborts here
+            // Mesos aborts in this case.
             Err(format!("Task has duplicate ID: {}", task.id))
         };
         unique
-            .and_then(|()| check_alone(state, hand, task))
+            .and_then(|()| check_task(state, accepted, task))
             .map_err(|fault| format!("Task '{}' is invalid: {fault}", task.id))?;
     }
     if let Some(Fault::Shape(fault) | Fault::Agent(fault)) = &group.fault {
@@ -64,13 +63,13 @@ fn check(
     }
     let users = group.tasks.iter().map(|task| &task.resources);
     check_unmixed("Task group", users.chain([&group.executor.resources]))?;
-    let executor = new_executor(state, hand, Some(&group.executor))?;
+    let executor = new_executor(state, accepted, Some(&group.executor))?;
     let needed = needed(group, executor.as_ref());
-    if !hand.holds(&needed) {
+    if !accepted.holds(&needed) {
         return Err(format!(
             "Total resources {} required by task group and its executor are more than available {}",
             needed.in_brief(),
-            hand.stock.rest.in_brief()
+            accepted.available.rest.in_brief()
         ));
     }
     Ok((needed, executor))
@@ -89,24 +88,24 @@ fn needed(group: &GroupSpec, executor: Option<&NewExecutor>) -> Resources {
 
 fn start(
     draft: &mut Draft<'_>,
-    hand: &mut Hand,
+    accepted: &mut AcceptContext,
     group: &GroupSpec,
     (needed, new_executor): (&Resources, Option<NewExecutor>),
 ) {
-    hand.spend(needed);
+    accepted.spend(needed);
     let grouped = |task: &TaskSpec| Grouped {
         id: task.id.clone(),
         resources: task.resources.clone(),
         payload: task.payload.clone(),
     };
     draft.record(GroupLaunched {
-        framework: hand.framework,
-        agent: hand.stock.agent,
-        role: hand.role.clone(),
+        framework: accepted.framework,
+        agent: accepted.available.agent,
+        role: accepted.role.clone(),
         executor: group.executor.id.clone(),
         new_executor,
         tasks: group.tasks.iter().map(grouped).collect(),
-        offer: Some(hand.offer),
+        offer: Some(accepted.offer),
     });
 }
 
@@ -147,7 +146,7 @@ mod tests {
         world.accept(framework, &offers[..1], operations);
     }
 
-    /// Ids of the groups that the agent is sent, and whether each starts its executor.
+    /// Returns the task ids of each group sent to the agent, and whether it starts its executor.
     fn directed(world: &mut World) -> Vec<(Vec<TaskId>, bool)> {
         let directive = |effect| match effect {
             Effect::Agent { directive: Directive::LaunchGroup(tasks, executor), .. } => {
@@ -160,12 +159,12 @@ mod tests {
         world.sent().into_iter().filter_map(directive).collect()
     }
 
-    /// Every task of the group is refused with the same words, and nothing is used.
-    fn check_refused(group: GroupSpec, words: &str) {
-        check_refused_for(Reason::TASK_GROUP_INVALID, group, words);
+    /// Checks that every task is rejected with the same message and that no resources are used.
+    fn check_rejected(group: GroupSpec, expected_text: &str) {
+        check_rejected_for(Reason::TASK_GROUP_INVALID, group, expected_text);
     }
 
-    fn check_refused_for(reason: Reason, group: GroupSpec, words: &str) {
+    fn check_rejected_for(reason: Reason, group: GroupSpec, expected_text: &str) {
         let (mut world, framework) = world();
         let count = group.tasks.len();
         launch(&mut world, framework, vec![group]);
@@ -174,10 +173,10 @@ mod tests {
         for message in told {
             let FrameworkMessage::Updated(update) = message else { panic!("{message:?}") };
             let status = &update.status;
-            let said = (status.state, status.reason);
-            assert_eq!(said, (TaskState::Error, Some(reason)));
+            let actual = (status.state, status.reason);
+            assert_eq!(actual, (TaskState::Error, Some(reason)));
             let message = status.message.as_deref().unwrap_or_default();
-            assert!(message.contains(words), "{message} does not say {words}");
+            assert!(message.contains(expected_text), "{message} does not contain {expected_text}");
         }
         assert!(world.state.tasks.is_empty() && world.state.executors.is_empty());
         assert_eq!(world.state.agents[&AgentId(0)].used, resources(""));
@@ -189,7 +188,7 @@ mod tests {
         launch(&mut world, framework, vec![group(&["a", "b"])]);
         assert_eq!(directed(&mut world), [(vec!["a".into(), "b".into()], true)]);
         let used = &world.state.agents[&AgentId(0)].used;
-        assert_eq!(*used, resources("cpus:2.1;mem:160"), "semantics 95");
+        assert_eq!(*used, resources("cpus:2.1;mem:160"));
     }
 
     #[test]
@@ -199,69 +198,71 @@ mod tests {
         let expected = [(vec!["a".into()], true), (vec!["b".into()], false)];
         assert_eq!(directed(&mut world), expected);
         let used = &world.state.agents[&AgentId(0)].used;
-        assert_eq!(*used, resources("cpus:2.1;mem:160"), "semantics 95");
+        assert_eq!(*used, resources("cpus:2.1;mem:160"));
     }
 
     #[test]
-    fn one_bad_task_refuses_its_group() {
+    fn one_invalid_task_rejects_its_group() {
         let mut faulty = group(&["a", "b"]);
         faulty.tasks[1].fault = Some(Fault::Shape("the shape is wrong".into()));
-        check_refused(faulty, "Task 'b' is invalid: the shape is wrong"); // semantics 93
-        check_refused(group(&["a", "b", "a"]), "Task 'a' is invalid: Task has duplicate ID"); // 326
+        check_rejected(faulty, "Task 'b' is invalid: the shape is wrong");
+        check_rejected(group(&["a", "b", "a"]), "Task 'a' is invalid: Task has duplicate ID");
         let needs = "cpus:5.1;mem:352 required by task group and its executor";
-        check_refused(group(&["a", "b", "c", "d", "e"]), needs);
+        check_rejected(group(&["a", "b", "c", "d", "e"]), needs);
         let mut elsewhere = group(&["a"]);
         elsewhere.tasks[0].agent = Some(AgentId(7));
-        check_refused(elsewhere, "Task 'a' is invalid: Task uses invalid agent");
+        check_rejected(elsewhere, "Task 'a' is invalid: Task uses invalid agent");
     }
 
-    /// semantics 93
     #[test]
-    fn one_task_that_is_not_authorized_refuses_its_group() {
+    fn one_unauthorized_task_rejects_its_group() {
         let mut forbidden = group(&["a", "b", "a"]);
         forbidden.tasks[1].fault = Some(Fault::Unauthorized("not as root".into()));
-        let words = "Task 'b': not as root";
-        check_refused_for(Reason::TASK_GROUP_UNAUTHORIZED, forbidden, words);
+        let expected_text = "Task 'b': not as root";
+        check_rejected_for(Reason::TASK_GROUP_UNAUTHORIZED, forbidden, expected_text);
         let fault = Some(Fault::Unauthorized("its executor not as root".into()));
         let forbidden = GroupSpec { fault, ..group(&["a", "b"]) };
-        let words = "its executor not as root";
-        check_refused_for(Reason::TASK_GROUP_UNAUTHORIZED, forbidden, words);
+        let expected_text = "its executor not as root";
+        check_rejected_for(Reason::TASK_GROUP_UNAUTHORIZED, forbidden, expected_text);
     }
 
     #[test]
-    fn faults_of_the_operation_come_first_and_of_the_executor_last() {
+    fn errors_are_reported_for_the_operation_then_tasks_then_executor() {
         let faulty = |fault| {
             let mut faulty = group(&["a"]);
             faulty.tasks[0].fault = Some(Fault::Shape("the task is wrong".into()));
             faulty.fault = Some(fault);
             faulty
         };
-        check_refused(faulty(Fault::Id("the operation is wrong".into())), "the operation is wrong");
+        check_rejected(
+            faulty(Fault::Id("the operation is wrong".into())),
+            "the operation is wrong",
+        );
         let executor = || Fault::Shape("the executor is wrong".into());
-        check_refused(faulty(executor()), "the task is wrong");
+        check_rejected(faulty(executor()), "the task is wrong");
         let fault = Some(executor());
-        check_refused(GroupSpec { fault, ..group(&["a"]) }, "the executor is wrong");
+        check_rejected(GroupSpec { fault, ..group(&["a"]) }, "the executor is wrong");
     }
 
     #[test]
-    fn an_executor_with_another_description_is_refused() {
+    fn an_executor_with_another_description_is_rejected() {
         let (mut world, framework) = world();
         launch(&mut world, framework, vec![group(&["a"])]);
         let mut other = group(&["b"]);
         other.executor.payload = Bytes::from_static(b"another executor info");
         launch(&mut world, framework, vec![other]);
-        assert_eq!(world.state.tasks.len(), 1, "semantics 149");
+        assert_eq!(world.state.tasks.len(), 1);
     }
 
     #[test]
-    fn a_group_without_tasks_is_nothing() {
+    fn an_empty_group_is_ignored() {
         let (mut world, framework) = world();
         launch(&mut world, framework, vec![group(&[])]);
         assert!(world.state.executors.is_empty() && world.told(framework).is_empty());
     }
 
     #[test]
-    fn an_agent_that_comes_back_is_owed_the_whole_group_once() {
+    fn an_undelivered_group_is_resent_once_and_whole() {
         let (mut world, framework) = world();
         launch(&mut world, framework, vec![group(&["a", "b"])]);
         world.sent();
@@ -274,6 +275,6 @@ mod tests {
         let launched = world.state.tasks.values().map(|task| task.launched).max();
         back.last_launch = launched.expect("a launch");
         world.must(back);
-        assert_eq!(directed(&mut world), [], "it took the launch");
+        assert_eq!(directed(&mut world), [], "the agent received the launch");
     }
 }

@@ -7,46 +7,46 @@ use serde::{Deserialize, Serialize};
 
 use super::Offer;
 use crate::effect::{Effect, FrameworkMessage};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, FrameworkId, OfferId, Role};
 use crate::resources::Resources;
 use crate::state::State;
 use crate::time::Time;
 
-/// Offers made together. Their ids are the next ones, in order.
+/// The offers of one allocation cycle. They take the next offer ids, in order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffersMade {
     /// The offers.
     #[serde(rename = "o")]
     pub offers: Vec<OfferSpec>,
-    /// When they are rescinded by themselves.
+    /// When the offers time out.
     #[serde(rename = "u", default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// The id of the first, which the fold gives it anyway: so whoever reads this event alone knows the ids.
-    /// None in old events.
+    /// The id of the first offer. It is redundant for `apply`, but lets a reader of this event alone know the ids. None
+    /// in old events.
     #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
     pub first: Option<OfferId>,
 }
 
-/// One offer to be.
+/// An offer before it has an id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OfferSpec {
-    /// To whom.
+    /// The recipient.
     #[serde(rename = "f")]
     pub framework: FrameworkId,
-    /// For which of its roles.
+    /// The allocation role.
     #[serde(rename = "l")]
     pub role: Role,
-    /// Of which agent.
+    /// The agent.
     #[serde(rename = "a")]
     pub agent: AgentId,
-    /// What.
+    /// The offered resources.
     #[serde(rename = "r")]
     pub resources: Resources,
 }
 
-impl Fold for OffersMade {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for OffersMade {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         state.book.filters.expire(at);
         let mut by_framework: BTreeMap<FrameworkId, Vec<Arc<Offer>>> = BTreeMap::new();
         for spec in &self.offers {
@@ -59,7 +59,7 @@ impl Fold for OffersMade {
                 until: self.until,
             });
             state.cluster.offers += 1;
-            state.lay(offer.clone());
+            state.add_offer(offer.clone());
             by_framework.entry(spec.framework).or_default().push(offer);
         }
         for (framework, offers) in by_framework {

@@ -21,30 +21,30 @@ pub use constraints::{
     Predicate, Selector,
 };
 pub use decline::{Decline, OffersDeclined};
-pub(crate) use filter::refuse;
+pub(crate) use filter::record_filter;
 pub use filter::{OffersFiltered, REFUSE_DEFAULT_MS, REFUSE_MAX_MS, refusal_ms};
 pub use make::{OfferSpec, OffersMade};
 pub use rescind::OffersRescinded;
 
-/// An offer on the table.
+/// An outstanding offer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
-    /// Its number.
+    /// The offer's number.
     #[serde(rename = "i")]
     pub id: OfferId,
-    /// Framework that may take it.
+    /// The recipient.
     #[serde(rename = "f")]
     pub framework: FrameworkId,
-    /// Role it is made for.
+    /// The allocation role.
     #[serde(rename = "l")]
     pub role: Role,
-    /// Agent whose resources these are.
+    /// The agent.
     #[serde(rename = "a")]
     pub agent: AgentId,
-    /// What is offered.
+    /// The offered resources.
     #[serde(rename = "r")]
     pub resources: Resources,
-    /// When it is rescinded by itself.
+    /// When the offer times out.
     #[serde(rename = "u", default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
 }

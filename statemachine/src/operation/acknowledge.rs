@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::framework::Fate;
 use crate::id::{FrameworkId, OperationId, OperationKey};
 use crate::rejection::Rejection;
@@ -16,15 +16,15 @@ use crate::time::Time;
 /// `ACKNOWLEDGE_OPERATION_STATUS`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Acknowledge {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
     /// The operation.
     pub operation: OperationId,
-    /// The status.
+    /// The UUID of the status update.
     pub update: UpdateId,
 }
 
-/// A framework knows of an operation's end: nothing more is heard of it.
+/// A framework acknowledged an operation's terminal status, which ends its tracking.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperationAcknowledged {
     /// The operation.
@@ -38,18 +38,18 @@ impl Decide for Acknowledge {
             return Err(Rejection::FrameworkUnknown);
         }
         let key = OperationKey { framework: self.framework, operation: self.operation.clone() };
-        let followed = draft.state().operations.get(&key);
-        if followed.is_some_and(|it| it.finished_at.is_some() && it.update == self.update) {
+        let tracked = draft.state().operations.get(&key);
+        if tracked.is_some_and(|it| it.finished_at.is_some() && it.update == self.update) {
             draft.record(OperationAcknowledged { key });
         }
         Ok(Reply::Done)
     }
 }
 
-impl Fold for OperationAcknowledged {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for OperationAcknowledged {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         let finished = state.operations.get(&self.key).cloned();
-        state.unfollow(&self.key);
+        state.untrack_operation(&self.key);
         if let Some(finished) = finished {
             state.note_outcome(self.key.framework, Fate::OperationFinished(finished));
         }

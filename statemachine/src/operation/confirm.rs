@@ -7,33 +7,33 @@ use serde::{Deserialize, Serialize};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Effect, FrameworkMessage};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, EventNumber, OperationKey, Session};
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// All directives up to this one are done, and will be after a crash.
+/// An agent's confirmation that it has durably applied all directives up to a number.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Confirm {
-    /// Who.
+    /// The confirming agent.
     pub agent: AgentId,
-    /// The stream it said so on.
+    /// The session that carried the confirmation.
     pub session: Session,
-    /// Up to which.
+    /// The highest confirmed directive.
     pub directive: EventNumber,
 }
 
-/// An agent has done its part of these operations.
+/// An agent confirmed these operations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperationsFinished {
-    /// Who.
+    /// The agent.
     #[serde(rename = "a")]
     pub agent: AgentId,
-    /// Which.
+    /// The finished operations.
     #[serde(rename = "k")]
     pub keys: Vec<OperationKey>,
-    /// Volumes that were destroyed up to here are gone, if it had any of them.
+    /// Set if the agent has removed volumes: those destroyed up to this event number.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
     pub destroyed: Option<EventNumber>,
 }
@@ -58,8 +58,8 @@ impl Decide for Confirm {
     }
 }
 
-impl Fold for OperationsFinished {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for OperationsFinished {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         if let (Some(last), Some(agent)) = (self.destroyed, state.agent_mut(self.agent)) {
             let destroyed = std::mem::take(&mut agent.destroyed).into_iter();
             agent.destroyed = destroyed.filter(|(_, number)| *number > last).collect();
@@ -69,9 +69,9 @@ impl Fold for OperationsFinished {
                 agent.operations.remove(key);
             }
             state.note_emptied(self.agent);
-            let Some(followed) = state.operations.get_mut(key) else { continue };
-            Arc::make_mut(followed).finished_at = Some(at);
-            let status = followed.status();
+            let Some(tracked) = state.operations.get_mut(key) else { continue };
+            Arc::make_mut(tracked).finished_at = Some(at);
+            let status = tracked.status();
             state.tell(key.framework, FrameworkMessage::OperationUpdated(status), effects);
         }
     }
@@ -87,7 +87,7 @@ mod tests {
     use crate::status::UpdateId;
     use crate::testing::{World, reserved, resources};
 
-    /// An agent, a framework, and `cpus:1` that it reserves under the id `o`.
+    /// Creates a framework that reserves `cpus:1` in the operation `o`.
     fn reserving() -> (World, FrameworkId) {
         let (mut world, framework) = world();
         world.operate(framework, vec![reserve("o", "cpus:1")]);
@@ -98,7 +98,7 @@ mod tests {
         Operation::Convert(Request::Reserve(Ok(reserved(&resources(text), ROLE))), Some(id.into()))
     }
 
-    /// What the framework was told of its operations: state, and whether it is to be acknowledged.
+    /// Returns the state of each operation update, and whether it needs an acknowledgement.
     fn told(world: &mut World, framework: FrameworkId) -> Vec<(OperationState, bool)> {
         let told = world.told(framework).into_iter();
         told.filter_map(|message| match message {
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn its_end_is_told_until_it_is_acknowledged() {
+    fn the_terminal_status_is_resent_on_resubscription_until_acknowledged() {
         let (mut world, framework) = reserving();
         confirm(&mut world, u64::MAX);
         for term in 2..4 {
@@ -144,9 +144,8 @@ mod tests {
         assert_eq!(world.state.operations.len(), 1, "the id may be used again");
     }
 
-    /// semantics 91
     #[test]
-    fn what_cannot_be_done_is_told_at_once_and_not_followed() {
+    fn a_rejected_operation_is_reported_immediately_and_not_tracked() {
         let (mut world, framework) = reserving();
         world.sent();
         world.operate(framework, vec![reserve("o", "cpus:1"), reserve("p", "cpus:99")]);
@@ -156,14 +155,14 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_is_away_finishes_it_when_it_returns() {
+    fn an_unreachable_agent_finishes_the_operation_after_reregistering() {
         let (mut world, framework) = reserving();
         let agent = AgentId(0);
         world.disconnect(agent);
         world.sent();
         world.pass_ms(world.settings.agent_reregister_timeout_ms);
         assert_eq!(told(&mut world, framework), [(OperationState::Unreachable, false)]);
-        let hello = world.hello(Some(agent), super::super::testing::AGENT_HAS);
+        let hello = world.hello(Some(agent), super::super::testing::AGENT_RESOURCES);
         world.must(hello);
         confirm(&mut world, u64::MAX);
         assert_eq!(told(&mut world, framework), [(OperationState::Finished, true)]);

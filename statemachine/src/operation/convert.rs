@@ -4,51 +4,51 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ConversionError, Followed, Plan, Stock, destroy};
+use super::{AvailableResources, ConversionError, Followed, Plan, destroy};
 use crate::draft::Draft;
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, OfferId, OperationKey};
 use crate::resources::{Resource, Resources};
 use crate::state::State;
 use crate::status::UpdateId;
 use crate::time::Time;
 
-/// Some of an agent's resources became others.
+/// An operation converted some of an agent's resources.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourcesConverted {
-    /// Which agent's.
+    /// The agent.
     #[serde(rename = "a")]
     pub agent: AgentId,
-    /// Why.
+    /// The kind of operation.
     #[serde(rename = "k")]
     pub kind: Conversion,
-    /// What was.
+    /// The resources before the conversion.
     #[serde(rename = "c")]
     pub consumed: Resources,
-    /// What is.
+    /// The resources after the conversion.
     #[serde(rename = "n")]
     pub converted: Resources,
-    /// Set when a framework wants to hear that the agent knows.
+    /// Set if the framework requested operation feedback.
     #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
     pub label: Option<Label>,
 }
 
-/// By which name an operation is followed.
+/// Identifies an operation with feedback.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Label {
     /// The operation.
     #[serde(rename = "k")]
     pub key: OperationKey,
-    /// Names the status that says that it is finished.
+    /// The UUID of its terminal status update.
     #[serde(rename = "u")]
     pub update: UpdateId,
-    /// One of the offers that it was asked for on; none in old events.
+    /// One of the offers of the ACCEPT call; none in old events.
     #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
     pub offer: Option<OfferId>,
 }
 
-/// Which operation converted.
+/// The kind of a resource conversion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Conversion {
     /// RESERVE.
@@ -72,33 +72,33 @@ pub enum Conversion {
 }
 
 impl Conversion {
-    /// Whether later operations of the same call may use what it makes (semantics 98).
+    /// Returns whether later operations of the same call can use the result.
     pub(super) fn is_speculative(self) -> bool {
         !matches!(self, Self::Grow | Self::Shrink)
     }
 }
 
-/// Carries a plan out on what is at hand, if it is.
+/// Applies a plan if the resources that it consumes are available.
 pub(crate) fn convert(
     draft: &mut Draft<'_>,
-    stock: &mut Stock,
+    available: &mut AvailableResources,
     plan: Plan,
     label: Option<Label>,
 ) -> Result<(), ConversionError> {
-    if !stock.rest.contains(&plan.consumed) {
+    if !available.rest.contains(&plan.consumed) {
         return Err(ConversionError::NotOffered(plan.consumed));
     }
     if plan.kind == Conversion::Destroy {
-        destroy::withdraw(draft, stock, &plan.consumed);
+        destroy::withdraw(draft, available, &plan.consumed);
     }
-    stock.rest.remove_all(&plan.consumed);
-    stock.converted.remove_all(&plan.consumed);
+    available.rest.remove_all(&plan.consumed);
+    available.converted.remove_all(&plan.consumed);
     if plan.kind.is_speculative() {
-        stock.rest.add_all(&plan.converted);
-        stock.converted.add_all(&plan.converted);
+        available.rest.add_all(&plan.converted);
+        available.converted.add_all(&plan.converted);
     }
     draft.record(ResourcesConverted {
-        agent: stock.agent,
+        agent: available.agent,
         kind: plan.kind,
         consumed: plan.consumed,
         converted: plan.converted,
@@ -107,8 +107,8 @@ pub(crate) fn convert(
     Ok(())
 }
 
-impl Fold for ResourcesConverted {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for ResourcesConverted {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         let number = state.cluster.events;
         let destroyed = self.consumed.iter().filter(|_| self.kind == Conversion::Destroy);
         state.alter_agent(self.agent, |agent| {
@@ -119,7 +119,7 @@ impl Fold for ResourcesConverted {
             }
         });
         if let Some(label) = &self.label {
-            state.follow(Arc::new(Followed {
+            state.track_operation(Arc::new(Followed {
                 key: label.key.clone(),
                 agent: self.agent,
                 kind: self.kind,

@@ -2,28 +2,28 @@
 
 use std::collections::BTreeSet;
 
-use super::{Asker, Conversion, ConversionError, Plan};
+use super::{Caller, Conversion, ConversionError, Plan};
 use crate::agent::Agent;
 use crate::resources::{Name, Resource, Resources};
 
-/// Turns space into each volume named (semantics 126, 128 and 162).
+/// Validates the requested volumes and plans their creation.
 pub(super) fn plan(
     agent: &Agent,
-    asker: &Asker,
+    caller: &Caller,
     named: &Resources,
 ) -> Result<Plan, ConversionError> {
-    let mut taken: BTreeSet<_> = agent.total.iter().filter_map(Resource::volume_id).collect();
+    let mut used_ids: BTreeSet<_> = agent.total.iter().filter_map(Resource::volume_id).collect();
     let role = named.iter().next().and_then(Resource::role);
     for volume in named {
         let (Some(owner), Some(id)) = (volume.role(), volume.volume_id()) else {
             return Err(ConversionError::NotVolume(volume.clone()));
         };
-        check_one(volume, asker)?;
+        check_one(volume, caller)?;
         if let Some(role) = role.filter(|role| *role != owner) {
             let role = role.clone();
             return Err(ConversionError::OtherRole { resource: volume.clone(), role });
         }
-        if !taken.insert(id) {
+        if !used_ids.insert(id) {
             return Err(ConversionError::VolumeExists { id: id.1.clone(), role: owner.clone() });
         }
     }
@@ -31,24 +31,24 @@ pub(super) fn plan(
     Ok(Plan { kind: Conversion::Create, consumed, converted: named.clone() })
 }
 
-fn check_one(volume: &Resource, asker: &Asker) -> Result<(), ConversionError> {
-    let refused = || volume.clone();
+fn check_one(volume: &Resource, caller: &Caller) -> Result<(), ConversionError> {
+    let offending = || volume.clone();
     let mount = volume.disk.as_ref().is_some_and(|disk| !disk.volume.is_empty());
     if volume.name != Name::Disk || !mount {
-        return Err(ConversionError::NotVolume(refused()));
+        return Err(ConversionError::NotVolume(offending()));
     }
     if volume.revocable {
-        return Err(ConversionError::Revocable(refused()));
+        return Err(ConversionError::Revocable(offending()));
     }
-    if volume.shared && !asker.may_share() {
-        return Err(ConversionError::NotCapable(refused()));
+    if volume.shared && !caller.may_share() {
+        return Err(ConversionError::NotCapable(offending()));
     }
     let creator = volume.disk.as_ref().and_then(|disk| disk.persistence.as_ref());
     let creator = creator.and_then(|persistence| persistence.principal.as_ref());
-    match asker.principal() {
+    match caller.principal() {
         Some(principal) if creator != Some(principal) => {
             let principal = principal.clone();
-            Err(ConversionError::OtherPrincipal { resource: refused(), principal })
+            Err(ConversionError::OtherPrincipal { resource: offending(), principal })
         }
         _ => Ok(()),
     }
@@ -70,12 +70,12 @@ mod tests {
         Operation::reserve(Ok(reserved(&resources("disk:200"), ROLE)))
     }
 
-    /// RESERVE of 200 MB and then each CREATE; `come` volumes are made of `used` MB.
-    fn check_created(creates: &[Resources], come: &Resources, used: u32) {
+    /// Reserves 200 MB, runs each CREATE, and expects the volumes `added`, which take `used` MB.
+    fn check_created(creates: &[Resources], added: &Resources, used: u32) {
         let creates = creates.iter().cloned().map(|volumes| Operation::create(Ok(volumes)));
         let operations = [reserve()].into_iter().chain(creates).collect();
         let left = reserved(&resources(&format!("disk:{}", 200 - used)), ROLE);
-        check(operations, &resources("disk:200"), &plus(&left, come));
+        check(operations, &resources("disk:200"), &plus(&left, added));
     }
 
     fn altered(volume: &Resources, change: impl Fn(&mut Resource)) -> Resources {
@@ -101,7 +101,6 @@ mod tests {
         check_created(std::slice::from_ref(&volumes), &volumes, 110);
     }
 
-    /// semantics 128
     #[test]
     fn an_id_is_used_once_per_role_and_agent() {
         let (first, second) = (volume("a", ROLE, 50), volume("a", ROLE, 60));
@@ -109,9 +108,8 @@ mod tests {
         check_created(&[plus(&first, &second)], &resources(""), 0);
     }
 
-    /// semantics 126, 162
     #[test]
-    fn volumes_are_described_whole() {
+    fn incomplete_and_invalid_volumes_are_rejected() {
         let whole = volume("a", ROLE, 50);
         let faults = [
             with_disk(&whole, |disk| disk.persistence = None),
@@ -129,10 +127,9 @@ mod tests {
         }
     }
 
-    /// semantics 162
     #[test]
-    fn the_creator_is_who_the_framework_is() {
-        for (principal, made) in [(None, false), (Some("dev"), false), (Some("ops"), true)] {
+    fn the_volume_principal_must_match_the_frameworks() {
+        for (principal, is_created) in [(None, false), (Some("dev"), false), (Some("ops"), true)] {
             let mut world = World::new();
             world.agent("cpus:4;mem:4096;disk(eng):100");
             let framework = subscribe(&mut world, Some("ops"));
@@ -145,22 +142,20 @@ mod tests {
                 persistence.principal = principal.map(Into::into);
             });
             world.operate(framework, vec![Operation::create(Ok(volume.clone()))]);
-            assert_eq!(total(&world).contains(&volume), made, "{principal:?}");
+            assert_eq!(total(&world).contains(&volume), is_created, "{principal:?}");
         }
     }
 
-    /// semantics 162
     #[test]
-    fn only_those_who_know_of_shared_volumes_make_them() {
+    fn creating_a_shared_volume_requires_the_capability() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096;disk:1000");
-        let framework = world.framework(&[ROLE]); // without SHARED_RESOURCES
+        let framework = world.framework(&[ROLE]); // Lacks SHARED_RESOURCES.
         let volume = shared(&volume("a", ROLE, 50));
         world.operate(framework, vec![reserve(), Operation::create(Ok(volume.clone()))]);
         assert!(!total(&world).contains(&volume));
     }
 
-    /// semantics 98
     #[test]
     fn one_accept_reserves_creates_and_launches() {
         let (mut world, framework) = world();

@@ -1,6 +1,6 @@
 //! DESTROY: deletes persistent volumes and their data, leaving reserved disk.
 
-use super::{Conversion, ConversionError, Plan, Stock};
+use super::{AvailableResources, Conversion, ConversionError, Plan};
 use crate::agent::Agent;
 use crate::draft::Draft;
 use crate::id::OfferId;
@@ -8,7 +8,7 @@ use crate::offer::OffersRescinded;
 use crate::resources::{Resource, Resources};
 use crate::state::State;
 
-/// Destroys each volume named, which nobody may use (semantics 163).
+/// Plans the destruction of volumes, which must exist and be unused.
 pub(super) fn plan(agent: &Agent, named: &Resources) -> Result<Plan, ConversionError> {
     for volume in named {
         let is_volume = |held: &Resource| held == volume;
@@ -29,22 +29,25 @@ pub(super) fn plan(agent: &Agent, named: &Resources) -> Result<Plan, ConversionE
     Ok(Plan { kind: Conversion::Destroy, consumed: named.clone(), converted })
 }
 
-/// Takes all other copies of shared volumes back: nothing they are offered in is worth anything once
-/// they are gone (semantics 99).
-pub(super) fn withdraw(draft: &mut Draft<'_>, stock: &mut Stock, volumes: &Resources) {
-    let offers = offers_of(draft.state(), stock, volumes);
+/// Rescinds all other offers that contain the shared volumes, because they become invalid.
+pub(super) fn withdraw(
+    draft: &mut Draft<'_>,
+    available: &mut AvailableResources,
+    volumes: &Resources,
+) {
+    let offers = offers_of(draft.state(), available, volumes);
     if !offers.is_empty() {
         draft.record(OffersRescinded { offers });
     }
-    // several offers of a shared volume may be in hand
+    // The accepted offers may contain several copies of a shared volume.
     let copies = |rest: &Resources| rest.filtered(|held| volumes.iter().any(|it| it == held));
-    let extra = copies(&stock.rest).without(volumes);
-    stock.rest.remove_all(&extra);
-    stock.converted.remove_all(&copies(&stock.converted));
+    let extra = copies(&available.rest).without(volumes);
+    available.rest.remove_all(&extra);
+    available.converted.remove_all(&copies(&available.converted));
 }
 
-fn offers_of(state: &State, stock: &Stock, volumes: &Resources) -> Vec<OfferId> {
-    let agent = state.agents.get(&stock.agent);
+fn offers_of(state: &State, available: &AvailableResources, volumes: &Resources) -> Vec<OfferId> {
+    let agent = state.agents.get(&available.agent);
     let offers = agent.into_iter().flat_map(|agent| &agent.offers);
     offers
         .filter(|offer| {
@@ -59,23 +62,23 @@ fn offers_of(state: &State, stock: &Stock, volumes: &Resources) -> Vec<OfferId> 
 #[cfg(test)]
 mod tests {
     use super::super::Request;
-    use super::super::testing::{ROLE, check, check_refused, confirm, subscribe, total, world};
+    use super::super::testing::{ROLE, check, check_rejected, confirm, subscribe, total, world};
     use crate::offer::Operation;
     use crate::resources::Resources;
     use crate::testing::{World, command_task, plus, reserved, resources, shared, volume};
     use crate::{AgentId, FrameworkId, TaskState};
 
-    fn made(volume: &Resources) -> Vec<Operation> {
+    fn creation(volume: &Resources) -> Vec<Operation> {
         let space = reserved(&resources("disk:64"), ROLE);
         vec![Operation::reserve(Ok(space)), Operation::create(Ok(volume.clone()))]
     }
 
-    /// A world with this volume, which a running task uses.
+    /// Creates the volume and a running task that uses it.
     fn used(volume: &Resources) -> (World, FrameworkId) {
         let (mut world, framework) = world();
         let mut task = command_task("t", AgentId(0), "cpus:1;mem:32");
         task.resources.add_all(volume);
-        let mut operations = made(volume);
+        let mut operations = creation(volume);
         operations.push(Operation::Launch(vec![task]));
         world.operate(framework, operations);
         (world, framework)
@@ -84,30 +87,29 @@ mod tests {
     #[test]
     fn a_volume_becomes_reserved_space_again() {
         for volume in [volume("v", ROLE, 64), shared(&volume("v", ROLE, 64))] {
-            let mut operations = made(&volume);
+            let mut operations = creation(&volume);
             operations.push(Operation::destroy(Ok(volume)));
             check(operations, &resources("disk:64"), &reserved(&resources("disk:64"), ROLE));
         }
     }
 
-    /// semantics 163
     #[test]
-    fn only_volumes_that_are_there_can_be_destroyed() {
-        check_refused(vec![Operation::destroy(Ok(volume("v", ROLE, 64)))]);
-        check_refused(vec![Operation::destroy(Ok(resources("cpus:1")))]);
-        check_refused(vec![Operation::destroy(Ok(resources("")))]);
-        let mut operations = made(&volume("v", ROLE, 64));
+    fn only_existing_volumes_can_be_destroyed() {
+        check_rejected(vec![Operation::destroy(Ok(volume("v", ROLE, 64)))]);
+        check_rejected(vec![Operation::destroy(Ok(resources("cpus:1")))]);
+        check_rejected(vec![Operation::destroy(Ok(resources("")))]);
+        let mut operations = creation(&volume("v", ROLE, 64));
         operations.push(Operation::destroy(Ok(volume("v", ROLE, 63))));
         check(operations, &resources("disk:64"), &volume("v", ROLE, 64));
     }
 
-    /// An agent that is away hears only what it has in the end: of the old volume as well, if there is a new one of
-    /// the same name.
+    /// A disconnected agent receives only its final resources, so it needs the list to remove an old volume whose id
+    /// was reused.
     #[test]
-    fn an_agent_hears_what_was_destroyed_until_it_has_confirmed() {
+    fn destroyed_volumes_are_retained_until_the_agent_confirms() {
         let (mut world, framework) = world();
         let volume = volume("v", ROLE, 64);
-        let mut operations = made(&volume);
+        let mut operations = creation(&volume);
         operations.push(Operation::destroy(Ok(volume.clone())));
         operations.push(Operation::create(Ok(volume)));
         world.operate(framework, operations);
@@ -121,9 +123,8 @@ mod tests {
         assert!(known(&world).is_empty());
     }
 
-    /// semantics 163
     #[test]
-    fn a_volume_in_use_stays_until_its_task_is_over() {
+    fn a_volume_in_use_cannot_be_destroyed() {
         let volume = shared(&volume("v", ROLE, 64));
         let (mut world, framework) = used(&volume);
         let destroy = Request::Destroy(Ok(volume.clone()));
@@ -131,23 +132,22 @@ mod tests {
         assert!(total(&world).contains(&volume));
         let told = format!("{:?}", world.told(framework));
         assert!(told.contains("Persistent volumes in use: disk(eng/web)[v]:64"), "{told}");
-        world.update(framework, "t", TaskState::Finished, 1).expect("taken");
+        world.update(framework, "t", TaskState::Finished, 1).expect("accepted");
         world.operate(framework, vec![Operation::destroy(Ok(volume.clone()))]);
         assert!(!total(&world).contains(&volume));
     }
 
-    /// semantics 99
     #[test]
     fn other_offers_of_a_shared_volume_are_rescinded() {
         let (mut world, framework) = world();
         let volume = shared(&volume("v", ROLE, 64));
-        // its task leaves the volume to be offered to two frameworks
-        let mut operations = made(&volume);
+        // The task does not use the volume, so it can be offered to two frameworks.
+        let mut operations = creation(&volume);
         operations.push(Operation::Launch(vec![command_task("t", AgentId(0), "cpus:1;mem:32")]));
         world.operate(framework, operations);
         world.allocate();
         let mine = world.offers(framework);
-        world.update(framework, "t", TaskState::Finished, 1).expect("taken");
+        world.update(framework, "t", TaskState::Finished, 1).expect("accepted");
         let other = subscribe(&mut world, None);
         world.allocate();
         let theirs = world.offers(other);

@@ -8,14 +8,14 @@ mod confirm;
 mod convert;
 mod create;
 mod destroy;
-mod fault;
-mod follow;
+mod error;
 mod operate;
 mod reconcile;
-mod refuse;
+mod reject;
+mod resend;
 mod reserve;
 mod resize;
-mod retell;
+mod tracked;
 mod unreserve;
 
 use std::sync::Arc;
@@ -24,13 +24,13 @@ pub use acknowledge::{Acknowledge, OperationAcknowledged};
 pub use confirm::{Confirm, OperationsFinished};
 pub(crate) use convert::convert;
 pub use convert::{Conversion, Label, ResourcesConverted};
-pub use fault::ConversionError;
-pub use follow::{Followed, OperationState, OperationUpdate};
+pub use error::ConversionError;
 pub use operate::Operate;
 pub use reconcile::{Question, Reconcile};
-pub use refuse::OperationRefused;
-pub(crate) use refuse::refuse;
-pub use retell::Retell;
+pub use reject::OperationRefused;
+pub(crate) use reject::reject;
+pub use resend::Retell;
+pub use tracked::{Followed, OperationState, OperationUpdate};
 
 use crate::agent::Agent;
 use crate::capability;
@@ -39,35 +39,34 @@ use crate::id::{AgentId, Principal, Role};
 use crate::resources::{AGENT_BYTES_MAX, Resource, Resources, Scalar};
 use crate::state::State;
 
-/// The resources that an operation names, or why they could not be read.
+/// An operation's argument, or the error from parsing it.
 pub type Given<T = Resources> = Result<T, Arc<str>>;
 
-/// What is asked for.
+/// A requested resource operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Hold resources for a role.
+    /// Reserves resources for a role.
     Reserve(Given),
-    /// Hold reserved resources, the first, for other roles, as the second say. Operators only
-    /// (semantics 90).
+    /// Changes the reservations of the first resources to those of the second. Operators only.
     Rereserve(Given<(Resources, Resources)>),
-    /// Undo the last reservation of resources.
+    /// Removes the innermost reservation.
     Unreserve(Given),
-    /// Make persistent volumes.
+    /// Creates persistent volumes.
     Create(Given),
-    /// Destroy persistent volumes and what is in them.
+    /// Destroys persistent volumes and their data.
     Destroy(Given),
-    /// Add space, the second, to a volume.
+    /// Grows a volume by the second resource.
     Grow(Given<(Resource, Resource)>),
-    /// Take so many MB from a volume.
+    /// Shrinks a volume by this many MB.
     Shrink(Given<(Resource, Scalar)>),
-    /// Something that no agent of this cluster can do, by its name.
+    /// An operation that no agent supports, by name.
     Unsupported(&'static str),
-    /// Something that its caller may not do, by its name, and why.
+    /// An operation that the caller is not authorized for, with its name and the reason.
     Unauthorized(&'static str, Arc<str>),
 }
 
 impl Request {
-    /// The type of the operation, as the wire has it.
+    /// Returns the operation's v1 type name.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Reserve(_) | Self::Rereserve(_) => "RESERVE",
@@ -81,27 +80,27 @@ impl Request {
     }
 }
 
-/// Resources of one agent that are at hand to be converted.
+/// The resources of one agent that are available for conversion.
 #[derive(Debug)]
-pub(crate) struct Stock {
+pub(crate) struct AvailableResources {
     pub(crate) agent: AgentId,
-    /// What is still there.
+    /// The remaining resources.
     pub(crate) rest: Resources,
-    /// What was made of it and nothing has used yet.
+    /// The converted resources that have not been used yet.
     pub(crate) converted: Resources,
 }
 
-/// Who asks.
+/// The caller of an operation.
 #[derive(Clone, Debug)]
-pub(crate) enum Asker {
-    /// A framework, with what was offered to it for this role.
+pub(crate) enum Caller {
+    /// A framework, with the role of its offers.
     Framework(Arc<Description>, Role),
     /// An operator.
     Operator(Option<Principal>),
 }
 
-impl Asker {
-    /// Who is to be named as reserver or creator.
+impl Caller {
+    /// Returns the principal that reservations and volumes must name.
     fn principal(&self) -> Option<&Principal> {
         match self {
             Self::Framework(description, _) => description.principal.as_ref(),
@@ -119,7 +118,7 @@ impl Asker {
     }
 }
 
-/// What an operation comes to, if what it consumes is at hand.
+/// The effect of a valid operation, provided that the resources it consumes are available.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) kind: Conversion,
@@ -128,40 +127,40 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Puts what it makes where what it consumes was.
-    pub(crate) fn carry_out(&self, resources: &mut Resources) {
+    /// Replaces the consumed resources with the converted ones.
+    pub(crate) fn execute(&self, resources: &mut Resources) {
         resources.remove_all(&self.consumed);
         resources.add_all(&self.converted);
     }
 }
 
-/// Checks what is asked for against the rules and the agent.
+/// Validates a request against the agent, and returns its effect.
 pub(crate) fn plan(
     state: &State,
     agent: AgentId,
-    asker: &Asker,
+    caller: &Caller,
     request: &Request,
 ) -> Result<Plan, ConversionError> {
     let agent = match state.agents.get(&agent) {
         Some(agent) if agent.is_reachable() => &**agent,
         Some(_) | None => return Err(ConversionError::AgentAway),
     };
-    let plan = plan_on(agent, asker, request)?;
+    let plan = plan_on(agent, caller, request)?;
     check_capable(agent, &plan)?;
     check_size(agent, &plan)?;
     Ok(plan)
 }
 
-fn plan_on(agent: &Agent, asker: &Asker, request: &Request) -> Result<Plan, ConversionError> {
+fn plan_on(agent: &Agent, caller: &Caller, request: &Request) -> Result<Plan, ConversionError> {
     match request {
-        Request::Reserve(given) => reserve::plan(asker, opened(given)?),
+        Request::Reserve(given) => reserve::plan(caller, non_empty(given)?),
         Request::Rereserve(given) => {
             let (source, target) = given.as_ref().map_err(unreadable)?;
-            reserve::plan_again(asker, source, target)
+            reserve::plan_again(caller, source, target)
         }
-        Request::Unreserve(given) => unreserve::plan(opened(given)?),
-        Request::Create(given) => create::plan(agent, asker, opened(given)?),
-        Request::Destroy(given) => destroy::plan(agent, opened(given)?),
+        Request::Unreserve(given) => unreserve::plan(non_empty(given)?),
+        Request::Create(given) => create::plan(agent, caller, non_empty(given)?),
+        Request::Destroy(given) => destroy::plan(agent, non_empty(given)?),
         Request::Grow(given) => {
             let (volume, addition) = given.as_ref().map_err(unreadable)?;
             resize::plan_grow(volume, addition)
@@ -171,11 +170,11 @@ fn plan_on(agent: &Agent, asker: &Asker, request: &Request) -> Result<Plan, Conv
             resize::plan_shrink(volume, *by)
         }
         Request::Unsupported(name) => Err(ConversionError::Unsupported(name)),
-        Request::Unauthorized(_, why) => Err(ConversionError::Unauthorized(why.clone())),
+        Request::Unauthorized(_, reason) => Err(ConversionError::Unauthorized(reason.clone())),
     }
 }
 
-/// Refuses what the agent could not keep (semantics 160, 164).
+/// Checks that the agent has the capabilities that the result requires.
 fn check_capable(agent: &Agent, plan: &Plan) -> Result<(), ConversionError> {
     use capability::agent::{HIERARCHICAL_ROLE, RESERVATION_REFINEMENT, RESIZE_VOLUME};
     let reserves = |kind: fn(&Resource) -> bool| {
@@ -196,7 +195,8 @@ fn check_capable(agent: &Agent, plan: &Plan) -> Result<(), ConversionError> {
     Ok(())
 }
 
-/// Refuses what would make an agent's offers too large for the journal. What becomes less is let through.
+/// Rejects an operation that would make the agent's offers too large for the journal. Operations that reduce the size
+/// always pass.
 fn check_size(agent: &Agent, plan: &Plan) -> Result<(), ConversionError> {
     let more = plan.converted.bytes();
     let is_too_much =
@@ -204,8 +204,8 @@ fn check_size(agent: &Agent, plan: &Plan) -> Result<(), ConversionError> {
     if is_too_much { Err(ConversionError::TooMuch) } else { Ok(()) }
 }
 
-/// What is named, which must be something.
-fn opened(given: &Given) -> Result<&Resources, ConversionError> {
+/// Returns the parsed resources, which must not be empty.
+fn non_empty(given: &Given) -> Result<&Resources, ConversionError> {
     let named = given.as_ref().map_err(unreadable)?;
     if named.is_empty() { Err(ConversionError::Nothing) } else { Ok(named) }
 }
@@ -216,28 +216,28 @@ fn unreadable(fault: &Arc<str>) -> ConversionError {
 
 #[cfg(test)]
 mod tests {
-    use super::testing::{AGENT_HAS, ROLE, check_error};
+    use super::testing::{AGENT_RESOURCES, ROLE, check_error};
     use super::*;
     use crate::capability::Capabilities;
     use crate::offer::Operation;
     use crate::testing::{World, reserved, resources, volume};
 
-    /// semantics 87, 90, 121, 128, 161, 163, 165
     #[test]
-    fn who_gave_an_id_hears_why() {
+    fn operations_with_an_id_report_their_error() {
         let space = || Operation::reserve(Ok(reserved(&resources("disk:128"), ROLE)));
         let create = || Operation::create(Ok(volume("v", ROLE, 64)));
         let unreadable = Operation::reserve(Err("cpus is text".into()));
-        let words = "Operation attempted with invalid resources: cpus is text";
-        check_error(vec![unreadable], words);
+        let expected_text = "Operation attempted with invalid resources: cpus is text";
+        check_error(vec![unreadable], expected_text);
         let some = || reserved(&resources("cpus:1"), ROLE);
         let again = Operation::Convert(Request::Rereserve(Ok((some(), some()))), None);
-        let words = "Reservation updates are not yet implemented for the scheduler API.";
-        check_error(vec![again], words);
+        let expected_text = "Reservation updates are not yet implemented for the scheduler API.";
+        check_error(vec![again], expected_text);
         check_error(vec![space(), create(), create()], "Persistence ID 'v' is not unique");
         let unreserve = Operation::unreserve(Ok(volume("v", ROLE, 64)));
-        let words = "cannot be unreserved directly. Please destroy the persistent volume first";
-        check_error(vec![space(), create(), unreserve], words);
+        let expected_text =
+            "cannot be unreserved directly. Please destroy the persistent volume first";
+        check_error(vec![space(), create(), unreserve], expected_text);
         let destroy = Operation::destroy(Ok(volume("v", ROLE, 64)));
         check_error(vec![destroy], "Persistent volumes not found");
         for name in ["CREATE_DISK", "DESTROY_DISK"] {
@@ -248,30 +248,30 @@ mod tests {
         check_error(vec![Operation::Convert(forbidden, None)], "it may not");
     }
 
-    /// Each offer of an agent has all that it has, and the journal takes only so much.
+    /// An offer can contain all of an agent's resources, and journal entries are limited in size.
     #[test]
-    fn an_agent_has_room_for_so_many_words() {
+    fn the_encoded_size_of_an_agents_resources_is_limited() {
         let (mut world, _) = testing::world();
         let mut reserve = |number: u32| {
             let some =
                 reserved(&resources("disk:1"), &format!("eng/{number}/{}", "x".repeat(60_000)));
             world.ask(Operate { agent: Some(AgentId(0)), request: Request::Reserve(Ok(some)) })
         };
-        let refused = (0..100).find_map(|number| reserve(number).err().map(|why| (number, why)));
-        let (number, why) = refused.expect("there is an end");
+        let rejected =
+            (0..100).find_map(|number| reserve(number).err().map(|reason| (number, reason)));
+        let (number, reason) = rejected.expect("the limit is reached");
         assert!((30..40).contains(&number), "{number}");
-        assert!(why.to_string().contains("shorter labels"), "{why}");
+        assert!(reason.to_string().contains("shorter labels"), "{reason}");
         let all = testing::total(&world).filtered(|it| it.role().is_some_and(|it| it.len() > 1000));
         world.must(Operate { agent: Some(AgentId(0)), request: Request::Unreserve(Ok(all)) });
     }
 
-    /// semantics 160, 164
     #[test]
-    fn agents_are_asked_only_for_what_they_can_keep() {
+    fn operations_require_agent_capabilities() {
         use capability::agent::{HIERARCHICAL_ROLE, RESERVATION_REFINEMENT, RESIZE_VOLUME};
-        let ask = |missing: i32, request: Request| {
+        let run = |missing: i32, request: Request| {
             let mut world = World::new();
-            let mut hello = world.hello(None, AGENT_HAS);
+            let mut hello = world.hello(None, AGENT_RESOURCES);
             let all = (1..=8).filter(|number| *number != missing);
             hello.description.capabilities = all.fold(Capabilities::default(), Capabilities::with);
             world.must(hello);
@@ -291,16 +291,17 @@ mod tests {
             (RESIZE_VOLUME, "RESIZE_VOLUME", Request::Grow(Ok((held.clone(), space)))),
             (RESIZE_VOLUME, "RESIZE_VOLUME", Request::Shrink(Ok((held, Scalar(8_000))))),
         ] {
-            ask(0, request.clone()).expect("done");
-            let refused = ask(number, request).expect_err("the agent cannot").to_string();
-            assert!(refused.ends_with(&format!("the capability {name}")), "{refused}");
+            run(0, request.clone()).expect("done");
+            let rejected =
+                run(number, request).expect_err("the agent lacks the capability").to_string();
+            assert!(rejected.ends_with(&format!("the capability {name}")), "{rejected}");
         }
     }
 }
 
 #[cfg(test)]
 mod testing {
-    //! An agent, a framework in role `eng/web` that may do all things, and one ACCEPT.
+    //! Test fixtures: an agent, a framework in role `eng/web` with all capabilities, and one ACCEPT.
 
     use super::{Confirm, OperationState};
     use crate::capability::framework as capability;
@@ -313,12 +314,12 @@ mod testing {
     /// The role of the framework.
     pub(super) const ROLE: &str = "eng/web";
 
-    /// What the agent has.
-    pub(super) const AGENT_HAS: &str = "cpus:4;mem:4096;disk:1000;cpus(eng):2;mem(eng):64";
+    /// The agent's resources.
+    pub(super) const AGENT_RESOURCES: &str = "cpus:4;mem:4096;disk:1000;cpus(eng):2;mem(eng):64";
 
     pub(super) fn world() -> (World, FrameworkId) {
         let mut world = World::new();
-        world.agent(AGENT_HAS);
+        world.agent(AGENT_RESOURCES);
         let framework = subscribe(&mut world, None);
         (world, framework)
     }
@@ -331,7 +332,7 @@ mod testing {
         world.subscribe(subscribe)
     }
 
-    /// The agent has done as it was told, up to there.
+    /// Confirms all directives up to this number.
     pub(super) fn confirm(world: &mut World, directive: u64) {
         let agent = AgentId(0);
         let session = world.state.agents[&agent].session().expect("connected");
@@ -342,20 +343,20 @@ mod testing {
         world.state.agents[&AgentId(0)].total.clone()
     }
 
-    /// What the agent has after `operations` in one ACCEPT is what it had, less `gone`, plus `come`.
-    pub(super) fn check(operations: Vec<Operation>, gone: &Resources, come: &Resources) {
+    /// Checks that `operations`, in one ACCEPT, remove `gone` from the agent's total and add `added`.
+    pub(super) fn check(operations: Vec<Operation>, gone: &Resources, added: &Resources) {
         let (mut world, framework) = world();
-        let mut want = total(&world);
-        let asked = format!("{operations:?}");
+        let mut expected = total(&world);
+        let description = format!("{operations:?}");
         world.operate(framework, operations);
-        assert!(want.take_all(gone), "{want} does not hold {gone}");
-        want.add_all(come);
+        assert!(expected.take_all(gone), "{expected} does not hold {gone}");
+        expected.add_all(added);
         let found = total(&world);
-        assert_eq!(found, want, "{found} is not {want} after {asked}");
+        assert_eq!(found, expected, "{found} is not {expected} after {description}");
     }
 
-    /// The last of `operations`, which has an id, is refused with a message that says `words`.
-    pub(super) fn check_error(mut operations: Vec<Operation>, words: &str) {
+    /// Checks that the last operation, given an id, is rejected with this message.
+    pub(super) fn check_error(mut operations: Vec<Operation>, expected_text: &str) {
         let (mut world, framework) = world();
         if let Some(Operation::Convert(_, id)) = operations.last_mut() {
             *id = Some("the last".into());
@@ -367,11 +368,11 @@ mod testing {
         };
         assert_eq!(update.state, OperationState::Error, "{update:?}");
         let message = update.message.as_deref().unwrap_or_default();
-        assert!(message.contains(words), "{message} does not say {words}");
+        assert!(message.contains(expected_text), "{message} does not contain {expected_text}");
     }
 
-    /// `operations` change nothing.
-    pub(super) fn check_refused(operations: Vec<Operation>) {
+    /// Checks that `operations` change nothing.
+    pub(super) fn check_rejected(operations: Vec<Operation>) {
         check(operations, &resources(""), &resources(""));
     }
 }

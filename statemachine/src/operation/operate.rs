@@ -1,28 +1,28 @@
 //! Applies an operator's resource operation, rescinding offers if necessary.
 
-use super::{Asker, ConversionError, Plan, Request, Stock, convert, plan};
+use super::{AvailableResources, Caller, ConversionError, Plan, Request, convert, plan};
 use crate::agent::Agent;
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::id::{AgentId, OfferId};
-use crate::offer::{OffersRescinded, refuse};
-use crate::quota::{counts, passed_limit};
+use crate::offer::{OffersRescinded, record_filter};
+use crate::quota::{counts, exceeded_limit};
 use crate::rejection::Rejection;
 use crate::resources::{Quantities, Resources, Scalar};
 use crate::state::State;
 
-/// `RESERVE_RESOURCES`, `CREATE_VOLUMES` and their like (semantics 166 to 168).
+/// An operator's resource operation, such as `RESERVE_RESOURCES` or `CREATE_VOLUMES`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Operate {
-    /// Whose resources; none if that is no agent of this cluster.
+    /// The agent; none if the id is not of this cluster.
     pub agent: Option<AgentId>,
-    /// What to do.
+    /// The operation.
     pub request: Request,
 }
 
 impl Decide for Operate {
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
-        let asker = Asker::Operator(draft.context().principal.clone());
+        let caller = Caller::Operator(draft.context().principal.clone());
         let state = draft.state();
         let agent = self.agent.and_then(|agent| state.agents.get(&agent)).cloned();
         let agent = agent.filter(|agent| agent.is_reachable());
@@ -33,27 +33,28 @@ impl Decide for Operate {
             let kind = self.request.name();
             Rejection::Invalid(format!("Invalid {kind} operation on agent {name}: {error}").into())
         };
-        let plan = plan(state, agent.id, &asker, &self.request).map_err(invalid)?;
+        let plan = plan(state, agent.id, &caller, &self.request).map_err(invalid)?;
         let (offers, rest) = recovered(state, &agent, &plan.consumed).ok_or_else(|| {
             let consumed = &plan.consumed;
-            let what = format!("{consumed} is not free on agent {}", state.agent_text(agent.id));
-            Rejection::Conflict(what.into())
+            let message = format!("{consumed} is not free on agent {}", state.agent_text(agent.id));
+            Rejection::Conflict(message.into())
         })?;
-        let offers = keep_limits(state, agent.id, offers, &plan)?;
-        take_back(draft, offers);
-        let mut stock = Stock { agent: agent.id, rest, converted: Resources::default() };
+        let offers = enforce_limits(state, agent.id, offers, &plan)?;
+        rescind_and_filter(draft, offers);
+        let mut available =
+            AvailableResources { agent: agent.id, rest, converted: Resources::default() };
         let agent = agent.id;
-        // all that it consumes is in stock
-        convert(draft, &mut stock, plan, None)
+        // Everything that the plan consumes is available.
+        convert(draft, &mut available, plan, None)
             .map_err(|error| Rejection::Invalid(error.to_string().into()))?;
-        // the conversion is the last that happened, and its number is the directive's
+        // The conversion is the latest event, so its number is the directive's.
         Ok(Reply::Converted(agent, draft.state().cluster.events))
     }
 }
 
-/// No role has more than its limit for it (gaps 56). What is only offered to a role is taken back for that: these
-/// offers come on top of those whose resources are needed.
-fn keep_limits(
+/// Checks that the operation exceeds no quota limit. Returns `offers` plus any further offers that must be rescinded to
+/// stay within the limits.
+fn enforce_limits(
     state: &State,
     agent: AgentId,
     mut offers: Vec<OfferId>,
@@ -64,24 +65,24 @@ fn keep_limits(
     }
     let mut after = state.clone();
     for offer in &offers {
-        after.lift(*offer);
+        after.remove_offer(*offer);
     }
-    after.alter_agent(agent, |agent| plan.carry_out(&mut agent.total));
-    while let Some(passed) = passed_limit(state, &after) {
-        // one that was passed before may stay so
+    after.alter_agent(agent, |agent| plan.execute(&mut agent.total));
+    while let Some(passed) = exceeded_limit(state, &after) {
+        // A limit that was already exceeded may remain exceeded by as much.
         let before = state.consumption().get(&*passed.role).map_or(0, |it| it.get(&passed.name).0);
         let mut excess = passed.consumed.0 - passed.limit.0.max(before);
-        let had = offers.len();
+        let previous_count = offers.len();
         for offer in state.offers.values().filter(|it| it.role.is_within(&passed.role)) {
             let counted = Quantities::of(offer.resources.iter().filter(|it| counts(it)));
             let counted = counted.get(&passed.name);
             if excess > 0 && counted > Scalar(0) && after.offers.contains_key(&offer.id) {
-                after.lift(offer.id);
+                after.remove_offer(offer.id);
                 offers.push(offer.id);
                 excess -= counted.0;
             }
         }
-        if offers.len() == had {
+        if offers.len() == previous_count {
             let name = state.agent_text(agent);
             return Err(Rejection::Conflict(format!("operation on agent {name}: {passed}").into()));
         }
@@ -89,8 +90,8 @@ fn keep_limits(
     Ok(offers)
 }
 
-/// The offers to rescind, one by one, until all that is needed is free, and what is free then; none
-/// if it never is.
+/// Returns the offers to rescind until the needed resources are free, and the resulting free resources; none if that is
+/// impossible.
 fn recovered(
     state: &State,
     agent: &Agent,
@@ -110,17 +111,17 @@ fn recovered(
     free.contains(needed).then_some((offers, free))
 }
 
-/// Rescinds offers, and keeps their resources from who had them for a while (semantics 168).
-fn take_back(draft: &mut Draft<'_>, offers: Vec<OfferId>) {
+/// Rescinds offers and sets the default filter on their resources.
+fn rescind_and_filter(draft: &mut Draft<'_>, offers: Vec<OfferId>) {
     if offers.is_empty() {
         return;
     }
-    let taken: Vec<_> =
+    let rescinded: Vec<_> =
         offers.iter().filter_map(|id| draft.state().offers.get(id)).cloned().collect();
     draft.record(OffersRescinded { offers });
-    for offer in taken {
-        let place = (offer.role.clone(), offer.agent);
-        refuse(draft, offer.framework, place, offer.resources.clone(), None);
+    for offer in rescinded {
+        let target = (offer.role.clone(), offer.agent);
+        record_filter(draft, offer.framework, target, offer.resources.clone(), None);
     }
 }
 
@@ -137,9 +138,8 @@ mod tests {
         world.ask(Operate { agent: Some(AgentId(0)), request })
     }
 
-    /// semantics 168; gaps 60
     #[test]
-    fn offers_give_back_what_an_operator_takes() {
+    fn an_operator_operation_rescinds_conflicting_offers() {
         let (mut world, framework) = world();
         world.allocate();
         let some = reserved(&resources("cpus:1;disk:100"), "db");
@@ -153,9 +153,9 @@ mod tests {
         assert!(!total(&world).contains(&some));
     }
 
-    /// semantics 168; gaps 56, 60: what is only offered is not in the way of a reservation either.
+    /// Offers that only fill a quota limit do not block a reservation.
     #[test]
-    fn offers_that_fill_a_limit_are_taken_back() {
+    fn offers_that_fill_a_quota_limit_are_rescinded() {
         let (mut world, framework) = world();
         let limits = [(Name::Cpus, Scalar(2000))].into();
         let quota = Quota { limits, ..Quota::default() };
@@ -165,13 +165,12 @@ mod tests {
         assert!(!world.offers(framework).is_empty());
         let some = |text: &str| Request::Reserve(Ok(reserved(&resources(text), ROLE)));
         operate(&mut world, some("cpus:2")).expect("nothing of the limit is used");
-        let refused = operate(&mut world, some("cpus:0.5")).expect_err("beyond the limit");
-        assert!(refused.to_string().contains("cpus:2.5"), "{refused}");
+        let rejected = operate(&mut world, some("cpus:0.5")).expect_err("beyond the limit");
+        assert!(rejected.to_string().contains("cpus:2.5"), "{rejected}");
     }
 
-    /// gaps 30
     #[test]
-    fn the_answer_names_the_directive_that_the_agent_confirms() {
+    fn the_reply_names_the_directive_that_the_agent_confirms() {
         let (mut world, _) = world();
         world.allocate();
         world.sent();
@@ -186,13 +185,12 @@ mod tests {
         assert_eq!(Some(reply), told);
     }
 
-    /// semantics 168
     #[test]
-    fn no_more_offers_are_rescinded_than_it_takes() {
+    fn only_the_necessary_offers_are_rescinded() {
         let (mut world, framework) = world();
         world.launch(framework, "t", "cpus:2;mem:64");
         world.allocate();
-        world.update(framework, "t", crate::TaskState::Finished, 1).expect("taken");
+        world.update(framework, "t", crate::TaskState::Finished, 1).expect("accepted");
         world.allocate();
         let [first, second] = world.offers(framework)[..] else { panic!("two offers") };
         let reserve = |text: &str| Request::Reserve(Ok(reserved(&resources(text), "db")));
@@ -220,45 +218,43 @@ mod tests {
         operate(&mut world, Request::Rereserve(Ok((one.clone(), other.clone())))).expect("done");
         assert_eq!(plus(&total(&world), &one), plus(&before, &other));
         let more = reserved(&resources("cpus:2"), "a");
-        let refused = operate(&mut world, Request::Rereserve(Ok((other, more))));
-        assert!(matches!(refused, Err(Rejection::Invalid(_))), "{refused:?}");
+        let rejected = operate(&mut world, Request::Rereserve(Ok((other, more))));
+        assert!(matches!(rejected, Err(Rejection::Invalid(_))), "{rejected:?}");
     }
 
-    /// semantics 166
     #[test]
-    fn an_agent_that_is_not_there_is_not_found() {
+    fn a_disconnected_or_unknown_agent_is_not_found() {
         let (mut world, _) = world();
         let some = Request::Reserve(Ok(reserved(&resources("cpus:1"), "db")));
         world.must(crate::agent::Deactivate { agent: AgentId(0) });
-        operate(&mut world, some.clone()).expect("it is there, if without offers");
+        operate(&mut world, some.clone()).expect("a deactivated agent is still connected");
         world.disconnect(AgentId(0));
         for agent in [None, Some(AgentId(0)), Some(AgentId(7))] {
-            let refused = world.ask(Operate { agent, request: some.clone() });
-            let refused = refused.expect_err("nowhere to be found").to_string();
-            assert_eq!(refused, "No agent found with specified ID", "{agent:?}");
+            let rejected = world.ask(Operate { agent, request: some.clone() });
+            let rejected = rejected.expect_err("the agent is not found").to_string();
+            assert_eq!(rejected, "No agent found with specified ID", "{agent:?}");
         }
     }
 
-    /// semantics 166
     #[test]
-    fn what_is_wrong_is_refused_and_what_is_used_conflicts() {
+    fn invalid_requests_are_rejected_and_used_resources_conflict() {
         let (mut world, framework) = world();
         world.launch(framework, "t", "cpus:4;mem:64");
         let some = Request::Reserve(Ok(reserved(&resources("cpus:4"), "db")));
-        let refused = operate(&mut world, some.clone());
-        assert!(matches!(refused, Err(Rejection::Conflict(_))), "{refused:?}");
-        let refused = world.ask(Operate { agent: None, request: some });
-        assert!(matches!(refused, Err(Rejection::Invalid(_))), "{refused:?}");
+        let rejected = operate(&mut world, some.clone());
+        assert!(matches!(rejected, Err(Rejection::Conflict(_))), "{rejected:?}");
+        let rejected = world.ask(Operate { agent: None, request: some });
+        assert!(matches!(rejected, Err(Rejection::Invalid(_))), "{rejected:?}");
         for request in [
             Request::Reserve(Ok(resources("cpus:1"))),
             Request::Reserve(Ok(reserved(&resources("cpus:1"), "*"))),
             Request::Destroy(Ok(volume("v", ROLE, 64))),
             Request::Unsupported("CREATE_DISK"),
         ] {
-            let words = format!("Invalid {} operation on agent c-S0: ", request.name());
-            let refused = operate(&mut world, request).expect_err("invalid");
-            assert!(matches!(refused, Rejection::Invalid(_)), "{refused:?}");
-            assert!(refused.to_string().starts_with(&words), "{refused}");
+            let expected_text = format!("Invalid {} operation on agent c-S0: ", request.name());
+            let rejected = operate(&mut world, request).expect_err("invalid");
+            assert!(matches!(rejected, Rejection::Invalid(_)), "{rejected:?}");
+            assert!(rejected.to_string().starts_with(&expected_text), "{rejected}");
         }
     }
 }

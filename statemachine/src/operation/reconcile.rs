@@ -8,21 +8,21 @@ use crate::id::{AgentId, FrameworkId, OperationId, OperationKey};
 use crate::rejection::Rejection;
 use crate::state::State;
 
-/// `RECONCILE_OPERATIONS` (semantics 218).
+/// `RECONCILE_OPERATIONS`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reconcile {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
-    /// What it asks; empty for all that is known.
+    /// The operations to reconcile; empty for all.
     pub operations: Vec<Question>,
 }
 
-/// One operation that a framework asks about.
+/// One operation to reconcile.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Question {
-    /// Its id.
+    /// The operation id.
     pub operation: OperationId,
-    /// Where the framework believes it was; none if that is no agent of this cluster.
+    /// The agent that the framework named; none if the id is not of this cluster.
     pub agent: Option<AgentId>,
 }
 
@@ -38,7 +38,7 @@ impl Decide for Reconcile {
             self.operations.iter().map(|question| answer(state, self.framework, question)).collect()
         };
         for answer in answers {
-            // who asked must not acknowledge the answer
+            // Reconciliation responses are not acknowledged.
             let answer = OperationUpdate { update: None, ..answer };
             draft.tell(self.framework, FrameworkMessage::OperationUpdated(answer));
         }
@@ -48,14 +48,14 @@ impl Decide for Reconcile {
 
 fn answer(state: &State, framework: FrameworkId, question: &Question) -> OperationUpdate {
     let key = OperationKey { framework, operation: question.operation.clone() };
-    if let Some(followed) = state.operations.get(&key) {
-        return state.operation_status(followed);
+    if let Some(tracked) = state.operations.get(&key) {
+        return state.operation_status(tracked);
     }
     let agent = question.agent;
     let is_gone = agent.is_some_and(|agent| state.gone_agents.contains_key(&agent));
     let known = agent.and_then(|agent| state.agents.get(&agent));
-    let is_away = known.is_some_and(|agent| agent.unreachable_since.is_some());
-    let state = match (is_gone, is_away) {
+    let is_unreachable = known.is_some_and(|agent| agent.unreachable_since.is_some());
+    let state = match (is_gone, is_unreachable) {
         (true, _) => OperationState::GoneByOperator,
         (_, true) => OperationState::Unreachable,
         _ => OperationState::Unknown,
@@ -78,16 +78,15 @@ mod tests {
     use crate::offer::Operation;
     use crate::testing::{reserved, resources};
 
-    /// semantics 218
     #[test]
-    fn every_question_is_answered() {
+    fn every_requested_operation_gets_a_status() {
         let (mut world, framework) = world();
         let reserve = Request::Reserve(Ok(reserved(&resources("cpus:1"), ROLE)));
         world.operate(framework, vec![Operation::Convert(reserve, Some("o".into()))]);
-        let mut check = |asked: &[&str], expected: &[(&str, OperationState)]| {
+        let mut check = |requested: &[&str], expected: &[(&str, OperationState)]| {
             world.sent();
             let question = |id: &&str| Question { operation: (*id).into(), agent: None };
-            let operations = asked.iter().map(question).collect();
+            let operations = requested.iter().map(question).collect();
             world.must(Reconcile { framework, operations });
             let told = world.told(framework).into_iter().map(|message| match message {
                 FrameworkMessage::OperationUpdated(it) => {
@@ -104,9 +103,8 @@ mod tests {
         check(&["o", "never"], &[pending, ("never", OperationState::Unknown)]);
     }
 
-    /// semantics 218
     #[test]
-    fn an_operation_that_waits_for_an_agent_out_of_reach_is_unreachable() {
+    fn a_pending_operation_on_an_unreachable_agent_is_unreachable() {
         let (mut world, framework) = world();
         let reserve = Request::Reserve(Ok(reserved(&resources("cpus:1"), ROLE)));
         world.operate(framework, vec![Operation::Convert(reserve, Some("o".into()))]);
@@ -125,7 +123,6 @@ mod tests {
         }
     }
 
-    /// semantics 218: what is not known depends on the agent that is named.
     #[test]
     fn an_unknown_operation_depends_on_its_agent() {
         let (mut world, framework) = world();

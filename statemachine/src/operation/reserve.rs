@@ -1,25 +1,25 @@
 //! RESERVE: dynamically reserves resources for a role.
 
-use super::{Asker, Conversion, ConversionError, Plan};
+use super::{Caller, Conversion, ConversionError, Plan};
 use crate::resources::{ReservationKind, Resource, Resources};
 
-/// Pushes the last reservation of each resource named (semantics 159, 122 and 127).
-pub(super) fn plan(asker: &Asker, named: &Resources) -> Result<Plan, ConversionError> {
-    check(asker, named)?;
+/// Plans adding the innermost reservation of each resource.
+pub(super) fn plan(caller: &Caller, named: &Resources) -> Result<Plan, ConversionError> {
+    check(caller, named)?;
     let consumed = named.iter().map(Resource::unreserved).collect();
     Ok(Plan { kind: Conversion::Reserve, consumed, converted: named.clone() })
 }
 
-/// Makes resources that are reserved for some roles, or for none, reserved for others.
+/// Plans replacing the reservations of `source`, if any, with those of `target`.
 pub(super) fn plan_again(
-    asker: &Asker,
+    caller: &Caller,
     source: &Resources,
     target: &Resources,
 ) -> Result<Plan, ConversionError> {
-    if let Asker::Framework(..) = asker {
+    if let Caller::Framework(..) = caller {
         return Err(ConversionError::Rereserved);
     }
-    check(asker, target)?;
+    check(caller, target)?;
     if let Some(volume) = source.iter().find(|it| it.volume_id().is_some()) {
         return Err(ConversionError::IsVolume(volume.clone()));
     }
@@ -31,15 +31,15 @@ pub(super) fn plan_again(
     Ok(Plan { kind: Conversion::Reserve, consumed, converted })
 }
 
-fn check(asker: &Asker, named: &Resources) -> Result<(), ConversionError> {
-    if let Asker::Framework(framework, role) = asker
+fn check(caller: &Caller, named: &Resources) -> Result<(), ConversionError> {
+    if let Caller::Framework(framework, role) = caller
         && !framework.roles.contains(role)
     {
         return Err(ConversionError::NotSubscribed(role.clone()));
     }
     let provider = named.iter().next().and_then(|first| first.provider.clone());
     for resource in named {
-        check_one(resource, asker)?;
+        check_one(resource, caller)?;
         if resource.provider != provider {
             return Err(ConversionError::OtherProvider(resource.clone()));
         }
@@ -47,34 +47,34 @@ fn check(asker: &Asker, named: &Resources) -> Result<(), ConversionError> {
     Ok(())
 }
 
-fn check_one(resource: &Resource, asker: &Asker) -> Result<(), ConversionError> {
-    let refused = || resource.clone();
+fn check_one(resource: &Resource, caller: &Caller) -> Result<(), ConversionError> {
+    let offending = || resource.clone();
     let Some(last) = resource.dynamic_reservation().filter(|last| &*last.role != "*") else {
-        return Err(ConversionError::NotReserved(refused()));
+        return Err(ConversionError::NotReserved(offending()));
     };
-    if let Asker::Framework(_, role) = asker
+    if let Caller::Framework(_, role) = caller
         && last.role != *role
     {
-        return Err(ConversionError::OtherRole { resource: refused(), role: role.clone() });
+        return Err(ConversionError::OtherRole { resource: offending(), role: role.clone() });
     }
     let stack = resource.reservations.windows(2);
     let mut refined = stack.map(|pair| {
         pair[1].kind == ReservationKind::Dynamic && pair[1].role.is_below(&pair[0].role)
     });
     if !refined.all(|refined| refined) {
-        return Err(ConversionError::NotRefined(refused()));
+        return Err(ConversionError::NotRefined(offending()));
     }
     if let Some(principal) =
-        asker.principal().filter(|principal| last.principal.as_ref() != Some(*principal))
+        caller.principal().filter(|principal| last.principal.as_ref() != Some(*principal))
     {
         let principal = principal.clone();
-        return Err(ConversionError::OtherPrincipal { resource: refused(), principal });
+        return Err(ConversionError::OtherPrincipal { resource: offending(), principal });
     }
     if resource.revocable {
-        return Err(ConversionError::Revocable(refused()));
+        return Err(ConversionError::Revocable(offending()));
     }
     if resource.volume_id().is_some() || resource.shared {
-        return Err(ConversionError::IsVolume(refused()));
+        return Err(ConversionError::IsVolume(offending()));
     }
     Ok(())
 }
@@ -82,7 +82,7 @@ fn check_one(resource: &Resource, asker: &Asker) -> Result<(), ConversionError> 
 #[cfg(test)]
 mod tests {
     use super::super::Request;
-    use super::super::testing::{ROLE, check, check_refused, subscribe, total, world};
+    use super::super::testing::{ROLE, check, check_rejected, subscribe, total, world};
     use crate::offer::Operation;
     use crate::resources::{Reservation, Resource, Resources};
     use crate::testing::{World, plus, reserved, resources, volume};
@@ -91,7 +91,7 @@ mod tests {
         vec![Operation::reserve(Ok(resources.clone()))]
     }
 
-    /// What it takes to reserve `cpus:1`, changed.
+    /// Returns a RESERVE of `cpus:1` with a modified resource.
     fn altered(change: impl Fn(&mut Resource)) -> Vec<Operation> {
         let reserved = reserved(&resources("cpus:1"), ROLE);
         let alter = |resource: &Resource| {
@@ -102,41 +102,36 @@ mod tests {
         reserve(&reserved.iter().map(alter).collect())
     }
 
-    /// semantics 159
     #[test]
     fn unreserved_resources_become_reserved() {
         let some = resources("cpus:1;mem:64");
         check(reserve(&reserved(&some, ROLE)), &some, &reserved(&some, ROLE));
     }
 
-    /// semantics 122, 159
     #[test]
     fn reservations_are_refined_downwards() {
         let above = resources("cpus(eng):2");
         check(reserve(&reserved(&above, ROLE)), &above, &reserved(&above, ROLE));
         let twice = reserved(&reserved(&resources("cpus:1"), "eng"), ROLE);
-        check_refused(reserve(&twice)); // nothing in hand is dynamically reserved for eng
+        check_rejected(reserve(&twice)); // No offered resource is dynamically reserved for eng.
     }
 
-    /// semantics 87
     #[test]
-    fn what_is_not_in_hand_cannot_be_reserved() {
-        check_refused(reserve(&reserved(&resources("cpus:4.001"), ROLE)));
-        check_refused(reserve(&plus(&resources("cpus:1"), &reserved(&resources("mem:1"), ROLE))));
-        check_refused(reserve(&Resources::default()));
-        check_refused(vec![Operation::reserve(Err("not readable".into()))]);
+    fn only_offered_resources_can_be_reserved() {
+        check_rejected(reserve(&reserved(&resources("cpus:4.001"), ROLE)));
+        check_rejected(reserve(&plus(&resources("cpus:1"), &reserved(&resources("mem:1"), ROLE))));
+        check_rejected(reserve(&Resources::default()));
+        check_rejected(vec![Operation::reserve(Err("not readable".into()))]);
     }
 
-    /// semantics 159
     #[test]
     fn only_the_offered_role_can_reserve() {
-        check_refused(reserve(&reserved(&resources("cpus:1"), "eng")));
-        check_refused(reserve(&reserved(&resources("cpus:1"), "eng/web/deep")));
-        check_refused(reserve(&resources("cpus(eng/web):1")));
-        check_refused(reserve(&reserved(&reserved(&resources("cpus:1"), "db"), ROLE)));
+        check_rejected(reserve(&reserved(&resources("cpus:1"), "eng")));
+        check_rejected(reserve(&reserved(&resources("cpus:1"), "eng/web/deep")));
+        check_rejected(reserve(&resources("cpus(eng/web):1")));
+        check_rejected(reserve(&reserved(&reserved(&resources("cpus:1"), "db"), ROLE)));
     }
 
-    /// semantics 121, 159
     #[test]
     fn star_is_never_reserved_for() {
         let mut world = World::new();
@@ -147,23 +142,21 @@ mod tests {
         assert_eq!(total(&world), before);
     }
 
-    /// semantics 127, 159
     #[test]
-    fn some_resources_are_never_reserved() {
-        check_refused(altered(|resource| resource.revocable = true));
-        check_refused(altered(|resource| resource.shared = true));
-        check_refused(reserve(&volume("v", ROLE, 64)));
+    fn revocable_shared_and_volume_resources_cannot_be_reserved() {
+        check_rejected(altered(|resource| resource.revocable = true));
+        check_rejected(altered(|resource| resource.shared = true));
+        check_rejected(reserve(&volume("v", ROLE, 64)));
         let provided = altered(|resource| resource.provider = Some("p".into()));
         let [Operation::Convert(Request::Reserve(Ok(provided)), _)] = &provided[..] else {
             panic!("one operation")
         };
         let mixed = plus(provided, &reserved(&resources("mem:1"), ROLE));
-        check_refused(reserve(&mixed));
+        check_rejected(reserve(&mixed));
     }
 
-    /// semantics 159
     #[test]
-    fn the_reserver_is_who_the_framework_is() {
+    fn the_reservation_principal_must_match_the_frameworks() {
         let as_reserver = |principal: Option<&str>| {
             altered(|resource| {
                 let stack = resource.reservations.iter().cloned();
@@ -181,9 +174,8 @@ mod tests {
         }
     }
 
-    /// semantics 100
     #[test]
-    fn what_is_reserved_goes_back_unfiltered() {
+    fn newly_reserved_resources_are_not_filtered() {
         let (mut world, framework) = world();
         world.allocate();
         let offer = world.offers(framework)[0];
@@ -195,9 +187,9 @@ mod tests {
             refuse_seconds: None,
         };
         world.must(accept);
-        assert_eq!(world.state.book.filters.len(), 1, "what was not touched");
+        assert_eq!(world.state.book.filters.len(), 1, "the unused resources are filtered");
         world.allocate();
         let offer = world.offers(framework)[0];
-        assert!(world.state.offers[&offer].resources.contains(&some), "semantics 107");
+        assert!(world.state.offers[&offer].resources.contains(&some));
     }
 }

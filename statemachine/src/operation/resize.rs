@@ -3,7 +3,7 @@
 use super::{Conversion, ConversionError, Plan};
 use crate::resources::{DiskKind, Resource, Scalar, Value};
 
-/// Adds space to a volume (semantics 164).
+/// Plans growing a volume.
 pub(super) fn plan_grow(volume: &Resource, addition: &Resource) -> Result<Plan, ConversionError> {
     let size = size_of(volume)?;
     let space = |size: i64| with_size(&volume.without_volume(), size);
@@ -20,7 +20,7 @@ pub(super) fn plan_grow(volume: &Resource, addition: &Resource) -> Result<Plan, 
     })
 }
 
-/// Takes space from a volume (semantics 164).
+/// Plans shrinking a volume.
 pub(super) fn plan_shrink(volume: &Resource, by: Scalar) -> Result<Plan, ConversionError> {
     let size = size_of(volume)?;
     if by.0 <= 0 || by.0 >= size {
@@ -39,17 +39,17 @@ pub(super) fn plan_shrink(volume: &Resource, by: Scalar) -> Result<Plan, Convers
     })
 }
 
-/// The size of a volume that may be resized, in thousandths of MB.
+/// Returns the size of a resizable volume, in thousandths of a MB.
 fn size_of(volume: &Resource) -> Result<i64, ConversionError> {
     let (Some(_), Value::Scalar(Scalar(size))) = (volume.volume_id(), &volume.value) else {
         return Err(ConversionError::NotVolume(volume.clone()));
     };
-    let why = [
+    let reason = [
         (volume.shared, "it is shared"),
         (volume.provider.is_some(), "it comes from a resource provider"),
     ];
-    if let Some((_, why)) = why.into_iter().find(|(is_so, _)| *is_so) {
-        return Err(ConversionError::Fixed(volume.clone(), why));
+    if let Some((_, reason)) = reason.into_iter().find(|(applies, _)| *applies) {
+        return Err(ConversionError::Fixed(volume.clone(), reason));
     }
     Ok(*size)
 }
@@ -71,8 +71,8 @@ mod tests {
         some.iter().next().expect("one").clone()
     }
 
-    /// A volume of 64 MB on 100 MB of space, and what is to become of it.
-    fn made(resize: Request) -> Vec<Operation> {
+    /// Returns operations that reserve 100 MB, create a 64 MB volume and resize it.
+    fn with_volume(resize: Request) -> Vec<Operation> {
         vec![
             Operation::reserve(Ok(reserved(&resources("disk:100"), ROLE))),
             Operation::create(Ok(volume("v", ROLE, 64))),
@@ -82,19 +82,18 @@ mod tests {
 
     fn check_size(resize: Request, megabytes: u32) {
         let space = reserved(&resources(&format!("disk:{}", 100 - megabytes)), ROLE);
-        let come = plus(&volume("v", ROLE, megabytes), &space);
-        check(made(resize), &resources("disk:100"), &come);
+        let added = plus(&volume("v", ROLE, megabytes), &space);
+        check(with_volume(resize), &resources("disk:100"), &added);
     }
 
-    /// semantics 164, gaps 70
     #[test]
-    fn volumes_grow_by_space_of_their_kind() {
+    fn volumes_grow_only_by_matching_disk() {
         let grow =
             |volume: &Resources, space: &Resources| Request::Grow(Ok((one(volume), one(space))));
         let whole = volume("v", ROLE, 64);
         let space = |text: &str| reserved(&resources(text), ROLE);
         check_size(grow(&whole, &space("disk:16")), 80);
-        check_size(grow(&whole, &space("disk:37")), 64); // more than there is
+        check_size(grow(&whole, &space("disk:37")), 64); // More than is available.
         check_size(grow(&whole, &resources("disk:16")), 64);
         check_size(grow(&whole, &space("mem:16")), 64);
         check_size(grow(&shared(&whole), &space("disk:16")), 64);
@@ -102,7 +101,6 @@ mod tests {
         check_size(Request::Grow(Err("not readable".into())), 64);
     }
 
-    /// semantics 164
     #[test]
     fn volumes_shrink_by_less_than_their_size() {
         let whole = one(&volume("v", ROLE, 64));
@@ -113,13 +111,12 @@ mod tests {
         }
     }
 
-    /// semantics 98
     #[test]
-    fn what_was_resized_waits_for_the_next_call() {
+    fn a_resized_volume_cannot_be_used_in_the_same_call() {
         let whole = one(&volume("v", ROLE, 64));
-        let mut operations = made(Request::Shrink(Ok((whole, Scalar(14_000)))));
+        let mut operations = with_volume(Request::Shrink(Ok((whole, Scalar(14_000)))));
         operations.push(Operation::destroy(Ok(volume("v", ROLE, 50))));
-        let come = plus(&volume("v", ROLE, 50), &reserved(&resources("disk:50"), ROLE));
-        check(operations, &resources("disk:100"), &come);
+        let added = plus(&volume("v", ROLE, 50), &reserved(&resources("disk:50"), ROLE));
+        check(operations, &resources("disk:100"), &added);
     }
 }

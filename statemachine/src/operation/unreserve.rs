@@ -3,8 +3,7 @@
 use super::{Conversion, ConversionError, Plan};
 use crate::resources::{Resource, Resources};
 
-/// Pops the last reservation of each resource named, which must be a dynamic one and hold no volume
-/// (semantics 161).
+/// Plans removing the innermost reservation of each resource. It must be dynamic and hold no volume.
 pub(super) fn plan(named: &Resources) -> Result<Plan, ConversionError> {
     for resource in named {
         if resource.dynamic_reservation().is_none() {
@@ -20,7 +19,7 @@ pub(super) fn plan(named: &Resources) -> Result<Plan, ConversionError> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{ROLE, check, check_refused};
+    use super::super::testing::{ROLE, check, check_rejected};
     use crate::offer::Operation;
     use crate::resources::Resources;
     use crate::testing::{plus, reserved, resources, volume};
@@ -30,7 +29,6 @@ mod tests {
         vec![Operation::reserve(Ok(some)), Operation::unreserve(Ok(unreserved.clone()))]
     }
 
-    /// semantics 98, 161
     #[test]
     fn the_last_reservation_is_undone_in_the_same_accept() {
         let (some, part) = (resources("cpus:2;mem:64"), resources("cpus:2"));
@@ -42,17 +40,15 @@ mod tests {
         check(reserve_then_unreserve(&above, &reserved(&above, ROLE)), &nothing, &nothing);
     }
 
-    /// semantics 161
     #[test]
-    fn only_dynamic_reservations_in_hand_can_be_undone() {
+    fn only_offered_dynamic_reservations_can_be_removed() {
         for text in ["cpus(eng):2", "cpus:1", ""] {
-            check_refused(vec![Operation::unreserve(Ok(resources(text)))]);
+            check_rejected(vec![Operation::unreserve(Ok(resources(text)))]);
         }
-        check_refused(vec![Operation::unreserve(Ok(reserved(&resources("cpus:1"), ROLE)))]);
-        check_refused(vec![Operation::unreserve(Err("not readable".into()))]);
+        check_rejected(vec![Operation::unreserve(Ok(reserved(&resources("cpus:1"), ROLE)))]);
+        check_rejected(vec![Operation::unreserve(Err("not readable".into()))]);
     }
 
-    /// semantics 161
     #[test]
     fn volumes_are_destroyed_first() {
         let space = reserved(&resources("disk:64"), ROLE);
@@ -62,7 +58,7 @@ mod tests {
             Operation::create(Ok(volume.clone())),
             Operation::unreserve(Ok(volume.clone())),
         ];
-        let come = plus(&volume, &reserved(&resources("cpus:1"), ROLE));
-        check(operations, &resources("disk:64;cpus:1"), &come);
+        let added = plus(&volume, &reserved(&resources("cpus:1"), ROLE));
+        check(operations, &resources("disk:64;cpus:1"), &added);
     }
 }

@@ -8,20 +8,19 @@ use crate::id::Role;
 use crate::resources::{Name, Quantities, Resource, Resources, Scalar, Value};
 use crate::state::State;
 
-/// The state of all quotas in the middle of an allocation cycle. Sums of what guarantees need are kept
-/// for each role, so that one who gets something costs as much as its role lies deep, however many
-/// quotas there are.
+/// The state of all quotas during an allocation cycle. Unmet guarantees are summed per role, so the cost of an
+/// allocation depends on the role's depth and not on the number of quotas.
 #[derive(Debug)]
 pub struct Headroom<'a> {
-    /// The roles with a quota, by their accounts; those below a role come after it.
+    /// Maps each role with a quota to its account. Descendants come after their ancestors.
     index: Index<'a>,
-    /// Of each account, the one of the closest role above that has a quota.
+    /// For each account, the account of the nearest ancestor with a quota.
     above: Vec<Option<usize>>,
-    /// Of each resource that any quota names.
+    /// One pool for each resource that any quota names.
     pools: Vec<Pool<'a>>,
-    /// What each account says of each of these, account by account.
+    /// One cell for each account and pool, grouped by account.
     cells: Vec<Cell>,
-    /// Some role with a quota lies below another role.
+    /// Whether any role with a quota is nested.
     has_nested: bool,
 }
 
@@ -31,33 +30,32 @@ struct Cell {
     guaranteed: Option<i64>,
     limit: Option<i64>,
     consumed: i64,
-    /// What its guarantee and those below it still need: the larger of what it lacks itself and of what
-    /// those below it lack together.
+    /// The unmet guarantee of the subtree: the larger of the role's own shortfall and the sum for its descendants.
     needed: i64,
-    /// What those below it need of that.
+    /// The sum of the descendants' unmet guarantees.
     needed_below: i64,
 }
 
 #[derive(Debug)]
 struct Pool<'a> {
     name: &'a Name,
-    /// What the guarantees that are not met still need, in all.
+    /// The total of all unmet guarantees.
     required: i64,
-    /// How much of that is free and could be offered.
+    /// The quantity that is free and can be offered.
     available: i64,
 }
 
-/// What keeps a role from having more.
+/// The reason that a role cannot be allocated more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bound {
-    /// Its limit, or one above it.
+    /// The limit of the role or an ancestor.
     Limit,
-    /// What is guaranteed to others.
+    /// The unmet guarantees of other roles.
     Guarantees,
 }
 
 impl<'a> Headroom<'a> {
-    /// As things stand.
+    /// Computes the headroom of the current state.
     pub fn new(state: &'a State) -> Self {
         let mut headroom = Self::accounts_of(state);
         headroom.consume(state);
@@ -68,7 +66,7 @@ impl<'a> Headroom<'a> {
         headroom
     }
 
-    /// As if no role had anything yet.
+    /// Computes the headroom as if nothing were allocated.
     pub(super) fn empty(state: &'a State) -> Self {
         let mut headroom = Self::accounts_of(state);
         headroom.sum_up();
@@ -96,13 +94,13 @@ impl<'a> Headroom<'a> {
         headroom
     }
 
-    /// What counts against each quota (semantics 179), see [`State::consumption`].
+    /// Adds each quota's consumption; see [`State::consumption`].
     fn consume(&mut self, state: &State) {
         if self.is_empty() {
             return;
         }
         let index = std::mem::take(&mut self.index);
-        let mut find = index.in_step();
+        let mut find = index.cursor();
         let mut closest = |role: &Role| find.get(role).or_else(|| index.above(role));
         for (role, holding) in state.book.held.by_role() {
             self.add(closest(role), &holding.counted());
@@ -113,7 +111,7 @@ impl<'a> Headroom<'a> {
         self.index = index;
     }
 
-    /// A role with a quota, and those above it, have more.
+    /// Adds consumption to an account and its ancestors.
     fn add(&mut self, mut account: Option<usize>, more: &Quantities) {
         while let Some(at) = account {
             for slot in 0..self.pools.len() {
@@ -126,20 +124,19 @@ impl<'a> Headroom<'a> {
         }
     }
 
-    /// Finds out what the guarantees need: those of the lowest roles first.
+    /// Computes the unmet guarantees, from the leaves up.
     fn sum_up(&mut self) {
         for at in (0..self.above.len()).rev() {
-            self.renew(at);
+            self.update_needs(at);
         }
     }
 
-    /// What a role needs, from what it has and what those below it need; what that changes is added to
-    /// what the role above it needs, and to what all require.
-    fn renew(&mut self, at: usize) {
+    /// Recomputes an account's unmet guarantees, and propagates the difference to its parent account or to the pool.
+    fn update_needs(&mut self, at: usize) {
         let above = self.above(at);
         for slot in 0..self.pools.len() {
             let Some(cell) = self.cell_mut(at, slot) else { continue };
-            let grown = cell.lacking().max(cell.needed_below) - cell.needed;
+            let grown = cell.below_minimum().max(cell.needed_below) - cell.needed;
             cell.needed += grown;
             match above.and_then(|above| self.cell_mut(above, slot)) {
                 Some(cell) => cell.needed_below += grown,
@@ -155,35 +152,35 @@ impl<'a> Headroom<'a> {
         }
     }
 
-    /// No role has a quota.
+    /// Returns whether no role has a quota.
     pub fn is_empty(&self) -> bool {
         self.index.is_empty()
     }
 
-    /// Every guarantee is met.
+    /// Returns whether every guarantee is met.
     pub fn is_met(&self) -> bool {
         self.pools.iter().all(|pool| pool.required == 0)
     }
 
-    /// What the guarantees still need of each resource beyond what is free.
-    pub(super) fn lacking(&self) -> impl Iterator<Item = (&Name, Scalar)> {
+    /// Returns, for each resource, how far the unmet guarantees exceed the free quantity.
+    pub(super) fn below_minimum(&self) -> impl Iterator<Item = (&Name, Scalar)> {
         let lacks = |pool: &Pool<'a>| pool.required - pool.available;
-        let lacking = self.pools.iter().filter(move |pool| lacks(pool) > 0);
-        lacking.map(move |pool| (pool.name, Scalar(lacks(pool))))
+        let below_minimum = self.pools.iter().filter(move |pool| lacks(pool) > 0);
+        below_minimum.map(move |pool| (pool.name, Scalar(lacks(pool))))
     }
 
-    /// The account that a role's resources go to: its own, or the closest above it.
+    /// Returns a role's account: its own, or that of the nearest ancestor with a quota.
     pub fn account(&self, role: &str) -> Option<usize> {
         self.index.get(role).or_else(|| self.index.above(role))
     }
 
-    /// The same for roles that come in the order of their names.
+    /// Returns a faster form of [`Self::account`] for roles that are looked up in name order.
     pub(crate) fn accounts(&self) -> impl FnMut(&str) -> Option<usize> {
-        let mut find = self.index.in_step();
+        let mut find = self.index.cursor();
         move |role| find.get(role).or_else(|| self.index.above(role))
     }
 
-    /// Whether some of these are due to anybody.
+    /// Returns whether any of the resources is needed for an unmet guarantee.
     pub fn requires(&self, resources: &Resources) -> bool {
         let is_required = |pool: &Pool<'a>| {
             pool.required > 0 && resources.iter().any(|it| it.name == *pool.name && counts(it))
@@ -191,25 +188,24 @@ impl<'a> Headroom<'a> {
         self.pools.iter().any(is_required)
     }
 
-    /// Whether the roles of an account are due some of these by a guarantee.
+    /// Returns whether the account has an unmet guarantee for any of the resources.
     pub fn is_due(&self, account: Option<usize>, resources: &Resources) -> bool {
         let mut counted = resources.iter().filter(|it| counts(it));
         counted.any(|it| self.slot(&it.name).is_some_and(|slot| self.due(account, slot) > 0))
     }
 
-    /// Whether a role of the top level, which has this account, or any below it has less than it is
-    /// guaranteed.
+    /// Returns whether a top-level role with this account, or any descendant, has an unmet guarantee.
     pub fn may_be_due(&self, account: Option<usize>, role: &str) -> bool {
         let needs = |at: usize| self.cells_of(at).iter().any(|cell| cell.needed > 0);
         match account {
-            Some(at) => needs(at), // what those below it need is in its own
+            Some(at) => needs(at), // The account includes its descendants.
             None => self.has_nested && self.index.below(role).any(needs),
         }
     }
 
-    /// As much of what is free as the roles of an account may be offered and what bound it, if that is
-    /// not all; given how much of it counts. What is reserved, revocable or no scalar is never cut;
-    /// what is indivisible goes whole or not at all (semantics 182).
+    /// Reduces `free` to what the account may be offered, and returns the result with the bound that applied; none if
+    /// nothing is removed. `counted` is the part that counts against quota. Reserved, revocable and non-scalar
+    /// resources are never reduced, and indivisible ones are kept or removed whole.
     pub fn cut(
         &self,
         account: Option<usize>,
@@ -217,8 +213,8 @@ impl<'a> Headroom<'a> {
         counted: &Quantities,
     ) -> Option<(Resources, Bound)> {
         let fits = |(slot, pool): (usize, &Pool<'a>)| {
-            let (wanted, room) = (pool.of(counted), self.room_of(account, slot));
-            wanted == 0 || room.is_none_or(|(room, _)| room.0 >= wanted)
+            let (requested, allowance) = (pool.of(counted), self.allowance_of(account, slot));
+            requested == 0 || allowance.is_none_or(|(allowance, _)| allowance.0 >= requested)
         };
         if self.pools.iter().enumerate().all(fits) {
             return None;
@@ -227,13 +223,15 @@ impl<'a> Headroom<'a> {
         let mut bound = None;
         let given = free.cut(|resource| {
             let Value::Scalar(amount) = resource.value else { return Some(resource.clone()) };
-            let room = self.room(account, &resource.name).filter(|_| counts(resource));
-            let Some((room, why)) = room else { return Some(resource.clone()) };
-            let left = Scalar(room.0 - taken.get(&resource.name).0);
+            let allowance = self.allowance(account, &resource.name).filter(|_| counts(resource));
+            let Some((allowance, limiting_bound)) = allowance else {
+                return Some(resource.clone());
+            };
+            let left = Scalar(allowance.0 - taken.get(&resource.name).0);
             let part = if left >= amount {
                 resource.clone()
             } else {
-                bound = Some(why);
+                bound = Some(limiting_bound);
                 if resource.is_indivisible() || left <= Scalar(0) {
                     return None;
                 }
@@ -245,15 +243,16 @@ impl<'a> Headroom<'a> {
         bound.map(|bound| (given, bound))
     }
 
-    /// The resources of which the roles of an account may have nothing more. That does not change before
-    /// the cycle is over: limits come closer, and what is spare only gets less.
+    /// Returns the resources that the account has exhausted. They stay exhausted for the rest of the cycle, because
+    /// headroom only decreases.
     pub fn spent(&self, account: Option<usize>) -> impl Iterator<Item = &Name> {
-        let is_spent =
-            move |name: &&Name| self.room(account, name).is_some_and(|(room, _)| room <= Scalar(0));
-        self.pools.iter().map(|pool| pool.name).filter(is_spent)
+        let is_exhausted = move |name: &&Name| {
+            self.allowance(account, name).is_some_and(|(allowance, _)| allowance <= Scalar(0))
+        };
+        self.pools.iter().map(|pool| pool.name).filter(is_exhausted)
     }
 
-    /// The roles of an account get so much that counts.
+    /// Records an allocation to an account.
     pub fn charge(&mut self, account: Option<usize>, counted: &Quantities) {
         if self.is_empty() {
             return;
@@ -264,20 +263,19 @@ impl<'a> Headroom<'a> {
         self.add(account, counted);
         let mut next = account;
         while let Some(at) = next {
-            self.renew(at);
+            self.update_needs(at);
             next = self.above(at);
         }
     }
 
-    /// How much more of a resource the roles of an account may have, and what says so; none if nothing
-    /// does.
-    pub(super) fn room(&self, account: Option<usize>, name: &Name) -> Option<(Scalar, Bound)> {
-        self.room_of(account, self.slot(name)?)
+    /// Returns how much more of a resource the account may be allocated, and the bound; none if it is unbounded.
+    pub(super) fn allowance(&self, account: Option<usize>, name: &Name) -> Option<(Scalar, Bound)> {
+        self.allowance_of(account, self.slot(name)?)
     }
 
-    fn room_of(&self, account: Option<usize>, slot: usize) -> Option<(Scalar, Bound)> {
+    fn allowance_of(&self, account: Option<usize>, slot: usize) -> Option<(Scalar, Bound)> {
         let pool = self.pools.get(slot)?;
-        let limits = self.upwards(account, slot).filter_map(|cell| {
+        let limits = self.self_and_ancestors(account, slot).filter_map(|cell| {
             let limit = cell.limit?;
             Some((Scalar(limit - cell.consumed), Bound::Limit))
         });
@@ -285,11 +283,15 @@ impl<'a> Headroom<'a> {
             let spare = (pool.available - pool.required).max(0);
             (Scalar(self.due(account, slot) + spare), Bound::Guarantees)
         });
-        limits.chain(spare).min_by_key(|(room, _)| *room)
+        limits.chain(spare).min_by_key(|(allowance, _)| *allowance)
     }
 
-    /// What an account and those above it say of a resource, innermost first.
-    fn upwards(&self, account: Option<usize>, slot: usize) -> impl Iterator<Item = &Cell> {
+    /// Returns a resource's cells for an account and its ancestors, innermost first.
+    fn self_and_ancestors(
+        &self,
+        account: Option<usize>,
+        slot: usize,
+    ) -> impl Iterator<Item = &Cell> {
         let accounts = std::iter::successors(account, |at| self.above(*at));
         accounts.filter_map(move |at| self.cells_of(at).get(slot))
     }
@@ -311,19 +313,18 @@ impl<'a> Headroom<'a> {
         self.pools.iter().position(|pool| pool.name == name)
     }
 
-    /// How much of a resource the roles of an account can get before what is required falls no
-    /// further: their part of what they, or roles above them, are guaranteed. A guarantee covers those
-    /// of the roles below it, so that each level adds what it needs beyond them.
+    /// Returns how much of a resource the account can be allocated while still reducing the unmet guarantees. A
+    /// guarantee includes those of its descendants, so each level adds only what it needs beyond them.
     fn due(&self, account: Option<usize>, slot: usize) -> i64 {
-        self.upwards(account, slot).map(|cell| cell.needed - cell.needed_below).sum()
+        self.self_and_ancestors(account, slot).map(|cell| cell.needed - cell.needed_below).sum()
     }
 
-    /// What the guarantees of all roles together still need of a resource, in thousandths.
+    /// Returns the total of all unmet guarantees for a resource, in thousandths.
     pub(super) fn needed(&self, name: &Name) -> i64 {
         self.slot(name).and_then(|slot| self.pools.get(slot)).map_or(0, |pool| pool.required)
     }
 
-    /// What the guarantees of a role and those below it still need of a resource.
+    /// Returns the unmet guarantee of a role's subtree for a resource.
     pub(super) fn needs(&self, role: &str, name: &Name) -> i64 {
         let cell = self.index.get(role).zip(self.slot(name));
         let cell = cell.and_then(|(account, slot)| self.cells_of(account).get(slot));
@@ -338,14 +339,14 @@ impl Cell {
         Self { guaranteed, limit, ..Self::default() }
     }
 
-    /// What it lacks of its own guarantee.
-    fn lacking(&self) -> i64 {
+    /// Returns the shortfall of the account's own guarantee.
+    fn below_minimum(&self) -> i64 {
         self.guaranteed.map_or(0, |it| (it - self.consumed).max(0))
     }
 }
 
 impl Pool<'_> {
-    /// How much of it there is among others.
+    /// Returns this pool's resource from `quantities`.
     fn of(&self, quantities: &Quantities) -> i64 {
         quantities.get(self.name).0
     }

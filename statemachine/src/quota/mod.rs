@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use headroom::{Bound, Headroom};
 pub(crate) use index::Index;
-pub(crate) use set::clear_the_way;
+pub(crate) use set::rescind_quota_conflicts;
 pub use set::{Before, QuotasUpdated, SetQuotas};
 
 use crate::allocator::Holding;
@@ -22,43 +22,42 @@ use crate::id::Role;
 use crate::resources::{Name, Quantities, Resource, Scalar};
 use crate::state::State;
 
-/// How much of which scalar resource.
+/// Scalar quantities by resource name.
 pub type Amounts = BTreeMap<Name, Scalar>;
 
-/// What one role is guaranteed and limited to. Roles below it share both.
+/// A role's guarantees and limits, which include its descendants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quota {
-    /// Kept free for the role while it has less; what is not named is not guaranteed.
+    /// The quantities held back for the role until it has them. Other resources are not guaranteed.
     #[serde(rename = "g", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub guarantees: Amounts,
-    /// The most that it can have; what is not named is not limited, and 0 allows none.
+    /// The maximum quantities. Other resources are unlimited, and 0 allows none.
     #[serde(rename = "l", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub limits: Amounts,
 }
 
 impl Quota {
-    /// Guarantees nothing and limits nothing.
+    /// Returns whether there are no guarantees or limits.
     pub fn is_empty(&self) -> bool {
         self.guarantees.is_empty() && self.limits.is_empty()
     }
 }
 
-/// Whether what is held of this counts for the quota of the role that holds it: reservations count
-/// for the role they are made for instead, and what may be taken back counts for nobody.
+/// Returns whether an allocation of the resource counts against the allocation role's quota. Reservations count against
+/// their own role instead, and revocable resources do not count.
 pub fn counts(resource: &Resource) -> bool {
     resource.reservations.is_empty() && !resource.revocable
 }
 
-/// This role and those above it, innermost first.
-pub(crate) fn upwards(role: &str) -> impl Iterator<Item = &str> {
+/// Returns a role and its ancestors, innermost first.
+pub(crate) fn self_and_ancestors(role: &str) -> impl Iterator<Item = &str> {
     let ancestors = role.rmatch_indices('/').map(|(end, _)| role.get(..end).unwrap_or(role));
     std::iter::once(role).chain(ancestors)
 }
 
 impl State {
-    /// What counts against the quota of each role that has one: reservations for it and below, used
-    /// or not, and what is held in it and below that is not reserved and not revocable
-    /// (semantics 179).
+    /// Returns the consumption of each role with a quota: the reservations in its subtree, used or not, plus the
+    /// subtree's unreserved, non-revocable allocations.
     pub fn consumption(&self) -> BTreeMap<&str, Quantities> {
         let mut consumption: BTreeMap<&str, Quantities> =
             self.quotas.keys().map(|role| (&**role, Quantities::default())).collect();
@@ -66,7 +65,7 @@ impl State {
             return consumption;
         }
         let mut count = |role: &Role, quantities: &Quantities| {
-            for above in upwards(role) {
+            for above in self_and_ancestors(role) {
                 if let Some(sum) = consumption.get_mut(above) {
                     sum.add_all(quantities);
                 }
@@ -82,8 +81,8 @@ impl State {
     }
 }
 
-/// The first limit that is passed after a change and was not before, or not by as much.
-pub(crate) fn passed_limit(before: &State, after: &State) -> Option<PassedLimit> {
+/// Returns the first limit that a change exceeds, or exceeds further.
+pub(crate) fn exceeded_limit(before: &State, after: &State) -> Option<PassedLimit> {
     let then = before.consumption();
     after.consumption().into_iter().find_map(|(role, now)| {
         let quota = after.quotas.get(&Role::from(role))?;
@@ -101,7 +100,7 @@ pub(crate) fn passed_limit(before: &State, after: &State) -> Option<PassedLimit>
 }
 
 impl Holding {
-    /// As much of it as counts against the quota of the role.
+    /// Returns the part that counts against the role's quota.
     pub(crate) fn counted(&self) -> Quantities {
         let mut counted = self.quantities.clone();
         counted.remove_all(&self.uncounted);
@@ -109,16 +108,16 @@ impl Holding {
     }
 }
 
-/// A limit that something would pass.
+/// A quota limit that an operation would exceed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("role '{role}' would have {name}:{consumed} and its quota allows {name}:{limit} at most")]
 pub struct PassedLimit {
-    /// Whose.
+    /// The role.
     pub role: Role,
-    /// Of what.
+    /// The resource.
     pub name: Name,
-    /// How much it is.
+    /// The limit.
     pub limit: Scalar,
-    /// How much the role would have.
+    /// The resulting consumption.
     pub consumed: Scalar,
 }

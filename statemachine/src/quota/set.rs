@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Headroom, Quota, counts, upwards};
+use super::{Headroom, Quota, counts, self_and_ancestors};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{OfferId, Role};
 use crate::offer::{Offer, OffersRescinded};
 use crate::rejection::Rejection;
@@ -16,39 +16,39 @@ use crate::resources::{Name, Quantities, Scalar};
 use crate::state::State;
 use crate::time::Time;
 
-/// `UPDATE_QUOTA`, its values checked. All of it is done or nothing.
+/// `UPDATE_QUOTA`, after its values have been validated. It is applied atomically.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SetQuotas {
-    /// Roles and their quotas; an empty one removes what the role had.
+    /// Roles and their quotas. An empty quota removes the role's quota.
     pub quotas: Vec<(Role, Quota)>,
-    /// Whether limits may lie below what roles have, and guarantees above what there is.
+    /// Whether limits may be below current consumption, and guarantees above the cluster's capacity.
     pub force: bool,
-    /// Whether the roles must have a quota before.
+    /// The precondition on the roles' existing quotas.
     pub before: Before,
 }
 
-/// What roles must have before their quota is set.
+/// A precondition on a role's existing quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Before {
-    /// A quota or none.
+    /// The role may or may not have a quota.
     Any,
-    /// No quota (semantics 188).
+    /// The role must have no quota.
     None,
-    /// A quota: there is none to remove otherwise.
+    /// The role must have a quota.
     Some,
 }
 
-/// Roles have other quotas from now on.
+/// Quotas changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuotasUpdated {
-    /// Roles and their quotas; an empty one is none.
+    /// Roles and their quotas. An empty quota removes the role's quota.
     #[serde(rename = "q")]
     pub quotas: Vec<(Role, Quota)>,
 }
 
 impl Decide for SetQuotas {
-    /// In the order of semantics 185: what roles have, then what roles above them have, then what the
-    /// cluster has, which is a conflict.
+    /// Validates in the order of Mesos: consumption, then the hierarchy, then the cluster's capacity, which yields a
+    /// conflict.
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
         self.check_before(draft.state())?;
         let mut next = draft.state().clone();
@@ -65,18 +65,17 @@ impl Decide for SetQuotas {
             return Ok(Reply::Done);
         }
         draft.record(QuotasUpdated { quotas: self.quotas.clone() });
-        clear_the_way(draft);
+        rescind_quota_conflicts(draft);
         Ok(Reply::Done)
     }
 }
 
-/// Takes back the offers that stand in the way of quotas, since these have changed, or what their roles hold has
-/// without a decision.
-pub(crate) fn clear_the_way(draft: &mut Draft<'_>) {
+/// Rescinds offers that conflict with quotas, after the quotas changed or consumption grew outside the allocator.
+pub(crate) fn rescind_quota_conflicts(draft: &mut Draft<'_>) {
     if draft.state().quotas.is_empty() {
         return;
     }
-    let offers = in_the_way(draft.state());
+    let offers = conflicting_offers(draft.state());
     if !offers.is_empty() {
         draft.record(OffersRescinded { offers });
     }
@@ -103,7 +102,7 @@ fn invalid(text: String) -> Rejection {
     Rejection::Invalid(text.into())
 }
 
-/// No role has more than it would be allowed; what is only offered can be taken back.
+/// Checks that no role's consumption exceeds its new limit. Offers are ignored, because they can be rescinded.
 fn check_consumption(next: &State, changed: &[&Role]) -> Result<(), Rejection> {
     let consumption = next.consumption();
     for role in changed {
@@ -125,7 +124,7 @@ fn check_consumption(next: &State, changed: &[&Role]) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// A limit lies within those above it, and holds what is guaranteed to the role and to those below.
+/// Checks that each limit is within those of the ancestors, and covers the guarantees of its subtree.
 fn check_hierarchy(next: &State) -> Result<(), Rejection> {
     let unused = Headroom::empty(next);
     for (role, quota) in &next.quotas {
@@ -152,7 +151,7 @@ fn check_hierarchy(next: &State) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// What is guaranteed in all, the cluster has.
+/// Checks that the cluster's capacity covers all guarantees.
 fn check_capacity(next: &State) -> Result<(), Rejection> {
     let unused = Headroom::empty(next);
     let names: BTreeSet<&Name> =
@@ -173,56 +172,55 @@ fn check_capacity(next: &State) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Offers to rescind: those that hold a role above its limit, and those that keep from other roles
-/// what they are guaranteed.
-fn in_the_way(state: &State) -> Vec<OfferId> {
+/// Returns the offers that keep a role above its limit, or prevent another role's guarantee from being met.
+fn conflicting_offers(state: &State) -> Vec<OfferId> {
     let mut consumption = state.consumption();
     let headroom = Headroom::new(state);
-    let lacking = headroom.lacking().map(|(name, lacks)| (name.clone(), lacks));
-    let mut lacking: BTreeMap<Name, Scalar> = lacking.collect();
+    let below_minimum = headroom.below_minimum().map(|(name, lacks)| (name.clone(), lacks));
+    let mut below_minimum: BTreeMap<Name, Scalar> = below_minimum.collect();
     let mut rescinded = Vec::new();
     for (id, offer) in &state.offers {
         let counted = Quantities::of(offer.resources.iter().filter(|it| counts(it)));
-        if !is_in_the_way(state, &consumption, &lacking, offer, &counted) {
+        if !conflicts(state, &consumption, &below_minimum, offer, &counted) {
             continue;
         }
         rescinded.push(*id);
-        for role in upwards(&offer.role) {
+        for role in self_and_ancestors(&offer.role) {
             if let Some(consumed) = consumption.get_mut(role) {
                 consumed.remove_all(&counted);
             }
         }
-        for (name, lacks) in &mut lacking {
+        for (name, lacks) in &mut below_minimum {
             *lacks = Scalar(lacks.0 - counted.get(name).0);
         }
     }
     rescinded
 }
 
-fn is_in_the_way(
+fn conflicts(
     state: &State,
     consumption: &BTreeMap<&str, Quantities>,
-    lacking: &BTreeMap<Name, Scalar>,
+    below_minimum: &BTreeMap<Name, Scalar>,
     offer: &Offer,
     counted: &Quantities,
 ) -> bool {
     let accounts = || {
-        upwards(&offer.role)
+        self_and_ancestors(&offer.role)
             .filter_map(|role| Some((state.quotas.get(&Role::from(role))?, consumption.get(role)?)))
     };
     let holds = |name: &Name| counted.get(name) > Scalar(0);
-    let passes = |(quota, consumed): (&Quota, &Quantities)| {
+    let exceeds = |(quota, consumed): (&Quota, &Quantities)| {
         quota.limits.iter().any(|(name, limit)| holds(name) && consumed.get(name) > *limit)
     };
-    // what a role has of its own guarantee is not in the way of another's
+    // An offer within the role's own guarantee does not conflict with another role's.
     let is_guaranteed = |name: &Name| {
         let mut guarantees = accounts().filter_map(|(quota, consumed)| {
             Some((quota.guarantees.get(name)?, consumed.get(name)))
         });
         guarantees.any(|(guarantee, consumed)| consumed <= *guarantee)
     };
-    accounts().any(passes)
-        || lacking
+    accounts().any(exceeds)
+        || below_minimum
             .iter()
             .any(|(name, lacks)| *lacks > Scalar(0) && holds(name) && !is_guaranteed(name))
 }
@@ -237,8 +235,8 @@ fn change(state: &mut State, quotas: &[(Role, Quota)]) {
     }
 }
 
-impl Fold for QuotasUpdated {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for QuotasUpdated {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         change(state, &self.quotas);
         state.book.turns.clear();
     }

@@ -4,21 +4,21 @@ use std::cmp::Ordering;
 
 use super::{Name, Resource, Resources, Scalar, Value};
 
-/// Up to so many resources are added one by one; more are sorted in at once.
+/// Up to this many resources are inserted one by one. More are merged by sorting.
 const ADDED_SINGLY_MAX: usize = 8;
 
 impl Resources {
-    /// None at all.
+    /// Returns whether there are no resources.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// How many different ones.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Each resource, in order.
+    /// Returns the resources in sorted order.
     pub fn iter(&self) -> std::slice::Iter<'_, Resource> {
         self.0.iter()
     }
@@ -29,13 +29,13 @@ impl Resources {
             return;
         }
         let found = if resource.is_counted() {
-            Err(self.0.partition_point(|held| held <= resource))
+            Err(self.0.partition_point(|existing| existing <= resource))
         } else {
-            self.0.binary_search_by(|held| held.cmp_kind(resource))
+            self.0.binary_search_by(|existing| existing.cmp_kind(resource))
         };
-        self.0.change(|held| match found {
-            Ok(at) => held[at].value.add(&resource.value),
-            Err(at) => held.insert(at, resource.clone()),
+        self.0.change(|existing| match found {
+            Ok(at) => existing[at].value.add(&resource.value),
+            Err(at) => existing.insert(at, resource.clone()),
         });
     }
 
@@ -52,23 +52,23 @@ impl Resources {
         }
     }
 
-    /// Takes `resource` out; false, and nothing changed, if it is not all there.
+    /// Subtracts `resource` if it is fully contained. Otherwise changes nothing and returns false.
     pub fn take(&mut self, resource: &Resource) -> bool {
         if resource.value.is_empty() {
             return true;
         }
-        let Some(at) = self.0.iter().position(|held| held.covers(resource)) else {
+        let Some(at) = self.0.iter().position(|existing| existing.covers(resource)) else {
             return false;
         };
-        self.0.change(|held| {
-            if !held[at].deduct(resource) {
-                held.remove(at);
+        self.0.change(|existing| {
+            if !existing[at].deduct(resource) {
+                existing.remove(at);
             }
         });
         true
     }
 
-    /// Takes all of `other` out; false, and nothing changed, if it is not all there.
+    /// Subtracts `other` if it is fully contained. Otherwise changes nothing and returns false.
     pub fn take_all(&mut self, other: &Self) -> bool {
         let whole = self.contains(other);
         if whole {
@@ -77,7 +77,7 @@ impl Resources {
         whole
     }
 
-    /// Whether both are one in memory, and so surely equal.
+    /// Returns whether both share one allocation, which implies equality.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.0.is_same(&other.0)
     }
@@ -93,7 +93,7 @@ impl Resources {
         Self(self.0.to_vec().into())
     }
 
-    /// Takes `other` out as far as it goes: what is not all there stays.
+    /// Subtracts each resource of `other` that is fully contained, and skips the rest.
     pub fn remove_all(&mut self, other: &Self) {
         if self.is_same(other) {
             *self = Self::default();
@@ -102,17 +102,17 @@ impl Resources {
         }
     }
 
-    /// Takes each of these, which are sorted, out as far as it goes.
+    /// Subtracts each of these sorted resources that is fully contained.
     pub(crate) fn remove_each<'a>(&mut self, others: impl Iterator<Item = &'a Resource>) {
         let mut others = others.peekable();
         if self.is_empty() || others.peek().is_none() {
             return;
         }
-        self.0.deduct(|held| {
+        self.0.deduct(|existing| {
             loop {
-                match others.peek()?.cmp_slot(held) {
+                match others.peek()?.cmp_slot(existing) {
                     Ordering::Less => others.next(),
-                    Ordering::Equal if held.value.contains(&others.peek()?.value) => {
+                    Ordering::Equal if existing.value.contains(&others.peek()?.value) => {
                         return others.next();
                     }
                     Ordering::Equal | Ordering::Greater => return None,
@@ -121,18 +121,18 @@ impl Resources {
         });
     }
 
-    /// Whether all of `other` could be taken out.
+    /// Returns whether all of `other` can be subtracted.
     pub fn contains(&self, other: &Self) -> bool {
-        // only counted resources are there more than once, side by side
+        // Only counted resources occur more than once, and their copies are adjacent.
         other.0.chunk_by(|a, b| a == b).all(|copies| {
             let wanted = &copies[0];
-            let first = self.0.partition_point(|held| held.cmp_slot(wanted).is_lt());
-            let held = self.0[first..].iter().take(copies.len());
-            held.filter(|held| held.covers(wanted)).count() == copies.len()
+            let first = self.0.partition_point(|existing| existing.cmp_slot(wanted).is_lt());
+            let existing = self.0[first..].iter().take(copies.len());
+            existing.filter(|existing| existing.covers(wanted)).count() == copies.len()
         })
     }
 
-    /// This less `other`, as far as it goes.
+    /// Returns the result of [`Self::remove_all`] as a new value.
     #[must_use]
     pub fn without(&self, other: &Self) -> Self {
         let mut rest = self.clone();
@@ -140,21 +140,22 @@ impl Resources {
         rest
     }
 
-    /// What is in either: of equal kinds the greater amount, or all numbers and items of both.
+    /// Returns the union: the larger scalar of each kind, and all numbers and items of both.
     #[must_use]
     pub fn united(&self, other: &Self) -> Self {
         let mut united = self.clone();
         for resource in other {
             let mut beyond = resource.clone();
-            if let Some(held) = self.iter().find(|held| held.cmp_kind(resource).is_eq()) {
-                beyond.value.subtract(&held.value);
+            if let Some(existing) = self.iter().find(|existing| existing.cmp_kind(resource).is_eq())
+            {
+                beyond.value.subtract(&existing.value);
             }
             united.add(&beyond);
         }
         united
     }
 
-    /// Those that are wanted.
+    /// Returns the resources that match the predicate.
     #[must_use]
     pub fn filtered(&self, wanted: impl Fn(&Resource) -> bool) -> Self {
         if self.iter().all(&wanted) {
@@ -164,47 +165,46 @@ impl Resources {
         Self(wanted.cloned().collect::<Vec<_>>().into())
     }
 
-    /// What several hold at the same time counts once: of shared resources that are equal, one.
+    /// Returns the resources with one copy of each shared resource.
     #[must_use]
     pub fn distinct(&self) -> Self {
         if !self.iter().any(|resource| resource.shared) {
             return self.clone();
         }
         let mut all = self.0.to_vec();
-        all.dedup_by(|next, held| next.shared && next == held);
+        all.dedup_by(|next, existing| next.shared && next == existing);
         Self(all.into())
     }
 
-    /// Each as `part` makes it, or not at all. A part is of the same kind as what it is a part of.
+    /// Maps each resource to a part of it, or drops it. A part must have the same kind as the whole.
     #[must_use]
     pub(crate) fn cut(&self, part: impl FnMut(&Resource) -> Option<Resource>) -> Self {
         Self(self.iter().filter_map(part).collect::<Vec<_>>().into())
     }
 
-    /// A name of which there are both revocable and other resources: no task may have such
-    /// (semantics 129).
+    /// Returns a name that has both revocable and non-revocable resources, which a task may not use together.
     pub fn mixed(&self) -> Option<&Name> {
         let mut named = self.0.chunk_by(|a, b| a.name == b.name);
         let mixed = named.find(|named| named.iter().any(|it| it.revocable != named[0].revocable));
         mixed.map(|named| &named[0].name)
     }
 
-    /// The sum of all scalars of this name, whatever they are reserved for.
+    /// Returns the sum of all scalars with this name, regardless of reservations.
     pub fn scalar(&self, name: &Name) -> Scalar {
         let named = self.iter().filter(|resource| resource.name == *name);
         Scalar(named.fold(0, |sum, resource| sum.saturating_add(resource.value.thousandths())))
     }
 }
 
-/// Sums up resources in any order, whether or not they came from a sum.
+/// Normalizes resources given in any order.
 impl From<Vec<Resource>> for Resources {
     fn from(mut all: Vec<Resource>) -> Self {
         all.retain(|resource| !resource.value.is_empty());
         all.sort();
-        all.dedup_by(|next, held| {
-            let merges = !next.is_counted() && held.cmp_kind(next).is_eq();
+        all.dedup_by(|next, existing| {
+            let merges = !next.is_counted() && existing.cmp_kind(next).is_eq();
             if merges {
-                held.value.add(&next.value);
+                existing.value.add(&next.value);
             }
             merges
         });
@@ -227,7 +227,7 @@ impl<'a> IntoIterator for &'a Resources {
 }
 
 impl Resource {
-    /// Whether it is given out whole or not at all (semantics 133).
+    /// Returns whether the resource can only be allocated whole.
     pub fn is_indivisible(&self) -> bool {
         self.disk.as_ref().is_some_and(|disk| {
             disk.persistence.is_some()
@@ -235,12 +235,12 @@ impl Resource {
         })
     }
 
-    /// Whether equal ones stand side by side in a sum instead of merging (semantics 134).
+    /// Returns whether equal copies stay separate in a sum instead of merging.
     fn is_counted(&self) -> bool {
         self.shared || self.is_indivisible()
     }
 
-    /// Compares all but the amount. Resources of one kind merge, unless they are counted.
+    /// Compares everything but the amount. Resources of one kind merge unless they are counted.
     fn cmp_kind(&self, other: &Self) -> Ordering {
         let key = |it: &Self| (it.value.rank(), it.shared, it.revocable);
         self.name
@@ -251,7 +251,7 @@ impl Resource {
             .then_with(|| key(self).cmp(&key(other)))
     }
 
-    /// Compares where in a sum they stand: the amount matters only for counted ones.
+    /// Compares positions in a sum. The amount matters only for counted resources.
     fn cmp_slot(&self, other: &Self) -> Ordering {
         self.cmp_kind(other).then_with(|| {
             if self.is_counted() { self.value.cmp(&other.value) } else { Ordering::Equal }
@@ -262,13 +262,13 @@ impl Resource {
         self.cmp_slot(other).is_eq() && self.value.contains(&other.value)
     }
 
-    /// Takes `other`, which this covers, out of it; false if nothing is left.
+    /// Subtracts `other`, which must be contained. Returns false if nothing remains.
     pub(super) fn deduct(&mut self, other: &Self) -> bool {
         self.value.subtract(&other.value);
         !self.value.is_empty()
     }
 
-    /// What is left without `other`, which this covers, if anything is.
+    /// Returns the remainder after subtracting `other`, which must be contained.
     pub(super) fn less(&self, other: &Self) -> Option<Self> {
         if self.value == other.value {
             return None;
@@ -278,7 +278,7 @@ impl Resource {
     }
 }
 
-/// The order of sums: by kind first, so that it does not depend on amounts.
+/// Orders by kind first, so that positions in a sum do not depend on amounts.
 impl Ord for Resource {
     fn cmp(&self, other: &Self) -> Ordering {
         self.cmp_kind(other).then_with(|| self.value.cmp(&other.value))
@@ -300,7 +300,7 @@ impl Value {
         }
     }
 
-    /// The quantity, if it is one; 0 for ranges and sets.
+    /// Returns a scalar's value in thousandths, and 0 for ranges and sets.
     pub(crate) fn thousandths(&self) -> i64 {
         match self {
             Self::Scalar(scalar) => scalar.0,

@@ -8,8 +8,7 @@ use serde::{Serialize, Serializer};
 
 use super::Resource;
 
-/// Clones share it until one of them changes; while it is empty it takes no memory, and whoever asks
-/// whether it is need not look elsewhere.
+/// A copy-on-write list. An empty list has no allocation, so testing for emptiness needs no pointer access.
 #[derive(Clone, Default)]
 pub(super) struct List(Option<Arc<Vec<Resource>>>);
 
@@ -18,7 +17,7 @@ impl List {
         self.0.is_none()
     }
 
-    /// Changes it; its clones stay as they are.
+    /// Modifies the list without affecting its clones.
     pub(super) fn change<R>(&mut self, change: impl FnOnce(&mut Vec<Resource>) -> R) -> R {
         let list = Arc::make_mut(self.0.get_or_insert_default());
         let result = change(list);
@@ -28,11 +27,11 @@ impl List {
         result
     }
 
-    /// Takes out of each what `taken` says, which it covers; its clones stay as they are.
+    /// Subtracts from each resource the contained part that `taken` returns, without affecting clones.
     pub(super) fn deduct<'a>(&mut self, mut taken: impl FnMut(&Resource) -> Option<&'a Resource>) {
         let Some(list) = &mut self.0 else { return };
         let Some(own) = Arc::get_mut(list) else {
-            // what is taken out whole need not be copied first
+            // Avoids copying resources that are removed entirely.
             let rest = |held: &Resource| match taken(held) {
                 None => Some(held.clone()),
                 Some(less) => held.less(less),
@@ -46,7 +45,7 @@ impl List {
         }
     }
 
-    /// Whether they are one in memory, and so equal.
+    /// Returns whether both share one allocation, which implies equality.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         match (&self.0, &other.0) {
             (None, None) => true,

@@ -27,7 +27,7 @@ pub use size::AGENT_BYTES_MAX;
 use crate::id::{Principal, Role};
 use crate::shared;
 
-/// A resource's name; the usual ones take no space.
+/// A resource name. The common names need no allocation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Name {
     /// CPU shares.
@@ -40,12 +40,12 @@ pub enum Name {
     Gpus,
     /// Network ports, as ranges.
     Ports,
-    /// Any other.
+    /// A custom resource.
     Other(Arc<str>),
 }
 
 impl Name {
-    /// The name as text.
+    /// Returns the name as text.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Cpus => "cpus",
@@ -89,7 +89,7 @@ impl fmt::Display for Name {
     }
 }
 
-/// How much of a resource.
+/// The amount of a resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Value {
     /// A quantity with three decimals.
@@ -103,41 +103,41 @@ pub enum Value {
     Set(BTreeSet<Arc<str>>),
 }
 
-/// Whether an agent's flags or an operation made a reservation.
+/// The origin of a reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ReservationKind {
-    /// By the agent's flags; it cannot be undone.
+    /// Configured by the agent's flags. It cannot be unreserved.
     #[serde(rename = "s")]
     Static,
-    /// By RESERVE.
+    /// Created by RESERVE.
     #[serde(rename = "d")]
     Dynamic,
 }
 
-/// One entry of a reservation stack: the resource is held for a role.
+/// One entry of a reservation stack.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Reservation {
     /// Static or dynamic.
     #[serde(rename = "k")]
     pub kind: ReservationKind,
-    /// Held for this role.
+    /// The role that the resource is reserved for.
     #[serde(rename = "r")]
     pub role: Role,
-    /// Who reserved it.
+    /// The principal that made the reservation.
     #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Principal>,
-    /// The reserver's labels, an encoded v1 `Labels`; empty for none.
+    /// The labels, an encoded v1 `Labels`; empty for none.
     #[serde(rename = "l", default, skip_serializing_if = "Bytes::is_empty")]
     pub labels: Bytes,
 }
 
-/// What makes a disk resource more than space (v1 `Resource.DiskInfo`).
+/// A disk resource's source and volume (v1 `Resource.DiskInfo`).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Disk {
-    /// Where the space lies; none is the agent's root disk.
+    /// The source; none for the agent's root disk.
     #[serde(rename = "s", default, skip_serializing_if = "Option::is_none")]
     pub source: Option<DiskSource>,
-    /// Set for a persistent volume: its id and who made it.
+    /// Set for a persistent volume.
     #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
     pub persistence: Option<Persistence>,
     /// How the volume is mounted, an encoded v1 `Volume`; empty for none.
@@ -145,8 +145,8 @@ pub struct Disk {
     pub volume: Bytes,
 }
 
-/// A volume is known by its id. Where it is mounted is up to who uses it, and each task may say something else; who made
-/// it need not be said again.
+/// Volumes compare by source and id. Each task may choose its own mount point, and need not repeat the creator's
+/// principal.
 impl Ord for Disk {
     fn cmp(&self, other: &Self) -> Ordering {
         let id = |disk: &'_ Self| disk.persistence.as_ref().map(|it| Arc::clone(&it.id));
@@ -171,26 +171,26 @@ impl Eq for Disk {}
 /// A persistent volume's identity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Persistence {
-    /// Unique per role and agent (semantics 128).
+    /// The id, unique per role and agent.
     #[serde(rename = "i")]
     pub id: Arc<str>,
-    /// Who created it.
+    /// The principal that created the volume.
     #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
     pub principal: Option<Principal>,
 }
 
-/// Kind of disk (v1 `Resource.DiskInfo.Source`).
+/// A disk's source (v1 `Resource.DiskInfo.Source`).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DiskSource {
     /// PATH, MOUNT, BLOCK or RAW.
     #[serde(rename = "k")]
     pub kind: DiskKind,
-    /// All of the source, an encoded v1 `Source`, so that equal sources are equal bytes.
+    /// The encoded v1 `Source`. Equal sources have equal bytes.
     #[serde(rename = "b")]
     pub payload: Bytes,
 }
 
-/// The kinds of disk source; MOUNT, BLOCK and RAW with an id are all or nothing (semantics 133, 134).
+/// The kinds of disk source. MOUNT, BLOCK, and RAW with an id are indivisible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum DiskKind {
     /// A directory.
@@ -202,51 +202,49 @@ pub enum DiskKind {
     /// A block device.
     #[serde(rename = "b")]
     Block,
-    /// Space of a storage provider, not yet a disk.
+    /// Raw capacity of a storage provider.
     #[serde(rename = "r")]
     Raw,
-    /// Space of a storage provider that has an id there, and so is one piece.
+    /// Raw capacity that has an id at its storage provider, and is therefore indivisible.
     #[serde(rename = "i")]
     RawWithId,
 }
 
 impl DiskKind {
-    /// Whether a disk of this kind is given out whole or not at all.
+    /// Returns whether a disk of this kind can only be allocated whole.
     fn is_indivisible(self) -> bool {
         matches!(self, Self::Mount | Self::Block | Self::RawWithId)
     }
 }
 
-/// One resource. The role that it is allocated to is no part of it: offers, tasks and executors
-/// each have one role for all they hold (semantics 130).
+/// One resource, without its allocation role: an offer, task or executor has one role for all of its resources.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resource {
-    /// What it is.
+    /// The name.
     #[serde(rename = "n")]
     pub name: Name,
-    /// How much.
+    /// The amount.
     #[serde(rename = "v")]
     pub value: Value,
-    /// Whom it is held for, innermost last; empty for unreserved.
+    /// The reservation stack, innermost last; empty if unreserved.
     #[serde(rename = "r", default, skip_serializing_if = "<[Reservation]>::is_empty")]
     pub reservations: Arc<[Reservation]>,
-    /// Set on disk resources that are more than plain space.
+    /// Set for a disk resource with a source or a volume.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<Arc<Disk>>,
-    /// Resource provider that it comes from.
+    /// The resource provider.
     #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
     pub provider: Option<Arc<str>>,
-    /// May be used by several tasks at once (persistent volumes only).
+    /// Whether several tasks can use it at once (persistent volumes only).
     #[serde(rename = "s", default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
-    /// May be taken back at any time.
+    /// Whether it can be preempted.
     #[serde(rename = "x", default, skip_serializing_if = "std::ops::Not::not")]
     pub revocable: bool,
 }
 
-/// A sum of resources in its one normal form: sorted by kind, mergeable ones merged, empty ones gone
-/// (semantics 134). Equal sums are equal here and encode equally. Clones share what they hold until
-/// one of them changes: one sum goes from agent to offer to task.
+/// A sum of resources in normal form: sorted by kind, merged where possible, and without empty entries. Equal sums
+/// compare and encode equally. Clones are copy-on-write, so one sum passes cheaply from agent to offer to task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "Vec<Resource>")]
 pub struct Resources(List);

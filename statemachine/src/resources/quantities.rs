@@ -6,35 +6,35 @@ use serde::{Deserialize, Serialize};
 
 use super::{Name, Resource, Scalar, Value};
 
-/// Thousandths by name. Sums wrap instead of stopping at a bound, so that taking away what was added
-/// always leads back to where it began, even if an agent claims absurd amounts.
+/// Thousandths by name. Sums wrap instead of saturating, so that subtraction always undoes addition, even if an agent
+/// reports absurd amounts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quantities {
     /// cpus, mem, disk and gpus.
     #[serde(rename = "u")]
     usual: [i64; 4],
-    /// All others that are not 0, sorted by name.
+    /// All other non-zero quantities, sorted by name.
     #[serde(rename = "o", default, skip_serializing_if = "Vec::is_empty")]
     others: Vec<(Name, i64)>,
 }
 
 impl Quantities {
-    /// Nothing.
+    /// The empty value.
     pub(crate) const NONE: Self = Self { usual: [0; 4], others: Vec::new() };
 
-    /// The sum of all scalars among these.
+    /// Returns the sums of all scalars.
     pub fn of<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> Self {
         let mut sum = Self::default();
         resources.into_iter().for_each(|resource| sum.add(resource));
         sum
     }
 
-    /// Nothing of anything.
+    /// Returns whether all quantities are zero.
     pub fn is_empty(&self) -> bool {
         self.usual == [0; 4] && self.others.is_empty()
     }
 
-    /// How much there is of one resource.
+    /// Returns one resource's quantity.
     pub fn get(&self, name: &Name) -> Scalar {
         Scalar(match slot(name) {
             Some(slot) => self.usual[slot],
@@ -42,16 +42,16 @@ impl Quantities {
         })
     }
 
-    /// None of one resource is left.
+    /// Sets one resource's quantity to zero.
     pub fn clear(&mut self, name: &Name) {
         self.shift(name, self.get(name).0.wrapping_neg());
     }
 
-    /// All of which there is something, the usual ones first.
+    /// Returns the non-zero quantities, the common resources first.
     pub fn amounts(&self) -> impl Iterator<Item = (Name, Scalar)> {
         let usual = [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus].into_iter().zip(self.usual);
-        let there = usual.filter(|(_, amount)| *amount != 0);
-        there.chain(self.others.iter().cloned()).map(|(name, amount)| (name, Scalar(amount)))
+        let non_zero = usual.filter(|(_, amount)| *amount != 0);
+        non_zero.chain(self.others.iter().cloned()).map(|(name, amount)| (name, Scalar(amount)))
     }
 
     /// Adds a resource, if it is a scalar.
@@ -59,7 +59,7 @@ impl Quantities {
         self.shift(&resource.name, resource.value.thousandths());
     }
 
-    /// Takes a resource away, if it is a scalar.
+    /// Subtracts a resource, if it is a scalar.
     pub fn remove(&mut self, resource: &Resource) {
         self.shift(&resource.name, resource.value.thousandths().wrapping_neg());
     }
@@ -72,7 +72,7 @@ impl Quantities {
         other.others.iter().for_each(|(name, more)| self.shift(name, *more));
     }
 
-    /// Takes all of `other` away.
+    /// Subtracts all of `other`.
     pub fn remove_all(&mut self, other: &Self) {
         for (held, less) in self.usual.iter_mut().zip(other.usual) {
             *held = held.wrapping_sub(less);
@@ -80,14 +80,14 @@ impl Quantities {
         other.others.iter().for_each(|(name, less)| self.shift(name, less.wrapping_neg()));
     }
 
-    /// Whether there is as much of everything here as in `other`.
+    /// Returns whether every quantity is at least that of `other`.
     pub fn covers(&self, other: &Self) -> bool {
         let usual = self.usual.iter().zip(other.usual);
         usual.into_iter().all(|(held, wanted)| *held >= wanted)
             && other.others.iter().all(|(name, wanted)| self.get(name).0 >= *wanted)
     }
 
-    /// The largest fraction of any resource of `total` that this is: the dominant share of DRF.
+    /// Returns the dominant share of DRF: the largest fraction of any resource of `total`.
     pub fn share_of(&self, total: &Self) -> f64 {
         let mut share = 0.0;
         for (part, whole) in self.usual.iter().zip(total.usual) {
@@ -120,7 +120,7 @@ impl Quantities {
 }
 
 impl fmt::Display for Quantities {
-    /// `cpus:2;mem:64`, or `none`.
+    /// Formats as `cpus:2;mem:64`, or `none`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_empty() {
             return f.write_str("none");
@@ -151,7 +151,7 @@ fn fraction(part: i64, whole: i64) -> f64 {
     if whole > 0 && part != 0 { part as f64 / whole as f64 } else { 0.0 }
 }
 
-/// Of two numbers that are some, which `f64::max` would have to find out.
+/// Returns the maximum. Faster than `f64::max`, which must handle NaN.
 fn larger(one: f64, other: f64) -> f64 {
     if other > one { other } else { one }
 }
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_added_can_be_taken_away_again() {
+    fn subtraction_undoes_addition_despite_overflow() {
         let mut sum = Quantities::of(&resources("cpus:1;cpus(a):2;x:1"));
         assert_eq!(sum.get(&Name::Cpus), Scalar(3000));
         let huge = Resource {

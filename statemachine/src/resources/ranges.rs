@@ -23,27 +23,27 @@ impl From<Vec<(u64, u64)>> for Ranges {
 }
 
 impl Ranges {
-    /// The union of inclusive ranges in any order; those that begin after their end are none.
+    /// Returns the union of inclusive ranges in any order. Inverted ranges are ignored.
     pub fn new(ranges: impl IntoIterator<Item = (u64, u64)>) -> Self {
         Self::from(ranges.into_iter().collect::<Vec<_>>())
     }
 
-    /// The ranges, ascending.
+    /// Returns the ranges in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         self.0.iter().copied()
     }
 
-    /// None at all.
+    /// Returns whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Unites with `other`.
+    /// Adds all numbers of `other`.
     pub(super) fn add(&mut self, other: &Self) {
         *self = Self::new(self.iter().chain(other.iter()));
     }
 
-    /// Whether every number of `other` is in here.
+    /// Returns whether this is a superset of `other`.
     pub(super) fn contains(&self, other: &Self) -> bool {
         other.iter().all(|(begin, end)| {
             let at = self.0.partition_point(|held| held.1 < begin);
@@ -51,7 +51,7 @@ impl Ranges {
         })
     }
 
-    /// Takes every number of `other` out.
+    /// Removes all numbers of `other`.
     pub(super) fn subtract(&mut self, other: &Self) {
         let mut rest = Vec::with_capacity(self.0.len() + other.0.len());
         let mut first = 0;
@@ -64,7 +64,7 @@ impl Ranges {
     }
 }
 
-/// Pushes what is left of one range without `outs`, which overlap it, in order.
+/// Pushes the parts of one range that the sorted, overlapping ranges `outs` do not cover.
 fn cut<'a>(
     (begin, end): (u64, u64),
     outs: impl Iterator<Item = &'a (u64, u64)>,
@@ -119,11 +119,10 @@ mod tests {
         }
     }
 
-    fn check(ranges: &[(u64, u64)], want: &[(u64, u64)]) {
-        assert_eq!(Ranges::new(ranges.iter().copied()).0, want);
+    fn check(ranges: &[(u64, u64)], expected: &[(u64, u64)]) {
+        assert_eq!(Ranges::new(ranges.iter().copied()).0, expected);
     }
 
-    /// semantics 119
     #[test]
     fn adjacent_and_overlapping_ranges_are_one() {
         check(&[], &[]);
@@ -135,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_number_of_all_can_be_taken_out() {
+    fn the_maximum_number_can_be_subtracted() {
         let mut all = Ranges::new([(0, u64::MAX)]);
         all.subtract(&Ranges::new([(0, 0), (u64::MAX, u64::MAX)]));
         assert_eq!(all.0, [(1, u64::MAX - 1)]);

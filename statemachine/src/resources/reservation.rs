@@ -8,30 +8,30 @@ use crate::id::Role;
 use super::{Disk, Reservation, ReservationKind, Resource, Resources, Value};
 
 impl Resource {
-    /// The role it is held for: that and those below it may be given it. None if it is unreserved.
+    /// Returns the role that the resource is reserved for. That role and its descendants can be allocated it.
     pub fn role(&self) -> Option<&Role> {
         self.reservations.last().map(|reservation| &reservation.role)
     }
 
-    /// Its last reservation, if an operation made that.
+    /// Returns the innermost reservation, if it is dynamic.
     pub fn dynamic_reservation(&self) -> Option<&Reservation> {
         self.reservations.last().filter(|last| last.kind == ReservationKind::Dynamic)
     }
 
-    /// The role and id that name a persistent volume on its agent (semantics 128).
+    /// Returns the role and id that identify a persistent volume on its agent.
     pub fn volume_id(&self) -> Option<(&Role, &Arc<str>)> {
         let persistence = self.disk.as_ref()?.persistence.as_ref()?;
         Some((self.role()?, &persistence.id))
     }
 
-    /// The same without its last reservation.
+    /// Returns the resource without its innermost reservation.
     #[must_use]
     pub fn unreserved(&self) -> Self {
         let kept = self.reservations.len().saturating_sub(1);
         Self { reservations: self.reservations[..kept].into(), ..self.clone() }
     }
 
-    /// The disk space that a persistent volume is made of.
+    /// Returns the disk resource underlying a persistent volume.
     #[must_use]
     pub fn without_volume(&self) -> Self {
         let source = self.disk.as_ref().and_then(|disk| disk.source.clone());
@@ -39,7 +39,7 @@ impl Resource {
         Self { disk, shared: false, ..self.clone() }
     }
 
-    /// What it was before any operation: no dynamic reservation, no volume.
+    /// Returns the resource without dynamic reservations and without its volume.
     #[must_use]
     pub fn original(&self) -> Self {
         let kept = self.reservations.iter().filter(|held| held.kind == ReservationKind::Static);
@@ -48,7 +48,7 @@ impl Resource {
 }
 
 impl Resources {
-    /// Those that operations have made: dynamic reservations and volumes.
+    /// Returns the dynamically reserved resources and the persistent volumes.
     pub fn converted(&self) -> impl Iterator<Item = &Resource> {
         self.iter().filter(|resource| resource.original() != **resource)
     }

@@ -12,17 +12,16 @@ use serde::{Deserialize, Serialize};
 pub struct Scalar(pub i64);
 
 impl Scalar {
-    /// The most that a client can name: 1 EB in MB (semantics 186), so that thousands of such still
-    /// add up exactly.
+    /// The largest value that a client can specify: 1 EB in MB, so that thousands of them still sum exactly.
     pub const MAX: Self = Self(1_099_511_627_776_000);
 
-    /// The nearest quantity, halves away from zero. What lies beyond ±[`Scalar::MAX`] is taken as
-    /// that; what is no number is 0.
+    /// Rounds to the nearest thousandth, with halves away from zero. The result is clamped to ±[`Scalar::MAX`], and NaN
+    /// becomes 0.
     pub fn from_f64(value: f64) -> Self {
         Self(((value * 1000.0).round() as i64).clamp(-Self::MAX.0, Self::MAX.0))
     }
 
-    /// As the wire has it.
+    /// Returns the value as used in the v1 API.
     pub fn to_f64(self) -> f64 {
         self.0 as f64 / 1000.0
     }
@@ -42,9 +41,8 @@ mod tests {
         assert_eq!(Scalar::from_f64(value), Scalar(thousandths), "{value}");
     }
 
-    /// semantics 116
     #[test]
-    fn the_nearest_thousandth_counts() {
+    fn values_round_to_the_nearest_thousandth() {
         check(0.1 + 0.2, 300);
         check(1.0004, 1000);
         check(0.0005, 1);

@@ -2,17 +2,17 @@
 
 use super::{Disk, Reservation, Resource, Resources, Value};
 
-/// How many bytes all that one agent has may take in the journal: each offer of it has them again, and so has each refusal.
-/// Some 8,000 reservations with a principal and a label have room.
+/// The maximum encoded size of one agent's resources, which each offer and offer filter repeats in the journal. It
+/// allows about 8,000 reservations with a principal and a label.
 pub const AGENT_BYTES_MAX: usize = 2 << 20;
 
 impl Resources {
-    /// About how many bytes they take in the journal, and no fewer.
+    /// Returns an upper bound on the encoded size.
     pub fn bytes(&self) -> usize {
         self.iter().map(Resource::bytes).sum()
     }
 
-    /// In words: the first few of them, and how many more there are.
+    /// Formats the first few resources and the number of remaining ones.
     pub fn in_brief(&self) -> String {
         const NAMED: usize = 10;
         if self.len() <= NAMED {
@@ -63,12 +63,12 @@ mod tests {
     fn check(resources: &Resources) {
         let encoded = rmp_serde::to_vec_named(resources).expect("memory takes all").len();
         let bytes = resources.bytes();
-        let most = 100 * resources.len() + 4 * encoded;
-        assert!((encoded..=most).contains(&bytes.max(1)), "{resources}: {bytes}, not {encoded}");
+        let max = 100 * resources.len() + 4 * encoded;
+        assert!((encoded..=max).contains(&bytes.max(1)), "{resources}: {bytes}, not {encoded}");
     }
 
     #[test]
-    fn no_resource_takes_more_than_it_is_taken_for() {
+    fn the_estimate_bounds_the_encoded_size() {
         check(&resources(""));
         let plain = resources("cpus:4;mem:4096;ports:[1-9,20000-30000];things:{a,b,c};cpus(eng):1");
         check(&plain);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn of_many_resources_a_few_are_named() {
+    fn long_lists_are_abbreviated() {
         let many = |count: usize| -> String {
             let all: Vec<_> = (10..10 + count).map(|number| format!("r{number}:1")).collect();
             resources(&all.join(";")).in_brief()

@@ -63,7 +63,7 @@ fn any_parts() -> impl Strategy<Value = Vec<Resource>> {
     prop::collection::vec(any_resource(), 0..12)
 }
 
-/// Nothing that is counted: that is in a sum more than once.
+/// Generates resources that are neither shared nor indivisible.
 fn any_plain() -> impl Strategy<Value = Vec<Resource>> {
     any_parts().prop_map(|parts| {
         let is_plain = |it: &Resource| !it.shared && !it.is_indivisible();
@@ -81,19 +81,18 @@ fn plus(a: &Resources, b: &Resources) -> Resources {
     sum
 }
 
-/// Whether `a` and `b` have no range number or set item in common; where they have, adding is a
-/// union and cannot be undone.
+/// Returns whether `a` and `b` share no range number or set item. If they do, addition is a union and cannot be undone.
 fn disjoint(a: &Resources, b: &Resources) -> bool {
     let union = plus(a, b);
     union.without(b) == *a && union.without(a) == *b
 }
 
-/// The same without scalars and volumes, whose sums can always be undone.
+/// Returns only the ranges and sets. Sums of other resources can always be undone.
 fn numbered(resources: &Resources) -> Resources {
     resources.filtered(|resource| !matches!(resource.value, Value::Scalar(_)))
 }
 
-/// semantics 134: where a disk is mounted is no part of what it is; each task may mount it somewhere else.
+/// Each task may mount a volume at its own path.
 #[test]
 fn a_volume_is_the_same_wherever_it_is_mounted() {
     let here = crate::testing::volume("v", "a", 64);
@@ -107,7 +106,6 @@ fn a_volume_is_the_same_wherever_it_is_mounted() {
     assert!(here.without(&there).is_empty());
 }
 
-/// semantics 174: of what is shared, what several have counts once.
 #[test]
 fn shared_volumes_count_once() {
     let shared = crate::testing::shared(&crate::testing::volume("v", "a", 64));
@@ -140,7 +138,7 @@ proptest! {
     }
 
     #[test]
-    fn what_was_added_can_be_taken_out(a in any_parts(), b in any_parts()) {
+    fn subtraction_undoes_addition(a in any_parts(), b in any_parts()) {
         let (a, b) = (sum(&a), sum(&b));
         let both = plus(&a, &b);
         prop_assert!(both.contains(&a) && both.contains(&b));
@@ -153,7 +151,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_contained_can_be_taken_and_added_again(a in any_parts(), b in any_parts()) {
+    fn addition_undoes_subtraction(a in any_parts(), b in any_parts()) {
         let (a, b) = (sum(&a), sum(&b));
         let mut rest = a.clone();
         let taken = rest.take_all(&b);
@@ -162,7 +160,7 @@ proptest! {
     }
 
     #[test]
-    fn one_by_one_is_as_good_as_all_at_once(a in any_parts(), b in any_parts()) {
+    fn elementwise_and_bulk_subtraction_agree(a in any_parts(), b in any_parts()) {
         let (a, b) = (sum(&a), sum(&b));
         let mut singly = a.clone();
         for resource in &b {
@@ -174,7 +172,7 @@ proptest! {
     }
 
     #[test]
-    fn a_union_holds_both_and_no_more(a in any_plain(), b in any_plain()) {
+    fn a_union_is_the_least_upper_bound(a in any_plain(), b in any_plain()) {
         let (a, b) = (sum(&a), sum(&b));
         let union = a.united(&b);
         prop_assert!(union.contains(&a) && union.contains(&b), "{union}");
@@ -196,7 +194,6 @@ proptest! {
         prop_assert_eq!(&list, &*decoded.0);
     }
 
-    /// semantics 133, 134
     #[test]
     fn volumes_are_counted_and_never_split(parts in any_parts()) {
         let sum = sum(&parts);
@@ -211,7 +208,7 @@ proptest! {
     }
 
     #[test]
-    fn no_value_is_too_large(thousandths in prop::collection::vec(any::<i64>(), 1..5)) {
+    fn extreme_values_do_not_overflow(thousandths in prop::collection::vec(any::<i64>(), 1..5)) {
         let values = thousandths.iter().map(|n| Resource {
             value: Value::Scalar(Scalar(*n)),
             ..crate::testing::resources("cpus:1").iter().next().expect("one").clone()

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Directive, Effect};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, FrameworkId, TaskId, TaskKey};
 use crate::rejection::Rejection;
 use crate::state::State;
@@ -15,9 +15,9 @@ use crate::time::Time;
 /// ACKNOWLEDGE.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Acknowledge {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
-    /// The agent that it names; none if that is no agent of this cluster.
+    /// The named agent; none if the id is not of this cluster.
     pub agent: Option<AgentId>,
     /// The task.
     pub task: TaskId,
@@ -25,7 +25,7 @@ pub struct Acknowledge {
     pub update: UpdateId,
 }
 
-/// A framework has the pending update of a task. A terminal one was the last that is heard of it.
+/// A framework acknowledged a task's pending update. Acknowledging a terminal update completes the task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskAcknowledged {
     /// The task.
@@ -43,14 +43,14 @@ impl Decide for Acknowledge {
             return Err(Rejection::FrameworkUnknown);
         };
         let key = TaskKey { framework: self.framework, task: self.task.clone() };
-        // one that names another agent means another task, which may have had the same id (semantics 194)
+        // With another agent, the call refers to another task that may have had the same id.
         let named = state.tasks.get(&key).filter(|task| self.agent == Some(task.agent));
         let pending = named.and_then(|task| task.pending.as_ref());
         if pending.and_then(|pending| pending.update) == Some(self.update) {
             draft.record(TaskAcknowledged { key, update: self.update });
             return Ok(Reply::Done);
         }
-        // the agent knows best whether it still waits for this one (semantics 196)
+        // Forwarded, because only the agent knows whether it still waits for this acknowledgement.
         let directive = Directive::Acknowledge {
             framework: framework.wire_id.clone(),
             task: self.task.clone(),
@@ -63,8 +63,8 @@ impl Decide for Acknowledge {
     }
 }
 
-impl Fold for TaskAcknowledged {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for TaskAcknowledged {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         let Some(task) = state.tasks.get_mut(&self.key).map(std::sync::Arc::make_mut) else {
             return;
         };

@@ -9,7 +9,7 @@ use super::{Task, TaskKillRequested};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Directive, Effect};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, ExecutorId, ExecutorKey, FrameworkId, Session, TaskKey};
 use crate::rejection::Rejection;
 use crate::state::State;
@@ -18,44 +18,44 @@ use crate::time::Time;
 /// SHUTDOWN.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ShutdownExecutor {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
-    /// Where the executor runs; none if that is no agent of this cluster.
+    /// The executor's agent; none if the id is not of this cluster.
     pub agent: Option<AgentId>,
-    /// Which.
+    /// The executor id.
     pub executor: ExecutorId,
 }
 
-/// An executor is to end; repeated to the agent until it has.
+/// A framework requested an executor shutdown. The directive is resent until the executor terminates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecutorShutdownRequested {
-    /// Which.
+    /// The executor.
     #[serde(rename = "k")]
     pub key: ExecutorKey,
 }
 
-/// An agent reports that an executor has ended.
+/// An agent's report that an executor has terminated.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExecutorExited {
-    /// Who reports.
+    /// The reporting agent.
     pub agent: AgentId,
-    /// Over which stream.
+    /// The session that carried the report.
     pub session: Session,
     /// The framework's wire id.
     pub framework: Arc<str>,
-    /// Which.
+    /// The executor id.
     pub executor: ExecutorId,
-    /// Raw wait status, -1 if unknown (semantics 209).
+    /// The raw wait status, or -1 if unknown.
     pub status: i32,
 }
 
-/// An executor ended. What becomes of its tasks, their agent reports.
+/// An executor terminated. The agent reports the states of its tasks separately.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecutorEnded {
-    /// Which.
+    /// The executor.
     #[serde(rename = "k")]
     pub key: ExecutorKey,
-    /// Raw wait status, -1 if unknown.
+    /// The raw wait status, or -1 if unknown.
     #[serde(rename = "s")]
     pub status: i32,
 }
@@ -71,12 +71,12 @@ impl Decide for ShutdownExecutor {
             draft.record(ExecutorShutdownRequested { key });
             return Ok(Reply::Done);
         }
-        // what runs a command task is no executor here; to its framework it is one, of the task's id
+        // The state has no executor for a command task, but its framework sees one with the task's id.
         let key = TaskKey { framework, task: (*self.executor).into() };
-        let is_its = |task: &Arc<Task>| {
+        let is_command_task = |task: &Arc<Task>| {
             task.agent == agent && task.executor.is_none() && !task.state.is_terminal()
         };
-        if draft.state().tasks.get(&key).is_some_and(is_its) {
+        if draft.state().tasks.get(&key).is_some_and(is_command_task) {
             draft.record(TaskKillRequested { key, policy: Bytes::new() });
         }
         Ok(Reply::Done)
@@ -102,8 +102,8 @@ impl Decide for ExecutorExited {
     }
 }
 
-impl Fold for ExecutorShutdownRequested {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for ExecutorShutdownRequested {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         let number = state.cluster.events;
         let Some(executor) = state.executors.get_mut(&self.key).map(Arc::make_mut) else {
             return;
@@ -118,11 +118,11 @@ impl Fold for ExecutorShutdownRequested {
     }
 }
 
-impl Fold for ExecutorEnded {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for ExecutorEnded {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         if state.end_executor(&self.key).is_none() {
             return;
         }
-        state.tell_end(&self.key, self.status, effects);
+        state.notify_executor_exit(&self.key, self.status, effects);
     }
 }

@@ -7,44 +7,44 @@ use serde::{Deserialize, Serialize};
 
 use super::{ExecutorSpec, Fault, NewExecutor, Task, TaskSpec};
 use crate::effect::{Directive, Effect, OperatorMessage};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, ExecutorId, ExecutorKey, FrameworkId, OfferId, Role, TaskId, TaskKey};
 use crate::resources::Resources;
 use crate::state::State;
 use crate::status::TaskState;
 use crate::time::Time;
 
-/// Tasks that a framework wants launched together on one executor.
+/// A task group to launch on one executor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSpec {
     /// The executor.
     pub executor: ExecutorSpec,
-    /// The tasks, whose own `executor` counts for nothing.
+    /// The tasks. Their own `executor` fields are ignored.
     pub tasks: Vec<TaskSpec>,
-    /// What is wrong with the operation ([`Fault::Id`], [`Fault::Unauthorized`]), which comes before the faults of its
-    /// tasks, or with its executor, which comes after them.
+    /// An error of the operation ([`Fault::Id`], [`Fault::Unauthorized`]), reported before errors of the tasks, or an
+    /// error of the executor, reported after them.
     pub fault: Option<Fault>,
 }
 
-/// Tasks were launched together; the agent is told of them as one once this is committed.
+/// A task group was launched. Once committed, it is sent to the agent in one directive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupLaunched {
     /// The framework.
     #[serde(rename = "f")]
     pub framework: FrameworkId,
-    /// Where.
+    /// The agent.
     #[serde(rename = "a")]
     pub agent: AgentId,
-    /// Role all their resources are allocated to.
+    /// The allocation role.
     #[serde(rename = "l")]
     pub role: Role,
-    /// Their executor.
+    /// The group's executor.
     #[serde(rename = "e")]
     pub executor: ExecutorId,
-    /// Set if they are the first tasks of their executor: what that uses, and its payload.
+    /// Set if the group starts its executor.
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
     pub new_executor: Option<NewExecutor>,
-    /// The tasks, in the order in which the framework named them.
+    /// The tasks, in the framework's order.
     #[serde(rename = "t")]
     pub tasks: Vec<Grouped>,
     /// See [`Task::offer`].
@@ -55,10 +55,10 @@ pub struct GroupLaunched {
 /// One task of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grouped {
-    /// Its id.
+    /// The task id.
     #[serde(rename = "t")]
     pub id: TaskId,
-    /// What it uses.
+    /// The task's resources.
     #[serde(rename = "r")]
     pub resources: Resources,
     /// The encoded v1 `TaskInfo`, without resources and executor.
@@ -89,8 +89,8 @@ impl GroupLaunched {
     }
 }
 
-impl Fold for GroupLaunched {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for GroupLaunched {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         let (agent, framework) = (self.agent, self.framework);
         let key = ExecutorKey { agent, framework, executor: self.executor.clone() };
         if let Some(new) = &self.new_executor {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::reconcile::{Question, answer};
+use super::reconcile::{Question, reconcile_task};
 use super::{KillIntent, Task};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Directive, Effect};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{FrameworkId, NamedAgent, TaskId, TaskKey};
 use crate::rejection::Rejection;
 use crate::state::State;
@@ -20,17 +20,17 @@ use crate::time::Time;
 /// KILL.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Kill {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
     /// The task.
     pub task: TaskId,
-    /// The agent that it names, if it names one.
+    /// The named agent, if any.
     pub agent: Option<NamedAgent>,
     /// An encoded v1 `KillPolicy`; empty for the task's own.
     pub policy: Bytes,
 }
 
-/// A task is to be killed; the wish outlives every crash (gaps 49).
+/// A framework requested a task kill. The request survives master and agent failures.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskKillRequested {
     /// The task.
@@ -49,14 +49,14 @@ impl Decide for Kill {
         }
         let key = TaskKey { framework: self.framework, task: self.task.clone() };
         let task = state.tasks.get(&key);
-        // semantics 204
+        // As in Mesos, a kill that names another agent is ignored.
         let is_here =
             |task: &Arc<Task>| self.agent.as_ref().is_none_or(|named| *named == task.agent.into());
         let is_alive = task.is_some_and(|task| is_here(task) && !task.state.is_terminal());
-        // semantics 203: of one that no agent can be told of now, it is said how it is
+        // For an unknown or unreachable task, respond as to a reconciliation.
         if task.is_none_or(|task| task.state == TaskState::Unreachable) {
             let question = Question { task: self.task.clone(), agent: self.agent.clone() };
-            let message = answer(state, self.framework, &question, draft.context().now);
+            let message = reconcile_task(state, self.framework, &question, draft.context().now);
             draft.tell(self.framework, message);
         }
         if is_alive {
@@ -67,8 +67,7 @@ impl Decide for Kill {
 }
 
 impl State {
-    /// The directive that ends a task whose framework wants it dead, or whose agent is to be emptied;
-    /// none if neither is so.
+    /// Returns the kill directive for a task, if its framework requested a kill or its agent is draining.
     pub(crate) fn kill_directive(&self, task: &Task) -> Option<Directive> {
         let agent = self.agents.get(&task.agent);
         let drain = agent.and_then(|agent| agent.drain.as_ref()).filter(|drain| drain.runs());
@@ -91,8 +90,8 @@ impl State {
     }
 }
 
-impl Fold for TaskKillRequested {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for TaskKillRequested {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         let Some(task) = state.tasks.get_mut(&self.key).map(Arc::make_mut) else {
             return;
         };
@@ -139,13 +138,13 @@ mod tests {
         let (mut world, framework) = launched();
         for _ in 0..2 {
             kill(&mut world, framework, "t", None);
-            assert_eq!(kills(&mut world), 1, "semantics 205");
+            assert_eq!(kills(&mut world), 1);
         }
     }
 
-    /// semantics 203: the wish is kept for when the agent is back, and nobody waits for that to hear anything.
+    /// The request is also retained until the agent re-registers.
     #[test]
-    fn a_kill_of_a_task_out_of_reach_is_answered() {
+    fn a_kill_of_an_unreachable_task_returns_its_status() {
         let (mut world, framework) = launched();
         let agent = *world.state.agents.keys().next().expect("one");
         world.disconnect(agent);
@@ -158,24 +157,23 @@ mod tests {
     }
 
     #[test]
-    fn a_kill_for_another_agent_means_nothing() {
+    fn a_kill_that_names_another_agent_is_ignored() {
         let (mut world, framework) = launched();
         kill(&mut world, framework, "t", Some(NamedAgent::Stranger("elsewhere".into())));
-        assert_eq!(kills(&mut world), 0, "semantics 204");
+        assert_eq!(kills(&mut world), 0);
         kill(&mut world, framework, "t", Some(AgentId(7).into()));
-        assert_eq!(world.sent(), [], "semantics 204");
+        assert_eq!(world.sent(), []);
     }
 
-    /// semantics 205
     #[test]
-    fn the_wish_outlives_leaders_and_absences() {
+    fn a_kill_is_delivered_when_the_agent_reregisters() {
         let (mut world, framework) = launched();
         world.lead(2);
         kill(&mut world, framework, "t", None);
-        assert_eq!(kills(&mut world), 0, "the agent is not there");
+        assert_eq!(kills(&mut world), 0, "the agent is not connected");
         let back = world.hello(Some(AgentId(0)), "cpus:4;mem:4096");
         world.must(back);
-        assert_eq!(kills(&mut world), 1, "gaps 49");
+        assert_eq!(kills(&mut world), 1);
     }
 
     #[test]
@@ -183,7 +181,7 @@ mod tests {
         let (mut world, framework) = launched();
         kill(&mut world, framework, "never launched", None);
         let [FrameworkMessage::Updated(update)] = &world.told(framework)[..] else {
-            panic!("no answer, semantics 203");
+            panic!("no response");
         };
         assert_eq!(update.status.state, TaskState::Unknown);
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Executor, Task};
 use crate::effect::{Directive, Effect, FrameworkMessage, OperatorMessage, TaskUpdate};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::framework::Fate;
 use crate::id::{
     AgentId, ExecutorId, ExecutorKey, FrameworkId, NamedAgent, OfferId, Role, TaskId, TaskKey,
@@ -18,67 +18,67 @@ use crate::state::State;
 use crate::status::{Status, TaskState};
 use crate::time::Time;
 
-/// A task that a framework wants launched, its shape checked.
+/// A task to launch, after syntactic validation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskSpec {
-    /// Its id.
+    /// The task id.
     pub id: TaskId,
-    /// The agent it names; none if that is no agent of this cluster.
+    /// The named agent; none if the id is not of this cluster.
     pub agent: Option<AgentId>,
-    /// What it needs, without its executor's.
+    /// The task's resources, without its executor's.
     pub resources: Resources,
     /// Its custom executor; none for a command task.
     pub executor: Option<ExecutorSpec>,
     /// The encoded v1 `TaskInfo`, without resources.
     pub payload: Bytes,
-    /// What is wrong with its shape, if anything is.
+    /// The syntactic validation error, if any.
     pub fault: Option<Fault>,
 }
 
-/// A custom executor that a task wants.
+/// The custom executor of a task to launch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecutorSpec {
-    /// Its id.
+    /// The executor id.
     pub id: ExecutorId,
-    /// What it needs itself.
+    /// The executor's own resources.
     pub resources: Resources,
     /// The encoded v1 `ExecutorInfo`, without resources; equal executors are equal bytes.
     pub payload: Bytes,
 }
 
-/// What is wrong with a task whatever the state of the cluster. Rules are checked in one order
-/// (semantics 140), so the core has to know on which side of its own this one lies.
+/// A validation error that does not depend on the cluster's state. Mesos validates in a fixed order, so the variant
+/// says where the error ranks among the state-dependent checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Its id is not valid: checked before all else.
+    /// The task id is invalid. This is reported first.
     Id(Arc<str>),
-    /// It names this agent, which is none of this cluster.
+    /// The task names this agent id, which is not of this cluster.
     Agent(Arc<str>),
-    /// Something else: checked after uniqueness and agent.
+    /// Any other error. This is reported after the checks of uniqueness and agent.
     Shape(Arc<str>),
-    /// Its framework may not run it: nothing else is checked (semantics 92).
+    /// The framework is not authorized to launch the task. No other check is made.
     Unauthorized(Arc<str>),
 }
 
-/// A task was launched; the agent is told once this is committed.
+/// A task was launched. Once committed, the launch is sent to the agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskLaunched {
     /// The task.
     #[serde(rename = "k")]
     pub key: TaskKey,
-    /// Where.
+    /// The agent.
     #[serde(rename = "a")]
     pub agent: AgentId,
-    /// Role its resources are allocated to.
+    /// The allocation role.
     #[serde(rename = "l")]
     pub role: Role,
-    /// What it uses.
+    /// The task's resources.
     #[serde(rename = "r")]
     pub resources: Resources,
     /// Its custom executor.
     #[serde(rename = "e", default, skip_serializing_if = "Option::is_none")]
     pub executor: Option<ExecutorId>,
-    /// Set if it is the first task of its executor: what that uses, and its payload.
+    /// Set if the task starts its executor.
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
     pub new_executor: Option<NewExecutor>,
     /// The encoded v1 `TaskInfo`, without resources.
@@ -92,7 +92,7 @@ pub struct TaskLaunched {
 /// An executor that starts with a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewExecutor {
-    /// What it uses itself.
+    /// The executor's own resources.
     #[serde(rename = "r")]
     pub resources: Resources,
     /// The encoded v1 `ExecutorInfo`, without resources.
@@ -100,7 +100,7 @@ pub struct NewExecutor {
     pub payload: Bytes,
 }
 
-/// A task was not launched; its framework hears why. Nothing else comes of it.
+/// A task was rejected, and its framework is sent the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskRefused {
     /// The framework.
@@ -109,19 +109,19 @@ pub struct TaskRefused {
     /// The task.
     #[serde(rename = "t")]
     pub task: TaskId,
-    /// Where it would have run, if that is known.
+    /// The intended agent, if known.
     #[serde(rename = "a", default, skip_serializing_if = "Option::is_none")]
     pub agent: Option<AgentId>,
-    /// What is said.
+    /// The status sent to the framework.
     #[serde(rename = "s")]
     pub status: Arc<Status>,
-    /// One of the offers that it was to be launched on; none in old events, and if no offer of the cluster was named.
+    /// One of the offers of the ACCEPT call; none in old events, or if the call named no offer of this cluster.
     #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
     pub offer: Option<OfferId>,
 }
 
 impl TaskRefused {
-    /// What its framework hears.
+    /// Returns the status update for the framework.
     pub(crate) fn message(&self) -> FrameworkMessage {
         FrameworkMessage::Updated(TaskUpdate {
             task: self.task.clone(),
@@ -132,8 +132,8 @@ impl TaskRefused {
     }
 }
 
-impl Fold for TaskLaunched {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for TaskLaunched {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         let executor = self.executor.as_ref().map(|executor| ExecutorKey {
             agent: self.agent,
             framework: self.key.framework,
@@ -167,7 +167,7 @@ impl Fold for TaskLaunched {
 }
 
 impl State {
-    /// A task enters the books, and what it uses is in use.
+    /// Adds a task to the state and allocates its resources.
     pub(crate) fn add_task(&mut self, mut task: Task) -> Arc<Task> {
         self.share_with_neighbor(&mut task);
         if task.holds() {
@@ -201,7 +201,7 @@ impl State {
         }
     }
 
-    /// An executor enters the books with the launch under way.
+    /// Adds an executor that the current event launches, and allocates its resources.
     pub(crate) fn start_executor(&mut self, key: &ExecutorKey, role: &Role, new: &NewExecutor) {
         self.occupy(key.agent, key.framework, role, &new.resources);
         let executor = Executor {
@@ -217,8 +217,8 @@ impl State {
     }
 }
 
-impl Fold for TaskRefused {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for TaskRefused {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         let counted = (self.status.state, self.status.source, self.status.reason);
         *OrdMap::entry(&mut state.ended, counted).or_default() += 1;
         state.count_end(self.framework, self.status.state);

@@ -14,28 +14,28 @@ use crate::rejection::Rejection;
 /// MESSAGE, from a scheduler to an executor.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MessageExecutor {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
-    /// Where the executor runs; none if that is no agent of this cluster.
+    /// The executor's agent; none if the id is not of this cluster.
     pub agent: Option<AgentId>,
-    /// To whom.
+    /// The recipient.
     pub executor: ExecutorId,
-    /// What.
+    /// The message body.
     pub data: Bytes,
 }
 
-/// From an executor to its scheduler.
+/// A message from an executor to its scheduler.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MessageFramework {
-    /// Where the executor runs.
+    /// The executor's agent.
     pub agent: AgentId,
-    /// Over which stream it came.
+    /// The session that carried the message.
     pub session: Session,
     /// The framework's wire id.
     pub framework: Arc<str>,
-    /// Who.
+    /// The sender.
     pub executor: ExecutorId,
-    /// What.
+    /// The message body.
     pub data: Bytes,
 }
 

@@ -15,11 +15,11 @@ mod executor;
 mod group;
 mod kill;
 mod launch;
-mod life;
 mod message;
 mod reconcile;
 #[cfg(test)]
 mod tests;
+mod transitions;
 mod update;
 
 pub use acknowledge::{Acknowledge, TaskAcknowledged};
@@ -29,56 +29,56 @@ pub use kill::{Kill, TaskKillRequested};
 pub use launch::{ExecutorSpec, Fault, NewExecutor, TaskLaunched, TaskRefused, TaskSpec};
 pub use message::{MessageExecutor, MessageFramework};
 pub use reconcile::{Question, Reconcile};
-pub(crate) use reconcile::{answer, known};
+pub(crate) use reconcile::{latest_status, reconcile_task};
 pub use update::{TaskUpdated, Update};
 
-/// A task that is not over, or whose end its framework has not acknowledged.
+/// A task. It is completed once it is terminal and its framework has acknowledged that.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Task {
-    /// Its framework and id.
+    /// The task's framework and id.
     #[serde(rename = "k")]
     pub key: TaskKey,
-    /// Where it runs.
+    /// The task's agent.
     #[serde(rename = "a")]
     pub agent: AgentId,
     /// The custom executor that runs it; none for a command task.
     #[serde(rename = "e", default, skip_serializing_if = "Option::is_none")]
     pub executor: Option<ExecutorId>,
-    /// Role its resources are allocated to.
+    /// The allocation role.
     #[serde(rename = "l")]
     pub role: Role,
-    /// What it uses, without its executor's.
+    /// The task's resources, without its executor's.
     #[serde(rename = "r")]
     pub resources: Resources,
-    /// Newest state known, even if the framework has not been told yet.
+    /// The latest known state, which may not have been forwarded yet.
     #[serde(rename = "s")]
     pub state: TaskState,
-    /// Statuses sent so far, at most one per consecutive state, `data` stripped (semantics 197).
+    /// The statuses forwarded so far, without `data`. Consecutive statuses with one state keep only the last.
     #[serde(rename = "h")]
     pub statuses: Vec<Arc<Status>>,
-    /// The update that its framework has yet to acknowledge, whole; resent to every new stream.
+    /// The full unacknowledged update. It is resent on every resubscription.
     #[serde(rename = "p", default, skip_serializing_if = "Option::is_none")]
     pub pending: Option<Arc<Status>>,
-    /// Id of the update acknowledged last, to tell a repetition from news.
+    /// The UUID of the last acknowledged update, used to recognize retries.
     #[serde(rename = "q", default, skip_serializing_if = "Option::is_none")]
     pub acknowledged: Option<UpdateId>,
-    /// Set once its framework wants it dead: repeated to the agent until it is.
+    /// Set once the framework requests a kill, which is resent until the task terminates.
     #[serde(rename = "z", default, skip_serializing_if = "Option::is_none")]
     pub kill: Option<KillIntent>,
-    /// Number of its launch directive. An agent says how far it has taken them, so no confirmation of
-    /// each is kept. Tasks of one group share it, as they share their directive.
+    /// The number of its launch directive, shared by the tasks of a group. Agents report the latest launch that they
+    /// received, so launches need no individual confirmation.
     #[serde(rename = "n")]
     pub launched: EventNumber,
     /// When it was launched.
     #[serde(rename = "t")]
     pub launched_at: Time,
-    /// When it left the books for its framework's history.
+    /// When the task was completed.
     #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
     pub completed_at: Option<Time>,
-    /// Whether it was launched in a group, which its agent is told of as one.
+    /// Whether it was launched in a task group.
     #[serde(rename = "g", default, skip_serializing_if = "is_false")]
     pub grouped: bool,
-    /// The first offer that it was launched on: whoever accepts that again is told what became of the task.
+    /// The first offer of its ACCEPT call. A retry with that offer returns the task's status.
     #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
     pub offer: Option<OfferId>,
     /// The encoded v1 `TaskInfo`, without resources.
@@ -92,19 +92,18 @@ fn is_false(value: &bool) -> bool {
 }
 
 impl Task {
-    /// Whether this task's launch starts its executor (semantics 259): a command task's always does, and
-    /// that of a custom executor's first task. `executor` is what the ledger has under its executor's
-    /// id, which may be none by now, or a later one.
+    /// Returns whether this task's launch starts its executor, which is true for a command task and for a custom
+    /// executor's first task. `executor` is the current executor with that id, which may be missing or a later one.
     pub fn starts(&self, executor: Option<&Executor>) -> bool {
         self.executor.is_none()
             || executor.is_some_and(|executor| executor.launched == self.launched)
     }
 }
 
-/// That a task is to be killed.
+/// A pending kill request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KillIntent {
-    /// When the framework first asked.
+    /// When the framework first requested the kill.
     #[serde(rename = "t")]
     pub at: Time,
     /// The newest kill policy given with a KILL, an encoded v1 `KillPolicy`; empty for the task's own.
@@ -112,25 +111,25 @@ pub struct KillIntent {
     pub policy: Bytes,
 }
 
-/// A custom executor that runs, or is about to.
+/// A custom executor that is running or starting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Executor {
-    /// Its agent, framework and id.
+    /// The executor's agent, framework and id.
     #[serde(rename = "k")]
     pub key: ExecutorKey,
-    /// Role its resources are allocated to.
+    /// The allocation role.
     #[serde(rename = "l")]
     pub role: Role,
-    /// What it uses itself.
+    /// The executor's own resources.
     #[serde(rename = "r")]
     pub resources: Resources,
-    /// Set once its framework wants it gone: repeated to the agent until it is.
+    /// Set once the framework requests a shutdown, which is resent until the executor terminates.
     #[serde(rename = "z", default, skip_serializing_if = "Option::is_none")]
     pub shutdown: Option<EventNumber>,
-    /// Number of the launch that first needed it.
+    /// The number of the launch that started it.
     #[serde(rename = "n")]
     pub launched: EventNumber,
-    /// False while its agent is unreachable: it then holds nothing.
+    /// Whether it occupies its resources; false while its agent is unreachable.
     #[serde(rename = "h")]
     pub holds: bool,
     /// The encoded v1 `ExecutorInfo`, without resources.

@@ -15,18 +15,18 @@ use crate::time::Time;
 /// RECONCILE.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reconcile {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
-    /// About which tasks; empty for all that are not over (semantics 210).
+    /// The tasks to reconcile; empty for implicit reconciliation of all tasks.
     pub tasks: Vec<Question>,
 }
 
-/// One task asked about.
+/// One task to reconcile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Question {
     /// The task.
     pub task: TaskId,
-    /// The agent that it names, if it names one.
+    /// The named agent, if any.
     pub agent: Option<NamedAgent>,
 }
 
@@ -41,10 +41,10 @@ impl Decide for Reconcile {
             let tasks = state.tasks_of(self.framework);
             tasks
                 .filter(|task| task.state != TaskState::Unreachable)
-                .map(|task| known(state, task, now))
+                .map(|task| latest_status(state, task, now))
                 .collect()
         } else {
-            self.tasks.iter().map(|task| answer(state, self.framework, task, now)).collect()
+            self.tasks.iter().map(|task| reconcile_task(state, self.framework, task, now)).collect()
         };
         for message in answers {
             draft.tell(self.framework, message);
@@ -53,8 +53,8 @@ impl Decide for Reconcile {
     }
 }
 
-/// The answer about one task (semantics 211 to 217).
-pub(crate) fn answer(
+/// Returns the reconciliation response for one task.
+pub(crate) fn reconcile_task(
     state: &State,
     framework: FrameworkId,
     question: &Question,
@@ -63,11 +63,11 @@ pub(crate) fn answer(
     let key = TaskKey { framework, task: question.task.clone() };
     let task = state.tasks.get(&key);
     if let Some(task) = task.filter(|task| task.state != TaskState::Unreachable) {
-        return known(state, task, now);
+        return latest_status(state, task, now);
     }
     let agent = task.map(|task| task.agent.into()).or_else(|| question.agent.clone());
     let ours = agent.as_ref().and_then(NamedAgent::ours);
-    let (told, message, unreachable_at) = absent(state, ours);
+    let (told, message, unreachable_at) = status_by_agent(state, ours);
     let told = if state.is_partition_aware(framework) { told } else { TaskState::Lost };
     let mut status = Status::by_master(told, Reason::RECONCILIATION, message, now);
     status.unreachable_at = unreachable_at;
@@ -79,8 +79,11 @@ pub(crate) fn answer(
     })
 }
 
-/// What is said of a task that is not in the books, or is out of reach.
-fn absent(state: &State, agent: Option<AgentId>) -> (TaskState, &'static str, Option<Time>) {
+/// Returns the state, message and unreachable time for an unknown or unreachable task.
+fn status_by_agent(
+    state: &State,
+    agent: Option<AgentId>,
+) -> (TaskState, &'static str, Option<Time>) {
     if agent.is_some_and(|agent| state.gone_agents.contains_key(&agent)) {
         return (TaskState::GoneByOperator, "Reconciliation: Task is gone", None);
     }
@@ -93,13 +96,13 @@ fn absent(state: &State, agent: Option<AgentId>) -> (TaskState, &'static str, Op
     }
 }
 
-/// The newest status that was forwarded, as an answer. It is what the journal knows; whether the agent
-/// is there to confirm it is said in words (gaps 3).
-pub(crate) fn known(state: &State, task: &Arc<Task>, now: Time) -> FrameworkMessage {
+/// Returns the latest forwarded status as a reconciliation response. It comes from the journal, and its message notes
+/// if the agent is disconnected.
+pub(crate) fn latest_status(state: &State, task: &Arc<Task>, now: Time) -> FrameworkMessage {
     let last = task.statuses.last();
     let told = last.map_or(task.state, |status| status.state);
-    let is_there = state.agents.get(&task.agent).is_some_and(|it| it.connection.is_connected());
-    let message = if is_there || told.is_terminal() {
+    let is_connected = state.agents.get(&task.agent).is_some_and(|it| it.connection.is_connected());
+    let message = if is_connected || told.is_terminal() {
         "Reconciliation: Latest task state"
     } else {
         "Reconciliation: Latest task state; its agent is disconnected"
@@ -140,47 +143,46 @@ mod tests {
     }
 
     #[test]
-    fn a_known_task_is_told_as_last_forwarded() {
+    fn a_known_task_has_its_last_forwarded_status() {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["*"]);
         world.launch(framework, "t", "cpus:1;mem:64");
         check(&ask(&mut world, framework, "t", None), TaskState::Staging);
-        world.update(framework, "t", TaskState::Running, 1).expect("taken");
-        check(&ask(&mut world, framework, "t", Some(agent.into())), TaskState::Running); // semantics 211
+        world.update(framework, "t", TaskState::Running, 1).expect("accepted");
+        check(&ask(&mut world, framework, "t", Some(agent.into())), TaskState::Running);
     }
 
-    /// semantics 213, 214, 216
     #[test]
     fn an_unknown_task_depends_on_its_agent() {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["*"]);
-        check(&ask(&mut world, framework, "x", None), TaskState::Unknown); // semantics 216
-        check(&ask(&mut world, framework, "x", Some(agent.into())), TaskState::Gone); // semantics 213
+        check(&ask(&mut world, framework, "x", None), TaskState::Unknown);
+        check(&ask(&mut world, framework, "x", Some(agent.into())), TaskState::Gone);
         check(&ask(&mut world, framework, "x", Some(AgentId(9).into())), TaskState::Unknown);
-        let stranger = NamedAgent::Stranger("elsewhere".into());
-        check(&ask(&mut world, framework, "x", Some(stranger)), TaskState::Unknown);
+        let foreign = NamedAgent::Stranger("elsewhere".into());
+        check(&ask(&mut world, framework, "x", Some(foreign)), TaskState::Unknown);
         let session = world.state.agents[&agent].session().expect("connected");
         world.must(crate::agent::Disconnect { agent, session, cause: crate::agent::Cause::Closed });
         world.pass_ms(600_000);
         let status = ask(&mut world, framework, "x", Some(agent.into()));
-        check(&status, TaskState::Unreachable); // semantics 214
+        check(&status, TaskState::Unreachable);
         assert_eq!(status.unreachable_at, Some(world.now));
     }
 
     #[test]
-    fn frameworks_that_cannot_tell_hear_of_lost_tasks() {
+    fn unknown_tasks_are_lost_without_partition_awareness() {
         let mut world = World::new();
         let mut subscribe = world.subscription(None, &["*"]);
         subscribe.description.capabilities = crate::Capabilities::default();
         let framework = world.subscribe(subscribe);
-        check(&ask(&mut world, framework, "x", None), TaskState::Lost); // semantics 217
+        check(&ask(&mut world, framework, "x", None), TaskState::Lost);
     }
 
-    /// semantics 212, bettered by gaps 2 and 3: whoever is not back yet, there is an answer at once.
+    /// Unlike Mesos, a new leader responds before agents have re-registered.
     #[test]
-    fn answers_do_not_wait_for_agents() {
+    fn reconciliation_does_not_wait_for_agents() {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["*"]);
@@ -198,9 +200,8 @@ mod tests {
         check(&ask(&mut world, framework, "x", Some(agent.into())), TaskState::Gone);
     }
 
-    /// semantics 211: what is shown of a status is what its sender made of it.
     #[test]
-    fn an_answer_repeats_what_was_said_of_health_and_container() {
+    fn reconciliation_includes_health_and_container_status() {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["*"]);
@@ -222,21 +223,21 @@ mod tests {
             status: Arc::new(status),
             latest: TaskState::Running,
         });
-        let answer = ask(&mut world, framework, "t", None);
-        check(&answer, TaskState::Running);
-        assert_eq!((answer.healthy, answer.payload), (Some(true), payload));
+        let reconcile_task = ask(&mut world, framework, "t", None);
+        check(&reconcile_task, TaskState::Running);
+        assert_eq!((reconcile_task.healthy, reconcile_task.payload), (Some(true), payload));
     }
 
     #[test]
-    fn asking_about_nothing_is_asking_about_all_that_is_not_over() {
+    fn implicit_reconciliation_covers_all_uncompleted_tasks() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["*"]);
         for task in ["a", "b", "c"] {
             world.launch(framework, task, "cpus:1;mem:64");
         }
-        world.update(framework, "b", TaskState::Finished, 1).expect("taken");
-        world.update(framework, "c", TaskState::Finished, 2).expect("taken");
+        world.update(framework, "b", TaskState::Finished, 1).expect("accepted");
+        world.update(framework, "c", TaskState::Finished, 2).expect("accepted");
         world.acknowledge(framework, "c", 2);
         world.sent();
         world.must(Reconcile { framework, tasks: Vec::new() });
@@ -248,7 +249,8 @@ mod tests {
                 other => panic!("not an update: {other:?}"),
             })
             .collect();
-        let want = [("a".to_owned(), TaskState::Staging), ("b".to_owned(), TaskState::Finished)];
-        assert_eq!(told, want, "semantics 210");
+        let expected =
+            [("a".to_owned(), TaskState::Staging), ("b".to_owned(), TaskState::Finished)];
+        assert_eq!(told, expected);
     }
 }

@@ -14,7 +14,7 @@ use crate::testing::{World, command_task, resources, told_states};
 
 const AGENT: AgentId = AgentId(0);
 
-/// A framework, an agent, and a task `t` on the executor `e` there.
+/// Creates a framework, an agent, and a task `t` on the executor `e`.
 fn launched() -> (World, FrameworkId) {
     let mut world = World::new();
     world.agent("cpus:4;mem:4096");
@@ -35,7 +35,7 @@ fn key(framework: FrameworkId) -> TaskKey {
     TaskKey { framework, task: "t".into() }
 }
 
-/// A status as an agent sends it; `number` names the update.
+/// Returns an executor's status with a UUID derived from `number`.
 fn status(world: &World, state: TaskState, number: u8) -> Status {
     Status {
         source: Source::Executor,
@@ -45,7 +45,7 @@ fn status(world: &World, state: TaskState, number: u8) -> Status {
     }
 }
 
-/// The agent reports this; `latest` is where the task is by then.
+/// Sends a status from the agent, with `latest` as the task's latest state.
 fn report(world: &mut World, status: Status, latest: TaskState) {
     world.must(Update {
         agent: AGENT,
@@ -58,7 +58,7 @@ fn report(world: &mut World, status: Status, latest: TaskState) {
     });
 }
 
-/// Updates that the agent is told are acknowledged.
+/// Returns the acknowledgements sent to the agent.
 fn acknowledged(world: &mut World) -> Vec<UpdateId> {
     let update = |effect| match effect {
         Effect::Agent { directive: Directive::Acknowledge { update, .. }, .. } => Some(update),
@@ -67,12 +67,12 @@ fn acknowledged(world: &mut World) -> Vec<UpdateId> {
     world.sent().into_iter().filter_map(update).collect()
 }
 
-/// semantics 194, bettered: an acknowledgement counts though its agent is away, which hears of it when
-/// it repeats the update. What names nothing that is known means nothing.
+/// Unlike in Mesos, an acknowledgement takes effect while the agent is disconnected, and reaches it when it retries the
+/// update. Acknowledgements of unknown tasks are ignored.
 #[test]
 fn an_acknowledgement_does_not_need_its_agent() {
     let (mut world, framework) = launched();
-    world.update(framework, "t", TaskState::Finished, 1).expect("taken");
+    world.update(framework, "t", TaskState::Finished, 1).expect("accepted");
     world.disconnect(AGENT);
     for agent in [None, Some(AgentId(7)), Some(AGENT)] {
         let (task, update) = ("other".into(), UpdateId([1; 16]));
@@ -86,31 +86,32 @@ fn an_acknowledgement_does_not_need_its_agent() {
         assert_eq!(world.state.tasks.len(), 1, "{agent:?} never had it");
     }
     world.acknowledge(framework, "t", 1);
-    assert!(world.state.tasks.is_empty(), "it is over and its framework knows");
+    assert!(world.state.tasks.is_empty(), "the task is completed");
     let back = world.hello(Some(AGENT), "cpus:4;mem:4096");
     world.must(back);
     world.sent();
-    world.update(framework, "t", TaskState::Finished, 1).expect("taken");
+    world.update(framework, "t", TaskState::Finished, 1).expect("accepted");
     let sent = world.effects.clone();
     assert_eq!(told_states(&world.told(framework)), []);
     world.effects = sent;
     assert_eq!(acknowledged(&mut world), [UpdateId([1; 16])]);
 }
 
-/// semantics 196
 #[test]
-fn what_the_books_do_not_wait_for_is_left_to_the_agent() {
+fn an_unexpected_acknowledgement_is_forwarded_to_the_agent() {
     let (mut world, framework) = launched();
-    world.update(framework, "t", TaskState::Running, 1).expect("taken");
+    world.update(framework, "t", TaskState::Running, 1).expect("accepted");
     world.sent();
     world.acknowledge(framework, "t", 9);
     assert_eq!(acknowledged(&mut world), [UpdateId([9; 16])]);
-    assert!(world.state.tasks[&key(framework)].pending.is_some(), "the real one is still owed");
+    assert!(
+        world.state.tasks[&key(framework)].pending.is_some(),
+        "the real update is still pending"
+    );
 }
 
-/// semantics 197
 #[test]
-fn of_one_state_the_newest_status_is_kept_without_its_data() {
+fn only_the_latest_status_per_state_is_retained_without_data() {
     let (mut world, framework) = launched();
     let data = Bytes::from_static(b"data");
     let steps = [
@@ -133,20 +134,19 @@ fn of_one_state_the_newest_status_is_kept_without_its_data() {
     assert_eq!(kept, [(TaskState::Starting, None, 0), (TaskState::Running, Some(true), 0)]);
 }
 
-/// What operators hear of an update: the state it names, and the task's by then.
-fn heard(world: &mut World) -> Vec<(TaskState, TaskState)> {
+/// Returns the status state and the task's latest state of each `TASK_UPDATED` event.
+fn operator_updates(world: &mut World) -> Vec<(TaskState, TaskState)> {
     let update = |effect| match effect {
-        Effect::Operators(OperatorMessage::TaskUpdated(task, said)) => {
-            Some((said.state, task.state))
+        Effect::Operators(OperatorMessage::TaskUpdated(task, status)) => {
+            Some((status.state, task.state))
         }
         _ => None,
     };
     world.sent().into_iter().filter_map(update).collect()
 }
 
-/// semantics 198; gaps 25
 #[test]
-fn operators_hear_of_new_states_and_of_every_check() {
+fn operators_receive_state_changes_and_every_check_result() {
     let (mut world, framework) = launched();
     let running = (TaskState::Running, TaskState::Running);
     let (check, health) =
@@ -160,23 +160,26 @@ fn operators_hear_of_new_states_and_of_every_check() {
         (Some(health), Some(true), true),
         (None, Some(true), false),
     ];
-    for (number, (reason, healthy, is_news)) in (1..).zip(steps) {
+    for (number, (reason, healthy, has_changed)) in (1..).zip(steps) {
         world.sent();
         let sent = Status { reason, healthy, ..status(&world, TaskState::Running, number) };
         report(&mut world, sent.clone(), TaskState::Running);
-        assert_eq!(heard(&mut world), vec![running; usize::from(is_news)], "step {number}");
+        assert_eq!(
+            operator_updates(&mut world),
+            vec![running; usize::from(has_changed)],
+            "step {number}"
+        );
         report(&mut world, sent, TaskState::Running);
-        assert_eq!(heard(&mut world), [], "it is only repeated");
+        assert_eq!(operator_updates(&mut world), [], "a retry is not sent to operators");
         world.acknowledge(framework, "t", number);
     }
     let sent = status(&world, TaskState::Killing, 99);
     report(&mut world, sent, TaskState::Killed);
-    assert_eq!(heard(&mut world), [(TaskState::Killing, TaskState::Killed)]);
+    assert_eq!(operator_updates(&mut world), [(TaskState::Killing, TaskState::Killed)]);
 }
 
-/// semantics 208
 #[test]
-fn messages_to_those_who_are_not_there_are_dropped() {
+fn messages_to_unknown_or_disconnected_recipients_are_dropped() {
     let (mut world, framework) = launched();
     let (executor, data): (ExecutorId, Bytes) = ("e".into(), Bytes::from_static(b"data"));
     let message = |agent| MessageExecutor {
@@ -186,7 +189,7 @@ fn messages_to_those_who_are_not_there_are_dropped() {
         data: data.clone(),
     };
     world.must(message(Some(AGENT)));
-    assert_eq!(world.sent().len(), 1, "the agent is there");
+    assert_eq!(world.sent().len(), 1, "the agent is connected");
     let from = |world: &World, framework: &str| MessageFramework {
         agent: AGENT,
         session: session(world),
@@ -213,9 +216,9 @@ fn shutdowns(world: &mut World) -> usize {
     world.sent().iter().filter(|effect| is_shutdown(effect)).count()
 }
 
-/// semantics 208, bettered: the wish that an executor ends is kept for an agent that is away.
+/// Unlike in Mesos, the request is retained for a disconnected agent.
 #[test]
-fn a_shutdown_reaches_an_agent_that_comes_back() {
+fn an_executor_shutdown_is_delivered_when_the_agent_reregisters() {
     let (mut world, framework) = launched();
     let launched_at = world.state.tasks[&key(framework)].launched;
     world.disconnect(AGENT);
@@ -234,9 +237,9 @@ fn a_shutdown_reaches_an_agent_that_comes_back() {
     assert_eq!(shutdowns(&mut world), 1);
 }
 
-/// semantics 208: of a command task only the agent knows an executor, which goes by the task's id.
+/// A command task's executor exists only on the agent, and has the task's id.
 #[test]
-fn to_shut_down_what_runs_a_command_task_is_to_kill_it() {
+fn shutting_down_a_command_executor_kills_its_task() {
     let (mut world, framework) = launched();
     world.launch(framework, "command", "cpus:1;mem:64");
     let mut killed = |agent, executor: &str| {
@@ -260,9 +263,8 @@ fn failures(world: &mut World, framework: FrameworkId) -> Vec<Option<(ExecutorId
     world.told(framework).into_iter().filter_map(failure).collect()
 }
 
-/// semantics 209
 #[test]
-fn the_end_of_an_executor_is_told_to_its_framework_once() {
+fn an_executor_exit_is_sent_once_to_its_framework() {
     let (mut world, framework) = launched();
     let other = world.framework(&["*"]);
     let ended = |world: &World, session| ExecutorExited {
@@ -273,7 +275,7 @@ fn the_end_of_an_executor_is_told_to_its_framework_once() {
         status: 9,
     };
     world.must(ended(&world, Session(0)));
-    assert_eq!(failures(&mut world, framework), [], "of another stream");
+    assert_eq!(failures(&mut world, framework), [], "a stale session");
     let now = session(&world);
     world.must(ended(&world, now));
     let sent = world.effects.clone();
@@ -284,9 +286,9 @@ fn the_end_of_an_executor_is_told_to_its_framework_once() {
     assert_eq!(failures(&mut world, framework), []);
 }
 
-/// gaps 26: and to one that was away once it is back, whoever leads by then.
+/// This also holds across a leader change.
 #[test]
-fn the_end_of_an_executor_is_kept_for_who_is_away() {
+fn an_executor_exit_is_retained_for_a_disconnected_framework() {
     let (mut world, framework) = launched();
     let stream = world.state.frameworks[&framework].session().expect("connected");
     world.must(crate::framework::Disconnect { framework, session: stream });
@@ -302,9 +304,8 @@ fn the_end_of_an_executor_is_kept_for_who_is_away() {
     }
 }
 
-/// semantics 209; gaps 54: how an executor ended that a returning agent does not have, nobody knows.
 #[test]
-fn an_executor_that_was_lost_ended_somehow() {
+fn an_executor_missing_at_reregistration_has_an_unknown_exit_status() {
     let (mut world, framework) = launched();
     let mut back = world.hello(Some(AGENT), "cpus:4;mem:4096");
     back.last_launch = world.state.tasks[&key(framework)].launched;
@@ -312,9 +313,8 @@ fn an_executor_that_was_lost_ended_somehow() {
     assert_eq!(failures(&mut world, framework), [Some(("e".into(), -1))]);
 }
 
-/// semantics 209, 221
 #[test]
-fn the_loss_of_an_agent_is_told_to_every_framework() {
+fn an_agent_failure_is_sent_to_every_framework() {
     let (mut world, framework) = launched();
     let idle = world.framework(&["*"]);
     let session = session(&world);

@@ -24,20 +24,20 @@ use crate::{
     framework, offer, operation, task,
 };
 
-/// The world.
+/// A simulated cluster.
 #[derive(Debug)]
 pub struct World {
     /// The leader's working state.
     pub state: State,
-    /// A replica that folds what is encoded.
+    /// A replica that applies the encoded batches.
     pub replica: State,
-    /// Now.
+    /// The current time.
     pub now: Time,
     /// The leader's flags.
     pub settings: Settings,
-    /// Who has proven to ask, if anybody.
+    /// The authenticated principal of subsequent commands.
     pub principal: Option<Principal>,
-    /// All effects so far that the test has not taken.
+    /// The effects that the test has not taken yet.
     pub effects: Vec<Effect>,
     /// All events so far.
     pub events: Vec<Event>,
@@ -51,7 +51,7 @@ impl Default for World {
 }
 
 impl World {
-    /// A cluster named `c` with a leader and nothing else, at time 1,000,000 ms.
+    /// Creates an empty cluster `c` with a leader, at time 1,000,000 ms.
     pub fn new() -> Self {
         let mut world = Self {
             state: State::default(),
@@ -67,13 +67,13 @@ impl World {
         world
     }
 
-    /// Decides a command, and checks what must hold for each.
+    /// Decides a command, then checks the invariants and the replica.
     ///
     /// # Errors
-    /// The refusal.
+    /// Returns the command's rejection.
     ///
     /// # Panics
-    /// When one of them does not hold.
+    /// Panics if a check fails.
     pub fn ask(&mut self, command: impl Into<Command>) -> Result<Reply, Rejection> {
         let command = command.into();
         let context = Context {
@@ -86,7 +86,7 @@ impl World {
         match decide(&mut self.state, &context, &command) {
             Ok(decision) => Ok(self.take(&before, &command, decision)),
             Err(rejection) => {
-                assert_eq!(self.state, before, "{} was refused", command.name());
+                assert_eq!(self.state, before, "{} was rejected", command.name());
                 Err(rejection)
             }
         }
@@ -101,7 +101,7 @@ impl World {
                 events: decision.events.clone(),
             };
             let bytes = Batch { at: self.now, records: vec![record] }.encode();
-            let batch = Batch::decode(&bytes).expect("what was encoded decodes");
+            let batch = Batch::decode(&bytes).expect("an encoded batch decodes");
             batch.apply(&mut self.replica);
             assert_eq!(self.replica, self.state, "a replica differs after {}", command.name());
             let violations = crate::invariants::check(&self.state);
@@ -114,12 +114,12 @@ impl World {
         decision.reply
     }
 
-    /// Decides a command that must not be refused.
+    /// Decides a command that must succeed.
     ///
     /// # Panics
-    /// When it is.
+    /// Panics if the command is rejected.
     pub fn must(&mut self, command: impl Into<Command>) -> Reply {
-        self.ask(command).expect("not refused")
+        self.ask(command).expect("the command succeeds")
     }
 
     /// Takes all effects so far.
@@ -127,7 +127,7 @@ impl World {
         std::mem::take(&mut self.effects)
     }
 
-    /// Takes what one framework was told so far; the rest is dropped.
+    /// Takes the messages sent to one framework, and drops all other effects.
     pub fn told(&mut self, framework: FrameworkId) -> Vec<FrameworkMessage> {
         let sent = self.sent().into_iter();
         sent.filter_map(|effect| match effect {
@@ -137,27 +137,27 @@ impl World {
         .collect()
     }
 
-    /// A fresh stream.
+    /// Returns a new session.
     pub fn session(&mut self) -> Session {
         self.sessions += 1;
         Session(self.sessions)
     }
 
-    /// A leader of this term is elected.
+    /// Elects a leader for this term.
     pub fn lead(&mut self, term: u64) {
         self.must(cluster::Lead { term, leader: term, cluster: "c".into(), public: None });
     }
 
-    /// Time passes, and what is due happens.
+    /// Advances the clock and fires expired deadlines.
     pub fn pass_ms(&mut self, milliseconds: u64) {
         self.now = self.now.after_ms(milliseconds);
         self.must(cluster::Tick);
     }
 
-    /// A new agent with these resources, such as `agent("cpus:4;mem:4096")`.
+    /// Registers an agent with these resources, such as `agent("cpus:4;mem:4096")`.
     ///
     /// # Panics
-    /// When it is refused.
+    /// Panics if the registration is rejected.
     pub fn agent(&mut self, text: &str) -> AgentId {
         let register = self.hello(None, text);
         let reply = self.must(register);
@@ -165,18 +165,18 @@ impl World {
         agent
     }
 
-    /// A connected agent's stream ends.
+    /// Closes an agent's stream.
     ///
     /// # Panics
-    /// When it has none.
+    /// Panics if the agent is not connected.
     pub fn disconnect(&mut self, agent: AgentId) {
         let session = self.state.agents[&agent].session().expect("connected");
         self.must(agent::Disconnect { agent, session, cause: agent::Cause::Closed });
     }
 
-    /// An agent's Hello on a fresh stream, with no tasks.
+    /// Returns an agent's registration on a new session, with no tasks.
     pub fn hello(&mut self, agent: Option<AgentId>, text: &str) -> agent::Register {
-        // each its own, and the same when it comes back
+        // Each agent has its own address, which it keeps when it re-registers.
         let number = agent.map_or(self.state.cluster.agents, |agent| agent.0);
         agent::Register {
             agent,
@@ -185,7 +185,7 @@ impl World {
                 hostname: "node".into(),
                 address: format!("127.0.0.1:{}", 5051 + number).into(),
                 version: "0.1.0".into(),
-                // all that an agent of today has
+                // All capabilities of a current agent.
                 capabilities: (1..=8).fold(Capabilities::default(), Capabilities::with),
                 resources: resources(text),
                 attributes: Vec::new(),
@@ -204,23 +204,23 @@ impl World {
         }
     }
 
-    /// A new framework with these roles, partition-aware, with a failover timeout of 60 s.
+    /// Subscribes a partition-aware framework with these roles and a failover timeout of 60 s.
     pub fn framework(&mut self, roles: &[&str]) -> FrameworkId {
         let subscribe = self.subscription(None, roles);
         self.subscribe(subscribe)
     }
 
-    /// Subscribes, and says under which number.
+    /// Subscribes a framework and returns its number.
     ///
     /// # Panics
-    /// When it is refused.
+    /// Panics if the subscription is rejected.
     pub fn subscribe(&mut self, subscribe: framework::Subscribe) -> FrameworkId {
         let reply = self.must(subscribe);
         let Reply::Subscribed(framework, _) = reply else { panic!("not subscribed: {reply:?}") };
         framework
     }
 
-    /// A SUBSCRIBE on a fresh stream.
+    /// Returns a SUBSCRIBE on a new session.
     pub fn subscription(&mut self, wire_id: Option<&str>, roles: &[&str]) -> framework::Subscribe {
         framework::Subscribe {
             wire_id: wire_id.map(Into::into),
@@ -243,7 +243,7 @@ impl World {
         }
     }
 
-    /// The same for role `*`, from somebody who can tell lost tasks apart, or cannot.
+    /// Returns a SUBSCRIBE for role `*`, with or without `PARTITION_AWARE`.
     pub fn subscription_of(&mut self, partition_aware: bool) -> framework::Subscribe {
         let mut subscribe = self.subscription(None, &["*"]);
         if !partition_aware {
@@ -253,28 +253,28 @@ impl World {
         subscribe
     }
 
-    /// Launches task `t` of this size, which runs, as the framework knows and has acknowledged.
+    /// Launches task `t` with these resources, then reports and acknowledges `TASK_RUNNING`.
     ///
     /// # Panics
-    /// When the framework is offered nothing.
+    /// Panics if the framework gets no offer.
     pub fn run(&mut self, framework: FrameworkId, text: &str) {
         self.launch(framework, "t", text);
-        self.update(framework, "t", TaskState::Running, 1).expect("taken");
+        self.update(framework, "t", TaskState::Running, 1).expect("accepted");
         self.acknowledge(framework, "t", 1);
     }
 
-    /// Offers what is free.
+    /// Runs an allocation cycle.
     pub fn allocate(&mut self) {
         self.must(allocator::Allocate::default());
     }
 
-    /// The offers that a framework holds, in order.
+    /// Returns a framework's outstanding offers, in order.
     pub fn offers(&self, framework: FrameworkId) -> Vec<OfferId> {
         let framework = self.state.frameworks.get(&framework);
         framework.map(|framework| framework.offers.iter().copied().collect()).unwrap_or_default()
     }
 
-    /// Takes offers and does `operations` with them; what is left over is not filtered.
+    /// Accepts offers with `operations`, without filtering the unused resources.
     pub fn accept(
         &mut self,
         framework: FrameworkId,
@@ -286,35 +286,35 @@ impl World {
         self.must(offer::Accept { framework, offers, operations, refuse_seconds });
     }
 
-    /// Allocates, and does operations with all that a framework is then offered of one agent.
+    /// Runs an allocation cycle and accepts the framework's first offer with `operations`.
     ///
     /// # Panics
-    /// When it holds no offer.
+    /// Panics if the framework has no offer.
     pub fn operate(&mut self, framework: FrameworkId, operations: Vec<offer::Operation>) {
         self.allocate();
         let offer = *self.offers(framework).first().expect("an offer");
         self.accept(framework, &[offer], operations);
     }
 
-    /// The agent has done its part of an operation, and the framework acknowledges that.
+    /// Confirms an operation from the agent and acknowledges it from the framework.
     pub fn settle(&mut self, framework: FrameworkId, operation: &str) {
         let key = crate::OperationKey { framework, operation: operation.into() };
-        let followed = self.state.operations[&key].clone();
-        let (agent, directive, update) = (followed.agent, followed.directive, followed.update);
+        let tracked = self.state.operations[&key].clone();
+        let (agent, directive, update) = (tracked.agent, tracked.directive, tracked.update);
         let session = self.state.agents[&agent].session().unwrap_or_default();
         self.must(operation::Confirm { agent, session, directive });
         self.must(operation::Acknowledge { framework, operation: key.operation, update });
     }
 
-    /// An offer as a framework names it.
+    /// Returns the reference by which a framework names an offer.
     pub fn reference(&self, offer: OfferId) -> offer::OfferReference {
         offer::OfferReference { id: Some(offer), text: self.state.offer_text(offer).into() }
     }
 
-    /// Allocates, and launches one command task on the framework's first offer.
+    /// Runs an allocation cycle and launches one command task on the framework's first offer.
     ///
     /// # Panics
-    /// When it holds no offer.
+    /// Panics if the framework has no offer.
     pub fn launch(&mut self, framework: FrameworkId, task: &str, text: &str) -> AgentId {
         self.allocate();
         let offer = *self.offers(framework).first().expect("an offer");
@@ -327,7 +327,7 @@ impl World {
         agent
     }
 
-    /// An agent reports a state; `number` names the update.
+    /// Sends a status update from the task's agent, with a UUID derived from `number`.
     pub fn update(
         &mut self,
         framework: FrameworkId,
@@ -353,7 +353,7 @@ impl World {
         })
     }
 
-    /// A framework acknowledges the update named `number`.
+    /// Acknowledges the update whose UUID derives from `number`.
     pub fn acknowledge(&mut self, framework: FrameworkId, task: &str, number: u8) {
         let update = UpdateId([number; 16]);
         let key = crate::TaskKey { framework, task: task.into() };
@@ -362,7 +362,7 @@ impl World {
     }
 }
 
-/// What updates among these messages say, and why.
+/// Returns the state and reason of each task update among the messages.
 pub fn told_states(messages: &[FrameworkMessage]) -> Vec<(TaskState, crate::Reason)> {
     let updates = messages.iter().filter_map(|message| match message {
         FrameworkMessage::Updated(update) => {
@@ -373,7 +373,7 @@ pub fn told_states(messages: &[FrameworkMessage]) -> Vec<(TaskState, crate::Reas
     updates.collect()
 }
 
-/// A command task for an agent.
+/// Returns a command task for an agent.
 pub fn command_task(id: &str, agent: AgentId, text: &str) -> task::TaskSpec {
     task::TaskSpec {
         id: id.into(),
@@ -385,15 +385,15 @@ pub fn command_task(id: &str, agent: AgentId, text: &str) -> task::TaskSpec {
     }
 }
 
-/// Resources from text such as `cpus:4;mem:512;ports:[31000-31005]`; `name(role)` reserves statically.
+/// Parses resources such as `cpus:4;mem:512;ports:[31000-31005]`. `name(role)` is a static reservation.
 ///
 /// # Panics
-/// When the text is not like that.
+/// Panics if the text is malformed.
 pub fn resources(text: &str) -> Resources {
     text.split(';').filter(|part| !part.is_empty()).map(resource).collect()
 }
 
-/// The same, dynamically reserved for a role, on top of what they are reserved for already.
+/// Adds a dynamic reservation for a role to each resource.
 pub fn reserved(resources: &Resources, role: &str) -> Resources {
     let reservation = Reservation {
         kind: ReservationKind::Dynamic,
@@ -408,7 +408,7 @@ pub fn reserved(resources: &Resources, role: &str) -> Resources {
     resources.iter().map(push).collect()
 }
 
-/// A persistent volume of so many MB on space dynamically reserved for a role.
+/// Returns a persistent volume of this size, on disk dynamically reserved for a role.
 pub fn volume(id: &str, role: &str, megabytes: u32) -> Resources {
     let disk = Disk {
         source: None,
@@ -420,17 +420,17 @@ pub fn volume(id: &str, role: &str, megabytes: u32) -> Resources {
     space.iter().map(|space| Resource { disk: disk.clone(), ..space.clone() }).collect()
 }
 
-/// The same, shared.
+/// Marks volumes as shared.
 pub fn shared(volumes: &Resources) -> Resources {
     volumes.iter().map(|volume| Resource { shared: true, ..volume.clone() }).collect()
 }
 
-/// The same, revocable.
+/// Marks resources as revocable.
 pub fn revocable(resources: &Resources) -> Resources {
     resources.iter().map(|it| Resource { revocable: true, ..it.clone() }).collect()
 }
 
-/// The sum of both.
+/// Returns the sum of both.
 pub fn plus(a: &Resources, b: &Resources) -> Resources {
     a.iter().chain(b).cloned().collect()
 }
@@ -474,8 +474,8 @@ fn amount(text: &str) -> Value {
 /// Returns the framed snapshot of a state.
 pub fn framed_snapshot(state: &State) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let Ok(()) = state.encode_framed(|piece| {
-        bytes.extend_from_slice(piece);
+    let Ok(()) = state.encode_framed(|chunk| {
+        bytes.extend_from_slice(chunk);
         Ok::<_, std::convert::Infallible>(())
     });
     bytes

@@ -7,12 +7,12 @@ use crate::effect::Effect;
 use crate::event::Event;
 use crate::state::State;
 
-/// One bug.
+/// An injected bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Mutation {
-    /// What a decision on this state records in place of an event.
+    /// Returns the events that a decision records in place of the given one.
     pub record: fn(&State, Event) -> Vec<Event>,
-    /// What else an event does to the state that it was folded into, and to what is sent because of it.
+    /// Modifies the state and the effects after an event has been applied.
     pub fold: fn(&State, &Event, &mut State, &mut Vec<Effect>),
 }
 
@@ -26,7 +26,7 @@ thread_local! {
     static PLANTED: Cell<Option<Mutation>> = const { Cell::new(None) };
 }
 
-/// Every decision and fold of this thread has this bug from now on, or none.
+/// Injects a bug into all later decisions and applied events of this thread, or removes it.
 pub fn plant(mutation: Option<Mutation>) {
     PLANTED.set(mutation);
 }
@@ -38,8 +38,8 @@ pub(crate) fn recorded(state: &State, event: Event) -> Vec<Event> {
     }
 }
 
-/// Folds an event as the bug has it.
-pub(crate) fn folded(
+/// Applies an event, followed by the injected bug.
+pub(crate) fn applied(
     event: &Event,
     state: &mut State,
     effects: &mut Vec<Effect>,
@@ -58,7 +58,7 @@ mod tests {
     use crate::testing::World;
 
     #[test]
-    fn a_planted_bug_changes_decisions_and_folds_until_it_is_gone() {
+    fn an_injected_bug_is_active_until_it_is_removed() {
         let offered = || {
             let mut world = World::new();
             world.agent("cpus:4;mem:64");

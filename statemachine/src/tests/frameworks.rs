@@ -51,7 +51,7 @@ pub(super) fn act(world: &mut World, action: OnFramework, number: u8) -> Option<
         let wire_id = pick(world.state.framework_ids.keys().cloned(), number)?;
         let roles: &[&str] = if number.is_multiple_of(3) { &["a"] } else { &["a", "a/b"] };
         let again = world.subscription(Some(&wire_id), roles);
-        let _ = world.ask(again); // those that are over are refused
+        let _ = world.ask(again); // Removed frameworks are rejected.
         return Some(());
     }
     let framework = pick(world.state.frameworks.keys().copied(), number)?;

@@ -11,7 +11,7 @@ use crate::testing::World;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum OnMaintenance {
-    /// A window for this machine, or none; others leave the schedule.
+    /// Replaces the schedule with one window for this machine, or clears it.
     Schedule(u8),
     Start,
     Stop,
@@ -29,11 +29,11 @@ pub(super) fn strategy() -> impl Strategy<Value = OnMaintenance> {
 
 pub(super) fn act(world: &mut World, action: OnMaintenance, number: u8) -> Option<()> {
     let machines = world.state.maintenance.machines.keys().cloned();
-    // what does not fit the mode of a machine is refused
+    // Commands that do not match the machine's mode are rejected.
     let _ = match action {
         OnMaintenance::Schedule(start) => {
             let unavailability = Unavailability { start_ns: start.into(), duration_ns: None };
-            // that of all agents here, or one that has none
+            // Either the machine of all agents, or one without agents.
             let machine = Machine::new(["node", "other"][usize::from(number % 2)], "127.0.0.1");
             let window = Window { machines: vec![machine], unavailability };
             let windows = if start % 4 == 0 { Vec::new() } else { vec![window] };

@@ -20,10 +20,10 @@ use self::maintenance::OnMaintenance;
 use self::offers::OnOffer;
 use self::tasks::OnTask;
 
-/// What agents of these histories have.
-const AGENT_HAS: &str = "cpus:8;mem:8192;disk:10000;ports:[31000-32000]";
+/// The resources of every agent.
+const AGENT_RESOURCES: &str = "cpus:8;mem:8192;disk:10000;ports:[31000-32000]";
 
-/// One thing to do. Numbers pick among what is there at that moment.
+/// One step of a history. Its numbers select among the objects that exist at that point.
 #[derive(Clone, Copy, Debug)]
 enum Action {
     Framework(OnFramework, u8),
@@ -33,7 +33,7 @@ enum Action {
     Maintenance(OnMaintenance, u8),
     Allocate,
     Lead,
-    /// Agents may be given up so fast, and so many of them after a change of leader.
+    /// Changes the removal rate limit and the recovery removal limit.
     Limit(u8),
     Pass(u8),
 }
@@ -53,9 +53,9 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// Does one thing; what cannot be done at present is left out.
+/// Runs one action, or skips it if it is not applicable.
 fn act(world: &mut World, action: Action) {
-    // each says none when there is nothing to do it to
+    // Each returns none if there is no object to act on.
     let _ = match action {
         Action::Framework(action, number) => frameworks::act(world, action, number),
         Action::Agent(action, number) => agents::act(world, action, number),
@@ -96,7 +96,7 @@ proptest! {
     #[test]
     fn any_history_keeps_every_invariant(actions in prop::collection::vec(action(), 1..120)) {
         let mut world = World::new();
-        world.agent(AGENT_HAS);
+        world.agent(AGENT_RESOURCES);
         world.framework(&["a", "a/b"]);
         for action in actions {
             act(&mut world, action);

@@ -12,19 +12,19 @@ use crate::testing::{World, command_task, reserved, resources, revocable, shared
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum OnOffer {
-    /// One task, and the same id a second time.
+    /// Launches one task, and the same id a second time.
     Launch(u8),
     LaunchCustom(u8),
-    /// Two tasks, or one and the same twice.
+    /// Launches a group of two tasks, sometimes with equal ids.
     LaunchGroup(u8),
     Reserve,
     Unreserve,
-    /// Reserves and makes a volume, shared or not.
+    /// Reserves disk and creates a volume, which is sometimes shared.
     Create(u8),
     Destroy(u8),
     /// Names an offer twice.
     AcceptTwice,
-    /// For so many seconds.
+    /// Declines with a filter of this many seconds.
     Decline(u8),
 }
 
@@ -42,7 +42,7 @@ pub(super) fn strategy() -> impl Strategy<Value = OnOffer> {
     ]
 }
 
-/// One of a few, which tasks share.
+/// Returns one of a few executors that tasks share.
 fn executor(name: u8) -> ExecutorSpec {
     ExecutorSpec {
         id: format!("e{}", name % 3).into(),
@@ -78,7 +78,7 @@ pub(super) fn act(world: &mut World, action: OnOffer, number: u8) -> Option<()> 
         }
         OnOffer::Reserve => {
             let some = Request::Reserve(Ok(reserved(&resources("cpus:1"), &offer.role)));
-            // sometimes without an id, sometimes with one that is in use
+            // Sometimes without an id, and sometimes with one that is in use.
             let id = (number % 4).checked_sub(1).map(|name| format!("o{name}").into());
             Operation::Convert(some, id)
         }

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::{AGENT_HAS, Action, act, action};
+use super::{AGENT_RESOURCES, Action, act, action};
 use crate::testing::World;
 use crate::{Directive, Effect, Reply, TaskKey};
 
@@ -27,7 +27,7 @@ fn check(kept: Vec<Action>, lost: Vec<Action>, later: Vec<Action>) {
         }
     };
     let mut world = World::at_latest_level();
-    world.agent(AGENT_HAS);
+    world.agent(AGENT_RESOURCES);
     world.framework(&["a", "a/b"]);
     run(&mut world, kept);
     let backup = world.state.clone();

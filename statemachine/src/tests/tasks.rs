@@ -50,7 +50,7 @@ fn on_task(world: &mut World, action: OnTask, number: u8) -> Option<()> {
     match action {
         OnTask::Update(state) => {
             let state = TaskState::from_number(i32::from(state))?;
-            // refused while the agent is away
+            // Rejected while the agent is disconnected.
             let _ = world.update(key.framework, &key.task, state, state as u8);
         }
         OnTask::Acknowledge => {

@@ -3,31 +3,31 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-/// One thing that a client, an operator, an agent, or time does.
+/// One action of a framework, operator or agent, or the passage of time.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Call {
     Subscribe { roles: u8, is_aware: bool, timeout: u8 },
-    Resubscribe { who: u8, roles: u8, suppressed: u8 },
-    UpdateFramework { who: u8, roles: u8, suppressed: u8 },
-    HangUp { who: u8, is_old: bool },
-    Teardown { who: u8 },
-    Suppress { who: u8, roles: u8 },
-    Revive { who: u8, roles: u8 },
+    Resubscribe { client_number: u8, roles: u8, suppressed: u8 },
+    UpdateFramework { client_number: u8, roles: u8, suppressed: u8 },
+    FrameworkDisconnect { client_number: u8, is_old: bool },
+    Teardown { client_number: u8 },
+    Suppress { client_number: u8, roles: u8 },
+    Revive { client_number: u8, roles: u8 },
     Register { size: u8 },
-    Return { agent: u8, tasks: u8, executors: u8, heard: u8 },
-    AgentHangsUp { agent: u8, is_old: bool, is_silent: bool },
+    Reregister { agent: u8, tasks: u8, executors: u8, last_launch: u8 },
+    AgentDisconnect { agent: u8, is_old: bool, is_silent: bool },
     Unregister { agent: u8, is_old: bool },
     Gone { agent: u8 },
     Deactivate { agent: u8 },
     Reactivate { agent: u8 },
-    Drain { agent: u8, goes: bool },
+    Drain { agent: u8, marks_gone: bool },
     Allocate { only: Option<u8> },
-    Accept { who: u8, offers: Vec<u8>, operations: Vec<Do>, refuse: u8 },
-    Decline { who: u8, offers: Vec<u8>, refuse: u8 },
-    Kill { who: u8, task: u8, agent: Option<u8> },
+    Accept { client_number: u8, offers: Vec<u8>, operations: Vec<OperationChoice>, refuse: u8 },
+    Decline { client_number: u8, offers: Vec<u8>, refuse: u8 },
+    Kill { client_number: u8, task: u8, agent: Option<u8> },
     Report { task: u8, state: u8, ahead: Option<u8>, again: u8 },
-    Acknowledge { who: u8, task: u8, is_other: bool },
-    Reconcile { who: u8, tasks: Vec<(u8, Option<u8>)> },
+    Acknowledge { client_number: u8, task: u8, is_other: bool },
+    Reconcile { client_number: u8, tasks: Vec<(u8, Option<u8>)> },
     ShutdownExecutor { executor: u8 },
     ExecutorExits { executor: u8, is_old: bool },
     Stopped { agent: u8, framework: u8, is_old: bool },
@@ -37,28 +37,28 @@ pub(crate) enum Call {
     Schedule { machines: u8, start: u8 },
     BringDown { machine: u8 },
     BringUp { machine: u8 },
-    AnswerAsked { who: u8, agent: u8, refuse: u8 },
+    AnswerInverse { client_number: u8, agent: u8, refuse: u8 },
     Pass { how_long: u8 },
     Lead,
 }
 
 /// One operation of an ACCEPT.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Do {
-    Launch(Vec<Piece>),
-    Group { executor: u8, tasks: Vec<Piece> },
+pub(crate) enum OperationChoice {
+    Launch(Vec<TaskChoice>),
+    Group { executor: u8, tasks: Vec<TaskChoice> },
     Convert(Convert),
 }
 
-/// A task: its id, and how much it takes of what is in hand; now and then for another agent.
+/// A task: its id, its fraction of the offered resources, and whether it names the wrong agent.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Piece {
+pub(crate) struct TaskChoice {
     pub(crate) id: u8,
     pub(crate) part: u8,
     pub(crate) is_misplaced: bool,
 }
 
-/// A conversion of a part of what is there.
+/// A conversion of a part of the available resources.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Convert {
     Reserve { which: u8, role: u8, part: u8 },
@@ -77,21 +77,21 @@ fn convert() -> impl Strategy<Value = Convert> {
     ]
 }
 
-fn piece() -> impl Strategy<Value = Piece> {
+fn choice() -> impl Strategy<Value = TaskChoice> {
     (any::<u8>(), any::<u8>(), prop::bool::weighted(0.05))
-        .prop_map(|(id, part, is_misplaced)| Piece { id, part, is_misplaced })
+        .prop_map(|(id, part, is_misplaced)| TaskChoice { id, part, is_misplaced })
 }
 
-fn operation() -> impl Strategy<Value = Do> {
+fn operation() -> impl Strategy<Value = OperationChoice> {
     prop_oneof![
-        4 => vec(piece(), 1..4).prop_map(Do::Launch),
-        2 => (any::<u8>(), vec(piece(), 1..4))
-            .prop_map(|(executor, tasks)| Do::Group { executor, tasks }),
-        3 => convert().prop_map(Do::Convert),
+        4 => vec(choice(), 1..4).prop_map(OperationChoice::Launch),
+        2 => (any::<u8>(), vec(choice(), 1..4))
+            .prop_map(|(executor, tasks)| OperationChoice::Group { executor, tasks }),
+        3 => convert().prop_map(OperationChoice::Convert),
     ]
 }
 
-/// Mostly some.
+/// Generates offer selectors, rarely none.
 fn offers() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![15 => vec(any::<u8>(), 1..4), 1 => vec(any::<u8>(), 0..2)]
 }
@@ -102,26 +102,26 @@ fn framework_call() -> impl Strategy<Value = Call> {
         2 => (n(), any::<bool>(), n())
             .prop_map(|(roles, is_aware, timeout)| Call::Subscribe { roles, is_aware, timeout }),
         3 => (n(), n(), n())
-            .prop_map(|(who, roles, suppressed)| Call::Resubscribe { who, roles, suppressed }),
+            .prop_map(|(client_number, roles, suppressed)| Call::Resubscribe { client_number, roles, suppressed }),
         1 => (n(), n(), n())
-            .prop_map(|(who, roles, suppressed)| Call::UpdateFramework { who, roles, suppressed }),
-        1 => (n(), any::<bool>()).prop_map(|(who, is_old)| Call::HangUp { who, is_old }),
-        1 => n().prop_map(|who| Call::Teardown { who }),
-        1 => (n(), n()).prop_map(|(who, roles)| Call::Suppress { who, roles }),
-        2 => (n(), n()).prop_map(|(who, roles)| Call::Revive { who, roles }),
+            .prop_map(|(client_number, roles, suppressed)| Call::UpdateFramework { client_number, roles, suppressed }),
+        1 => (n(), any::<bool>()).prop_map(|(client_number, is_old)| Call::FrameworkDisconnect { client_number, is_old }),
+        1 => n().prop_map(|client_number| Call::Teardown { client_number }),
+        1 => (n(), n()).prop_map(|(client_number, roles)| Call::Suppress { client_number, roles }),
+        2 => (n(), n()).prop_map(|(client_number, roles)| Call::Revive { client_number, roles }),
         14 => (n(), offers(), vec(operation(), 0..4), n()).prop_map(
-            |(who, offers, operations, refuse)| Call::Accept { who, offers, operations, refuse }
+            |(client_number, offers, operations, refuse)| Call::Accept { client_number, offers, operations, refuse }
         ),
         3 => (n(), offers(), n())
-            .prop_map(|(who, offers, refuse)| Call::Decline { who, offers, refuse }),
+            .prop_map(|(client_number, offers, refuse)| Call::Decline { client_number, offers, refuse }),
         2 => (n(), n(), proptest::option::weighted(0.3, n()))
-            .prop_map(|(who, task, agent)| Call::Kill { who, task, agent }),
+            .prop_map(|(client_number, task, agent)| Call::Kill { client_number, task, agent }),
         6 => (n(), n(), prop::bool::weighted(0.1))
-            .prop_map(|(who, task, is_other)| Call::Acknowledge { who, task, is_other }),
+            .prop_map(|(client_number, task, is_other)| Call::Acknowledge { client_number, task, is_other }),
         1 => (n(), vec((n(), proptest::option::of(n())), 0..3))
-            .prop_map(|(who, tasks)| Call::Reconcile { who, tasks }),
+            .prop_map(|(client_number, tasks)| Call::Reconcile { client_number, tasks }),
         1 => n().prop_map(|executor| Call::ShutdownExecutor { executor }),
-        1 => (n(), n(), n()).prop_map(|(who, agent, refuse)| Call::AnswerAsked { who, agent, refuse }),
+        1 => (n(), n(), n()).prop_map(|(client_number, agent, refuse)| Call::AnswerInverse { client_number, agent, refuse }),
     ]
 }
 
@@ -130,10 +130,10 @@ fn agent_call() -> impl Strategy<Value = Call> {
     prop_oneof![
         2 => n().prop_map(|size| Call::Register { size }),
         4 => (n(), n(), n(), n()).prop_map(
-            |(agent, tasks, executors, heard)| Call::Return { agent, tasks, executors, heard }
+            |(agent, tasks, executors, last_launch)| Call::Reregister { agent, tasks, executors, last_launch }
         ),
         1 => (n(), prop::bool::weighted(0.2), any::<bool>()).prop_map(
-            |(agent, is_old, is_silent)| Call::AgentHangsUp { agent, is_old, is_silent }
+            |(agent, is_old, is_silent)| Call::AgentDisconnect { agent, is_old, is_silent }
         ),
         1 => (n(), any::<bool>()).prop_map(|(agent, is_old)| Call::Unregister { agent, is_old }),
         16 => (n(), n(), proptest::option::weighted(0.2, n()), n())
@@ -150,7 +150,7 @@ fn operator_call() -> impl Strategy<Value = Call> {
         1 => n().prop_map(|agent| Call::Gone { agent }),
         1 => n().prop_map(|agent| Call::Deactivate { agent }),
         2 => n().prop_map(|agent| Call::Reactivate { agent }),
-        2 => (n(), any::<bool>()).prop_map(|(agent, goes)| Call::Drain { agent, goes }),
+        2 => (n(), any::<bool>()).prop_map(|(agent, marks_gone)| Call::Drain { agent, marks_gone }),
         4 => (n(), proptest::option::weighted(0.6, n()), any::<bool>())
             .prop_map(|(role, limit, is_forced)| Call::Limit { role, limit, is_forced }),
         1 => (n(), n()).prop_map(|(role, weight)| Call::Weigh { role, weight }),
@@ -161,7 +161,7 @@ fn operator_call() -> impl Strategy<Value = Call> {
     ]
 }
 
-/// Any call.
+/// Generates any call.
 pub(crate) fn call() -> impl Strategy<Value = Call> {
     prop_oneof![
         20 => framework_call(),

@@ -8,24 +8,24 @@ use statemachine::{AgentId, Command, FrameworkId, OfferId, Rejection, Reply, Ses
 
 use crate::call::Call;
 use crate::compare::compare;
-use crate::model::{Link, Model, OFFER_TIMEOUT_MS, Refused};
-use crate::said;
+use crate::messages;
+use crate::model::{Link, Model, OFFER_TIMEOUT_MS, Outcome};
 
-/// Roles that frameworks have and operators limit.
+/// The roles of frameworks and quotas.
 pub(crate) const ROLES: [&str; 4] = ["a", "a/x", "b", "b/y/z"];
-/// More of either are not made.
+/// The maximum number of frameworks, and of agents.
 const CLIENTS_MAX: usize = 4;
 
-/// The real core and the model side by side.
+/// The state machine and the model, side by side.
 pub(crate) struct Pair {
     pub(crate) real: World,
     pub(crate) model: Model,
-    /// Numbers of status updates, so that each has its own.
+    /// A counter that makes status update UUIDs unique.
     pub(crate) updates: u64,
 }
 
 impl Pair {
-    /// A cluster with a leader and nothing else. Offers last two minutes.
+    /// Creates an empty cluster with a leader and an offer timeout of two minutes.
     pub(crate) fn new() -> Self {
         let mut real = World::new();
         real.settings.offer_timeout_ms = Some(OFFER_TIMEOUT_MS);
@@ -33,10 +33,10 @@ impl Pair {
         Self { real, model, updates: 0 }
     }
 
-    /// Makes one call, if there is anything that it can be made with.
+    /// Runs one call, or skips it if it is not applicable.
     ///
     /// # Panics
-    /// When the real core does anything else than the model.
+    /// Panics if the state machine and the model differ.
     pub(crate) fn act(&mut self, call: &Call) {
         let before = self.model.clone();
         self.real.sent();
@@ -47,20 +47,20 @@ impl Pair {
         if model.is_ok() {
             self.model.finish_drains();
         }
-        self.model.said.sort();
-        let want = std::mem::take(&mut self.model.said);
-        assert_eq!(said::read(&self.real.sent(), &state), want, "told after {call:?}");
+        self.model.messages.sort();
+        let expected = std::mem::take(&mut self.model.messages);
+        assert_eq!(messages::read(&self.real.sent(), &state), expected, "messages after {call:?}");
         self.note_launches();
         compare(&self.real.state, &self.model);
         self.check_limits(&before, call);
     }
 
-    fn dispatch(&mut self, call: &Call) -> Option<(Result<Reply, Rejection>, Refused)> {
+    fn dispatch(&mut self, call: &Call) -> Option<(Result<Reply, Rejection>, Outcome)> {
         match call {
             Call::Subscribe { .. }
             | Call::Resubscribe { .. }
             | Call::UpdateFramework { .. }
-            | Call::HangUp { .. }
+            | Call::FrameworkDisconnect { .. }
             | Call::Teardown { .. }
             | Call::Suppress { .. }
             | Call::Revive { .. } => self.framework_call(call),
@@ -74,15 +74,15 @@ impl Pair {
                 self.offer_call(call)
             }
             Call::Register { .. }
-            | Call::Return { .. }
-            | Call::AgentHangsUp { .. }
+            | Call::Reregister { .. }
+            | Call::AgentDisconnect { .. }
             | Call::Stopped { .. }
             | Call::Unregister { .. } => self.agent_call(call),
             _ => self.operator_call(call),
         }
     }
 
-    /// Numbers of launches grow; the model takes them from the real core once they are known to.
+    /// Checks that launch numbers increase, and copies them from the state machine to the model.
     fn note_launches(&mut self) {
         let latest = self.model.tasks.values().map(|task| task.launched).max().unwrap_or(0);
         for (key, task) in &self.real.state.tasks {
@@ -102,16 +102,16 @@ impl Pair {
         }
     }
 
-    /// Nothing that a client does takes a role further above its limit; agents that come back, or report
-    /// what came back with them, may, and operators who say that they want it.
+    /// Checks that no call raises a role further above its limit, except agent registrations and reports, and quota
+    /// updates.
     fn check_limits(&self, before: &Model, call: &Call) {
         let brings =
-            matches!(call, Call::Return { .. } | Call::Register { .. } | Call::Report { .. });
+            matches!(call, Call::Reregister { .. } | Call::Register { .. } | Call::Report { .. });
         if brings || matches!(call, Call::Limit { .. }) {
             return;
         }
         let (then, now) = (before.consumptions(None), self.model.consumptions(None));
-        assert!(!self.model.passes(&then, &now), "a limit is passed after {call:?}: {now:?}");
+        assert!(!self.model.passes(&then, &now), "a limit is exceeded after {call:?}: {now:?}");
     }
 
     pub(crate) fn ask(&mut self, command: impl Into<Command>) -> Result<Reply, Rejection> {
@@ -119,21 +119,21 @@ impl Pair {
     }
 
     pub(crate) fn frameworks(&self) -> Vec<FrameworkId> {
-        // one that is over is picked now and then too
-        let over = self.model.over.iter().take(1);
-        self.model.frameworks.keys().chain(over).copied().collect()
+        // A removed framework is sometimes picked too.
+        let removed = self.model.removed.iter().take(1);
+        self.model.frameworks.keys().chain(removed).copied().collect()
     }
 
     pub(crate) fn agents(&self) -> Vec<AgentId> {
-        let strangers = self.model.gone.keys().copied().chain([AgentId(99)]).take(1);
-        self.model.agents.keys().copied().chain(strangers).collect()
+        let unknown = self.model.gone.keys().copied().chain([AgentId(99)]).take(1);
+        self.model.agents.keys().copied().chain(unknown).collect()
     }
 
     pub(crate) fn agent_session(&self, agent: AgentId, is_old: bool) -> Session {
         session_of(self.model.agents.get(&agent).map(|agent| agent.link), is_old)
     }
 
-    /// A framework, mostly one that holds offers.
+    /// Picks a framework, usually one with offers.
     pub(crate) fn pick_holder(&self, number: u8) -> Option<FrameworkId> {
         let holders: BTreeSet<FrameworkId> =
             self.model.offers.values().map(|offer| offer.framework).collect();
@@ -141,11 +141,11 @@ impl Pair {
         pick(&holders, number).filter(|_| number < 240).or_else(|| pick(&self.frameworks(), number))
     }
 
-    /// The offers that numbers pick: mostly different ones of this framework that can be accepted
-    /// together, now and then others' or one that is not there.
-    pub(crate) fn pick_offers(&self, who: FrameworkId, numbers: &[u8]) -> Vec<OfferId> {
+    /// Picks offers: usually distinct ones that this framework can accept together, and sometimes foreign or unknown
+    /// ones.
+    pub(crate) fn pick_offers(&self, client_number: FrameworkId, numbers: &[u8]) -> Vec<OfferId> {
         let all: Vec<OfferId> = self.model.offers.keys().copied().chain([OfferId(9_999)]).collect();
-        let mut own = self.model.offers_of(who);
+        let mut own = self.model.offers_of(client_number);
         let mut picked: Vec<OfferId> = Vec::new();
         for number in numbers {
             if *number >= 245 {
@@ -163,12 +163,12 @@ impl Pair {
     }
 }
 
-/// Whether one more may be made of so many.
+/// Returns whether another client may be added.
 pub(crate) fn may_add(known: usize) -> bool {
     known < CLIENTS_MAX
 }
 
-/// The stream that a link is, or one that nobody has.
+/// Returns a link's session, or a stale one.
 pub(crate) fn session_of(link: Option<Link>, is_old: bool) -> Session {
     match link {
         Some(Link::Up(session)) if !is_old => session,
@@ -181,18 +181,18 @@ fn name_of(rejection: &Rejection) -> String {
     text.split(['(', ' ']).next().unwrap_or_default().to_owned()
 }
 
-/// The one that a number picks.
+/// Picks an item by number.
 pub(crate) fn pick<T: Clone>(items: &[T], number: u8) -> Option<T> {
     items.get(usize::from(number) % items.len().max(1)).cloned()
 }
 
-/// The roles that a number stands for, bit by bit.
+/// Returns the roles that the bits select.
 pub(crate) fn roles(bits: u8) -> BTreeSet<String> {
     let chosen = ROLES.iter().enumerate().filter(|(bit, _)| bits >> bit & 1 == 1);
     chosen.map(|(_, role)| (*role).to_owned()).collect()
 }
 
-/// `refuse_seconds` that a number stands for, and what it comes to in milliseconds.
+/// Returns a `refuse_seconds` value and the resulting filter duration in milliseconds.
 pub(crate) fn refusal(number: u8) -> (Option<f64>, Option<u64>) {
     match number % 6 {
         0 => (None, Some(5_000)),
@@ -203,7 +203,7 @@ pub(crate) fn refusal(number: u8) -> (Option<f64>, Option<u64>) {
     }
 }
 
-/// What was asked for, if it was not refused.
+/// Extracts a value from a reply, unless the call was rejected.
 pub(crate) fn unwrap<T: Debug>(
     reply: &Result<Reply, Rejection>,
     take: fn(&Reply) -> Option<T>,

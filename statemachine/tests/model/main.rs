@@ -2,21 +2,21 @@
 //! each call, their results, messages and states must match.
 //!
 //! `MODEL_CASES=5000 cargo test -p statemachine --test model` runs more cases, and `MODEL_SEED=…` reproduces a
-//! failure. Add the calls that a failure prints to `fixed.rs`.
+//! failure. Add the calls that a failure prints to `regressions.rs`.
 
 mod agents;
+mod amounts;
 mod call;
-mod clients;
+mod client_calls;
 mod compare;
 mod drive;
-mod fixed;
 mod frameworks;
+mod messages;
 mod model;
 mod offers;
+mod operator_calls;
 mod operators;
-mod others;
-mod pile;
-mod said;
+mod regressions;
 mod tasks;
 
 use std::hash::{BuildHasher, RandomState};
@@ -26,9 +26,9 @@ use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, Test
 use crate::call::Call;
 use crate::drive::Pair;
 
-/// Histories that an ordinary run looks at.
+/// The number of histories in a default run.
 const CASES: u32 = 150;
-/// The longest history.
+/// The maximum length of a history.
 const CALLS_MAX: usize = 150;
 
 fn number(name: &str) -> Option<u64> {
@@ -36,7 +36,7 @@ fn number(name: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|error| panic!("reading {name}={text}: {error}")))
 }
 
-/// Every history begins with two agents and two frameworks.
+/// Runs a history, starting with two agents and two frameworks.
 fn check(calls: &[Call]) {
     let mut pair = Pair::new();
     for size in [7, 3] {
@@ -51,7 +51,7 @@ fn check(calls: &[Call]) {
 }
 
 #[test]
-fn the_core_does_as_the_model_does() {
+fn the_state_machine_matches_the_model() {
     let seed = number("MODEL_SEED").unwrap_or_else(|| RandomState::new().hash_one(0));
     let cases = number("MODEL_CASES").map_or(CASES, |cases| cases as u32);
     let bytes: Vec<u8> = seed.to_be_bytes().repeat(4);
@@ -63,16 +63,16 @@ fn the_core_does_as_the_model_does() {
         check(&calls);
         Ok::<(), TestCaseError>(())
     });
-    if let Err(TestError::Fail(why, calls)) = &outcome {
-        panic!("MODEL_SEED={seed}: {why}\nafter {calls:#?}");
+    if let Err(TestError::Fail(reason, calls)) = &outcome {
+        panic!("MODEL_SEED={seed}: {reason}\nafter {calls:#?}");
     }
     assert!(outcome.is_ok(), "MODEL_SEED={seed}: {outcome:?}");
 }
 
 #[test]
-fn cases_that_once_failed_hold() {
-    for (what, calls) in fixed::cases() {
+fn regression_cases_pass() {
+    for (label, calls) in regressions::cases() {
         let held = std::panic::catch_unwind(|| check(&calls));
-        assert!(held.is_ok(), "{what}");
+        assert!(held.is_ok(), "{label}");
     }
 }

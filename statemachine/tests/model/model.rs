@@ -4,27 +4,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::{AgentId, FrameworkId, OfferId, Session, TaskState, UpdateId};
 
-use crate::pile::Pile;
-use crate::said::{Listener, Said};
+use crate::amounts::Amounts;
+use crate::messages::{Message, Recipient};
 
-/// How long an agent that is gone or unreachable is remembered.
+/// How long a gone or unreachable agent is retained.
 pub(crate) const MEMORY_MS: u64 = 14 * 24 * 3_600_000;
 
-/// How long offers and inverse offers last.
+/// The timeout of offers and inverse offers.
 pub(crate) const OFFER_TIMEOUT_MS: u64 = 120_000;
 
 pub(crate) type TaskName = (FrameworkId, String);
 pub(crate) type ExecutorName = (AgentId, FrameworkId, String);
 
-/// Why a call is refused: the name of the rejection.
-pub(crate) type Refused = Result<(), &'static str>;
+/// The result of a call, with the name of the rejection as the error.
+pub(crate) type Outcome = Result<(), &'static str>;
 
-/// How a client is connected; times are when the next thing happens to it.
+/// A client's connection state, with its deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Link {
     Up(Session),
     Awaited(u64),
-    Away(u64),
+    Down(u64),
 }
 
 #[derive(Clone, Debug)]
@@ -32,12 +32,12 @@ pub(crate) struct Agent {
     pub(crate) link: Link,
     pub(crate) is_unreachable: bool,
     pub(crate) is_deactivated: bool,
-    /// Whether it is to be marked gone, and whether it is empty.
+    /// Whether the agent is to be marked gone, and whether it is drained.
     pub(crate) drain: Option<(bool, bool)>,
     pub(crate) machine: u8,
-    pub(crate) total: Pile,
-    /// Whether it says when frameworks that are over have stopped.
-    pub(crate) tells: bool,
+    pub(crate) total: Amounts,
+    /// Whether the agent reports when removed frameworks have stopped.
+    pub(crate) reports_stops: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -48,24 +48,24 @@ pub(crate) struct Framework {
     pub(crate) is_aware: bool,
     pub(crate) timeout_ms: u64,
     pub(crate) subscribed_at: u64,
-    /// Executors that have ended while it was.
-    pub(crate) unheard: Vec<(AgentId, String)>,
-    /// Tasks that it was refused.
-    pub(crate) refusals: Vec<Refusal>,
-    /// The number after the newest offer that it has answered.
+    /// Executors that terminated while the framework was disconnected.
+    pub(crate) undelivered_exits: Vec<(AgentId, String)>,
+    /// Rejected tasks.
+    pub(crate) rejections: Vec<TaskRejection>,
+    /// The number after the newest offer that it has responded to.
     pub(crate) answered: u64,
 }
 
-/// A task that was not launched.
+/// A rejected task.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct TaskRejection {
     pub(crate) task: String,
     pub(crate) offer: Option<OfferId>,
     pub(crate) state: TaskState,
     pub(crate) reason: Option<i32>,
-    /// How many tasks were history then.
+    /// The length of the task history at the time.
     pub(crate) after: usize,
-    /// The number of the next offer then.
+    /// The next offer number at the time.
     pub(crate) next: u64,
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct Offer {
     pub(crate) framework: FrameworkId,
     pub(crate) role: String,
     pub(crate) agent: AgentId,
-    pub(crate) pile: Pile,
+    pub(crate) amounts: Amounts,
     pub(crate) until: Option<u64>,
 }
 
@@ -84,44 +84,44 @@ pub(crate) struct Task {
     pub(crate) offer: Option<OfferId>,
     pub(crate) agent: AgentId,
     pub(crate) role: String,
-    pub(crate) pile: Pile,
+    pub(crate) amounts: Amounts,
     pub(crate) state: TaskState,
-    /// The state that its framework was told last.
-    pub(crate) told: Option<TaskState>,
-    /// If that came of the master itself: why, and when.
+    /// The state last sent to the framework.
+    pub(crate) sent_state: Option<TaskState>,
+    /// The reason and time of that update, if the master generated it.
     pub(crate) by_master: Option<(Option<i32>, u64)>,
-    /// What its framework has yet to acknowledge: id, state and reason.
+    /// The unacknowledged update: UUID, state and reason.
     pub(crate) pending: Option<(UpdateId, TaskState, Option<i32>)>,
     pub(crate) acknowledged: Option<UpdateId>,
     pub(crate) is_killed: bool,
     /// Number of its launch; tasks of one group share it.
     pub(crate) launched: u64,
-    /// Its agent has said something of it.
+    /// Whether the agent has sent an update.
     pub(crate) is_reported: bool,
 }
 
 impl Task {
-    /// Whether its agent has had it, though it may have forgotten that: then it must not run again.
-    pub(crate) fn was_taken(&self, heard: u64) -> bool {
-        self.launched <= heard || self.is_reported
+    /// Returns whether the agent received the launch. If so, the task must not run again even if the agent has lost it.
+    pub(crate) fn was_delivered(&self, last_launch: u64) -> bool {
+        self.launched <= last_launch || self.is_reported
     }
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Executor {
     pub(crate) role: String,
-    pub(crate) pile: Pile,
+    pub(crate) amounts: Amounts,
     pub(crate) holds: bool,
     pub(crate) is_shut_down: bool,
     pub(crate) launched: u64,
 }
 
-/// What a framework refused of an agent for a role, and until when that counts.
+/// An offer filter.
 #[derive(Clone, Debug)]
 pub(crate) struct Filter {
     pub(crate) client: (FrameworkId, String),
     pub(crate) agent: AgentId,
-    pub(crate) pile: Pile,
+    pub(crate) amounts: Amounts,
     pub(crate) until: u64,
 }
 
@@ -130,32 +130,32 @@ pub(crate) struct Model {
     pub(crate) now: u64,
     pub(crate) elected_at: u64,
     pub(crate) agents: BTreeMap<AgentId, Agent>,
-    /// Agents marked gone, and when they are forgotten.
+    /// Agents marked gone, and when they are pruned.
     pub(crate) gone: BTreeMap<AgentId, u64>,
     pub(crate) frameworks: BTreeMap<FrameworkId, Framework>,
-    pub(crate) over: BTreeSet<FrameworkId>,
+    pub(crate) removed: BTreeSet<FrameworkId>,
     pub(crate) offers: BTreeMap<OfferId, Offer>,
     /// Number of the next offer.
     pub(crate) next_offer: u64,
     pub(crate) tasks: BTreeMap<TaskName, Task>,
     pub(crate) executors: BTreeMap<ExecutorName, Executor>,
-    /// What frameworks that are over have not stopped to use on agents, each piece in its role.
-    pub(crate) lingering: BTreeMap<(AgentId, FrameworkId), Vec<(String, Pile)>>,
-    /// Tasks that are over, as they were at their end.
+    /// The resources that removed frameworks still use on agents, with their roles.
+    pub(crate) lingering: BTreeMap<(AgentId, FrameworkId), Vec<(String, Amounts)>>,
+    /// Completed tasks in their final state.
     pub(crate) history: Vec<(TaskName, Task)>,
     pub(crate) filters: Vec<Filter>,
-    /// The most cpus that roles may have, in thousandths.
+    /// The roles' CPU limits, in thousandths.
     pub(crate) limits: BTreeMap<String, i64>,
     pub(crate) weights: BTreeMap<String, u64>,
-    /// Machines of the schedule: when they are out of service, and whether they are already.
+    /// The scheduled machines: the start of maintenance, and whether they are down.
     pub(crate) machines: BTreeMap<u8, (i64, bool)>,
-    /// Whom the schedule concerns: whether an answer is awaited, and when it may be asked for again.
-    pub(crate) asked: BTreeMap<(AgentId, FrameworkId), (bool, Option<u64>)>,
-    /// What the call under way makes the master say.
-    pub(crate) said: Vec<(Listener, Said)>,
+    /// The inverse offer state: whether one is outstanding, and when the next may be made.
+    pub(crate) requested: BTreeMap<(AgentId, FrameworkId), (bool, Option<u64>)>,
+    /// The messages that the current call produces.
+    pub(crate) messages: Vec<(Recipient, Message)>,
 }
 
-/// Whether a role is this one or below it.
+/// Returns whether `role` is `above` or a descendant of it.
 pub(crate) fn is_within(role: &str, above: &str) -> bool {
     role == above || role.strip_prefix(above).is_some_and(|rest| rest.starts_with('/'))
 }
@@ -172,7 +172,7 @@ impl Agent {
     }
 
     pub(crate) fn is_reachable(&self) -> bool {
-        !matches!(self.link, Link::Away(_)) && !self.is_unreachable
+        !matches!(self.link, Link::Down(_)) && !self.is_unreachable
     }
 
     pub(crate) fn is_draining(&self) -> bool {
@@ -181,83 +181,86 @@ impl Agent {
 }
 
 impl Model {
-    pub(crate) fn tell(&mut self, framework: FrameworkId, said: Said) {
+    pub(crate) fn send(&mut self, framework: FrameworkId, messages: Message) {
         if let Some(Link::Up(session)) = self.frameworks.get(&framework).map(|it| it.link) {
-            self.said.push((Listener::Framework(framework, session), said));
+            self.messages.push((Recipient::Framework(framework, session), messages));
         }
     }
 
-    pub(crate) fn tell_all(&mut self, said: &Said) {
+    pub(crate) fn broadcast(&mut self, messages: &Message) {
         for framework in self.frameworks.keys().copied().collect::<Vec<_>>() {
-            self.tell(framework, said.clone());
+            self.send(framework, messages.clone());
         }
     }
 
-    pub(crate) fn direct(&mut self, agent: AgentId, said: Said) {
+    pub(crate) fn direct(&mut self, agent: AgentId, messages: Message) {
         if let Some(Link::Up(session)) = self.agents.get(&agent).map(|it| it.link) {
-            self.said.push((Listener::Agent(agent, session), said));
+            self.messages.push((Recipient::Agent(agent, session), messages));
         }
     }
 
-    /// What tasks, executors and what lingers use of an agent.
-    pub(crate) fn used(&self, agent: AgentId) -> Pile {
-        let mut used = Pile::default();
+    /// Returns the resources used on an agent by tasks, executors and removed frameworks.
+    pub(crate) fn used(&self, agent: AgentId) -> Amounts {
+        let mut used = Amounts::default();
         let tasks = self.tasks.values().filter(|task| task.agent == agent && task.holds());
-        tasks.for_each(|task| used.add(&task.pile));
+        tasks.for_each(|task| used.add(&task.amounts));
         let executors = self.executors.iter().filter(|(name, it)| name.0 == agent && it.holds);
-        executors.for_each(|(_, executor)| used.add(&executor.pile));
-        self.lingers().filter(|it| it.0 == agent).for_each(|(.., pile)| used.add(pile));
+        executors.for_each(|(_, executor)| used.add(&executor.amounts));
+        self.lingers().filter(|it| it.0 == agent).for_each(|(.., amounts)| used.add(amounts));
         used
     }
 
-    /// What of frameworks that are over is in use: not on agents that are unreachable.
-    fn lingers(&self) -> impl Iterator<Item = (AgentId, &String, &Pile)> {
-        let there =
+    /// Returns the resources used by removed frameworks on agents that are not unreachable.
+    fn lingers(&self) -> impl Iterator<Item = (AgentId, &String, &Amounts)> {
+        let present =
             self.lingering.iter().filter(move |((id, _), _)| !self.agents[id].is_unreachable);
-        there.flat_map(|((id, _), all)| all.iter().map(move |(role, pile)| (*id, role, pile)))
+        present
+            .flat_map(|((id, _), all)| all.iter().map(move |(role, amounts)| (*id, role, amounts)))
     }
 
-    pub(crate) fn offered(&self, agent: AgentId) -> Pile {
-        let mut offered = Pile::default();
+    pub(crate) fn offered(&self, agent: AgentId) -> Amounts {
+        let mut offered = Amounts::default();
         let offers = self.offers.values().filter(|offer| offer.agent == agent);
-        offers.for_each(|offer| offered.add(&offer.pile));
+        offers.for_each(|offer| offered.add(&offer.amounts));
         offered
     }
 
-    /// What an agent has, less what is used and offered.
-    pub(crate) fn free(&self, agent: AgentId) -> Pile {
+    /// Returns an agent's resources that are neither used nor offered.
+    pub(crate) fn free(&self, agent: AgentId) -> Amounts {
         let mut free = self.agents[&agent].total.clone();
         free.take(&self.used(agent));
         free.take(&self.offered(agent));
         free
     }
 
-    /// Cpus that count for the limit of a role: what is reserved for it and below on agents that can be
-    /// reached, and what is held there of unreserved ones; `hand` is held too.
-    pub(crate) fn consumption(&self, role: &str, hand: Option<(&str, &Pile)>) -> i64 {
-        let unreserved = |pile: &Pile| pile.only(|kind| kind.roles.is_empty()).amount("cpus");
-        let reserved = |pile: &Pile| {
-            pile.only(|kind| kind.roles.last().is_some_and(|last| is_within(last, role)))
+    /// Returns the CPUs that count against a role's limit: its subtree's reservations on agents that are not
+    /// unreachable, and its unreserved allocations, including the given accepted offers.
+    pub(crate) fn consumption(&self, role: &str, accepted: Option<(&str, &Amounts)>) -> i64 {
+        let unreserved =
+            |amounts: &Amounts| amounts.only(|kind| kind.roles.is_empty()).amount("cpus");
+        let reserved = |amounts: &Amounts| {
+            amounts
+                .only(|kind| kind.roles.last().is_some_and(|last| is_within(last, role)))
                 .amount("cpus")
         };
         let agents = self.agents.values().filter(|agent| !agent.is_unreachable);
-        let offers = self.offers.values().map(|it| (&*it.role, &it.pile));
-        let tasks = self.tasks.values().filter(|it| it.holds()).map(|it| (&*it.role, &it.pile));
+        let offers = self.offers.values().map(|it| (&*it.role, &it.amounts));
+        let tasks = self.tasks.values().filter(|it| it.holds()).map(|it| (&*it.role, &it.amounts));
         let executors = self.executors.values().filter(|it| it.holds);
-        let executors = executors.map(|it| (&*it.role, &it.pile));
-        let lingers = self.lingers().map(|(_, role, pile)| (&**role, pile));
-        let held = offers.chain(tasks).chain(executors).chain(lingers).chain(hand);
+        let executors = executors.map(|it| (&*it.role, &it.amounts));
+        let lingers = self.lingers().map(|(_, role, amounts)| (&**role, amounts));
+        let held = offers.chain(tasks).chain(executors).chain(lingers).chain(accepted);
         agents.map(|agent| reserved(&agent.total)).sum::<i64>()
             + held.filter(|(of, _)| is_within(of, role)).map(|(_, it)| unreserved(it)).sum::<i64>()
     }
 
-    /// What every role with a limit consumes.
-    pub(crate) fn consumptions(&self, hand: Option<(&str, &Pile)>) -> BTreeMap<String, i64> {
+    /// Returns the consumption of every role with a limit.
+    pub(crate) fn consumptions(&self, accepted: Option<(&str, &Amounts)>) -> BTreeMap<String, i64> {
         let roles = self.limits.keys();
-        roles.map(|role| (role.clone(), self.consumption(role, hand))).collect()
+        roles.map(|role| (role.clone(), self.consumption(role, accepted))).collect()
     }
 
-    /// Whether a role has more than its limit, and more than it had before.
+    /// Returns whether a role exceeds its limit by more than before.
     pub(crate) fn passes(
         &self,
         before: &BTreeMap<String, i64>,
@@ -266,7 +269,7 @@ impl Model {
         self.passing(before, after).is_some()
     }
 
-    /// The first role of which that is so.
+    /// Returns the first role that exceeds its limit by more than before.
     pub(crate) fn passing(
         &self,
         before: &BTreeMap<String, i64>,
@@ -276,10 +279,10 @@ impl Model {
         self.limits.keys().find(|role| after[*role] > self.limits[*role] && grows(role))
     }
 
-    /// The oldest offer that counts for the limit of a role.
+    /// Returns the oldest offer that counts against a role's limit.
     pub(crate) fn oldest_within(&self, role: &str) -> Option<OfferId> {
         let counts = |offer: &Offer| {
-            let unreserved = offer.pile.only(|kind| kind.roles.is_empty());
+            let unreserved = offer.amounts.only(|kind| kind.roles.is_empty());
             is_within(&offer.role, role) && unreserved.amount("cpus") > 0
         };
         self.offers.iter().find(|(_, offer)| counts(offer)).map(|(id, _)| *id)
@@ -287,7 +290,7 @@ impl Model {
 
     pub(crate) fn rescind(&mut self, offer: OfferId) {
         if let Some(gone) = self.offers.remove(&offer) {
-            self.tell(gone.framework, Said::Rescinded(offer.0));
+            self.send(gone.framework, Message::Rescinded(offer.0));
         }
     }
 
@@ -307,7 +310,7 @@ impl Model {
         tasks.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Draining agents without tasks, on which nothing lingers, are drained, and gone if that was asked for.
+    /// Marks empty draining agents as drained, and as gone if requested.
     pub(crate) fn finish_drains(&mut self) {
         let draining = self.agents.iter().filter(|(_, agent)| agent.is_draining());
         for id in draining.map(|(id, _)| *id).collect::<Vec<_>>() {
@@ -316,10 +319,10 @@ impl Model {
                 continue;
             }
             let Some(agent) = self.agents.get_mut(&id) else { continue };
-            let goes = agent.drain.is_some_and(|(goes, _)| goes);
-            agent.drain = Some((goes, true));
-            if goes {
-                self.declare_gone(id);
+            let marks_gone = agent.drain.is_some_and(|(marks_gone, _)| marks_gone);
+            agent.drain = Some((marks_gone, true));
+            if marks_gone {
+                self.mark_agent_gone(id);
             }
         }
     }

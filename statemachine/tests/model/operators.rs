@@ -2,34 +2,34 @@
 
 use statemachine::{AgentId, FrameworkId, OfferId};
 
-use crate::model::{Link, Model, OFFER_TIMEOUT_MS, Offer, Refused, is_within};
+use crate::amounts::{Amounts, Kind};
+use crate::messages::Message;
+use crate::model::{Link, Model, OFFER_TIMEOUT_MS, Offer, Outcome, is_within};
 use crate::offers::Conversion;
-use crate::pile::{Kind, Pile};
-use crate::said::Said;
 
-/// A refusal that says nothing of its time counts so long.
+/// The default duration of an offer filter.
 const REFUSE_DEFAULT_MS: u64 = 5_000;
 
 impl Model {
-    pub(crate) fn mark_gone(&mut self, id: AgentId) -> Refused {
+    pub(crate) fn mark_gone(&mut self, id: AgentId) -> Outcome {
         if self.gone.contains_key(&id) {
             return Ok(());
         }
         if !self.agents.contains_key(&id) {
             return Err("AgentUnknown");
         }
-        self.declare_gone(id);
+        self.mark_agent_gone(id);
         Ok(())
     }
 
-    pub(crate) fn deactivate(&mut self, id: AgentId) -> Refused {
+    pub(crate) fn deactivate(&mut self, id: AgentId) -> Outcome {
         let Some(agent) = self.agents.get_mut(&id) else { return Err("AgentUnknown") };
         agent.is_deactivated = true;
         self.rescind_agent(id);
         Ok(())
     }
 
-    pub(crate) fn reactivate(&mut self, id: AgentId) -> Refused {
+    pub(crate) fn reactivate(&mut self, id: AgentId) -> Outcome {
         let Some(agent) = self.agents.get_mut(&id) else { return Err("AgentUnknown") };
         if !agent.is_deactivated {
             return Err("Invalid");
@@ -39,28 +39,27 @@ impl Model {
         Ok(())
     }
 
-    pub(crate) fn drain(&mut self, id: AgentId, goes: bool) -> Refused {
+    pub(crate) fn drain(&mut self, id: AgentId, marks_gone: bool) -> Outcome {
         let Some(agent) = self.agents.get_mut(&id) else { return Err("AgentUnknown") };
         if self.machines.contains_key(&agent.machine) {
             return Err("Invalid");
         }
-        if agent.drain == Some((goes, false)) {
+        if agent.drain == Some((marks_gone, false)) {
             return Ok(());
         }
         agent.is_deactivated = true;
-        agent.drain = Some((goes, false));
+        agent.drain = Some((marks_gone, false));
         self.rescind_agent(id);
         for name in self.tasks_on(id) {
             if !self.tasks[&name].state.is_terminal() {
-                self.direct(id, Said::Kill(name.0, name.1));
+                self.direct(id, Message::Kill(name.0, name.1));
             }
         }
         Ok(())
     }
 
-    /// A new limit of a role, or none any more.
-    /// Offers go back, oldest first, as long as they keep a role above its limit.
-    pub(crate) fn clear_the_way(&mut self) {
+    /// Rescinds offers, oldest first, while they keep a role above its limit.
+    pub(crate) fn rescind_quota_conflicts(&mut self) {
         for id in self.offers.keys().copied().collect::<Vec<_>>() {
             let offer = &self.offers[&id];
             let mut above = self.limits.iter().filter(|(above, _)| is_within(&offer.role, above));
@@ -71,7 +70,7 @@ impl Model {
         }
     }
 
-    pub(crate) fn limit(&mut self, role: &str, limit: Option<i64>, is_forced: bool) -> Refused {
+    pub(crate) fn limit(&mut self, role: &str, limit: Option<i64>, is_forced: bool) -> Outcome {
         let before = self.limits.get(role).copied();
         match limit {
             Some(limit) => self.limits.insert(role.into(), limit),
@@ -94,7 +93,7 @@ impl Model {
         if before == limit {
             return Ok(());
         }
-        self.clear_the_way();
+        self.rescind_quota_conflicts();
         Ok(())
     }
 
@@ -113,8 +112,8 @@ impl Model {
         }
     }
 
-    /// The whole schedule: which machines are out of service, and from when on.
-    pub(crate) fn schedule(&mut self, machines: &[u8], start: i64) -> Refused {
+    /// Replaces the schedule with these machines and this start time.
+    pub(crate) fn schedule(&mut self, machines: &[u8], start: i64) -> Outcome {
         let is_missing = |machine: &u8| !machines.contains(machine);
         if self.machines.iter().any(|(machine, (_, is_down))| *is_down && is_missing(machine)) {
             return Err("Invalid");
@@ -135,25 +134,25 @@ impl Model {
         });
         for agent in changed.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.rescind_agent(agent);
-            self.withdraw_asked(agent);
+            self.rescind_inverse_offers(agent);
         }
     }
 
-    pub(crate) fn bring_down(&mut self, machine: u8) -> Refused {
+    pub(crate) fn bring_down(&mut self, machine: u8) -> Outcome {
         match self.machines.get_mut(&machine) {
             Some((_, is_down)) if !*is_down => *is_down = true,
             _ => return Err("Invalid"),
         }
-        let there = self.agents.iter();
-        let there = there.filter(|(_, it)| it.machine == machine && !it.is_unreachable);
-        for agent in there.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.direct(agent, Said::Leave);
-            self.send_away(agent);
+        let present = self.agents.iter();
+        let present = present.filter(|(_, it)| it.machine == machine && !it.is_unreachable);
+        for agent in present.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.direct(agent, Message::Leave);
+            self.remove_agent(agent);
         }
         Ok(())
     }
 
-    pub(crate) fn bring_up(&mut self, machine: u8) -> Refused {
+    pub(crate) fn bring_up(&mut self, machine: u8) -> Outcome {
         if !self.machines.get(&machine).is_some_and(|(_, is_down)| *is_down) {
             return Err("Invalid");
         }
@@ -163,27 +162,27 @@ impl Model {
         Ok(())
     }
 
-    /// Asks back what is held on machines of the schedule, of everybody who is not asked already.
-    pub(crate) fn ask_back(&mut self, only: Option<AgentId>) {
+    /// Makes inverse offers to frameworks on scheduled machines that have none outstanding.
+    pub(crate) fn make_inverse_offers(&mut self, only: Option<AgentId>) {
         let agents = self.agents.iter().filter(|(id, agent)| {
-            let is_there = !matches!(agent.link, Link::Away(_)) && !agent.is_unreachable;
+            let is_there = !matches!(agent.link, Link::Down(_)) && !agent.is_unreachable;
             is_there && only.is_none_or(|only| only == **id)
         });
         let concerned =
             agents.filter_map(|(id, it)| Some((*id, self.machines.get(&it.machine)?.0)));
         for (agent, start) in concerned.collect::<Vec<_>>() {
             for framework in self.frameworks.keys().copied().collect::<Vec<_>>() {
-                let is_there = !matches!(self.frameworks[&framework].link, Link::Away(_));
+                let is_there = !matches!(self.frameworks[&framework].link, Link::Down(_));
                 let (is_awaited, until) =
-                    self.asked.get(&(agent, framework)).copied().unwrap_or_default();
+                    self.requested.get(&(agent, framework)).copied().unwrap_or_default();
                 let is_due = until.map_or(!is_awaited, |until| until <= self.now);
                 if is_there && is_due && self.holds_on(framework, agent) {
                     if is_awaited {
-                        self.tell(framework, Said::AskedNoMore(agent));
+                        self.send(framework, Message::InverseOfferRescinded(agent));
                     }
-                    self.asked
+                    self.requested
                         .insert((agent, framework), (true, Some(self.now + OFFER_TIMEOUT_MS)));
-                    self.tell(framework, Said::Asked(agent, start));
+                    self.send(framework, Message::InverseOffered(agent, start));
                 }
             }
         }
@@ -196,65 +195,66 @@ impl Model {
             || self.offers.values().any(|it| it.framework == framework && it.agent == agent)
     }
 
-    /// A framework says whether it will give back what it has on an agent.
-    pub(crate) fn answer_asked(
+    /// Handles a response to an inverse offer.
+    pub(crate) fn answer_inverse(
         &mut self,
         id: FrameworkId,
         agent: AgentId,
         refuse_ms: Option<u64>,
-    ) -> Refused {
+    ) -> Outcome {
         if !self.frameworks.contains_key(&id) {
             return Err("FrameworkUnknown");
         }
         let until = refuse_ms.map(|refuse_ms| self.now + refuse_ms);
-        if let Some(asked) = self.asked.get_mut(&(agent, id)).filter(|asked| asked.0) {
-            *asked = (false, until);
+        if let Some(requested) =
+            self.requested.get_mut(&(agent, id)).filter(|requested| requested.0)
+        {
+            *requested = (false, until);
         }
         Ok(())
     }
 
-    /// What an operator does with the resources of an agent: offers that are in the way go back, oldest
-    /// first.
-    pub(crate) fn operate(&mut self, id: AgentId, conversion: &Conversion) -> Refused {
+    /// Applies an operator's operation, rescinding conflicting offers oldest first.
+    pub(crate) fn operate(&mut self, id: AgentId, conversion: &Conversion) -> Outcome {
         if !self.agents.get(&id).is_some_and(crate::model::Agent::is_reachable) {
             return Err("Invalid");
         }
-        let Some((consumed, made)) = self.plan(id, conversion) else { return Err("Invalid") };
+        let Some((consumed, produced)) = self.plan(id, conversion) else { return Err("Invalid") };
         let mut free = self.free(id);
-        let mut taken_back: Vec<OfferId> = Vec::new();
+        let mut rescinded: Vec<OfferId> = Vec::new();
         for (offer, held) in self.offers.iter().filter(|(_, offer)| offer.agent == id) {
             if !free.covers(&consumed) {
-                free.add(&held.pile);
-                taken_back.push(*offer);
+                free.add(&held.amounts);
+                rescinded.push(*offer);
             }
         }
         if !free.covers(&consumed) {
             return Err("Conflict");
         }
         let mut after = self.clone();
-        after.offers.retain(|offer, _| !taken_back.contains(offer));
-        after.convert_total(id, &consumed, &made);
+        after.offers.retain(|offer, _| !rescinded.contains(offer));
+        after.convert_total(id, &consumed, &produced);
         let before = self.consumptions(None);
-        // what a role is only offered is not in the way of its limit
+        // Offers are rescinded to keep a role within its limit.
         while let Some(role) = self.passing(&before, &after.consumptions(None)) {
             let Some(offer) = after.oldest_within(role) else { return Err("Conflict") };
             after.offers.remove(&offer);
-            taken_back.push(offer);
+            rescinded.push(offer);
         }
-        for offer in taken_back {
+        for offer in rescinded {
             let held = self.offers[&offer].clone();
             self.rescind(offer);
             let client = (held.framework, held.role);
-            self.refuse(client, held.agent, held.pile, Some(REFUSE_DEFAULT_MS));
+            self.refuse(client, held.agent, held.amounts, Some(REFUSE_DEFAULT_MS));
         }
-        self.convert_total(id, &consumed, &made);
+        self.convert_total(id, &consumed, &produced);
         let total = self.agents[&id].total.clone();
-        self.direct(id, Said::Total(total));
+        self.direct(id, Message::Total(total));
         Ok(())
     }
 
-    /// What a conversion takes and makes; none if it is against the rules.
-    pub(crate) fn plan(&self, id: AgentId, conversion: &Conversion) -> Option<(Pile, Pile)> {
+    /// Returns what a conversion consumes and produces; none if it is invalid.
+    pub(crate) fn plan(&self, id: AgentId, conversion: &Conversion) -> Option<(Amounts, Amounts)> {
         let agent = self.agents.get(&id).filter(|agent| agent.is_reachable())?;
         let (Conversion::Reserve(named)
         | Conversion::Unreserve(named)
@@ -293,29 +293,34 @@ impl Model {
             Conversion::Reserve(_) | Conversion::Unreserve(_) => kind.unreserved(),
             Conversion::Create(_) | Conversion::Destroy(_) => kind.with_volume(None),
         };
-        let other = named.turned(undone);
+        let other = named.map_kinds(undone);
         let makes = matches!(conversion, Conversion::Reserve(_) | Conversion::Create(_));
         is_valid.then(|| if makes { (other, named.clone()) } else { (named.clone(), other) })
     }
 
-    /// Replaces a part of what an agent has; what it had before.
-    pub(crate) fn convert_total(&mut self, id: AgentId, consumed: &Pile, made: &Pile) -> Pile {
+    /// Converts a part of an agent's total, and returns the previous total.
+    pub(crate) fn convert_total(
+        &mut self,
+        id: AgentId,
+        consumed: &Amounts,
+        produced: &Amounts,
+    ) -> Amounts {
         let before = self.agents[&id].total.clone();
         let mut total = before.clone();
         total.take(consumed);
-        total.add(made);
+        total.add(produced);
         self.set_total(id, total);
         before
     }
 
-    pub(crate) fn set_total(&mut self, id: AgentId, total: Pile) {
+    pub(crate) fn set_total(&mut self, id: AgentId, total: Amounts) {
         if let Some(agent) = self.agents.get_mut(&id) {
             agent.total = total;
         }
     }
 }
 
-/// What of an offer counts for limits.
+/// Returns the CPUs of an offer that count against limits.
 fn offered(offer: &Offer) -> i64 {
-    offer.pile.only(|kind| kind.roles.is_empty()).amount("cpus")
+    offer.amounts.only(|kind| kind.roles.is_empty()).amount("cpus")
 }

@@ -2,41 +2,44 @@
 
 use statemachine::{AgentId, FrameworkId, Session, TaskState, UpdateId};
 
-use crate::model::{ExecutorName, Link, Model, Refused, TaskName};
-use crate::said::Said;
+use crate::messages::Message;
+use crate::model::{ExecutorName, Link, Model, Outcome, TaskName};
 
-/// What an agent reports of a task.
+/// A task status update from an agent.
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
     pub(crate) agent: AgentId,
     pub(crate) session: Session,
     pub(crate) task: TaskName,
     pub(crate) state: TaskState,
-    /// The newest state that the agent knows.
+    /// The latest state known to the agent.
     pub(crate) latest: TaskState,
     pub(crate) update: UpdateId,
 }
 
 impl Model {
-    /// A task reaches `latest`, and its framework is told `told`. What the master itself says is over,
-    /// is over; what an agent says must be acknowledged.
+    /// Moves a task to `latest` and sends its framework the given state. A master-generated terminal update completes
+    /// the task; an agent's must be acknowledged first.
     pub(crate) fn update(
         &mut self,
         name: &TaskName,
-        told: TaskState,
+        sent_state: TaskState,
         reason: Option<i32>,
         update: Option<UpdateId>,
         latest: TaskState,
     ) {
         let Some(task) = self.tasks.get_mut(name) else { return };
         task.state = latest;
-        task.told = Some(told);
+        task.sent_state = Some(sent_state);
         task.is_reported |= update.is_some();
         task.by_master = update.is_none().then_some((reason, self.now));
         if let Some(update) = update {
-            task.pending = Some((update, told, reason));
+            task.pending = Some((update, sent_state, reason));
         }
-        self.tell(name.0, Said::Updated { task: name.1.clone(), state: told, reason, update });
+        self.send(
+            name.0,
+            Message::Updated { task: name.1.clone(), state: sent_state, reason, update },
+        );
         if latest.is_terminal() && update.is_none() {
             self.complete(name);
         }
@@ -48,16 +51,16 @@ impl Model {
         }
     }
 
-    /// Whether a task is over of which this update was acknowledged last.
-    fn is_over(&self, name: &TaskName, update: UpdateId) -> bool {
-        let mut over = self.history.iter();
-        over.any(|(it, task)| it == name && task.acknowledged == Some(update))
+    /// Returns whether the task is completed and this was its last acknowledged update.
+    fn is_completed(&self, name: &TaskName, update: UpdateId) -> bool {
+        let mut removed = self.history.iter();
+        removed.any(|(it, task)| it == name && task.acknowledged == Some(update))
     }
 
-    /// A task has ended, and its agent will not say so any more.
-    pub(crate) fn tell_end(&mut self, name: &TaskName) {
+    /// Sends a task's terminal state on behalf of its lost agent.
+    pub(crate) fn send_terminal_update(&mut self, name: &TaskName) {
         let task = &self.tasks[name];
-        if !task.told.is_some_and(TaskState::is_terminal) {
+        if !task.sent_state.is_some_and(TaskState::is_terminal) {
             let state = task.state;
             self.update(name, state, Some(11), None, state);
         }
@@ -69,9 +72,9 @@ impl Model {
         }
         match self.frameworks.get_mut(&name.1) {
             Some(away) if !matches!(away.link, Link::Up(_)) => {
-                away.unheard.push((name.0, name.2.clone()));
+                away.undelivered_exits.push((name.0, name.2.clone()));
             }
-            _ => self.tell(name.1, Said::Failed(name.0, Some(name.2.clone()))),
+            _ => self.send(name.1, Message::Failed(name.0, Some(name.2.clone()))),
         }
     }
 
@@ -80,7 +83,7 @@ impl Model {
         id: FrameworkId,
         task: String,
         named: Option<AgentId>,
-    ) -> Refused {
+    ) -> Outcome {
         if !self.frameworks.contains_key(&id) {
             return Err("FrameworkUnknown");
         }
@@ -92,7 +95,7 @@ impl Model {
         if named.is_none_or(|named| named == held.agent) && !held.state.is_terminal() {
             held.is_killed = true;
             let agent = held.agent;
-            self.direct(agent, Said::Kill(id, task));
+            self.direct(agent, Message::Kill(id, task));
         }
         Ok(())
     }
@@ -103,7 +106,7 @@ impl Model {
         agent: AgentId,
         task: String,
         update: UpdateId,
-    ) -> Refused {
+    ) -> Outcome {
         if !self.frameworks.contains_key(&id) {
             return Err("FrameworkUnknown");
         }
@@ -111,10 +114,10 @@ impl Model {
         let named = self.tasks.get(&name).filter(|task| task.agent == agent);
         let pending = named.and_then(|task| task.pending);
         let Some((_, state, _)) = pending.filter(|pending| pending.0 == update) else {
-            self.direct(agent, Said::Acknowledge(task, update));
+            self.direct(agent, Message::Acknowledge(task, update));
             return Ok(());
         };
-        self.direct(agent, Said::Acknowledge(task, update));
+        self.direct(agent, Message::Acknowledge(task, update));
         if let Some(task) = self.tasks.get_mut(&name) {
             task.pending = None;
             task.acknowledged = Some(update);
@@ -125,25 +128,25 @@ impl Model {
         Ok(())
     }
 
-    pub(crate) fn report(&mut self, report: &Report) -> Refused {
+    pub(crate) fn report(&mut self, report: &Report) -> Outcome {
         let agent = self.agents.get(&report.agent);
         if !agent.is_some_and(|it| it.link == Link::Up(report.session) && !it.is_unreachable) {
             return Err("AgentNotConnected");
         }
         let known = self.tasks.get(&report.task).filter(|task| task.agent == report.agent);
         let is_known = known.is_some();
-        let enough = Said::Acknowledge(report.task.1.clone(), report.update);
+        let acknowledgement = Message::Acknowledge(report.task.1.clone(), report.update);
         let acknowledged = Some(report.update);
         if !self.frameworks.contains_key(&report.task.0)
             || known.is_some_and(|task| task.acknowledged == acknowledged)
-            || !is_known && self.is_over(&report.task, report.update)
+            || !is_known && self.is_completed(&report.task, report.update)
         {
-            // who reported need not repeat it
-            self.direct(report.agent, enough);
+            // The acknowledgement stops the agent's retries.
+            self.direct(report.agent, acknowledgement);
         } else if !is_known {
-            self.tell(
+            self.send(
                 report.task.0,
-                Said::Updated {
+                Message::Updated {
                     task: report.task.1.clone(),
                     state: report.state,
                     reason: None,
@@ -151,43 +154,44 @@ impl Model {
                 },
             );
         } else {
-            self.report_known(report, enough);
+            self.report_known(report, acknowledgement);
         }
         Ok(())
     }
 
-    fn report_known(&mut self, report: &Report, enough: Said) {
+    fn report_known(&mut self, report: &Report, acknowledgement: Message) {
         let (id, name) = (report.agent, &report.task);
         let task = self.tasks[name].clone();
         let repeated = task.pending.filter(|pending| pending.0 == report.update);
         if repeated.is_none() && task.pending.is_some_and(|pending| pending.1.is_terminal()) {
-            // nothing comes after the end
-            return self.direct(id, enough);
+            // No update follows a terminal one.
+            return self.direct(id, acknowledgement);
         }
-        let has_room = task.holds() || self.free(id).covers(&task.pile);
-        let stays = task.state.is_terminal() || !report.latest.is_terminal() && !has_room;
+        let fits = task.holds() || self.free(id).covers(&task.amounts);
+        let stays = task.state.is_terminal() || !report.latest.is_terminal() && !fits;
         let latest = if stays { task.state } else { self.as_drained(name, report.latest) };
         let is_drained = self.agents[&id].is_draining()
             && matches!(report.state, TaskState::Killing | TaskState::Killed);
-        let news = if is_drained {
+        let fresh = if is_drained {
             (self.as_drained(name, report.state), Some(34))
         } else {
             (report.state, None)
         };
-        let (told, reason) = repeated.map_or(news, |(_, state, reason)| (state, reason));
+        let (sent_state, reason) = repeated.map_or(fresh, |(_, state, reason)| (state, reason));
         if repeated.is_some() && latest == task.state {
             let (task, update) = (name.1.clone(), Some(report.update));
-            self.tell(name.0, Said::Updated { task, state: told, reason, update });
+            self.send(name.0, Message::Updated { task, state: sent_state, reason, update });
         } else {
-            self.update(name, told, reason, Some(report.update), latest);
+            self.update(name, sent_state, reason, Some(report.update), latest);
         }
     }
 
-    /// A killed task of an agent that is drained to be gone is gone, for those who can tell.
+    /// Returns `TASK_GONE_BY_OPERATOR` for a partition-aware framework's task killed by a drain that marks the agent
+    /// gone.
     fn as_drained(&self, name: &TaskName, state: TaskState) -> TaskState {
         let agent = &self.agents[&self.tasks[name].agent];
-        let goes = agent.drain == Some((true, false));
-        if goes && self.is_aware(name.0) && state == TaskState::Killed {
+        let marks_gone = agent.drain == Some((true, false));
+        if marks_gone && self.is_aware(name.0) && state == TaskState::Killed {
             TaskState::GoneByOperator
         } else {
             state
@@ -197,7 +201,7 @@ impl Model {
     pub(crate) fn shut_down(&mut self, name: &ExecutorName) {
         if let Some(executor) = self.executors.get_mut(name) {
             executor.is_shut_down = true;
-            self.direct(name.0, Said::ShutdownExecutor(name.1, name.2.clone()));
+            self.direct(name.0, Message::ShutdownExecutor(name.1, name.2.clone()));
         }
     }
 

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Agent;
-use super::gone::declare_gone;
+use super::gone::mark_agent_gone;
 use crate::capability;
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::{Directive, Effect};
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::AgentId;
 use crate::rejection::Rejection;
 use crate::state::State;
@@ -22,82 +22,82 @@ use crate::status::{Reason, Status, TaskState};
 use crate::task::Task;
 use crate::time::Time;
 
-/// `DRAIN_AGENT`. Of several wishes the newest counts; one that is being fulfilled need not be repeated.
+/// `DRAIN_AGENT`. The latest request replaces earlier ones; repeating the request in progress has no effect.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DrainAgent {
-    /// Which.
+    /// The agent to drain.
     pub agent: AgentId,
-    /// No task gets longer to end than this, in nanoseconds; each its own grace period if not set.
+    /// Upper bound on each task's kill grace period, in nanoseconds. If unset, each task's own applies.
     pub max_grace_ns: Option<u64>,
     /// Whether the agent is to be marked gone once it is drained.
     pub mark_gone: bool,
 }
 
-/// An agent is being emptied, or is empty.
+/// An agent's drain, in progress or finished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drain {
-    /// How far it is.
+    /// The drain's progress.
     #[serde(rename = "s")]
     pub state: DrainState,
-    /// The longest grace period of its tasks, in nanoseconds.
+    /// Upper bound on the tasks' kill grace periods, in nanoseconds.
     #[serde(rename = "g", default, skip_serializing_if = "Option::is_none")]
     pub max_grace_ns: Option<u64>,
-    /// Whether it is marked gone in the end.
+    /// Whether the agent is marked gone once it is drained.
     #[serde(rename = "m", default, skip_serializing_if = "std::ops::Not::not")]
     pub mark_gone: bool,
-    /// When the operator asked for it.
+    /// When the operator requested the drain.
     #[serde(rename = "t")]
     pub started_at: Time,
 }
 
-/// How far a drain is.
+/// The progress of a drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DrainState {
-    /// Some task is not over, or its end is not acknowledged; or an operation is not confirmed; or something still
-    /// runs of a framework that is over.
+    /// The agent still has an active task, an unacknowledged terminal update, a pending operation or a container of a
+    /// removed framework.
     #[serde(rename = "r")]
     Draining,
-    /// Nothing is left.
+    /// The agent is empty.
     #[serde(rename = "d")]
     Drained,
 }
 
-/// An agent is to be emptied.
+/// An agent started draining.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentDraining {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
-    /// The longest grace period of its tasks, in nanoseconds.
+    /// Upper bound on the tasks' kill grace periods, in nanoseconds.
     #[serde(rename = "g", default, skip_serializing_if = "Option::is_none")]
     pub max_grace_ns: Option<u64>,
-    /// Whether it is marked gone in the end.
+    /// Whether the agent is marked gone once it is drained.
     #[serde(rename = "m", default, skip_serializing_if = "std::ops::Not::not")]
     pub mark_gone: bool,
 }
 
-/// Nothing is left on a draining agent.
+/// A draining agent became empty.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentDrained {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
 }
 
 impl Drain {
-    /// Whether something is left to be emptied.
+    /// Returns whether the drain is still in progress.
     pub fn runs(&self) -> bool {
         self.state == DrainState::Draining
     }
 }
 
 impl Agent {
-    /// Whether it is being emptied.
+    /// Returns whether the agent is draining.
     pub fn is_draining(&self) -> bool {
         self.drain.as_ref().is_some_and(Drain::runs)
     }
 
-    /// Whether it is to be called drained: nothing of what it was to do is left.
+    /// Returns whether the agent is draining and has become empty.
     pub(crate) fn is_emptied(&self) -> bool {
         self.is_draining()
             && self.tasks.is_empty()
@@ -114,16 +114,16 @@ impl Decide for DrainAgent {
         };
         if !agent.description.capabilities.has(capability::agent::AGENT_DRAINING) {
             let name = state.agent_text(self.agent);
-            let fault = format!("Agent {name} is not capable of draining (AGENT_DRAINING)");
-            return Err(Rejection::Invalid(fault.into()));
+            let reason = format!("Agent {name} is not capable of draining (AGENT_DRAINING)");
+            return Err(Rejection::Invalid(reason.into()));
         }
         if state.maintenance.agents.contains(&self.agent) {
             let name = state.agent_text(self.agent);
-            let fault = format!(
+            let reason = format!(
                 "Agent {name} is on a machine in the maintenance schedule; use maintenance to drain it, or \
                  remove the machine from the schedule first"
             );
-            return Err(Rejection::Invalid(fault.into()));
+            return Err(Rejection::Invalid(reason.into()));
         }
         let runs = agent.drain.as_ref().filter(|drain| drain.runs());
         let same = |drain: &Drain| {
@@ -141,42 +141,43 @@ impl Decide for DrainAgent {
     }
 }
 
-/// Says of each draining agent that the decision so far has emptied that it is drained, and marks it
-/// gone if that was asked for (semantics 239). Every decision ends with this.
+/// Records [`AgentDrained`] for each draining agent that this decision emptied, and marks it gone if requested. Runs at
+/// the end of every decision.
 pub(crate) fn finish_drains(draft: &mut Draft<'_>) {
     while let Some(id) = draft.state().emptied.get_min().copied() {
         let agent = draft.state().agents.get(&id);
         let mark_gone = agent.and_then(|agent| agent.drain.as_ref()).is_some_and(|it| it.mark_gone);
         draft.record(AgentDrained { id });
         if mark_gone {
-            declare_gone(draft, id);
+            mark_agent_gone(draft, id);
         }
     }
 }
 
 impl State {
-    /// A task, an operation or what lingered has left an agent: the decision under way goes on to call it drained if
-    /// that was the last of a drain.
+    /// Queues a draining agent for the transition to drained if it is now empty. Call after removing a task, an
+    /// operation or lingering resources.
     pub(crate) fn note_emptied(&mut self, agent: AgentId) {
         if self.agents.get(&agent).is_some_and(|agent| agent.is_emptied()) {
             self.emptied.insert(agent);
         }
     }
 
-    /// A state that a task's agent reports, as it counts if the agent drains (semantics 238).
+    /// Returns the effective state of a task: a kill by a drain that marks the agent gone is `TASK_GONE_BY_OPERATOR`
+    /// for a partition-aware framework.
     pub(crate) fn state_by_drain(&self, task: &Task, reported: TaskState) -> TaskState {
         let agent = self.agents.get(&task.agent).filter(|agent| agent.is_draining());
-        let goes = agent.and_then(|it| it.drain.as_ref()).is_some_and(|drain| drain.mark_gone);
+        let marks_gone =
+            agent.and_then(|it| it.drain.as_ref()).is_some_and(|drain| drain.mark_gone);
         let aware = self.is_partition_aware(task.key.framework);
-        if goes && aware && reported == TaskState::Killed {
+        if marks_gone && aware && reported == TaskState::Killed {
             TaskState::GoneByOperator
         } else {
             reported
         }
     }
 
-    /// A status that a task's agent reports, as its framework is told if the agent drains
-    /// (semantics 238).
+    /// Returns the status to forward to the framework. Kills on a draining agent get `REASON_AGENT_DRAINING`.
     pub(crate) fn status_by_drain(&self, task: &Task, reported: &Arc<Status>) -> Arc<Status> {
         let is_draining = self.agents.get(&task.agent).is_some_and(|agent| agent.is_draining());
         let is_killed = matches!(reported.state, TaskState::Killing | TaskState::Killed);
@@ -191,8 +192,8 @@ impl State {
     }
 }
 
-impl Fold for AgentDraining {
-    fn fold(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
+impl Apply for AgentDraining {
+    fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         state.rescind_agent(self.id, effects);
         let Some(agent) = state.agent_mut(self.id) else {
             return;
@@ -216,8 +217,8 @@ impl Fold for AgentDraining {
     }
 }
 
-impl Fold for AgentDrained {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for AgentDrained {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         state.emptied.remove(&self.id);
         let drain = state.agent_mut(self.id).and_then(|agent| agent.drain.as_mut());
         if let Some(drain) = drain {

@@ -12,12 +12,12 @@ use crate::operation::{Confirm, Request};
 use crate::task::Kill;
 use crate::testing::{World, reserved, resources, told_states};
 
-const HAS: &str = "cpus:4;mem:4096";
+const AGENT_RESOURCES: &str = "cpus:4;mem:4096";
 
-/// An agent with a running task `t` of a framework, and something left to offer.
+/// Creates an agent with a running task `t` and free resources.
 fn running(aware: bool) -> (World, FrameworkId, AgentId) {
     let mut world = World::new();
-    let agent = world.agent(HAS);
+    let agent = world.agent(AGENT_RESOURCES);
     let subscribe = world.subscription_of(aware);
     let framework = world.subscribe(subscribe);
     world.run(framework, "cpus:1;mem:64");
@@ -30,7 +30,7 @@ fn drain(world: &mut World, agent: AgentId, mark_gone: bool) {
     world.must(DrainAgent { agent, max_grace_ns: Some(7), mark_gone });
 }
 
-/// Kills that were sent, with the longest grace period each.
+/// Returns the kills that were sent, each with its maximum grace period.
 fn kills(world: &mut World) -> Vec<(TaskId, Option<u64>)> {
     let kill = |effect| match effect {
         Effect::Agent { directive: Directive::Kill { task, max_grace_ns, .. }, .. } => {
@@ -43,18 +43,17 @@ fn kills(world: &mut World) -> Vec<(TaskId, Option<u64>)> {
 
 fn progress(world: &World, agent: AgentId) -> Option<DrainState> {
     let agent = world.state.agents.get(&agent)?;
-    assert!(agent.deactivated, "whatever drains is not offered");
+    assert!(agent.deactivated, "a draining agent is deactivated");
     agent.drain.as_ref().map(|drain| drain.state)
 }
 
 fn end(world: &mut World, framework: FrameworkId, number: u8) {
-    world.update(framework, "t", TaskState::Killed, number).expect("taken");
+    world.update(framework, "t", TaskState::Killed, number).expect("accepted");
     world.acknowledge(framework, "t", number);
 }
 
-/// semantics 237
 #[test]
-fn draining_withdraws_offers_and_kills_tasks() {
+fn draining_rescinds_offers_and_kills_tasks() {
     let (mut world, framework, agent) = running(true);
     drain(&mut world, agent, false);
     let sent = world.effects.clone();
@@ -67,9 +66,8 @@ fn draining_withdraws_offers_and_kills_tasks() {
     assert_eq!(world.offers(framework), []);
 }
 
-/// semantics 237
 #[test]
-fn a_kill_of_the_framework_is_held_to_the_grace_of_the_drain() {
+fn a_drain_caps_the_grace_period_of_framework_kills() {
     let (mut world, framework, agent) = running(true);
     drain(&mut world, agent, false);
     world.sent();
@@ -78,23 +76,21 @@ fn a_kill_of_the_framework_is_held_to_the_grace_of_the_drain() {
     assert_eq!(kills(&mut world), [("t".into(), Some(7))]);
 }
 
-/// semantics 239
 #[test]
-fn drained_is_only_what_has_no_task_left() {
+fn an_agent_is_drained_once_all_terminal_updates_are_acknowledged() {
     let (mut world, framework, agent) = running(true);
     drain(&mut world, agent, false);
-    world.update(framework, "t", TaskState::Killed, 2).expect("taken");
+    world.update(framework, "t", TaskState::Killed, 2).expect("accepted");
     assert_eq!(progress(&world, agent), Some(DrainState::Draining), "not acknowledged");
     world.acknowledge(framework, "t", 2);
     assert_eq!(progress(&world, agent), Some(DrainState::Drained));
-    let idle = world.agent(HAS);
+    let idle = world.agent(AGENT_RESOURCES);
     drain(&mut world, idle, false);
     assert_eq!(progress(&world, idle), Some(DrainState::Drained), "at once");
 }
 
-/// semantics 239
 #[test]
-fn an_agent_to_be_marked_gone_is_when_it_is_drained() {
+fn mark_gone_takes_effect_when_the_drain_finishes() {
     let (mut world, framework, agent) = running(true);
     drain(&mut world, agent, true);
     world.sent();
@@ -108,9 +104,8 @@ fn an_agent_to_be_marked_gone_is_when_it_is_drained() {
     assert!(leaves);
 }
 
-/// semantics 238
 #[test]
-fn frameworks_hear_why_their_tasks_are_killed() {
+fn drain_kills_have_the_reason_agent_draining() {
     for (aware, mark_gone, last) in [
         (true, false, TaskState::Killed),
         (true, true, TaskState::GoneByOperator),
@@ -119,10 +114,10 @@ fn frameworks_hear_why_their_tasks_are_killed() {
         let (mut world, framework, agent) = running(aware);
         drain(&mut world, agent, mark_gone);
         world.sent();
-        world.update(framework, "t", TaskState::Killing, 2).expect("taken");
+        world.update(framework, "t", TaskState::Killing, 2).expect("accepted");
         world.acknowledge(framework, "t", 2);
         for _ in 0..2 {
-            world.update(framework, "t", TaskState::Killed, 3).expect("taken");
+            world.update(framework, "t", TaskState::Killed, 3).expect("accepted");
         }
         let reason = Reason::AGENT_DRAINING;
         let killing = (TaskState::Killing, reason);
@@ -133,19 +128,17 @@ fn frameworks_hear_why_their_tasks_are_killed() {
     }
 }
 
-/// semantics 238: other ends are told as they are
 #[test]
-fn a_task_that_ends_by_itself_is_told_as_it_is() {
+fn a_task_that_finishes_during_a_drain_keeps_its_status() {
     let (mut world, framework, agent) = running(true);
     drain(&mut world, agent, true);
     world.sent();
-    world.update(framework, "t", TaskState::Finished, 2).expect("taken");
+    world.update(framework, "t", TaskState::Finished, 2).expect("accepted");
     assert_eq!(told_states(&world.told(framework)), [(TaskState::Finished, Reason(0))]);
 }
 
-/// semantics 241
 #[test]
-fn an_agent_that_returns_is_drained_on() {
+fn a_drain_resumes_when_the_agent_reregisters() {
     let (mut world, framework, agent) = running(true);
     drain(&mut world, agent, false);
     world.lead(2);
@@ -153,8 +146,8 @@ fn an_agent_that_returns_is_drained_on() {
     let again = world.subscription(Some("c-0000"), &["*"]);
     world.subscribe(again);
     let key = TaskKey { framework, task: "t".into() };
-    for away_ms in [0, 600_000] {
-        let mut back = world.hello(Some(agent), HAS);
+    for downtime_ms in [0, 600_000] {
+        let mut back = world.hello(Some(agent), AGENT_RESOURCES);
         back.last_launch = world.state.tasks[&key].launched;
         back.tasks = vec![TaskReport {
             framework: "c-0000".into(),
@@ -162,56 +155,53 @@ fn an_agent_that_returns_is_drained_on() {
             state: TaskState::Running,
         }];
         world.must(back);
-        assert_eq!(kills(&mut world), [("t".into(), Some(7))], "away for {away_ms} ms");
+        assert_eq!(kills(&mut world), [("t".into(), Some(7))], "disconnected for {downtime_ms} ms");
         assert_eq!(progress(&world, agent), Some(DrainState::Draining));
         world.disconnect(agent);
         world.pass_ms(600_000);
     }
-    let back = world.hello(Some(agent), HAS);
+    let back = world.hello(Some(agent), AGENT_RESOURCES);
     world.must(back);
     end(&mut world, framework, 2);
     assert_eq!(progress(&world, agent), Some(DrainState::Drained));
 }
 
-/// gaps 50
 #[test]
-fn a_drain_can_be_called_off() {
+fn reactivation_cancels_a_drain() {
     let (mut world, framework, agent) = running(true);
     world.disconnect(agent);
     drain(&mut world, agent, true);
     world.must(Reactivate { agent });
     world.sent();
-    let mut back = world.hello(Some(agent), HAS);
+    let mut back = world.hello(Some(agent), AGENT_RESOURCES);
     let key = TaskKey { framework, task: "t".into() };
     back.last_launch = world.state.tasks[&key].launched;
     world.must(back);
-    assert_eq!(kills(&mut world), [], "the agent never heard of it");
+    assert_eq!(kills(&mut world), [], "the agent never received the drain");
     end(&mut world, framework, 2);
     assert_eq!(told_states(&world.told(framework)), [(TaskState::Killed, Reason(0))]);
-    assert!(world.state.agents[&agent].is_active(), "and does not go");
+    assert!(world.state.agents[&agent].is_active(), "the agent is not marked gone");
 }
 
-/// semantics 236
 #[test]
 fn agents_must_be_known_and_able_to_drain() {
     let mut world = World::new();
-    let asked = DrainAgent { agent: AgentId(9), max_grace_ns: None, mark_gone: false };
-    let refused = world.ask(asked).expect_err("unknown");
-    assert!(matches!(refused, Rejection::AgentUnknown(_)), "{refused}");
-    let mut hello = world.hello(None, HAS);
+    let request = DrainAgent { agent: AgentId(9), max_grace_ns: None, mark_gone: false };
+    let rejected = world.ask(request).expect_err("unknown");
+    assert!(matches!(rejected, Rejection::AgentUnknown(_)), "{rejected}");
+    let mut hello = world.hello(None, AGENT_RESOURCES);
     hello.description.capabilities = crate::Capabilities::default();
     world.must(hello);
-    let asked = DrainAgent { agent: AgentId(0), max_grace_ns: None, mark_gone: false };
-    let refused = world.ask(asked).expect_err("an old agent");
-    assert!(refused.to_string().contains("AGENT_DRAINING"), "{refused}");
+    let request = DrainAgent { agent: AgentId(0), max_grace_ns: None, mark_gone: false };
+    let rejected = world.ask(request).expect_err("an old agent");
+    assert!(rejected.to_string().contains("AGENT_DRAINING"), "{rejected}");
 }
 
-/// semantics 239: what the agent has not confirmed is not over
 #[test]
 fn a_drain_waits_for_pending_operations() {
     for mark_gone in [false, true] {
         let mut world = World::new();
-        let agent = world.agent(HAS);
+        let agent = world.agent(AGENT_RESOURCES);
         let framework = world.framework(&["a"]);
         let some = Request::Reserve(Ok(reserved(&resources("cpus:1"), "a")));
         world.operate(framework, vec![Operation::Convert(some, Some("o".into()))]);
@@ -226,11 +216,10 @@ fn a_drain_waits_for_pending_operations() {
     }
 }
 
-/// semantics 239: an operation whose framework is over is waited for no more
 #[test]
-fn a_drain_ends_with_the_framework_it_waited_for() {
+fn a_drain_does_not_wait_for_operations_of_removed_frameworks() {
     let mut world = World::new();
-    let agent = world.agent(HAS);
+    let agent = world.agent(AGENT_RESOURCES);
     let framework = world.framework(&["a"]);
     let some = Request::Reserve(Ok(reserved(&resources("cpus:1"), "a")));
     world.operate(framework, vec![Operation::Convert(some, Some("o".into()))]);

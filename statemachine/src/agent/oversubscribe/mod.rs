@@ -9,31 +9,31 @@ use super::Agent;
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, Session};
 use crate::rejection::Rejection;
 use crate::resources::{Resource, Resources};
 use crate::state::State;
 use crate::time::Time;
 
-/// An agent has another estimate.
+/// Updates an agent's oversubscription estimate.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Oversubscribe {
-    /// Who.
+    /// The reporting agent.
     pub agent: AgentId,
-    /// The stream it said so on.
+    /// The session that carried the report.
     pub session: Session,
-    /// All that may be given out revocably, what is given out already included.
+    /// Total revocable resources, including those already allocated.
     pub estimate: Resources,
 }
 
-/// An agent's estimate is now this.
+/// An agent's oversubscription estimate changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentOversubscribed {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
-    /// All that may be given out revocably.
+    /// Total revocable resources.
     #[serde(rename = "r")]
     pub estimate: Resources,
 }
@@ -51,24 +51,23 @@ impl Decide for Oversubscribe {
     }
 }
 
-/// Refuses an estimate that is more than plain amounts: nothing revocable is reserved, a volume or
-/// shared (semantics 126, 127).
+/// Rejects an estimate with non-revocable, reserved or shared resources, or with volumes.
 pub(super) fn check_estimate(estimate: &Resources) -> Result<(), Rejection> {
     let is_plain = |it: &&Resource| {
         it.revocable && it.reservations.is_empty() && it.disk.is_none() && !it.shared
     };
     match estimate.iter().find(|resource| !is_plain(resource)) {
         None => Ok(()),
-        Some(wrong) => Err(Rejection::Invalid(
+        Some(invalid) => Err(Rejection::Invalid(
             format!(
-                "oversubscribed resources must be revocable, unreserved and not volumes: {wrong}"
+                "oversubscribed resources must be revocable, unreserved and not volumes: {invalid}"
             )
             .into(),
         )),
     }
 }
 
-/// Records an agent's estimate, if it is news.
+/// Records an agent's estimate if it has changed.
 pub(super) fn note_estimate(draft: &mut Draft<'_>, id: AgentId, estimate: &Resources) {
     if draft.state().agents.get(&id).is_some_and(|agent| agent.estimate != *estimate) {
         draft.record(AgentOversubscribed { id, estimate: estimate.clone() });
@@ -76,12 +75,12 @@ pub(super) fn note_estimate(draft: &mut Draft<'_>, id: AgentId, estimate: &Resou
 }
 
 impl Agent {
-    /// What it has for good: its total without what is revocable.
+    /// Returns the non-revocable part of the total.
     pub fn firm(&self) -> Resources {
         self.total.filtered(|resource| !resource.revocable)
     }
 
-    /// Makes its total, as far as that is revocable, what the estimate and the books say.
+    /// Recomputes the revocable part of the total.
     pub(crate) fn fit_revocable(&mut self) {
         let revocable = self.revocable();
         let mut total = self.firm();
@@ -89,16 +88,16 @@ impl Agent {
         self.total = total;
     }
 
-    /// What is revocable of its total: the estimate, and what is in use or offered beyond that.
+    /// Returns the revocable total: the estimate, plus used or offered resources in excess of it.
     pub(crate) fn revocable(&self) -> Resources {
-        let mut out = self.used.filtered(|resource| resource.revocable);
-        out.add_all(&self.offered.filtered(|resource| resource.revocable));
-        self.estimate.united(&out)
+        let mut allocated = self.used.filtered(|resource| resource.revocable);
+        allocated.add_all(&self.offered.filtered(|resource| resource.revocable));
+        self.estimate.united(&allocated)
     }
 }
 
-impl Fold for AgentOversubscribed {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for AgentOversubscribed {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         let known = state.agents.get(&self.id);
         if known.is_some_and(|agent| !self.estimate.contains(&agent.estimate)) {
             state.rescind_revocable(self.id, effects);
@@ -111,7 +110,7 @@ impl Fold for AgentOversubscribed {
 }
 
 impl State {
-    /// Takes the offers of what is revocable on an agent off the table.
+    /// Rescinds an agent's offers of revocable resources.
     fn rescind_revocable(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
         let Some(agent) = self.agents.get(&agent) else { return };
         let is_revocable = |offer: &&_| {

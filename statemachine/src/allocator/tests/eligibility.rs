@@ -12,19 +12,19 @@ use crate::resources::{Name, Resources, Scalar};
 use crate::testing::{World, command_task, plus, reserved, resources, revocable, shared, volume};
 use crate::{AgentId, Capabilities, Context, FrameworkId};
 
-/// What a framework is offered in one cycle, in all.
+/// Runs a cycle and returns all resources offered to a framework.
 fn offered(world: &mut World, framework: FrameworkId) -> Resources {
     world.allocate();
     let offers = world.offers(framework);
     offers.iter().flat_map(|id| &world.state.offers[id].resources).cloned().collect()
 }
 
-fn check(world: &mut World, framework: FrameworkId, want: &str) {
+fn check(world: &mut World, framework: FrameworkId, expected: &str) {
     let found = offered(world, framework);
-    assert_eq!(found, resources(want), "{found}");
+    assert_eq!(found, resources(expected), "{found}");
 }
 
-/// What a cycle over agent 0 would look at.
+/// Returns the steps of a cycle over agent 0.
 fn steps(world: &World) -> Vec<Step> {
     let context = Context {
         now: world.now,
@@ -52,7 +52,7 @@ fn decline(world: &mut World, framework: FrameworkId, refuse_seconds: Option<f64
     world.must(Decline { framework, offers, refuse_seconds });
 }
 
-fn able(world: &mut World, roles: &[&str], capabilities: &[i32]) -> FrameworkId {
+fn with_capabilities(world: &mut World, roles: &[&str], capabilities: &[i32]) -> FrameworkId {
     let mut subscribe = world.subscription(None, roles);
     let none = Capabilities::default();
     subscribe.description.capabilities =
@@ -61,14 +61,14 @@ fn able(world: &mut World, roles: &[&str], capabilities: &[i32]) -> FrameworkId 
 }
 
 #[test]
-fn all_that_is_free_on_an_agent_is_one_offer() {
+fn an_agents_free_resources_form_one_offer() {
     let mut world = World::new();
     let has = "cpus:4;mem:1024;disk:100;ports:[1-9]";
     world.agent(has);
     let framework = world.framework(&["*"]);
     check(&mut world, framework, has);
     assert_eq!(world.offers(framework).len(), 1);
-    assert!(world.state.book.free.is_empty(), "nothing is left to look at");
+    assert!(world.state.book.free.is_empty(), "no free resources remain");
     let other = world.framework(&["*"]);
     check(&mut world, other, "");
 }
@@ -85,7 +85,7 @@ fn an_agent_named_twice_is_offered_once() {
 }
 
 #[test]
-fn too_little_is_not_offered() {
+fn resources_below_the_minimum_are_not_offered() {
     for (has, offers) in [
         ("cpus:0.009;mem:31.999;disk:9999", 0),
         ("cpus:0.01", 1),
@@ -96,12 +96,12 @@ fn too_little_is_not_offered() {
         world.agent(has);
         let framework = world.framework(&["*"]);
         world.allocate();
-        assert_eq!(world.offers(framework).len(), offers, "semantics 178: {has}");
+        assert_eq!(world.offers(framework).len(), offers, "{has}");
     }
 }
 
 #[test]
-fn a_refusal_counts_until_it_ends_or_there_is_more() {
+fn a_filter_applies_until_it_expires_or_more_is_free() {
     let mut world = World::new();
     let agent = world.agent("cpus:4;mem:1024");
     let framework = world.framework(&["*"]);
@@ -109,19 +109,19 @@ fn a_refusal_counts_until_it_ends_or_there_is_more() {
     check(&mut world, framework, "cpus:3;mem:1000");
     decline(&mut world, framework, None);
     world.pass_ms(4_999);
-    check(&mut world, framework, ""); // semantics 104
+    check(&mut world, framework, "");
     assert_eq!(passed_over(&world), [(framework, Obstacle::Filter)]);
     world.pass_ms(1);
     check(&mut world, framework, "cpus:3;mem:1000");
     decline(&mut world, framework, Some(3600.0));
     check(&mut world, framework, "");
-    world.update(framework, "t", crate::TaskState::Finished, 1).expect("taken");
-    check(&mut world, framework, "cpus:4;mem:1024"); // semantics 107
+    world.update(framework, "t", crate::TaskState::Finished, 1).expect("accepted");
+    check(&mut world, framework, "cpus:4;mem:1024");
     assert_eq!(world.state.offers.values().next().expect("an offer").agent, agent);
 }
 
 #[test]
-fn what_one_refuses_others_are_offered() {
+fn filters_apply_per_framework_and_role() {
     let mut world = World::new();
     world.agent("cpus:4;mem:1024");
     let first = world.framework(&["a", "b"]);
@@ -130,7 +130,7 @@ fn what_one_refuses_others_are_offered() {
     decline(&mut world, first, Some(60.0));
     world.allocate();
     let again = world.state.offers.values().next().expect("an offer");
-    assert_ne!(again.role, role, "semantics 108: filters are per role");
+    assert_ne!(again.role, role, "filters are per role");
     decline(&mut world, first, Some(60.0));
     check(&mut world, first, "");
     let second = world.framework(&["a"]);
@@ -138,16 +138,16 @@ fn what_one_refuses_others_are_offered() {
 }
 
 #[test]
-fn revive_forgets_refusals_and_suppress_does_not() {
+fn revive_clears_filters_and_suppress_does_not() {
     let mut world = World::new();
     world.agent("cpus:4;mem:1024");
     let framework = world.framework(&["*"]);
     world.allocate();
     decline(&mut world, framework, Some(60.0));
     world.must(Suppress { framework, roles: Vec::new() });
-    assert_eq!(world.state.book.filters.len(), 1, "semantics 110");
+    assert_eq!(world.state.book.filters.len(), 1);
     world.must(Revive { framework, roles: Vec::new() });
-    assert!(world.state.book.filters.is_empty(), "semantics 109");
+    assert!(world.state.book.filters.is_empty());
     check(&mut world, framework, "cpus:4;mem:1024");
     decline(&mut world, framework, None);
     world.must(Suppress { framework, roles: Vec::new() });
@@ -156,7 +156,7 @@ fn revive_forgets_refusals_and_suppress_does_not() {
 }
 
 #[test]
-fn refusals_do_not_outlive_their_time_agent_or_framework() {
+fn filters_are_removed_on_expiry_and_with_their_agent_or_framework() {
     let mut world = World::new();
     let agent = world.agent("cpus:4;mem:1024");
     let framework = world.framework(&["*"]);
@@ -167,12 +167,12 @@ fn refusals_do_not_outlive_their_time_agent_or_framework() {
     };
     refuse(&mut world, framework, 2.0);
     world.pass_ms(2_000);
-    refuse(&mut world, framework, 2.0); // the old one is gone, with no tick of its own
+    refuse(&mut world, framework, 2.0); // The expired filter is dropped without a tick.
     world.pass_ms(2_000);
     refuse(&mut world, framework, 1e9);
     let session = world.state.frameworks[&framework].session().expect("connected");
     world.must(crate::framework::Disconnect { framework, session });
-    assert!(world.state.book.filters.is_empty(), "semantics 113");
+    assert!(world.state.book.filters.is_empty());
     let other = world.framework(&["*"]);
     refuse(&mut world, other, 1e9);
     let session = world.state.agents[&agent].session().expect("connected");
@@ -181,7 +181,7 @@ fn refusals_do_not_outlive_their_time_agent_or_framework() {
 }
 
 #[test]
-fn only_what_can_be_reached_is_offered() {
+fn a_disconnected_agent_is_not_offered() {
     let mut world = World::new();
     let agent = world.agent("cpus:4;mem:1024");
     let framework = world.framework(&["*"]);
@@ -195,11 +195,11 @@ fn only_what_can_be_reached_is_offered() {
 }
 
 #[test]
-fn reservations_are_for_their_role_and_those_below() {
+fn reservations_are_offered_to_their_role_and_its_descendants() {
     let mut world = World::new();
     world.agent("cpus:1;mem:64;cpus(eng):2;mem(eng):64;cpus(eng/web):4;cpus(db):8");
     let web = world.framework(&["eng/web"]);
-    check(&mut world, web, "cpus:1;mem:64;cpus(eng):2;mem(eng):64;cpus(eng/web):4"); // semantics 175
+    check(&mut world, web, "cpus:1;mem:64;cpus(eng):2;mem(eng):64;cpus(eng/web):4");
     decline(&mut world, web, Some(0.0));
     world.must(Suppress { framework: web, roles: Vec::new() });
     let eng = world.framework(&["eng"]);
@@ -211,7 +211,7 @@ fn reservations_are_for_their_role_and_those_below() {
 }
 
 #[test]
-fn reserved_resources_go_out_when_nothing_else_is_left() {
+fn reserved_resources_are_offered_without_unreserved_ones() {
     let mut world = World::new();
     world.agent("cpus:1;mem:64;disk:10;cpus(eng):2;mem(eng):64");
     let star = world.framework(&["*"]);
@@ -221,51 +221,52 @@ fn reserved_resources_go_out_when_nothing_else_is_left() {
 }
 
 #[test]
-fn agents_with_gpus_are_for_those_who_ask() {
+fn agents_with_gpus_require_the_gpu_capability() {
     let mut world = World::new();
     world.agent("cpus:4;mem:1024;gpus:2");
-    let plain = able(&mut world, &["*"], &[]);
+    let plain = with_capabilities(&mut world, &["*"], &[]);
     check(&mut world, plain, "");
-    assert_eq!(passed_over(&world), [(plain, Obstacle::Gpus)]); // semantics 176
-    let able = able(&mut world, &["*"], &[capability::GPU_RESOURCES]);
-    check(&mut world, able, "cpus:4;mem:1024;gpus:2");
+    assert_eq!(passed_over(&world), [(plain, Obstacle::Gpus)]);
+    let with_capabilities = with_capabilities(&mut world, &["*"], &[capability::GPU_RESOURCES]);
+    check(&mut world, with_capabilities, "cpus:4;mem:1024;gpus:2");
 }
 
 #[test]
-fn revocable_resources_are_for_those_who_ask() {
+fn revocable_resources_require_the_capability() {
     let mut world = World::new();
-    let lent = revocable(&resources("cpus:2"));
+    let oversubscribed = revocable(&resources("cpus:2"));
     let mut hello = world.hello(None, "cpus:1;mem:64");
-    hello.estimate = lent.clone();
+    hello.estimate = oversubscribed.clone();
     world.must(hello);
-    let plain = able(&mut world, &["*"], &[]);
+    let plain = with_capabilities(&mut world, &["*"], &[]);
     check(&mut world, plain, "cpus:1;mem:64");
     assert_eq!(passed_over(&world), [(plain, Obstacle::TooLittle)]);
-    let able = able(&mut world, &["*"], &[capability::REVOCABLE_RESOURCES]);
-    assert_eq!(offered(&mut world, able), lent, "semantics 176");
+    let with_capabilities =
+        with_capabilities(&mut world, &["*"], &[capability::REVOCABLE_RESOURCES]);
+    assert_eq!(offered(&mut world, with_capabilities), oversubscribed);
 }
 
 #[test]
-fn refined_reservations_are_for_those_who_understand() {
+fn refined_reservations_require_the_capability() {
     let mut world = World::new();
     world.agent("cpus:1;mem:64;cpus(eng):2");
     let refined = reserved(&resources("cpus(eng):2"), "eng/web");
     let full = world.framework(&["eng/web"]);
     world.operate(full, vec![Operation::reserve(Ok(refined.clone()))]);
     world.must(Suppress { framework: full, roles: Vec::new() });
-    let plain = able(&mut world, &["eng/web"], &[]);
-    check(&mut world, plain, "cpus:1;mem:64"); // semantics 131, 176
+    let plain = with_capabilities(&mut world, &["eng/web"], &[]);
+    check(&mut world, plain, "cpus:1;mem:64");
     world.must(Revive { framework: full, roles: Vec::new() });
     assert_eq!(offered(&mut world, full), refined);
 }
 
 #[test]
-fn shared_volumes_are_offered_while_in_use_to_those_who_understand() {
+fn shared_volumes_in_use_are_offered_to_capable_frameworks() {
     let mut world = World::new();
     let agent = world.agent("cpus:4;mem:1024;disk:64");
     let volume = shared(&volume("v", "a", 64));
     let abilities = [capability::SHARED_RESOURCES];
-    let first = able(&mut world, &["a"], &abilities);
+    let first = with_capabilities(&mut world, &["a"], &abilities);
     let mut task = command_task("t", agent, "cpus:1;mem:64");
     task.resources.add_all(&volume);
     let operations = vec![
@@ -275,10 +276,10 @@ fn shared_volumes_are_offered_while_in_use_to_those_who_understand() {
     ];
     world.operate(first, operations);
     world.must(Suppress { framework: first, roles: Vec::new() });
-    let plain = able(&mut world, &["a"], &[]);
-    check(&mut world, plain, "cpus:3;mem:960"); // semantics 176
+    let plain = with_capabilities(&mut world, &["a"], &[]);
+    check(&mut world, plain, "cpus:3;mem:960");
     decline(&mut world, plain, Some(60.0));
-    let second = able(&mut world, &["a"], &abilities);
+    let second = with_capabilities(&mut world, &["a"], &abilities);
     assert_eq!(offered(&mut world, second), plus(&resources("cpus:3;mem:960"), &volume));
 }
 
@@ -287,7 +288,7 @@ fn a_shared_volume_counts_once_in_a_share() {
     let mut world = World::new();
     let agent = world.agent("cpus:4;mem:1024;disk:100");
     let volume = shared(&volume("v", "a", 60));
-    let framework = able(&mut world, &["a"], &[capability::SHARED_RESOURCES]);
+    let framework = with_capabilities(&mut world, &["a"], &[capability::SHARED_RESOURCES]);
     let tasks = ["t", "u"].map(|id| {
         let mut task = command_task(id, agent, "cpus:1;mem:64");
         task.resources.add_all(&volume);
@@ -299,15 +300,14 @@ fn a_shared_volume_counts_once_in_a_share() {
         Operation::Launch(tasks.to_vec()),
     ];
     world.operate(framework, operations);
-    assert_eq!(world.state.tasks.len(), 2, "semantics 101");
+    assert_eq!(world.state.tasks.len(), 2);
     let held = &world.state.book.held.of(&(framework, "a".into())).expect("something").quantities;
     let share = held.share_of(&world.state.book.total);
-    assert!((share - 0.6).abs() < 1e-9, "semantics 174: {share}");
+    assert!((share - 0.6).abs() < 1e-9, "{share}");
 }
 
-/// semantics 72
 #[test]
-fn constraints_say_which_agents_are_offered() {
+fn offer_constraints_select_agents() {
     let mut world = World::new();
     for (host, rack) in [("node-1", "a"), ("node-2", "b")] {
         let mut hello = world.hello(None, "cpus:1;mem:64");
@@ -330,23 +330,22 @@ fn constraints_say_which_agents_are_offered() {
     let [offer] = world.offers(framework)[..] else { panic!("one offer") };
     assert_eq!(world.state.offers[&offer].agent, AgentId(1));
     assert_eq!(passed_over(&world), [(framework, Obstacle::Constraints); 2]);
-    // another change of what it wants, and role b takes any agent
+    // After this update, role b accepts any agent.
     let description = Description::clone(&world.state.frameworks[&framework].description);
     let (suppressed, constraints) = (Vec::new(), of_a);
     world.must(Update { framework, description, suppressed, constraints });
     world.lead(2);
     let again = world.subscription(Some("c-0000"), &["a", "b"]);
     world.allocate();
-    assert_eq!(world.offers(framework).len(), 1, "it is not back yet");
+    assert_eq!(world.offers(framework).len(), 1, "the framework has not resubscribed yet");
     world.subscribe(again);
     world.allocate();
-    assert_eq!(world.offers(framework).len(), 2, "semantics 62: none are asked for any more");
+    assert_eq!(world.offers(framework).len(), 2, "resubscription clears the constraints");
 }
 
-/// semantics 178
 #[test]
-fn minimums_say_what_is_worth_an_offer() {
-    let least = |text: &str| -> Vec<Amounts> {
+fn minimum_allocatable_resources_are_enforced() {
+    let parse_minimums = |text: &str| -> Vec<Amounts> {
         let texts = text.split('|').filter(|text| !text.is_empty());
         let amounts = |text: &str| {
             let parts = resources(text);
@@ -354,7 +353,7 @@ fn minimums_say_what_is_worth_an_offer() {
         };
         texts.map(amounts).collect()
     };
-    for (everybodys, own, offered) in [
+    for (defaults, own, offered) in [
         ("cpus:2|mem:100", None, false),
         ("cpus:2|mem:64", None, true),
         ("cpus:1;mem:100", None, false),
@@ -371,21 +370,20 @@ fn minimums_say_what_is_worth_an_offer() {
         ("", Some("cpus:1;ports:11"), false),
     ] {
         let mut world = World::new();
-        world.settings.offer_minimums = least(everybodys);
+        world.settings.offer_minimums = parse_minimums(defaults);
         world.agent("cpus:1;mem:64;ports:[1-10];names:{a,b}");
         let mut subscribe = world.subscription(None, &["a"]);
         let minimums = &mut subscribe.description.minimums;
-        minimums.extend(own.map(|own| ("a".into(), least(own))));
+        minimums.extend(own.map(|own| ("a".into(), parse_minimums(own))));
         let framework = world.subscribe(subscribe);
         world.allocate();
         let found = !world.offers(framework).is_empty();
-        assert_eq!(found, offered, "{everybodys} for all, {own:?} for the role");
+        assert_eq!(found, offered, "{defaults} for all, {own:?} for the role");
     }
 }
 
-/// semantics 176
 #[test]
-fn remote_agents_are_for_those_who_know_of_regions() {
+fn remote_agents_require_region_awareness() {
     let mut world = World::new();
     world.settings.region = Some("eu".into());
     for region in ["eu", "us"] {
@@ -405,9 +403,8 @@ fn remote_agents_are_for_those_who_know_of_regions() {
     assert_eq!(world.offers(aware).len(), 1);
 }
 
-/// semantics 174, 176
 #[test]
-fn operators_say_what_counts_and_whether_gpus_are_kept() {
+fn flags_control_gpu_filtering_and_fair_sharing_exclusions() {
     let mut world = World::new();
     world.settings.filter_gpu_resources = false;
     world.agent("cpus:8;mem:6400;gpus:1");
@@ -417,7 +414,7 @@ fn operators_say_what_counts_and_whether_gpus_are_kept() {
         world.settings.unshared = unshared;
         let tree = crate::allocator::tree::Tree::new(&world.state, &world.settings, 0);
         let role = tree
-            .children(crate::allocator::tree::ROOT, crate::allocator::line::Lookout::ALL)
+            .children(crate::allocator::tree::ROOT, crate::allocator::siblings::PartitionMask::ALL)
             .next()
             .expect("a role");
         assert!((tree.share(role) - expected).abs() < 1e-9, "{}", tree.share(role));

@@ -7,22 +7,22 @@ use crate::resources::Resources;
 use crate::testing::{World, command_task, resources};
 use crate::{FrameworkId, OfferId, Role};
 
-/// Frameworks that launch task after task of one size each, for as long as they fit. One without a
-/// size refuses all that it is offered, for no longer than it takes to say so.
-struct Race {
+/// Frameworks that each launch tasks of a fixed size until none fits. A framework with an empty demand declines every
+/// offer without a filter.
+struct Contest {
     world: World,
     demands: BTreeMap<FrameworkId, Resources>,
     launched: BTreeMap<FrameworkId, u32>,
 }
 
-impl Race {
-    /// On one agent; each framework has a role and a demand.
-    fn new(agent: &str, racers: &[(&str, &str)]) -> Self {
+impl Contest {
+    /// Creates one agent, and a framework for each role and demand.
+    fn new(agent: &str, frameworks: &[(&str, &str)]) -> Self {
         let mut world = World::new();
         world.agent(agent);
-        let demands = racers.iter().map(|(role, demand)| (world.framework(&[*role]), *demand));
+        let demands = frameworks.iter().map(|(role, ensure)| (world.framework(&[*role]), *ensure));
         let demands: Vec<_> = demands.collect();
-        let demands = demands.into_iter().map(|(id, demand)| (id, resources(demand))).collect();
+        let demands = demands.into_iter().map(|(id, ensure)| (id, resources(ensure))).collect();
         Self { world, demands, launched: BTreeMap::new() }
     }
 
@@ -31,7 +31,7 @@ impl Race {
         self.world.replica.weights.insert(role.into(), thousandths);
     }
 
-    /// Until nobody has use for an offer; says how many tasks each has launched.
+    /// Runs until no framework can use an offer, and returns the number of tasks that each launched.
     fn run(mut self) -> Vec<u32> {
         let mut idle = 0;
         while idle < self.demands.len() {
@@ -39,7 +39,7 @@ impl Race {
             let offers: Vec<_> = self.world.state.offers.values().cloned().collect();
             let before = self.world.state.tasks.len();
             for offer in offers {
-                self.turn(offer.framework, offer.id);
+                self.respond(offer.framework, offer.id);
             }
             idle = if self.world.state.tasks.len() > before { 0 } else { idle + 1 };
         }
@@ -47,32 +47,31 @@ impl Race {
         launched.map(Option::unwrap_or_default).collect()
     }
 
-    fn turn(&mut self, framework: FrameworkId, id: OfferId) {
+    fn respond(&mut self, framework: FrameworkId, id: OfferId) {
         let offer = self.world.state.offers[&id].clone();
-        let demand = &self.demands[&framework];
-        if demand.is_empty() || !offer.resources.contains(demand) {
-            let refuse_seconds = Some(if demand.is_empty() { 0.0 } else { 3600.0 });
+        let ensure = &self.demands[&framework];
+        if ensure.is_empty() || !offer.resources.contains(ensure) {
+            let refuse_seconds = Some(if ensure.is_empty() { 0.0 } else { 3600.0 });
             self.world.must(Decline { framework, offers: vec![id], refuse_seconds });
             return;
         }
         let launched = self.launched.entry(framework).or_default();
         *launched += 1;
         let mut task = command_task(&format!("t{launched}"), offer.agent, "");
-        task.resources = demand.clone();
+        task.resources = ensure.clone();
         self.world.accept(framework, &[id], vec![Operation::Launch(vec![task])]);
     }
 }
 
-fn check(agent: &str, racers: &[(&str, &str)], want: &[u32]) {
-    assert_eq!(Race::new(agent, racers).run(), want, "{racers:?} on {agent}");
+fn check(agent: &str, frameworks: &[(&str, &str)], expected: &[u32]) {
+    assert_eq!(Contest::new(agent, frameworks).run(), expected, "{frameworks:?} on {agent}");
 }
 
-/// semantics 173
 #[test]
 fn the_example_of_the_drf_paper() {
     // A is bound by memory, B by CPUs; both end with two thirds (Ghodsi et al. 2011, section 4.1)
     check("cpus:9;mem:18000", &[("a", "cpus:1;mem:4000"), ("b", "cpus:3;mem:1000")], &[3, 2]);
-    // the same within one role
+    // The same holds within one role.
     check("cpus:9;mem:18000", &[("a", "cpus:1;mem:4000"), ("a", "cpus:3;mem:1000")], &[3, 2]);
 }
 
@@ -80,70 +79,70 @@ fn the_example_of_the_drf_paper() {
 fn equal_demands_get_equal_shares() {
     let one = "cpus:1;mem:100";
     check("cpus:12;mem:12000", &[("a", one), ("b", one), ("c", one)], &[4, 4, 4]);
-    // roles share, not frameworks
+    // Resources are divided among roles first, not among frameworks.
     check("cpus:12;mem:12000", &[("a", one), ("a", one), ("b", one)], &[3, 3, 6]);
 }
 
 #[test]
-fn what_one_cannot_use_goes_to_the_others() {
+fn unusable_resources_go_to_other_frameworks() {
     let (small, large) = ("cpus:1;mem:100", "cpus:7;mem:100");
     check("cpus:12;mem:12000", &[("a", small), ("b", large)], &[5, 1]);
 }
 
-/// decision 0021
+/// Exercises the offer rotation (decision 0021).
 #[test]
-fn those_who_refuse_everything_change_nothing() {
+fn frameworks_that_decline_everything_do_not_affect_shares() {
     let (a, b) = ("cpus:1;mem:4000", "cpus:3;mem:1000");
     check("cpus:9;mem:18000", &[("x", ""), ("a", a), ("b", b), ("y", "")], &[0, 3, 2, 0]);
     check("cpus:9;mem:18000", &[("a", ""), ("a", a), ("a", ""), ("a", b)], &[0, 3, 0, 2]);
     check("cpus:9;mem:18000", &[("a/x", ""), ("a/y", a), ("a", ""), ("b", b)], &[0, 3, 0, 2]);
 }
 
-/// semantics 173
 #[test]
-fn sub_roles_share_what_their_parent_has() {
+fn sub_roles_divide_their_parents_share() {
     let one = "cpus:1;mem:100";
-    let racers = [("eng/a", one), ("eng/b", one), ("ops", one)];
-    check("cpus:12;mem:12000", &racers, &[3, 3, 6]);
-    // frameworks of a role itself count as one more sub-role
-    let racers = [("eng", one), ("eng/a", one), ("eng/b", one), ("ops", one)];
-    check("cpus:12;mem:12000", &racers, &[2, 2, 2, 6]);
+    let frameworks = [("eng/a", one), ("eng/b", one), ("ops", one)];
+    check("cpus:12;mem:12000", &frameworks, &[3, 3, 6]);
+    // A role's own frameworks compete as one more sub-role.
+    let frameworks = [("eng", one), ("eng/a", one), ("eng/b", one), ("ops", one)];
+    check("cpus:12;mem:12000", &frameworks, &[2, 2, 2, 6]);
 }
 
-/// semantics 173
 #[test]
 fn weights_multiply_shares_at_their_level() {
     let one = "cpus:1;mem:100";
-    let mut race = Race::new("cpus:12;mem:12000", &[("a", one), ("b", one)]);
-    race.weigh("a", 2000);
-    assert_eq!(race.run(), [8, 4]);
-    let mut race = Race::new("cpus:12;mem:12000", &[("eng/a", one), ("eng/b", one), ("ops", one)]);
-    race.weigh("eng/a", 2000); // bears on eng/b alone
-    assert_eq!(race.run(), [4, 2, 6]);
-    let mut race = Race::new("cpus:12;mem:12000", &[("eng/a", one), ("ops", one)]);
-    race.weigh("eng", 500);
-    assert_eq!(race.run(), [4, 8]);
+    let mut contest = Contest::new("cpus:12;mem:12000", &[("a", one), ("b", one)]);
+    contest.weigh("a", 2000);
+    assert_eq!(contest.run(), [8, 4]);
+    let mut contest =
+        Contest::new("cpus:12;mem:12000", &[("eng/a", one), ("eng/b", one), ("ops", one)]);
+    contest.weigh("eng/a", 2000); // Affects only its sibling eng/b.
+    assert_eq!(contest.run(), [4, 2, 6]);
+    let mut contest = Contest::new("cpus:12;mem:12000", &[("eng/a", one), ("ops", one)]);
+    contest.weigh("eng", 500);
+    assert_eq!(contest.run(), [4, 8]);
 }
 
 #[test]
-fn what_the_inactive_hold_counts_in_their_roles_share() {
+fn allocations_of_suppressed_frameworks_count_toward_the_role_share() {
     let one = "cpus:1;mem:100";
-    let mut race = Race::new("cpus:12;mem:12000", &[("eng/a", one), ("eng/b", one), ("ops", one)]);
-    let away = *race.demands.keys().next().expect("one");
+    let mut contest =
+        Contest::new("cpus:12;mem:12000", &[("eng/a", one), ("eng/b", one), ("ops", one)]);
+    let suppressed = *contest.demands.keys().next().expect("one");
     let task = command_task("t", crate::AgentId(0), "cpus:4;mem:100");
-    race.world.must(crate::framework::Suppress { framework: FrameworkId(1), roles: Vec::new() });
-    race.world.must(crate::framework::Suppress { framework: FrameworkId(2), roles: Vec::new() });
-    race.world.operate(away, vec![Operation::Launch(vec![task])]);
-    race.world.must(crate::framework::Suppress { framework: away, roles: Vec::new() });
+    contest.world.must(crate::framework::Suppress { framework: FrameworkId(1), roles: Vec::new() });
+    contest.world.must(crate::framework::Suppress { framework: FrameworkId(2), roles: Vec::new() });
+    contest.world.operate(suppressed, vec![Operation::Launch(vec![task])]);
+    contest.world.must(crate::framework::Suppress { framework: suppressed, roles: Vec::new() });
     for framework in [FrameworkId(1), FrameworkId(2)] {
-        race.world.must(crate::framework::Revive { framework, roles: Vec::new() });
+        contest.world.must(crate::framework::Revive { framework, roles: Vec::new() });
     }
-    // of the 8 left, 6 to ops and 2 to eng, which then both have 6
-    assert_eq!(race.run(), [0, 2, 6]);
+    // Of the remaining 8 CPUs, ops gets 6 and eng gets 2, so both have 6.
+    assert_eq!(contest.run(), [0, 2, 6]);
 }
 
 #[test]
-fn of_equals_the_one_with_fewer_offers_comes_first() {
+fn the_offer_count_breaks_ties_between_equal_shares() {
     let mut world = World::new();
     world.agent("cpus:1;mem:100");
     let frameworks: Vec<_> = (0..4).map(|_| world.framework(&["a"])).collect();
@@ -155,7 +154,7 @@ fn of_equals_the_one_with_fewer_offers_comes_first() {
         let (framework, offers) = (offer.framework, vec![offer.id]);
         world.must(Decline { framework, offers, refuse_seconds: Some(0.0) });
     }
-    assert_eq!(order, [&frameworks[..], &frameworks[..]].concat(), "semantics 173");
+    assert_eq!(order, [&frameworks[..], &frameworks[..]].concat());
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use crate::allocator::filters::blocks;
-use crate::allocator::turns::{ASKED_MAX, About, ClientKey, subjects};
+use crate::allocator::rotation::{ASKED_MAX, ClientKey, ResourceClass, resource_classes};
 use crate::allocator::{Question, Step, Verdict, allocate, explain};
 use crate::offer::{Decline, Operation};
 use crate::quota::Amounts;
@@ -15,7 +15,7 @@ use crate::{AgentId, Context, FrameworkId};
 
 const ROLES: [&str; 5] = ["*", "a", "a/b", "a/c", "d"];
 
-/// Agents with cpus 1 to 8 and some reservation; frameworks with one or two roles.
+/// Generates agents with 1 to 8 CPUs and an optional reservation, and frameworks with one or two roles.
 fn any_world() -> impl Strategy<Value = World> {
     let agents = prop::collection::vec((1u8..9, 0usize..5), 1..6);
     let frameworks = prop::collection::vec((0usize..5, 0usize..5), 1..6);
@@ -36,10 +36,10 @@ fn any_world() -> impl Strategy<Value = World> {
     })
 }
 
-/// What frameworks do with offers: launch a task, then refuse the rest for some seconds.
-fn answer(world: &mut World, answers: &[(bool, u8)]) {
+/// Responds to each offer by launching a task or by declining it for some seconds.
+fn respond(world: &mut World, responses: &[(bool, u8)]) {
     let offers: Vec<_> = world.state.offers.values().cloned().collect();
-    for (offer, (launches, seconds)) in offers.into_iter().zip(answers.iter().cycle()) {
+    for (offer, (launches, seconds)) in offers.into_iter().zip(responses.iter().cycle()) {
         if *launches {
             let task = command_task(&offer.id.to_string(), offer.agent, "cpus:0.5;mem:32");
             let operations = vec![Operation::Launch(vec![task])];
@@ -57,30 +57,30 @@ fn context(world: &World, seed: u64) -> Context {
     Context { now: world.now, seed, principal: None, settings }
 }
 
-/// However often all offers are refused, somebody else's turn comes.
-fn everybody_is_offered_something(world: &mut World) {
+/// Checks that every framework gets an offer even if all offers are declined.
+fn check_no_starvation(world: &mut World) {
     let mut offered: BTreeSet<FrameworkId> = BTreeSet::new();
-    // each cycle at least one offer goes to the client that has had fewest
+    // In each cycle, at least one offer goes to the client with the fewest offers.
     let clients: usize = world.state.frameworks.values().map(|it| it.description.roles.len()).sum();
     for _ in 0..clients * ROLES.len() {
         world.allocate();
         offered.extend(world.state.offers.values().map(|offer| offer.framework));
-        answer(world, &[(false, 0)]);
+        respond(world, &[(false, 0)]);
     }
     assert_eq!(offered.len(), world.state.frameworks.len(), "{offered:?}");
 }
 
-/// How often an agent was offered while somebody who could have had it was not asked: about all that
-/// is free, or about what is reserved for a role.
+/// For each agent and rotation, the number of consecutive offers that went to other clients while a client was
+/// eligible.
 #[derive(Default)]
-struct Waits(BTreeMap<(Matter, ClientKey), usize>);
+struct Waits(BTreeMap<(RotationKey, ClientKey), usize>);
 
-type Matter = (AgentId, About);
+type RotationKey = (AgentId, ResourceClass);
 
 impl Waits {
-    /// One cycle, in which everybody must be within its bound.
+    /// Runs one cycle and checks that no client has waited beyond its bound.
     fn cycle(&mut self, world: &mut World) {
-        let refused = world.state.book.filters.clone();
+        let rejected = world.state.book.filters.clone();
         let before: BTreeSet<_> = world.state.offers.keys().copied().collect();
         world.allocate();
         let mut clients: Vec<ClientKey> = Vec::new();
@@ -88,71 +88,73 @@ impl Waits {
             let roles = framework.description.roles.iter();
             clients.extend(roles.map(|role| (framework.id, role.clone())));
         }
-        let mut asked: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        let mut offered_to: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for offer in world.state.offers.values().filter(|it| !before.contains(&it.id)) {
-            for about in subjects(&offer.resources) {
+            for class in resource_classes(&offer.resources) {
                 let client = (offer.framework, offer.role.clone());
-                asked.entry((offer.agent, about)).or_default().insert(client);
+                offered_to.entry((offer.agent, class)).or_default().insert(client);
             }
         }
-        for ((agent, about), asked) in asked {
-            let refused = refused.of(agent);
+        for ((agent, class), offered_to) in offered_to {
+            let rejected = rejected.of(agent);
             for client in &clients {
-                let could = match &about {
-                    About::Reserved(role) => client.1.is_within(role),
-                    About::Free | About::Revocable => true,
+                let is_eligible = match &class {
+                    ResourceClass::Reserved(role) => client.1.is_within(role),
+                    ResourceClass::Free | ResourceClass::Revocable => true,
                 };
-                let is_free = refused.is_none_or(|refused| refused.of(client).is_none());
-                let waits = self.0.entry(((agent, about.clone()), client.clone())).or_default();
-                let waits_on = could && is_free && !asked.contains(client);
+                let is_free = rejected.is_none_or(|rejected| rejected.of(client).is_none());
+                let waits = self.0.entry(((agent, class.clone()), client.clone())).or_default();
+                let waits_on = is_eligible && is_free && !offered_to.contains(client);
                 *waits = if waits_on { *waits + 1 } else { 0 };
-                assert!(*waits <= 2 * clients.len(), "{client:?} waits for {agent}, {about:?}");
+                assert!(*waits <= 2 * clients.len(), "{client:?} waits for {agent}, {class:?}");
             }
         }
     }
 
-    /// What frameworks do with offers; who takes some of an agent begins a new round of it.
-    fn answer(&mut self, world: &mut World, answers: &[(bool, u8)]) {
+    /// Responds to the offers. A launch on an agent restarts its rotation.
+    fn respond(&mut self, world: &mut World, responses: &[(bool, u8)]) {
         let used = |world: &World| -> BTreeMap<AgentId, Resources> {
             world.state.agents.iter().map(|(id, agent)| (*id, agent.used.clone())).collect()
         };
         let before = used(world);
-        answer(world, answers);
+        respond(world, responses);
         let after = used(world);
         self.0.retain(|((agent, _), _), _| before[agent] == after[agent]);
     }
 }
 
-/// With more frameworks than are remembered, the last of them is asked all the same.
+/// Uses more frameworks than a rotation records individually.
 #[test]
-fn many_who_refuse_are_asked_one_after_another() {
+fn the_rotation_reaches_every_declining_framework() {
     let mut world = World::new();
     let agent = world.agent("cpus:8;mem:4096");
-    let rich = world.framework(&["a"]);
-    world.launch(rich, "t", "cpus:4;mem:64");
+    let largest = world.framework(&["a"]);
+    world.launch(largest, "t", "cpus:4;mem:64");
     let count = ASKED_MAX + 10;
     (0..count).for_each(|_| {
         world.framework(&["b"]);
     });
     for number in 0..3 {
-        let mut asked = 0;
-        while world.offers(rich).is_empty() {
-            asked += 1;
-            assert!(asked <= ASKED_MAX + count, "the last is never asked");
-            answer(&mut world, &[(false, 0)]);
+        let mut offered_to = 0;
+        while world.offers(largest).is_empty() {
+            offered_to += 1;
+            assert!(
+                offered_to <= ASKED_MAX + count,
+                "the last framework is never offered the agent"
+            );
+            respond(&mut world, &[(false, 0)]);
             world.allocate();
         }
-        assert!(asked > ASKED_MAX, "shares come first");
-        let offer = world.offers(rich)[0];
+        assert!(offered_to > ASKED_MAX, "shares come first");
+        let offer = world.offers(largest)[0];
         let task = command_task(&format!("t{number}"), agent, "cpus:0.1;mem:1");
-        world.accept(rich, &[offer], vec![Operation::Launch(vec![task])]);
+        world.accept(largest, &[offer], vec![Operation::Launch(vec![task])]);
         world.allocate();
-        assert!(world.offers(rich).is_empty(), "somebody took something: shares decide again");
+        assert!(world.offers(largest).is_empty(), "a launch resets the rotation");
     }
 }
 
-/// The one who comes last in a role was never offered anything while the role got nothing but what
-/// was reserved for it.
+/// Regression test: the last framework of a role starved while the role received only its reserved resources.
 #[test]
 fn offers_of_reservations_count_within_their_role() {
     let mut world = World::new();
@@ -162,36 +164,36 @@ fn offers_of_reservations_count_within_their_role() {
     for roles in [["*", "a/c"].as_slice(), &["*", "d"], &["a", "a/b"], &["a"]] {
         world.framework(roles);
     }
-    everybody_is_offered_something(&mut world);
+    check_no_starvation(&mut world);
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
-    // each step of the world checks that nothing is in two hands
+    // Each step of `World` also checks that no resource is allocated twice.
     #[test]
-    fn refusals_are_respected(
+    fn offer_filters_are_respected(
         mut world in any_world(),
-        answers in prop::collection::vec((any::<bool>(), 0u8..20), 1..8),
+        responses in prop::collection::vec((any::<bool>(), 0u8..20), 1..8),
         rounds in 1usize..8,
     ) {
         for _ in 0..rounds {
-            let refused = world.state.book.filters.clone();
+            let rejected = world.state.book.filters.clone();
             let before: BTreeSet<_> = world.state.offers.keys().copied().collect();
             world.allocate();
             for offer in world.state.offers.values().filter(|it| !before.contains(&it.id)) {
                 let client = (offer.framework, offer.role.clone());
-                let refusals = refused.of(offer.agent).cloned().unwrap_or_default();
-                prop_assert!(!blocks(&refusals, &client, &offer.resources, world.now));
+                let agent_filters = rejected.of(offer.agent).cloned().unwrap_or_default();
+                prop_assert!(!blocks(&agent_filters, &client, &offer.resources, world.now));
             }
-            answer(&mut world, &answers);
+            respond(&mut world, &responses);
             world.pass_ms(3_000);
         }
     }
 
-    /// Decision 0021: whatever others refuse, everybody who could take some of an agent is asked.
+    /// Regardless of what others decline, every eligible client is eventually offered the agent (decision 0021).
     #[test]
-    fn everybody_is_asked_in_turn(
+    fn every_eligible_client_is_offered_in_rotation(
         mut world in any_world(),
         first in prop::collection::vec((any::<bool>(), 0u8..5), 1..8),
         then in prop::collection::vec((Just(false), 0u8..3), 1..8),
@@ -199,20 +201,19 @@ proptest! {
     ) {
         let mut waits = Waits::default();
         waits.cycle(&mut world);
-        waits.answer(&mut world, &first);
+        waits.respond(&mut world, &first);
         for round in 0..rounds {
             waits.cycle(&mut world);
-            waits.answer(&mut world, if round % 20 == 19 { &first } else { &then });
+            waits.respond(&mut world, if round % 20 == 19 { &first } else { &then });
             world.pass_ms(1_000);
         }
     }
 
-    /// gaps 32
     #[test]
-    fn the_seed_alone_decides(mut world in any_world(), seed in any::<u64>(), offered in any::<bool>()) {
+    fn allocation_is_deterministic_for_a_seed(mut world in any_world(), seed in any::<u64>(), offered in any::<bool>()) {
         if offered {
             world.allocate();
-            answer(&mut world, &[(true, 0), (false, 5), (false, 0)]);
+            respond(&mut world, &[(true, 0), (false, 5), (false, 0)]);
         }
         let (mut first, mut second) = (Vec::<Step>::new(), Vec::<Step>::new());
         let offers = allocate(&world.state, &context(&world, seed), None, &mut first);
@@ -221,17 +222,16 @@ proptest! {
         prop_assert_eq!(first, second);
     }
 
-    /// gaps 31
     #[test]
-    fn what_is_explained_is_what_happens(
+    fn explanations_predict_the_next_cycle(
         mut world in any_world(),
-        answers in prop::collection::vec((any::<bool>(), 0u8..20), 1..8),
+        responses in prop::collection::vec((any::<bool>(), 0u8..20), 1..8),
         rounds in 0usize..4,
         seed in any::<u64>(),
     ) {
         for _ in 0..rounds {
             world.allocate();
-            answer(&mut world, &answers);
+            respond(&mut world, &responses);
             world.pass_ms(3_000);
         }
         let context = context(&world, seed);
@@ -239,10 +239,10 @@ proptest! {
         for framework in world.state.frameworks.keys() {
             let question =
                 Question { framework: *framework, role: None, agent: None, needs: Amounts::new() };
-            for answer in explain(&world.state, &context, &question) {
-                for (agent, verdict) in &answer.agents {
+            for respond in explain(&world.state, &context, &question) {
+                for (agent, verdict) in &respond.agents {
                     let is_made = made.iter().any(|offer| {
-                        (offer.framework, &offer.role, offer.agent) == (*framework, &answer.role, *agent)
+                        (offer.framework, &offer.role, offer.agent) == (*framework, &respond.role, *agent)
                     });
                     let is_had = matches!(verdict, Verdict::Offered(_));
                     prop_assert!(is_had || (*verdict == Verdict::Next) == is_made, "{verdict:?}");
@@ -252,21 +252,20 @@ proptest! {
     }
 
     #[test]
-    fn nothing_that_somebody_can_take_stays_behind(mut world in any_world()) {
+    fn one_cycle_offers_all_allocatable_resources(mut world in any_world()) {
         world.allocate();
         let held = world.state.offers.len();
         world.allocate();
         prop_assert_eq!(world.state.offers.len(), held);
-        // every framework takes unreserved resources, and every agent has some
+        // Every framework accepts unreserved resources, and every agent has some.
         for agent in world.state.agents.values() {
             prop_assert!(agent.free().iter().all(|resource| !resource.reservations.is_empty()));
         }
     }
 
-    /// gaps 58
     #[test]
-    fn nobody_starves(mut world in any_world()) {
-        everybody_is_offered_something(&mut world);
+    fn no_framework_starves(mut world in any_world()) {
+        check_no_starvation(&mut world);
     }
 
     #[test]

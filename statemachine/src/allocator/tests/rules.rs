@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::allocator::line::Lookout;
+use crate::allocator::siblings::PartitionMask;
 use crate::allocator::tree::{ROOT, Tree};
 use crate::allocator::{Allocate, allocate};
 use crate::offer::{
@@ -17,10 +17,10 @@ fn context(world: &World, seed: u64) -> Context {
     Context { now: world.now, seed, principal: None, settings }
 }
 
-/// semantics 172, gaps 32: which agent comes when is drawn by a seed that the journal's readers can use
-/// again; each goes whole to whoever is first then.
+/// The agent order comes from a seed that journal readers can reuse. Each agent goes entirely to the first framework at
+/// that point.
 #[test]
-fn agents_come_in_any_order_and_go_to_one_each() {
+fn agents_are_shuffled_and_never_split() {
     let mut world = World::new();
     let agents: BTreeSet<_> = (0..12).map(|_| world.agent("cpus:1;mem:64")).collect();
     let frameworks = [world.framework(&["a"]), world.framework(&["b"])];
@@ -30,24 +30,23 @@ fn agents_come_in_any_order_and_go_to_one_each() {
         let order: Vec<AgentId> = offers.iter().map(|offer| offer.agent).collect();
         assert_eq!(order.iter().copied().collect::<BTreeSet<_>>(), agents);
         assert_eq!(order.len(), agents.len(), "no agent is split");
-        let takers: Vec<_> = offers.iter().map(|offer| offer.framework).collect();
+        let recipients: Vec<_> = offers.iter().map(|offer| offer.framework).collect();
         let in_turn = frameworks.iter().cycle().take(agents.len());
-        assert!(takers.iter().eq(in_turn), "the sorter decides who, not the agents: {takers:?}");
+        assert!(recipients.iter().eq(in_turn), "the sorter picks the recipients: {recipients:?}");
         assert!(offers.iter().all(|offer| offer.resources == resources("cpus:1;mem:64")));
         orders.insert(order);
     }
     assert!(orders.len() > 1, "the order of agents depends on the seed");
 }
 
-/// The share of the only role after something was done with an agent that has 8 CPUs, 4 of them
-/// reserved, and 4 GB.
+/// Checks the only role's share after `act`, on an agent with 8 CPUs (4 reserved) and 4 GB.
 fn check_share(act: impl FnOnce(&mut World, FrameworkId), expected: f64) {
     let mut world = World::new();
     world.agent("cpus:4;mem:4096;ports:[1-10];cpus(a):4");
     let framework = world.framework(&["a"]);
     act(&mut world, framework);
     let tree = Tree::new(&world.state, &world.settings, 0);
-    let role = tree.children(ROOT, Lookout::ALL).next().expect("a role");
+    let role = tree.children(ROOT, PartitionMask::ALL).next().expect("a role");
     let share = tree.share(role);
     assert!((share - expected).abs() < 1e-9, "{share} is not {expected}");
 }
@@ -60,20 +59,18 @@ fn run(text: &'static str) -> impl FnOnce(&mut World, FrameworkId) {
     }
 }
 
-/// semantics 174
 #[test]
-fn a_share_counts_what_is_used_and_what_is_offered() {
+fn a_share_counts_used_and_offered_resources() {
     check_share(|_, _| {}, 0.0);
-    check_share(|world, _| world.allocate(), 1.0); // all of it is on the table
+    check_share(|world, _| world.allocate(), 1.0); // Everything is offered.
     check_share(run("cpus:2;mem:64"), 0.25);
-    check_share(run("cpus:1;mem:2048"), 0.5); // the larger of the two
-    check_share(run("cpus(a):2;mem:64"), 0.25); // reserved or not
-    check_share(run("ports:[1-10]"), 0.0); // no scalar
+    check_share(run("cpus:1;mem:2048"), 0.5); // The larger of the two shares.
+    check_share(run("cpus(a):2;mem:64"), 0.25); // Reserved resources count too.
+    check_share(run("ports:[1-10]"), 0.0); // Ranges do not count.
 }
 
-/// semantics 171: whoever wants agents looked at names them, and others are left alone.
 #[test]
-fn only_the_agents_that_are_named_are_looked_at() {
+fn a_cycle_can_be_limited_to_named_agents() {
     let mut world = World::new();
     let agents = [world.agent("cpus:1;mem:64"), world.agent("cpus:1;mem:64")];
     let framework = world.framework(&["a"]);
@@ -83,10 +80,9 @@ fn only_the_agents_that_are_named_are_looked_at() {
     assert_eq!(offered, [agents[1]]);
 }
 
-/// semantics 172: whoever orders by lot gives to all, by their weights and not by what
-/// they have.
+/// The random sorter allocates in proportion to weights, regardless of current allocations.
 #[test]
-fn chance_decides_where_operators_want_it() {
+fn the_random_sorter_allocates_by_weight() {
     let mut world = World::new();
     world.settings.role_sorter = Sorter::Random;
     world.settings.framework_sorter = Sorter::Random;
@@ -104,10 +100,10 @@ fn chance_decides_where_operators_want_it() {
 }
 
 #[test]
-fn a_cycle_ends_when_the_journal_has_enough() {
+fn a_cycle_ends_at_the_journal_entry_size_limit() {
     let mut world = World::new();
-    let wordy = format!("cpus:1;mem:64;{}:1", "x".repeat(1_250_000));
-    (0..6).for_each(|_| _ = world.agent(&wordy));
+    let oversized = format!("cpus:1;mem:64;{}:1", "x".repeat(1_250_000));
+    (0..6).for_each(|_| _ = world.agent(&oversized));
     let framework = world.framework(&["a"]);
     for (reply, offers) in [(Reply::Unfinished, 5), (Reply::Done, 6)] {
         assert_eq!(world.must(Allocate::default()), reply);
@@ -116,13 +112,14 @@ fn a_cycle_ends_when_the_journal_has_enough() {
     let (offers, before) = (world.offers(framework), world.events.len());
     world.must(Decline { framework, offers, refuse_seconds: None });
     assert!(world.offers(framework).is_empty());
-    let refused = world.events[before..].iter().filter(|it| matches!(it, Event::OffersFiltered(_)));
-    assert_eq!(refused.count(), 4, "the others are given back without a filter");
+    let rejected =
+        world.events[before..].iter().filter(|it| matches!(it, Event::OffersFiltered(_)));
+    assert_eq!(rejected.count(), 4, "the other offers get no filter");
 }
 
-/// Agents that do not match are looked at again in each cycle, in another order: whoever does is found.
+/// Each cycle visits agents in a different order, so a matching agent is eventually found.
 #[test]
-fn a_cycle_ends_when_it_has_matched_enough() {
+fn a_cycle_ends_at_the_pattern_matching_limit() {
     let mut world = World::new();
     (0..30).for_each(|_| _ = world.agent("cpus:1;mem:64"));
     let pattern = |number| {

@@ -7,20 +7,20 @@ use serde::forward_to_deserialize_any;
 
 use super::DecodeError;
 
-/// In a box, so that results fit into registers.
+/// The error is boxed so that results fit into registers.
 type Result<T> = std::result::Result<T, Box<DecodeError>>;
 
-/// What is left to read.
+/// The remaining input.
 pub(super) struct Reader<'de>(pub(super) &'de [u8]);
 
 const NIL: u8 = 0xc0;
-/// How deep values may lie in what is passed over: far deeper than any event, and far from the end of a stack.
+/// The nesting limit for skipped values: far deeper than any event, and far from overflowing the stack.
 const MAX_DEPTH: usize = 100;
 
 impl<'de> Reader<'de> {
     #[inline]
-    fn take<T>(&mut self, parted: Option<(T, &'de [u8])>) -> Result<T> {
-        let Some((taken, rest)) = parted else {
+    fn take<T>(&mut self, split: Option<(T, &'de [u8])>) -> Result<T> {
+        let Some((taken, rest)) = split else {
             return Err(Error::custom("unexpected end of data"));
         };
         self.0 = rest;
@@ -37,7 +37,7 @@ impl<'de> Reader<'de> {
         self.take(self.0.split_at_checked(length))
     }
 
-    /// A number of 1, 2, 4 or 8 bytes: 2 to the power of `width`.
+    /// Reads a big-endian integer of `2^width` bytes.
     #[inline]
     fn number(&mut self, width: u8) -> Result<u64> {
         Ok(match width {
@@ -84,7 +84,7 @@ impl<'de> Reader<'de> {
             [long @ (0xdc | 0xdd)] => self.number(long - 0xdb)?,
             [other] => return unexpected(other),
         };
-        self.parts(length, |parts| visitor.visit_seq(parts))
+        self.elements(length, |elements| visitor.visit_seq(elements))
     }
 
     #[inline]
@@ -94,19 +94,19 @@ impl<'de> Reader<'de> {
             [long @ (0xde | 0xdf)] => self.number(long - 0xdd)?,
             [other] => return unexpected(other),
         };
-        self.parts(length, |parts| visitor.visit_map(parts))
+        self.elements(length, |elements| visitor.visit_map(elements))
     }
 
-    /// Reads what is made of so many parts.
+    /// Reads an array or map of `length` elements.
     #[inline]
-    fn parts<T>(
+    fn elements<T>(
         &mut self,
         length: u64,
-        read: impl FnOnce(&mut Parts<'_, 'de>) -> Result<T>,
+        read: impl FnOnce(&mut Elements<'_, 'de>) -> Result<T>,
     ) -> Result<T> {
-        let mut parts = Parts { reader: self, left: length as usize };
-        let whole = read(&mut parts)?;
-        if parts.left == 0 { Ok(whole) } else { Err(Error::custom("too many elements")) }
+        let mut elements = Elements { reader: self, remaining: length as usize };
+        let value = read(&mut elements)?;
+        if elements.remaining == 0 { Ok(value) } else { Err(Error::custom("too many elements")) }
     }
 }
 
@@ -116,11 +116,11 @@ fn unexpected<T>(marker: u8) -> Result<T> {
 }
 
 impl Error for Box<DecodeError> {
-    fn custom<T: std::fmt::Display>(why: T) -> Self {
-        Self::new(DecodeError::Malformed(why.to_string()))
+    fn custom<T: std::fmt::Display>(message: T) -> Self {
+        Self::new(DecodeError::Malformed(message.to_string()))
     }
 
-    /// Kinds of events are numbers; all other variants have names.
+    /// Event kinds are numbers; all other variants have names.
     fn unknown_variant(variant: &str, _: &'static [&'static str]) -> Self {
         match variant.parse() {
             Ok(kind) => Self::new(DecodeError::UnknownKind(kind)),
@@ -164,7 +164,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         visitor.visit_borrowed_str(self.text()?)
     }
 
-    /// Names are compared with those that are known: they need not be checked for being text.
+    /// Field names are only compared with known names, so UTF-8 validation is unnecessary.
     #[inline]
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         visitor.visit_borrowed_bytes(self.name()?)
@@ -197,7 +197,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         visitor.visit_newtype_struct(self)
     }
 
-    /// A variant is its name, or a map from that to what it has.
+    /// A variant is encoded as its name, or as a map from its name to its content.
     #[inline]
     fn deserialize_enum<V: Visitor<'de>>(
         self,
@@ -207,12 +207,13 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     ) -> Result<V::Value> {
         if let [0x81, rest @ ..] = self.0 {
             self.0 = rest;
-            return self.parts(1, |parts| visitor.visit_enum(MapAccessDeserializer::new(parts)));
+            return self
+                .elements(1, |elements| visitor.visit_enum(MapAccessDeserializer::new(elements)));
         }
         visitor.visit_enum(BorrowedStrDeserializer::new(self.text()?))
     }
 
-    /// What is rare, and what a newer version has added.
+    /// Delegates rare types, and fields added by newer versions, to the general decoder.
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         let mut reader = rmp_serde::Deserializer::new(&mut self.0);
         reader.set_max_depth(MAX_DEPTH);
@@ -226,28 +227,28 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     forward_to_deserialize_any! { bool f32 f64 char unit unit_struct ignored_any }
 }
 
-/// What a list or a map is made of.
-struct Parts<'a, 'de> {
+/// The remaining elements of an array or map.
+struct Elements<'a, 'de> {
     reader: &'a mut Reader<'de>,
-    left: usize,
+    remaining: usize,
 }
 
-impl<'de> SeqAccess<'de> for Parts<'_, 'de> {
+impl<'de> SeqAccess<'de> for Elements<'_, 'de> {
     type Error = Box<DecodeError>;
 
     #[inline]
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>> {
-        let Some(left) = self.left.checked_sub(1) else { return Ok(None) };
-        self.left = left;
+        let Some(remaining) = self.remaining.checked_sub(1) else { return Ok(None) };
+        self.remaining = remaining;
         seed.deserialize(&mut *self.reader).map(Some)
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left)
+        Some(self.remaining)
     }
 }
 
-impl<'de> MapAccess<'de> for Parts<'_, 'de> {
+impl<'de> MapAccess<'de> for Elements<'_, 'de> {
     type Error = Box<DecodeError>;
 
     #[inline]
@@ -261,7 +262,7 @@ impl<'de> MapAccess<'de> for Parts<'_, 'de> {
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left)
+        Some(self.remaining)
     }
 }
 

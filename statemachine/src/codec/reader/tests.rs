@@ -9,14 +9,14 @@ use serde_bytes::ByteBuf;
 
 use super::*;
 
-/// What was written is read, and missed if its end is missing.
+/// Checks that a value round-trips and that truncation is detected.
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
     let bytes = rmp_serde::to_vec_named(value).expect("encoded");
     let mut reader = Reader(&bytes);
     assert_eq!(T::deserialize(&mut reader).expect("decoded"), *value);
     assert!(reader.0.is_empty());
     for length in 0..bytes.len().min(50) {
-        T::deserialize(&mut Reader(&bytes[..length])).expect_err("it is cut short");
+        T::deserialize(&mut Reader(&bytes[..length])).expect_err("the input is truncated");
     }
 }
 
@@ -53,7 +53,7 @@ fn variants_are_read() {
 }
 
 #[test]
-fn what_a_newer_version_adds_is_passed_over() {
+fn unknown_fields_are_skipped() {
     #[derive(Debug, PartialEq, Deserialize)]
     struct Known {
         a: u8,
@@ -68,15 +68,15 @@ fn what_a_newer_version_adds_is_passed_over() {
 }
 
 #[test]
-fn what_is_no_value_is_refused() {
+fn malformed_input_is_rejected() {
     let read = |bytes: &[u8]| Vec::<(u8, String)>::deserialize(&mut Reader(bytes));
     assert_eq!(read(b"\x91\x92\x01\xa1a"), Ok(vec![(1, "a".into())]));
     for bytes in [
         &b"\xc1"[..],
-        b"\xdd\xff\xff\xff\xff",      // more than there is
-        b"\x91\x93\x01\xa1a\x02",     // three where two belong
-        b"\x91\x92\xcd\x01\x00\xa1a", // no u8
-        b"\x91\x92\x01\xa1\xff",      // no text
+        b"\xdd\xff\xff\xff\xff",      // The length exceeds the input.
+        b"\x91\x93\x01\xa1a\x02",     // Three elements instead of two.
+        b"\x91\x92\xcd\x01\x00\xa1a", // Out of range for u8.
+        b"\x91\x92\x01\xa1\xff",      // Invalid UTF-8.
     ] {
         read(bytes).expect_err("malformed");
     }

@@ -7,31 +7,31 @@ use serde::{Deserialize, Serialize};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, FrameworkId, Session};
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// An agent that was told to shut a framework down runs nothing of it any more. It says so once for each time that it is
-/// told: whatever is lost of that, its next Hello makes up for.
+/// An agent's report that a framework that it was told to shut down has no containers left. It is sent once per
+/// shutdown directive; if it is lost, the next registration carries the same information.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Stopped {
-    /// Who says so.
+    /// The reporting agent.
     pub agent: AgentId,
-    /// Over which stream.
+    /// The session that carried the report.
     pub session: Session,
     /// The framework's wire id.
     pub framework: Arc<str>,
 }
 
-/// Nothing of a framework that is over runs on an agent any more: what it had there is free (gaps 51).
+/// A removed framework's containers on an agent stopped, which frees their resources.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameworkStopped {
     /// The framework's number.
     #[serde(rename = "i")]
     pub id: FrameworkId,
-    /// Where.
+    /// The agent.
     #[serde(rename = "a")]
     pub agent: AgentId,
 }
@@ -50,8 +50,8 @@ impl Decide for Stopped {
     }
 }
 
-impl Fold for FrameworkStopped {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for FrameworkStopped {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         state.settle(self.agent, self.id);
     }
 }

@@ -14,20 +14,20 @@ use crate::task::ExecutorSpec;
 use crate::testing::{World, command_task, plus, reserved, resources, shared, volume};
 use crate::{Event, Rejection};
 
-const HAS: &str = "cpus:4;mem:4096";
+const AGENT_RESOURCES: &str = "cpus:4;mem:4096";
 const USED: &str = "cpus:1;mem:64";
 const AGENT: AgentId = AgentId(0);
 
-/// An agent with a running task of a framework.
+/// Creates an agent with a running task.
 fn running() -> (World, FrameworkId) {
     let mut world = World::new();
-    world.agent(HAS);
+    world.agent(AGENT_RESOURCES);
     let framework = world.framework(&["a"]);
     world.run(framework, USED);
     (world, framework)
 }
 
-/// The same once the framework is over.
+/// Creates an agent with a running task, then tears down the framework.
 fn torn_down() -> World {
     let (mut world, framework) = running();
     world.must(Teardown { framework });
@@ -43,21 +43,21 @@ fn session(world: &World) -> Session {
     world.state.agents[&AGENT].session().unwrap_or_default()
 }
 
-/// The agent says that a framework has stopped.
+/// Reports that a framework's containers have stopped.
 fn stop(world: &mut World, framework: &str) {
     let (session, framework) = (session(world), framework.into());
     world.must(Stopped { agent: AGENT, session, framework });
 }
 
-/// The agent's Hello, and whether it names the framework that is over as running.
-fn back(world: &mut World, is_running: bool) -> Register {
-    let mut hello = world.hello(Some(AGENT), HAS);
+/// Returns a re-registration that lists the removed framework as running if `is_running` is set.
+fn reregistration(world: &mut World, is_running: bool) -> Register {
+    let mut hello = world.hello(Some(AGENT), AGENT_RESOURCES);
     hello.last_launch = world.state.cluster.events;
     hello.running = is_running.then(|| "c-0000".into()).into_iter().collect();
     hello
 }
 
-/// How often the agent is told to shut the framework down.
+/// Returns the number of shutdown directives sent for the framework.
 fn shutdowns(world: &mut World) -> usize {
     let is_shutdown = |effect: &&Effect| {
         matches!(effect, Effect::Agent { directive: Directive::ShutdownFramework { framework, .. }, .. }
@@ -66,9 +66,8 @@ fn shutdowns(world: &mut World) -> usize {
     world.sent().iter().filter(is_shutdown).count()
 }
 
-/// gaps 51
 #[test]
-fn what_a_framework_had_is_offered_once_its_agent_says_that_it_has_stopped() {
+fn resources_are_offered_after_the_agent_reports_the_stop() {
     let mut world = torn_down();
     assert_eq!(used(&world), resources(USED));
     let other = world.framework(&["a"]);
@@ -79,31 +78,31 @@ fn what_a_framework_had_is_offered_once_its_agent_says_that_it_has_stopped() {
     assert!(matches!(world.events.last(), Some(Event::FrameworkStopped(_))));
     assert_eq!(used(&world), resources(""));
     world.allocate();
-    assert_eq!(world.state.agents[&AGENT].offered, resources(HAS));
+    assert_eq!(world.state.agents[&AGENT].offered, resources(AGENT_RESOURCES));
     assert_eq!(world.offers(other).len(), 2);
     let left = world.state.book.held.iter().filter(|(client, _)| client.0 != other);
-    assert_eq!(left.count(), 0, "nothing is known of who is over");
+    assert_eq!(left.count(), 0, "the removed framework has no allocation");
 }
 
 #[test]
-fn only_news_is_recorded() {
+fn stale_and_duplicate_stop_reports_are_ignored() {
     let (mut world, _) = running();
     let before = world.events.len();
     stop(&mut world, "c-0000");
     stop(&mut world, "never");
-    assert_eq!(world.events.len(), before, "it is not over");
+    assert_eq!(world.events.len(), before, "the framework has not been removed");
     let mut world = torn_down();
     let before = world.events.len();
     let old = Stopped { agent: AGENT, session: Session(9999), framework: "c-0000".into() };
     world.must(old);
-    assert_eq!(world.events.len(), before, "said over an old stream");
+    assert_eq!(world.events.len(), before, "a stale session");
     stop(&mut world, "c-0000");
     stop(&mut world, "c-0000");
-    assert_eq!(world.events.len(), before + 1, "said twice");
+    assert_eq!(world.events.len(), before + 1, "a duplicate report");
 }
 
 #[test]
-fn a_framework_that_does_not_come_back_lingers_too() {
+fn resources_linger_after_a_failover_timeout() {
     let (mut world, framework) = running();
     let session = world.state.frameworks[&framework].session().expect("connected");
     world.must(Disconnect { framework, session });
@@ -115,7 +114,7 @@ fn a_framework_that_does_not_come_back_lingers_too() {
 #[test]
 fn executors_linger_with_their_tasks() {
     let mut world = World::new();
-    world.agent(HAS);
+    world.agent(AGENT_RESOURCES);
     let framework = world.framework(&["a"]);
     let mut task = command_task("t", AGENT, USED);
     let (id, needs) = ("e".into(), resources("cpus:1;mem:32"));
@@ -128,21 +127,21 @@ fn executors_linger_with_their_tasks() {
     assert_eq!(used(&world), resources(""));
 }
 
-/// What an agent says when it comes back, after so long, decides.
-fn check_return(away_ms: Option<u64>, over_first: bool, is_running: bool) {
+/// Checks that the agent's report at re-registration determines whether the resources are still used.
+fn check_return(downtime_ms: Option<u64>, removed_first: bool, is_running: bool) {
     let (mut world, framework) = running();
-    if over_first {
+    if removed_first {
         world.must(Teardown { framework });
     }
-    match away_ms {
-        Some(away_ms) => {
+    match downtime_ms {
+        Some(downtime_ms) => {
             world.disconnect(AGENT);
-            world.pass_ms(away_ms);
+            world.pass_ms(downtime_ms);
         }
         None => world.lead(2),
     }
-    let is_unreachable = away_ms.is_some_and(|it| it >= 600_000);
-    if over_first {
+    let is_unreachable = downtime_ms.is_some_and(|it| it >= 600_000);
+    if removed_first {
         let kept = if is_unreachable { "" } else { USED };
         assert_eq!(used(&world), resources(kept), "as its tasks would be");
     } else {
@@ -151,9 +150,10 @@ fn check_return(away_ms: Option<u64>, over_first: bool, is_running: bool) {
         world.must(Teardown { framework });
     }
     world.sent();
-    let hello = back(&mut world, is_running);
+    let hello = reregistration(&mut world, is_running);
     world.must(hello);
-    let case = format!("away {away_ms:?}, over before: {over_first}, runs: {is_running}");
+    let case =
+        format!("downtime {downtime_ms:?}, removed first: {removed_first}, running: {is_running}");
     assert_eq!(shutdowns(&mut world), usize::from(is_running), "{case}");
     let expected = if is_running { USED } else { "" };
     assert_eq!(used(&world), resources(expected), "{case}");
@@ -161,55 +161,54 @@ fn check_return(away_ms: Option<u64>, over_first: bool, is_running: bool) {
     assert_eq!(used(&world), resources(""), "{case}");
 }
 
-/// semantics 225, bettered: gaps 51
 #[test]
-fn an_agent_that_is_back_says_what_still_runs() {
-    for away_ms in [None, Some(1000), Some(600_000)] {
-        for over_first in [true, false] {
-            check_return(away_ms, over_first, true);
-            check_return(away_ms, over_first, false);
+fn reregistration_determines_which_resources_linger() {
+    for downtime_ms in [None, Some(1000), Some(600_000)] {
+        for removed_first in [true, false] {
+            check_return(downtime_ms, removed_first, true);
+            check_return(downtime_ms, removed_first, false);
         }
     }
 }
 
-/// With what runs named, an agent whose resources have become less finds its place, or does not.
+/// An agent with fewer resources is accepted only if they cover the containers that it reports.
 #[test]
-fn what_lingers_counts_when_an_agent_comes_back_with_less() {
-    for (away_ms, is_running, is_taken) in
+fn a_shrunken_agent_must_cover_lingering_resources() {
+    for (downtime_ms, is_running, is_accepted) in
         [(0, true, false), (0, false, true), (600_000, true, false), (600_000, false, true)]
     {
         let mut world = torn_down();
         world.disconnect(AGENT);
-        world.pass_ms(away_ms);
-        let mut hello = back(&mut world, is_running);
+        world.pass_ms(downtime_ms);
+        let mut hello = reregistration(&mut world, is_running);
         hello.description.resources = resources("cpus:0.5;mem:4096");
-        assert_eq!(world.ask(hello).is_ok(), is_taken, "{away_ms} {is_running}");
+        assert_eq!(world.ask(hello).is_ok(), is_accepted, "{downtime_ms} {is_running}");
     }
 }
 
 #[test]
-fn who_does_not_tell_is_not_waited_for() {
+fn resources_do_not_linger_on_agents_that_do_not_report_stops() {
     let mut world = World::new();
-    let mut hello = world.hello(None, HAS);
+    let mut hello = world.hello(None, AGENT_RESOURCES);
     hello.description.tells_stops = false;
     world.must(hello);
     let framework = world.framework(&["a"]);
     world.run(framework, USED);
     world.must(Teardown { framework });
     assert_eq!(used(&world), resources(""));
-    // one that no longer tells
+    // An agent that no longer reports stops.
     let mut world = torn_down();
-    let mut hello = back(&mut world, true);
+    let mut hello = reregistration(&mut world, true);
     hello.description.tells_stops = false;
     world.must(hello);
     assert_eq!(used(&world), resources(""));
 }
 
 #[test]
-fn what_lingers_goes_with_its_agent() {
-    let check = |go: fn(&mut World)| {
+fn lingering_resources_are_removed_with_their_agent() {
+    let check = |remove_agent: fn(&mut World)| {
         let mut world = torn_down();
-        go(&mut world);
+        remove_agent(&mut world);
         assert!(!world.state.agents.contains_key(&AGENT));
         assert_eq!(world.state.book.held.iter().count(), 0, "nothing is left");
     };
@@ -225,15 +224,14 @@ fn what_lingers_goes_with_its_agent() {
     });
     check(|world| {
         world.disconnect(AGENT);
-        let mut hello = world.hello(None, HAS);
+        let mut hello = world.hello(None, AGENT_RESOURCES);
         hello.description.address = world.state.agents[&AGENT].description.address.clone();
         world.must(hello);
     });
 }
 
-/// semantics 239, bettered
 #[test]
-fn a_drain_waits_for_what_lingers() {
+fn a_drain_waits_for_lingering_resources() {
     let drain = DrainAgent { agent: AGENT, max_grace_ns: None, mark_gone: false };
     for drained_first in [true, false] {
         let (mut world, framework) = running();
@@ -252,10 +250,10 @@ fn a_drain_waits_for_what_lingers() {
 }
 
 #[test]
-fn volumes_of_who_is_over_stay_while_they_are_used() {
+fn a_lingering_volume_cannot_be_destroyed() {
     for is_shared in [false, true] {
-        let made = volume("v", "a", 64);
-        let made = if is_shared { shared(&made) } else { made };
+        let created = volume("v", "a", 64);
+        let created = if is_shared { shared(&created) } else { created };
         let mut world = World::new();
         world.agent("cpus:4;mem:4096;disk:100");
         let mut subscribe = world.subscription(None, &["a"]);
@@ -267,29 +265,29 @@ fn volumes_of_who_is_over_stay_while_they_are_used() {
             tasks.push(command_task("u", AGENT, "cpus:1;mem:32"));
         }
         for task in &mut tasks {
-            task.resources.add_all(&made);
+            task.resources.add_all(&created);
         }
         let space = reserved(&resources("disk:64"), "a");
         world.operate(
             framework,
             vec![
                 Operation::reserve(Ok(space)),
-                Operation::create(Ok(made.clone())),
+                Operation::create(Ok(created.clone())),
                 Operation::Launch(tasks),
             ],
         );
-        assert!(used(&world).contains(&made));
+        assert!(used(&world).contains(&created));
         world.must(Teardown { framework });
-        let destroy = Operate { agent: Some(AGENT), request: Request::Destroy(Ok(made.clone())) };
+        let destroy =
+            Operate { agent: Some(AGENT), request: Request::Destroy(Ok(created.clone())) };
         world.ask(destroy.clone()).expect_err("it is in use");
         stop(&mut world, "c-0000");
         world.must(destroy);
     }
 }
 
-/// gaps 56: what is in use counts, whoever uses it.
 #[test]
-fn what_lingers_counts_for_the_limit_of_its_role() {
+fn lingering_resources_consume_quota() {
     let mut world = torn_down();
     let limits = Amounts::from([(Name::Cpus, Scalar(1500))]);
     let quotas = vec![("a".into(), Quota { limits, ..Quota::default() })];
@@ -306,11 +304,10 @@ fn what_lingers_counts_for_the_limit_of_its_role() {
     assert_eq!(offered(&world), 1500);
 }
 
-/// It is over for those who ask, whatever still runs.
 #[test]
-fn who_lingers_does_not_come_back() {
+fn a_lingering_framework_cannot_resubscribe() {
     let mut world = torn_down();
     let again = world.subscription(Some("c-0000"), &["a"]);
-    let refused = world.ask(again).expect_err("it is over");
-    assert!(matches!(refused, Rejection::FrameworkRemoved), "{refused}");
+    let rejected = world.ask(again).expect_err("the framework has been removed");
+    assert!(matches!(rejected, Rejection::FrameworkRemoved), "{rejected}");
 }

@@ -12,45 +12,47 @@ use crate::offer::Offer;
 use crate::operation::{self, OperationRefused};
 use crate::state::State;
 use crate::status::{Reason, Status, TaskState};
-use crate::task::{GroupSpec, Question, Task, TaskRefused, TaskSpec, answer, known};
+use crate::task::{
+    GroupSpec, Question, Task, TaskRefused, TaskSpec, latest_status, reconcile_task,
+};
 
-/// What was refused or is over of what was asked for on the offers of an ACCEPT.
+/// The earlier results of tasks and operations that were submitted with the same offers.
 #[derive(Default)]
-struct Past {
+struct EarlierResults {
     tasks: BTreeMap<TaskId, FrameworkMessage>,
     operations: BTreeMap<OperationId, FrameworkMessage>,
 }
 
 impl Accept {
-    /// Consumes what was valid, without a filter, and refuses all that is asked for (semantics 80) but what was decided
-    /// on already: whoever repeats a call, not knowing whether it was heard, is told what has become of it.
-    pub(super) fn refuse_all(&self, draft: &mut Draft<'_>, found: &[Arc<Offer>], fault: &str) {
-        // all of it first: what is refused now takes the place of older outcomes
-        let mut past = self.past(draft);
+    /// Consumes the valid offers without a filter, and rejects all tasks and operations. Those that were already
+    /// decided get their earlier result instead, because the call may be a retry.
+    pub(super) fn reject_all(&self, draft: &mut Draft<'_>, found: &[Arc<Offer>], fault: &str) {
+        // Collected first, because new rejections can evict older outcomes.
+        let mut earlier = self.earlier(draft);
         consume(draft, found);
         for operation in &self.operations {
             match operation {
                 Operation::Launch(tasks) | Operation::LaunchGroup(GroupSpec { tasks, .. }) => {
                     for task in tasks {
-                        let outcome = self.task_under_way(draft, task);
-                        let outcome = outcome.or_else(|| past.tasks.get(&task.id).cloned());
+                        let outcome = self.active_task_status(draft, task);
+                        let outcome = outcome.or_else(|| earlier.tasks.get(&task.id).cloned());
                         if let Some(outcome) = outcome {
                             draft.tell(self.framework, outcome);
                         } else {
-                            let refused = self.drop_task(draft, task, fault);
-                            past.tasks.insert(task.id.clone(), refused);
+                            let rejected = self.drop_task(draft, task, fault);
+                            earlier.tasks.insert(task.id.clone(), rejected);
                         }
                     }
                 }
                 Operation::Convert(_, Some(id)) => {
                     let key = OperationKey { framework: self.framework, operation: id.clone() };
-                    let outcome = self.operation_under_way(draft.state(), &key);
-                    let outcome = outcome.or_else(|| past.operations.get(id).cloned());
+                    let outcome = self.active_operation_status(draft.state(), &key);
+                    let outcome = outcome.or_else(|| earlier.operations.get(id).cloned());
                     if let Some(outcome) = outcome {
                         draft.tell(self.framework, outcome);
                     } else {
-                        let why = format!("Operation attempted with invalid offers: {fault}");
-                        operation::refuse(draft, (key, self.first_offer()), &why);
+                        let message = format!("Operation attempted with invalid offers: {fault}");
+                        operation::reject(draft, (key, self.first_offer()), &message);
                     }
                 }
                 Operation::Convert(_, None) => {}
@@ -62,69 +64,73 @@ impl Accept {
         self.offers.iter().find_map(|offer| offer.id)
     }
 
-    /// Whether something was asked for on these offers; of what was before that was noted, it may have been.
-    fn is_about(&self, offer: Option<OfferId>) -> bool {
+    /// Returns whether an item was submitted with these offers. An old item without a recorded offer may have been.
+    fn used_these_offers(&self, offer: Option<OfferId>) -> bool {
         offer.is_none() || self.offers.iter().any(|named| named.id == offer)
     }
 
-    fn past(&self, draft: &Draft<'_>) -> Past {
-        let (state, now, mut past) = (draft.state(), draft.context().now, Past::default());
-        let Some(framework) = state.frameworks.get(&self.framework) else { return past };
+    fn earlier(&self, draft: &Draft<'_>) -> EarlierResults {
+        let (state, now, mut earlier) =
+            (draft.state(), draft.context().now, EarlierResults::default());
+        let Some(framework) = state.frameworks.get(&self.framework) else { return earlier };
         let outcomes = framework.outcomes.iter().map(|outcome| &outcome.what);
-        for outcome in outcomes.filter(|outcome| self.is_about(outcome.offer())) {
+        for outcome in outcomes.filter(|outcome| self.used_these_offers(outcome.offer())) {
             match outcome {
                 Fate::TaskRefused(it) => {
-                    past.tasks.insert(it.task.clone(), outcome.message());
+                    earlier.tasks.insert(it.task.clone(), outcome.message());
                 }
                 Fate::OperationRefused(OperationRefused { key, .. }) => {
-                    past.operations.insert(key.operation.clone(), outcome.message());
+                    earlier.operations.insert(key.operation.clone(), outcome.message());
                 }
                 Fate::OperationFinished(it) | Fate::OperationGone(it) => {
-                    past.operations.insert(it.key.operation.clone(), outcome.message());
+                    earlier.operations.insert(it.key.operation.clone(), outcome.message());
                 }
             }
         }
-        // that a task has run is the last word on its id
+        // A completed task supersedes earlier rejections of its id.
         for task in framework.completed.iter().filter(|task| self.has_launched(task)) {
-            past.tasks.insert(task.key.task.clone(), known(state, task, now));
+            earlier.tasks.insert(task.key.task.clone(), latest_status(state, task, now));
         }
-        past
+        earlier
     }
 
     fn has_launched(&self, task: &Task) -> bool {
-        task.offer.is_some() && self.is_about(task.offer)
+        task.offer.is_some() && self.used_these_offers(task.offer)
     }
 
-    fn task_under_way(&self, draft: &Draft<'_>, task: &TaskSpec) -> Option<FrameworkMessage> {
+    fn active_task_status(&self, draft: &Draft<'_>, task: &TaskSpec) -> Option<FrameworkMessage> {
         let (state, framework) = (draft.state(), self.framework);
         let key = TaskKey { framework, task: task.id.clone() };
         state.tasks.get(&key).filter(|task| self.has_launched(task))?;
         let question = Question { task: key.task, agent: None };
-        Some(answer(state, framework, &question, draft.context().now))
+        Some(reconcile_task(state, framework, &question, draft.context().now))
     }
 
-    fn operation_under_way(&self, state: &State, key: &OperationKey) -> Option<FrameworkMessage> {
-        let followed = state.operations.get(key).filter(|it| self.is_about(it.offer))?;
-        Some(FrameworkMessage::OperationUpdated(state.operation_status(followed)))
+    fn active_operation_status(
+        &self,
+        state: &State,
+        key: &OperationKey,
+    ) -> Option<FrameworkMessage> {
+        let tracked = state.operations.get(key).filter(|it| self.used_these_offers(it.offer))?;
+        Some(FrameworkMessage::OperationUpdated(state.operation_status(tracked)))
     }
 
-    /// Tells the framework that a task was not launched for a reason that lies outside of it:
-    /// `TASK_DROPPED`, or `TASK_LOST` for those that cannot tell (semantics 80).
+    /// Reports a task as `TASK_DROPPED`, or as `TASK_LOST` if the framework is not partition-aware.
     fn drop_task(&self, draft: &mut Draft<'_>, task: &TaskSpec, fault: &str) -> FrameworkMessage {
         let aware = draft.state().is_partition_aware(self.framework);
         let state = if aware { TaskState::Dropped } else { TaskState::Lost };
         let message = format!("Task launched with invalid offers: {fault}");
         let now = draft.context().now;
         let status = Status::by_master(state, Reason::INVALID_OFFERS, &message, now);
-        let refused = TaskRefused {
+        let rejected = TaskRefused {
             framework: self.framework,
             task: task.id.clone(),
             agent: task.agent,
             status: Arc::new(status),
             offer: self.first_offer(),
         };
-        let message = refused.message();
-        draft.record(refused);
+        let message = rejected.message();
+        draft.record(rejected);
         message
     }
 }
@@ -140,13 +146,13 @@ mod tests {
 
     const AGENT: AgentId = AgentId(0);
 
-    /// What a framework hears when it sends a call, of each task and operation: id, state and reason or words; and
-    /// whether it has to acknowledge any of it.
-    fn heard(world: &mut World, call: &Accept) -> (Vec<String>, bool) {
+    /// Sends the call and returns each update (id, state, and reason or message), and whether any needs an
+    /// acknowledgement.
+    fn send_call(world: &mut World, call: &Accept) -> (Vec<String>, bool) {
         world.sent();
         world.must(call.clone());
         let told = world.told(call.framework);
-        let in_words = |message: &FrameworkMessage| match message {
+        let describe = |message: &FrameworkMessage| match message {
             FrameworkMessage::Updated(it) => {
                 format!("{} {:?} {:?}", it.task, it.status.state, it.status.reason)
             }
@@ -155,15 +161,15 @@ mod tests {
             }
             other => panic!("neither of a task nor of an operation: {other:?}"),
         };
-        let is_owed = |message: &FrameworkMessage| match message {
+        let needs_acknowledgement = |message: &FrameworkMessage| match message {
             FrameworkMessage::Updated(it) => it.status.update.is_some(),
             FrameworkMessage::OperationUpdated(it) => it.update.is_some(),
             _ => false,
         };
-        (told.iter().map(in_words).collect(), told.iter().any(is_owed))
+        (told.iter().map(describe).collect(), told.iter().any(needs_acknowledgement))
     }
 
-    /// A call of which one task and one operation come to something, and the others are refused.
+    /// Returns a call with one valid and one invalid task, and one valid and one invalid operation.
     fn call(world: &mut World, framework: FrameworkId) -> Accept {
         world.allocate();
         let reserve = |text: &str| Request::Reserve(Ok(reserved(&resources(text), "eng")));
@@ -180,33 +186,32 @@ mod tests {
         }
     }
 
-    /// gaps 13: as long as it is remembered, whoever leads.
     #[test]
-    fn a_repeated_accept_tells_what_was_refused_and_what_is_over() {
+    fn a_retried_accept_returns_rejections_and_terminal_states() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["eng"]);
         let call = call(&mut world, framework);
-        let (refused, _) = heard(&mut world, &call);
-        assert_eq!(refused.len(), 2, "{refused:?}");
-        world.update(framework, "t", TaskState::Finished, 1).expect("taken");
+        let (rejected, _) = send_call(&mut world, &call);
+        assert_eq!(rejected.len(), 2, "{rejected:?}");
+        world.update(framework, "t", TaskState::Finished, 1).expect("accepted");
         world.acknowledge(framework, "t", 1);
         world.settle(framework, "o");
         world.lead(2);
         let again = world.subscription(Some("c-0000"), &["eng"]);
         world.subscribe(again);
         let events = world.events.len();
-        let (told, is_owed) = heard(&mut world, &call);
-        assert_eq!(world.events.len(), events, "nothing happens");
-        assert!(!is_owed, "it is acknowledged");
+        let (told, needs_acknowledgement) = send_call(&mut world, &call);
+        assert_eq!(world.events.len(), events, "no event is recorded");
+        assert!(!needs_acknowledgement, "it is acknowledged");
         let finished = format!("o {:?} None", OperationState::Finished);
-        let over = format!("t {:?} {:?}", TaskState::Finished, Some(Reason::RECONCILIATION));
-        assert_eq!(told, [finished, refused[0].clone(), over, refused[1].clone()]);
+        let completed = format!("t {:?} {:?}", TaskState::Finished, Some(Reason::RECONCILIATION));
+        assert_eq!(told, [finished, rejected[0].clone(), completed, rejected[1].clone()]);
     }
 
-    /// gaps 13: of the same call the same is told, though its id ran on another offer since, and however much it asked for.
+    /// The result is unchanged even if the task id has since run on another offer, and however large the call was.
     #[test]
-    fn a_refusal_stays_what_it_was() {
+    fn a_retried_accept_returns_the_same_rejections() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["eng"]);
@@ -218,36 +223,36 @@ mod tests {
             operations: vec![Operation::Launch(tasks.collect())],
             refuse_seconds: Some(0.0),
         };
-        let (refused, _) = heard(&mut world, &call);
-        assert_eq!(refused.len(), OUTCOMES_MAX + 1);
-        assert_eq!(heard(&mut world, &call).0, refused);
+        let (rejected, _) = send_call(&mut world, &call);
+        assert_eq!(rejected.len(), OUTCOMES_MAX + 1);
+        assert_eq!(send_call(&mut world, &call).0, rejected);
         world.launch(framework, "t7", "cpus:1;mem:64");
-        world.update(framework, "t7", TaskState::Finished, 1).expect("taken");
+        world.update(framework, "t7", TaskState::Finished, 1).expect("accepted");
         world.acknowledge(framework, "t7", 1);
-        // with the answer to a later offer all was read, and no more is kept than of everybody
-        let remembered = |told: &Vec<String>| told.iter().filter(|it| refused.contains(it)).count();
-        assert!(remembered(&heard(&mut world, &call).0) >= OUTCOMES_MAX);
-        assert!(heard(&mut world, &call).0.contains(&refused[7]));
+        // A response to a later offer shows that the outcomes were received, so the lower limit applies.
+        let retained = |told: &Vec<String>| told.iter().filter(|it| rejected.contains(it)).count();
+        assert!(retained(&send_call(&mut world, &call).0) >= OUTCOMES_MAX);
+        assert!(send_call(&mut world, &call).0.contains(&rejected[7]));
     }
 
-    /// gaps 13: ids may be used again, and what came of them before says nothing of that.
+    /// Ids can be reused, so earlier outcomes apply only to the same offers.
     #[test]
-    fn what_was_asked_for_on_another_offer_is_another_thing() {
+    fn outcomes_of_other_offers_are_not_returned() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["eng"]);
         let first = call(&mut world, framework);
-        heard(&mut world, &first);
+        send_call(&mut world, &first);
         world.settle(framework, "o");
         let second = call(&mut world, framework);
         let offers = world.offers(framework);
         world.must(Decline { framework, offers, refuse_seconds: None });
-        let (told, _) = heard(&mut world, &second);
+        let (told, _) = send_call(&mut world, &second);
         assert_eq!(told.len(), 4, "{told:?}");
-        let is_refused = |words: &String| {
-            words.contains("invalid offers")
-                || words.contains(&format!("{:?}", Reason::INVALID_OFFERS))
+        let is_rejected = |text: &String| {
+            text.contains("invalid offers")
+                || text.contains(&format!("{:?}", Reason::INVALID_OFFERS))
         };
-        assert!(told.iter().all(is_refused), "{told:?}");
+        assert!(told.iter().all(is_rejected), "{told:?}");
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Offer;
-use super::filter::refuse;
+use super::filter::record_filter;
 use super::launch;
 use super::launch_group::launch_group;
 use crate::allocator::exclusive;
@@ -15,10 +15,12 @@ use crate::capability;
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{AgentId, FrameworkId, OfferId, OperationId, OperationKey, Role};
-use crate::operation::{self, Asker, ConversionError, Given, Label, Plan, Request, Stock};
-use crate::quota::passed_limit;
+use crate::operation::{
+    self, AvailableResources, Caller, ConversionError, Given, Label, Plan, Request,
+};
+use crate::quota::exceeded_limit;
 use crate::rejection::Rejection;
 use crate::resources::{Resource, Resources};
 use crate::state::State;
@@ -29,33 +31,33 @@ use crate::time::Time;
 /// ACCEPT.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Accept {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
-    /// Which.
+    /// The offers.
     pub offers: Vec<OfferReference>,
-    /// What to do, in order.
+    /// The operations, in order.
     pub operations: Vec<Operation>,
-    /// For how long what is left over is refused; none if the call has no filters.
+    /// How long to filter the unused resources; none if the call has no filters.
     pub refuse_seconds: Option<f64>,
 }
 
-/// An offer as the framework named it.
+/// An offer id as given by the framework.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OfferReference {
-    /// The offer; none if the text is no offer id of this cluster.
+    /// The offer's number; none if the text is not an offer id of this cluster.
     pub id: Option<OfferId>,
-    /// As it was named.
+    /// The id as given.
     pub text: Arc<str>,
 }
 
-/// One thing to do.
+/// An operation of an ACCEPT call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Start tasks, each on its own.
+    /// Launches tasks independently of each other.
     Launch(Vec<TaskSpec>),
-    /// Start tasks together or not at all.
+    /// Launches a task group atomically.
     LaunchGroup(GroupSpec),
-    /// Convert resources. With an id, the framework hears what becomes of it.
+    /// Converts resources. With an id, the framework receives status updates.
     Convert(Request, Option<OperationId>),
 }
 
@@ -81,39 +83,37 @@ impl Operation {
     }
 }
 
-/// A framework took offers; what it did with them follows, and what is left over is free again.
+/// A framework accepted offers. The events of its operations follow, and unused resources are freed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffersAccepted {
-    /// Which.
+    /// The accepted offers.
     #[serde(rename = "o")]
     pub offers: Vec<OfferId>,
 }
 
-/// The resources in hand while the operations of one ACCEPT run. What they made and nothing has used
-/// goes back unfiltered (semantics 100).
+/// The resources available to the operations of one ACCEPT. Converted resources that remain unused are not filtered.
 #[derive(Debug)]
-pub(crate) struct Hand {
+pub(crate) struct AcceptContext {
     pub(crate) framework: FrameworkId,
     pub(crate) role: Role,
     /// The first of the offers.
     pub(crate) offer: OfferId,
-    pub(crate) stock: Stock,
+    pub(crate) available: AvailableResources,
 }
 
-impl Hand {
-    /// Whether all that is needed is there. One copy of what is shared does for any number of uses
-    /// (semantics 101).
+impl AcceptContext {
+    /// Returns whether the needed resources are available. One copy of a shared resource covers any number of uses.
     pub(super) fn holds(&self, needed: &Resources) -> bool {
         let shared = |resource: &&Resource| resource.shared;
-        let rest = &self.stock.rest;
+        let rest = &self.available.rest;
         rest.contains(&needed.filtered(|resource| !resource.shared))
             && needed.iter().filter(shared).all(|it| rest.iter().any(|held| held == it))
     }
 
-    /// Something is used from now on; what is shared stays in hand all the same.
+    /// Removes used resources. Shared resources remain available.
     pub(super) fn spend(&mut self, used: &Resources) {
-        self.stock.rest.remove_each(exclusive(used));
-        self.stock.converted.remove_all(used);
+        self.available.rest.remove_each(exclusive(used));
+        self.available.converted.remove_all(used);
     }
 }
 
@@ -123,16 +123,16 @@ impl Decide for Accept {
             return Err(Rejection::FrameworkUnknown);
         }
         let found = self.found(draft.state());
-        match self.fault(draft.state()) {
-            Some(fault) => self.refuse_all(draft, &found, &fault),
-            None => self.carry_out(draft, &found),
+        match self.validation_error(draft.state()) {
+            Some(validation_error) => self.reject_all(draft, &found, &validation_error),
+            None => self.execute(draft, &found),
         }
         Ok(Reply::Done)
     }
 }
 
 impl Accept {
-    /// The offers named that are there and this framework's, each once.
+    /// Returns the named offers that exist and belong to this framework, without duplicates.
     fn found(&self, state: &State) -> Vec<Arc<Offer>> {
         let mut found: Vec<_> = self
             .offers
@@ -146,8 +146,8 @@ impl Accept {
         found
     }
 
-    /// What makes the whole call invalid, if anything does (semantics 79, 81).
-    fn fault(&self, state: &State) -> Option<String> {
+    /// Returns the error that invalidates the whole call, if any.
+    fn validation_error(&self, state: &State) -> Option<String> {
         if self.offers.is_empty() {
             return Some("No offers specified".into());
         }
@@ -190,54 +190,63 @@ impl Accept {
         None
     }
 
-    fn carry_out(&self, draft: &mut Draft<'_>, found: &[Arc<Offer>]) {
+    fn execute(&self, draft: &mut Draft<'_>, found: &[Arc<Offer>]) {
         let Some(first) = found.first() else { return };
-        let mut stock = Stock {
+        let mut available = AvailableResources {
             agent: first.agent,
             rest: Resources::default(),
             converted: Resources::default(),
         };
         for offer in found {
-            stock.rest.add_all(&offer.resources);
+            available.rest.add_all(&offer.resources);
         }
         consume(draft, found);
         let (framework, role, offer) = (self.framework, first.role.clone(), first.id);
-        let mut hand = Hand { framework, role, offer, stock };
+        let mut accepted = AcceptContext { framework, role, offer, available };
         for operation in &self.operations {
             match operation {
-                Operation::Launch(tasks) => launch::launch(draft, &mut hand, tasks),
-                Operation::LaunchGroup(group) => launch_group(draft, &mut hand, group),
-                Operation::Convert(request, id) => convert(draft, &mut hand, request, id.as_ref()),
+                Operation::Launch(tasks) => launch::launch(draft, &mut accepted, tasks),
+                Operation::LaunchGroup(group) => launch_group(draft, &mut accepted, group),
+                Operation::Convert(request, id) => {
+                    convert(draft, &mut accepted, request, id.as_ref())
+                }
             }
         }
-        let left_over = hand.stock.rest.without(&hand.stock.converted);
-        let place = (hand.role, hand.stock.agent);
-        refuse(draft, self.framework, place, left_over, self.refuse_seconds);
+        let unused = accepted.available.rest.without(&accepted.available.converted);
+        let target = (accepted.role, accepted.available.agent);
+        record_filter(draft, self.framework, target, unused, self.refuse_seconds);
     }
 }
 
-/// Converts what is in hand. Without an id nobody hears that it could not be done (semantics 87).
-fn convert(draft: &mut Draft<'_>, hand: &mut Hand, request: &Request, id: Option<&OperationId>) {
-    let framework = hand.framework;
+/// Applies a resource operation. As in Mesos, the failure of an operation without an id is not reported.
+fn convert(
+    draft: &mut Draft<'_>,
+    accepted: &mut AcceptContext,
+    request: &Request,
+    id: Option<&OperationId>,
+) {
+    let framework = accepted.framework;
     let Some(description) = draft.state().frameworks.get(&framework) else { return };
-    let asker = Asker::Framework(description.description.clone(), hand.role.clone());
+    let caller = Caller::Framework(description.description.clone(), accepted.role.clone());
     let key = id.map(|id| OperationKey { framework, operation: id.clone() });
-    let offer = Some(hand.offer);
+    let offer = Some(accepted.offer);
     let label = key.clone().map(|key| Label { update: fresh_update(draft), key, offer });
     let in_use = key.as_ref().filter(|key| draft.state().operations.contains_key(*key));
     let done = match in_use {
         Some(key) => Err(ConversionError::IdInUse(key.operation.clone())),
-        None => check_feedback(draft.state(), hand.stock.agent, id)
-            .and_then(|()| operation::plan(draft.state(), hand.stock.agent, &asker, request))
-            .and_then(|plan| check_limits(draft.state(), hand, &plan).map(|()| plan))
-            .and_then(|plan| operation::convert(draft, &mut hand.stock, plan, label)),
+        None => check_feedback(draft.state(), accepted.available.agent, id)
+            .and_then(|()| {
+                operation::plan(draft.state(), accepted.available.agent, &caller, request)
+            })
+            .and_then(|plan| check_limits(draft.state(), accepted, &plan).map(|()| plan))
+            .and_then(|plan| operation::convert(draft, &mut accepted.available, plan, label)),
     };
-    if let (Some(key), Err(why)) = (key, done) {
-        operation::refuse(draft, (key, offer), &why);
+    if let (Some(key), Err(error)) = (key, done) {
+        operation::reject(draft, (key, offer), &error);
     }
 }
 
-/// Only an agent that confirms operations can be followed (semantics 89).
+/// Checks that the agent supports operation feedback if the operation has an id.
 fn check_feedback(
     state: &State,
     agent: AgentId,
@@ -254,24 +263,29 @@ fn check_feedback(
     }
 }
 
-/// No role has more than its limit for it: what is unreserved counts for the role it was offered to,
-/// whomever it was reserved for (gaps 56).
-fn check_limits(state: &State, hand: &Hand, plan: &Plan) -> Result<(), ConversionError> {
-    let Stock { agent, rest, .. } = &hand.stock;
+/// Checks that the operation exceeds no quota limit. Unreserved resources count against the offer's role, regardless of
+/// their previous reservation.
+fn check_limits(
+    state: &State,
+    accepted: &AcceptContext,
+    plan: &Plan,
+) -> Result<(), ConversionError> {
+    let AvailableResources { agent, rest, .. } = &accepted.available;
     if state.quotas.is_empty() || !rest.contains(&plan.consumed) {
         return Ok(());
     }
     let (mut before, mut after) = (state.clone(), state.clone());
-    let client = (hand.framework, hand.role.clone());
+    let client = (accepted.framework, accepted.role.clone());
     before.book.charge(&client, *agent, rest);
     let mut rest = rest.clone();
-    plan.carry_out(&mut rest);
+    plan.execute(&mut rest);
     after.book.charge(&client, *agent, &rest);
-    after.alter_agent(*agent, |agent| plan.carry_out(&mut agent.total));
-    passed_limit(&before, &after).map_or(Ok(()), |passed| Err(ConversionError::PassesLimit(passed)))
+    after.alter_agent(*agent, |agent| plan.execute(&mut agent.total));
+    exceeded_limit(&before, &after)
+        .map_or(Ok(()), |passed| Err(ConversionError::PassesLimit(passed)))
 }
 
-/// A UUID (version 4 in form) for a status of what is recorded next.
+/// Returns a UUID in version 4 format for the status of the next event.
 fn fresh_update(draft: &Draft<'_>) -> UpdateId {
     let number = draft.state().cluster.events.0;
     let bits = u128::from(draft.context().seed) << 64 | u128::from(number);
@@ -286,10 +300,10 @@ fn consume(draft: &mut Draft<'_>, found: &[Arc<Offer>]) {
     }
 }
 
-impl Fold for OffersAccepted {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for OffersAccepted {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         for offer in &self.offers {
-            if let Some(offer) = state.lift(*offer) {
+            if let Some(offer) = state.remove_offer(*offer) {
                 state.count_of(offer.framework, |counts| counts.offers_accepted += 1);
                 state.note_answer(&offer);
             }

@@ -7,24 +7,24 @@ use crate::offer::Operation;
 use crate::resources::{Name, Scalar};
 use crate::testing::{World, command_task};
 
-/// Each with a framework of its own; those of the last two are also c's.
+/// Each role has its own framework. The last two are also descendants of `c`.
 const ROLES: [&str; 5] = ["greedy", "a", "b", "c/d", "c/e"];
 
-/// Guarantees in tenths of what there would be for each if all were given out evenly: CPUs and memory.
+/// CPU and memory guarantees, in tenths of an even division of the cluster.
 type Parts = [(u32, u32); 5];
 
 fn guarantee(world: &mut World, parts: &Parts, cpus: u32, mem: u32) {
     for (role, (cpu_part, mem_part)) in ["a", "b", "c/d", "c/e", "c"].into_iter().zip(parts) {
-        // a quarter for each of four roles, and half for c
+        // A quarter for each of four roles, and half for `c`.
         let share = if role == "c" { 20 } else { 40 };
-        // in steps of 64 MB: nobody is offered less than 32 MB alone
+        // Multiples of 64 MB, because less than 32 MB alone is never offered.
         let mem = mem * mem_part / share / 64 * 64;
         let guarantees = format!("cpus:{};mem:{mem}", cpus * cpu_part / share);
         world.must(set(role, &guarantees, "", false));
     }
 }
 
-/// Everybody launches on whatever is offered, and takes all of it or all but the memory.
+/// Launches a task on every offer, using all of it or only its CPUs.
 fn take_what_is_offered(world: &mut World, round: usize, takes: &[bool]) {
     world.allocate();
     let offers: Vec<_> = world.state.offers.values().cloned().collect();
@@ -37,25 +37,25 @@ fn take_what_is_offered(world: &mut World, round: usize, takes: &[bool]) {
     }
 }
 
-fn lacks(world: &World) -> Vec<String> {
+fn shortfalls(world: &World) -> Vec<String> {
     let consumption = world.state.consumption();
-    let mut lacks = Vec::new();
+    let mut shortfalls = Vec::new();
     for (role, quota) in &world.state.quotas {
         for (name, guarantee) in &quota.guarantees {
             let has = consumption.get(&**role).map_or(Scalar(0), |consumed| consumed.get(name));
             if has < *guarantee {
-                lacks.push(format!("{role} has {name}:{has} of {guarantee}"));
+                shortfalls.push(format!("{role} has {name}:{has} of {guarantee}"));
             }
         }
     }
-    lacks
+    shortfalls
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 256, ..ProptestConfig::default() })]
 
-    /// semantics 180, 181: whoever came first and took what, who is guaranteed something gets it as soon as he asks,
-    /// without a wait for anybody's tasks to end.
+    /// Regardless of subscription order and earlier launches, a role receives its guarantee without waiting for other
+    /// tasks to terminate.
     #[test]
     fn guarantees_are_met_where_the_cluster_has_enough(
         agents in prop::collection::vec((1u32..9, 1u32..9), 1..8),
@@ -75,10 +75,10 @@ proptest! {
             world.framework(&[ROLES[role]]);
             take_what_is_offered(&mut world, round, &takes);
         }
-        // by now everybody is there; the last takes all, that what is guaranteed is taken
+        // All frameworks have subscribed. They now use whole offers, so that the guarantees are consumed.
         for round in 5..10 {
             take_what_is_offered(&mut world, round, &[true]);
         }
-        prop_assert_eq!(lacks(&world), Vec::<String>::new());
+        prop_assert_eq!(shortfalls(&world), Vec::<String>::new());
     }
 }

@@ -15,7 +15,7 @@ use crate::resources::{Disk, DiskKind, DiskSource, Name, Quantities, Resource, R
 use crate::testing::{World, command_task, reserved, resources};
 use crate::{AgentId, Context, FrameworkId, Rejection};
 
-/// From `cpus:1;mem:0`.
+/// Parses text such as `cpus:1;mem:0`.
 fn amounts(text: &str) -> Amounts {
     let parts = text.split(';').filter_map(|part| part.split_once(':'));
     let amount = |text: &str| Scalar::from_f64(text.parse().expect("a number"));
@@ -35,7 +35,7 @@ pub(super) fn guarantee(world: &mut World, role: &str, guarantees: &str) {
     world.must(set(role, guarantees, "", false));
 }
 
-/// A world with so many agents of 4 CPUs and 4 GB.
+/// Creates a cluster of agents with 4 CPUs and 4 GB each.
 fn agents(count: usize) -> World {
     let mut world = World::new();
     (0..count).for_each(|_| {
@@ -44,7 +44,7 @@ fn agents(count: usize) -> World {
     world
 }
 
-/// What is offered to a framework in all.
+/// Returns all resources offered to a framework.
 pub(super) fn offered(world: &World, framework: FrameworkId) -> Resources {
     let mut sum = Resources::default();
     for offer in world.state.offers.values().filter(|offer| offer.framework == framework) {
@@ -69,7 +69,6 @@ pub(super) fn obstacles(world: &World) -> Vec<Obstacle> {
     steps.into_iter().filter_map(obstacle).collect()
 }
 
-/// semantics 181
 #[test]
 fn no_role_is_offered_more_than_its_limit() {
     let mut world = agents(3);
@@ -84,7 +83,7 @@ fn no_role_is_offered_more_than_its_limit() {
 }
 
 #[test]
-fn a_limit_of_nothing_offers_nothing() {
+fn a_zero_limit_prevents_offers() {
     let mut world = agents(1);
     let framework = world.framework(&["a"]);
     let other = world.framework(&["b"]);
@@ -94,9 +93,8 @@ fn a_limit_of_nothing_offers_nothing() {
     assert_eq!(world.offers(other).len(), 1);
 }
 
-/// gaps 55
 #[test]
-fn a_limit_holds_for_all_below() {
+fn a_limit_applies_to_descendants() {
     let mut world = agents(4);
     let frameworks =
         [world.framework(&["a/b"]), world.framework(&["a/c"]), world.framework(&["a"])];
@@ -110,9 +108,8 @@ fn a_limit_holds_for_all_below() {
     assert!((each.iter().sum::<f64>() - 5.0).abs() < 1e-9, "{each:?}");
 }
 
-/// semantics 179
 #[test]
-fn reservations_count_for_whom_they_are_made() {
+fn reservations_consume_the_quota_of_their_role() {
     let mut world = World::new();
     world.agent("cpus:4;mem:4096;cpus(a):2;mem(a):64");
     world.agent("cpus:4;mem:4096");
@@ -126,7 +123,6 @@ fn reservations_count_for_whom_they_are_made() {
     assert_eq!(offered.scalar(&Name::Cpus), Scalar(3000), "reservations are offered all the same");
 }
 
-/// semantics 180
 #[test]
 fn guarantees_are_met_first() {
     let mut world = agents(2);
@@ -138,9 +134,8 @@ fn guarantees_are_met_first() {
     assert!(cpus(&world, greedy) <= 2.0);
 }
 
-/// semantics 110, 181
 #[test]
-fn what_is_guaranteed_stays_free_until_it_is_wanted() {
+fn unmet_guarantees_are_held_back() {
     let mut world = agents(2);
     let greedy = world.framework(&["greedy"]);
     guarantee(&mut world, "due", "cpus:6");
@@ -154,9 +149,8 @@ fn what_is_guaranteed_stays_free_until_it_is_wanted() {
     assert!((cpus(&world, due) - 6.0).abs() < 1e-9, "{}", cpus(&world, due));
 }
 
-/// gaps 57
 #[test]
-fn a_guarantee_covers_those_of_the_roles_below() {
+fn a_guarantee_includes_those_of_descendants() {
     let mut world = agents(4);
     let sibling = world.framework(&["a/c"]);
     let other = world.framework(&["b"]);
@@ -165,15 +159,15 @@ fn a_guarantee_covers_those_of_the_roles_below() {
     for _ in 0..4 {
         world.allocate();
     }
-    // 4 stay free for a/b; 6 more are a's, which a/c alone can take; the rest are anybody's
+    // 4 CPUs are held back for a/b, 6 more are guaranteed to a and only a/c can take them, and the rest are
+    // unrestricted.
     let (sibling, other) = (cpus(&world, sibling), cpus(&world, other));
     assert!((sibling + other - 12.0).abs() < 1e-9, "{sibling} {other}");
     assert!(sibling >= 6.0, "{sibling}");
 }
 
-/// semantics 182
 #[test]
-fn what_is_indivisible_is_never_cut() {
+fn indivisible_resources_are_never_split() {
     let mut world = agents(1);
     let framework = world.framework(&["a"]);
     limit(&mut world, "a", "disk:100");
@@ -188,35 +182,33 @@ fn what_is_indivisible_is_never_cut() {
     };
     let mounted: Resources = plain.iter().map(whole).collect();
     let account = headroom.account("a");
-    for (free, want) in [(plain, "cpus:1;disk:100"), (mounted, "cpus:1")] {
+    for (free, expected) in [(plain, "cpus:1;disk:100"), (mounted, "cpus:1")] {
         let cut = headroom.cut(account, &free, &Quantities::of(&free));
-        assert_eq!(cut, Some((resources(want), Bound::Limit)));
+        assert_eq!(cut, Some((resources(expected), Bound::Limit)));
     }
     assert_eq!(world.offers(framework).len(), 0);
 }
 
-/// semantics 184; gaps 56
 #[test]
-fn neither_operators_nor_frameworks_pass_a_limit() {
+fn resource_operations_cannot_exceed_a_limit() {
     let mut world = World::new();
     world.agent("cpus:4;mem:4096;cpus(a):2;mem(a):64");
     let framework = world.framework(&["a/b"]);
     limit(&mut world, "a/b", "cpus:1");
     limit(&mut world, "a", "cpus:4");
     let request = Request::Reserve(Ok(reserved(&resources("cpus:3"), "a")));
-    let refused = world.ask(Operate { agent: Some(AgentId(0)), request });
-    assert!(matches!(refused, Err(Rejection::Conflict(_))), "{refused:?}");
+    let rejected = world.ask(Operate { agent: Some(AgentId(0)), request });
+    assert!(matches!(rejected, Err(Rejection::Conflict(_))), "{rejected:?}");
     let request = Request::Reserve(Ok(reserved(&resources("cpus:1"), "a")));
     world.ask(Operate { agent: Some(AgentId(0)), request }).expect("within the limit");
-    // what was reserved for a, and is not any more, would be a/b's own
+    // Unreserving from `a` would charge the resources to `a/b`.
     let own = reserved(&resources("cpus:1"), "a");
     world.operate(framework, vec![Operation::Convert(Request::Unreserve(Ok(own.clone())), None)]);
     assert!(world.state.agents[&AgentId(0)].total.contains(&own), "it is still reserved");
 }
 
-/// semantics 185, 187
 #[test]
-fn a_quota_that_cannot_be_is_refused() {
+fn infeasible_quotas_are_rejected() {
     let mut world = agents(2);
     let framework = world.framework(&["a"]);
     world.launch(framework, "t", "cpus:3;mem:64");
@@ -232,22 +224,24 @@ fn a_quota_that_cannot_be_is_refused() {
         (set("a", "", "", false), ""),
         (set("b", "", "", false), ""),
     ];
-    for (command, says) in steps {
+    for (command, message) in steps {
         let before = world.state.quotas.clone();
         match world.ask(command.clone()) {
-            Ok(_) => assert!(says.is_empty(), "{command:?} was taken"),
-            Err(refused) => {
-                assert!(!says.is_empty() && refused.to_string().contains(says), "{refused}");
+            Ok(_) => assert!(message.is_empty(), "{command:?} was accepted"),
+            Err(rejected) => {
+                assert!(
+                    !message.is_empty() && rejected.to_string().contains(message),
+                    "{rejected}"
+                );
                 assert_eq!(world.state.quotas, before);
             }
         }
     }
-    assert!(world.state.quotas.is_empty(), "semantics 187");
+    assert!(world.state.quotas.is_empty());
 }
 
-/// semantics 185
 #[test]
-fn offers_in_the_way_of_a_quota_are_taken_back() {
+fn offers_that_conflict_with_a_new_quota_are_rescinded() {
     let mut world = agents(2);
     let (a, b) = (world.framework(&["a"]), world.framework(&["b"]));
     world.allocate();
@@ -262,7 +256,7 @@ fn offers_in_the_way_of_a_quota_are_taken_back() {
         assert!(free >= f64::from(guaranteed), "{free} of {guaranteed}");
     }
     world.lead(2);
-    assert_eq!(world.state.quotas.len(), 2, "semantics 250");
+    assert_eq!(world.state.quotas.len(), 2);
 }
 
 const ROLES: [&str; 5] = ["a", "a/b", "a/c", "d", "e"];
@@ -344,8 +338,8 @@ fn owned(world: &World) -> BTreeMap<String, Quantities> {
     consumption.map(|(role, consumed)| (role.to_owned(), consumed)).collect()
 }
 
-/// What is offered does not depend on whether anybody listens, which makes searches longer; and giving
-/// out step by step leaves as much room as a count afterwards.
+/// Checks that tracing, which disables search shortcuts, does not change the offers, and that incremental headroom
+/// equals recomputed headroom.
 fn check_shortcuts(world: &World) {
     let settings = world.settings.clone().into();
     let context = Context { now: world.now, seed: 5, principal: None, settings };
@@ -360,21 +354,24 @@ fn check_shortcuts(world: &World) {
     let mut after = world.state.clone();
     let event = OffersMade { offers: offers.clone(), until: None, first: None }.into();
     crate::apply(&mut after, world.now, &event, &mut Vec::new());
-    assert_eq!(reference::rooms(&headroom), reference::rooms(&crate::quota::Headroom::new(&after)));
+    assert_eq!(
+        reference::allowances(&headroom),
+        reference::allowances(&crate::quota::Headroom::new(&after))
+    );
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
-    /// gaps 56 and 61: whatever happens, a role gets no more of what it has more of than its limit, and what is free
-    /// covers what the guarantees still need, if it did before.
+    /// No action increases a role's consumption beyond its limit, and allocation keeps enough free for unmet guarantees
+    /// if there was enough before.
     #[test]
-    fn no_decision_passes_a_limit(actions in prop::collection::vec(any_action(), 1..60)) {
+    fn no_decision_exceeds_a_limit(actions in prop::collection::vec(any_action(), 1..60)) {
         let mut world = agents(4);
         for (number, action) in actions.iter().enumerate() {
             let before = owned(&world);
             let forced = matches!(action, Action::Quota(.., true));
-            let lacked = crate::quota::Headroom::new(&world.state).lacking().count();
+            let lacked = crate::quota::Headroom::new(&world.state).below_minimum().count();
             if matches!(action, Action::Allocate) {
                 check_shortcuts(&world);
             }
@@ -394,7 +391,7 @@ proptest! {
                 }
             }
             if matches!(action, Action::Allocate) && lacked == 0 {
-                prop_assert_eq!(crate::quota::Headroom::new(&world.state).lacking().count(), 0);
+                prop_assert_eq!(crate::quota::Headroom::new(&world.state).below_minimum().count(), 0);
             }
         }
     }

@@ -8,14 +8,13 @@ use crate::quota::SetQuotas;
 use crate::resources::{Name, Scalar};
 use crate::testing::{World, plus, resources, revocable};
 
-/// semantics 180, 181: what is reserved, no scalar or revocable is bounded by nothing, and neither is a
-/// scalar that the quota does not name.
+/// Reserved, non-scalar and revocable resources are not limited, nor are scalars that the quota does not name.
 #[test]
-fn what_a_quota_does_not_bound_comes_with_what_it_does() {
+fn resources_outside_the_quota_are_offered_with_limited_ones() {
     let mut world = World::new();
-    let lent = revocable(&resources("cpus:2"));
+    let oversubscribed = revocable(&resources("cpus:2"));
     let mut hello = world.hello(None, "cpus:4;mem:4096;ports:[1-9];cpus(due):1");
-    hello.estimate = lent.clone();
+    hello.estimate = oversubscribed.clone();
     world.must(hello);
     let greedy = world.framework(&["greedy"]);
     let mut subscribe = world.subscription(None, &["due"]);
@@ -24,15 +23,14 @@ fn what_a_quota_does_not_bound_comes_with_what_it_does() {
     let due = world.subscribe(subscribe);
     world.must(set("due", "cpus:3", "cpus:3", false));
     world.allocate();
-    // of the 3 that it may have, 1 is reserved for it
-    let expected = plus(&resources("cpus:2;mem:4096;ports:[1-9];cpus(due):1"), &lent);
+    // One of the 3 allowed CPUs is reserved for the role.
+    let expected = plus(&resources("cpus:2;mem:4096;ports:[1-9];cpus(due):1"), &oversubscribed);
     assert_eq!(offered(&world, due), expected);
-    assert_eq!(offered(&world, greedy), resources("cpus:2"), "what is left over its limit");
+    assert_eq!(offered(&world, greedy), resources("cpus:2"), "the CPUs beyond the limit");
 }
 
-/// semantics 182
 #[test]
-fn what_a_limit_leaves_of_an_offer_must_be_worth_one() {
+fn an_offer_reduced_by_a_limit_must_meet_the_minimum() {
     for (limits, offers) in [("cpus:0.005;mem:16", 0), ("cpus:0.005;mem:32", 1)] {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
@@ -44,9 +42,9 @@ fn what_a_limit_leaves_of_an_offer_must_be_worth_one() {
     }
 }
 
-/// semantics 183, bettered by gaps 17: what everybody holds is known, so nothing is waited for.
+/// Unlike in Mesos, a new leader knows all allocations and need not wait for agents.
 #[test]
-fn a_new_leader_offers_at_once_whatever_the_quotas() {
+fn a_new_leader_offers_immediately_despite_quotas() {
     let mut world = World::new();
     for _ in 0..10 {
         world.agent("cpus:1;mem:64");
@@ -57,13 +55,13 @@ fn a_new_leader_offers_at_once_whatever_the_quotas() {
     let again = world.subscription(Some("c-0000"), &["a"]);
     world.subscribe(again);
     world.allocate();
-    assert_eq!(world.offers(framework).len(), 10, "no agent has come back yet");
-    guarantee(&mut world, "b", "cpus:8"); // gaps 16: and what there is in all is known
+    assert_eq!(world.offers(framework).len(), 10, "no agent has re-registered yet");
+    guarantee(&mut world, "b", "cpus:8"); // The cluster's capacity is known too.
 }
 
-/// semantics 184: nobody is killed for a limit; and nothing more is given.
+/// Lowering a limit kills no task, but stops further allocation.
 #[test]
-fn what_runs_above_a_lowered_limit_runs_on() {
+fn tasks_above_a_lowered_limit_keep_running() {
     let mut world = World::new();
     let agent = world.agent("cpus:4;mem:4096");
     let framework = world.framework(&["a"]);
@@ -77,7 +75,6 @@ fn what_runs_above_a_lowered_limit_runs_on() {
     assert_eq!(offered(&world, framework).scalar(&Name::Cpus), Scalar(0));
 }
 
-/// semantics 185: all or nothing; gaps 55: at every depth.
 #[test]
 fn quotas_are_set_together_or_not_at_all() {
     let mut world = World::new();
@@ -87,8 +84,8 @@ fn quotas_are_set_together_or_not_at_all() {
         ..first
     };
     let good = || set("a", "cpus:1", "cpus:2", false);
-    let refused = world.ask(both(good(), set("a/b", "", "cpus:3", false))).expect_err("above a's");
-    assert!(refused.to_string().contains("limit cpus:2 of role 'a'"), "{refused}");
+    let rejected = world.ask(both(good(), set("a/b", "", "cpus:3", false))).expect_err("above a's");
+    assert!(rejected.to_string().contains("limit cpus:2 of role 'a'"), "{rejected}");
     assert!(world.state.quotas.is_empty());
     world.must(both(good(), set("a/b", "", "cpus:2", false)));
     assert_eq!(world.state.quotas.len(), 2);

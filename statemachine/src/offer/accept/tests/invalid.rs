@@ -3,19 +3,18 @@
 use super::*;
 
 #[test]
-fn an_offer_can_be_taken_once() {
+fn an_offer_can_be_accepted_once() {
     let (mut world, framework, offers) = offered();
     world.accept(framework, &offers[..1], launch(&[task("t", AgentId(0))]));
     world.sent();
     world.accept(framework, &offers[..1], launch(&[task("u", AgentId(0))]));
-    let words = "is no longer valid";
-    check_refused(&mut world, framework, TaskState::Dropped, words); // semantics 80
-    assert_eq!(world.state.tasks.len(), 1, "gaps 13");
+    let expected_text = "is no longer valid";
+    check_rejected(&mut world, framework, TaskState::Dropped, expected_text);
+    assert_eq!(world.state.tasks.len(), 1);
 }
 
-/// gaps 13: who repeats an ACCEPT, not knowing whether it was heard, hears of what came of the first.
 #[test]
-fn a_repeated_accept_tells_what_has_become_of_the_first() {
+fn a_retried_accept_returns_the_current_status() {
     let mut world = World::new();
     world.agent("cpus:4;mem:4096");
     let framework = world.framework(&["eng"]);
@@ -31,14 +30,14 @@ fn a_repeated_accept_tells_what_has_become_of_the_first() {
         refuse_seconds: None,
     };
     world.must(call.clone());
-    world.update(framework, "t", TaskState::Running, 1).expect("taken");
+    world.update(framework, "t", TaskState::Running, 1).expect("accepted");
     world.lead(2);
     let again = world.subscription(Some("c-0000"), &["eng"]);
     world.subscribe(again);
     let events = world.events.len();
     world.sent();
     world.must(call.clone());
-    assert_eq!(world.events.len(), events, "nothing happens");
+    assert_eq!(world.events.len(), events, "no event is recorded");
     match &world.told(framework)[..] {
         [FrameworkMessage::Updated(task), FrameworkMessage::OperationUpdated(operation)] => {
             let status = &task.status;
@@ -51,7 +50,7 @@ fn a_repeated_accept_tells_what_has_become_of_the_first() {
     }
     let back = world.hello(Some(AgentId(0)), "cpus:4;mem:4096");
     world.must(back);
-    world.update(framework, "t", TaskState::Finished, 2).expect("taken");
+    world.update(framework, "t", TaskState::Finished, 2).expect("accepted");
     world.acknowledge(framework, "t", 1);
     world.acknowledge(framework, "t", 2);
     let again = |world: &mut World, call: &Accept| {
@@ -62,7 +61,7 @@ fn a_repeated_accept_tells_what_has_become_of_the_first() {
     assert_eq!(
         again(&mut world, &call),
         (TaskState::Finished, Reason::RECONCILIATION),
-        "it is over"
+        "the task is completed"
     );
     world.allocate();
     let other = world.reference(world.offers(framework)[0]);
@@ -72,7 +71,7 @@ fn a_repeated_accept_tells_what_has_become_of_the_first() {
     assert_eq!(told, (TaskState::Dropped, Reason::INVALID_OFFERS), "a new task of the same name");
 }
 
-/// All that can be asked for: two tasks, a group of two, and operations with and without an id.
+/// Returns every kind of operation: two tasks, a group of two, and conversions with and without an id.
 fn everything() -> Vec<Operation> {
     let executor = ExecutorSpec {
         id: "pod".into(),
@@ -89,8 +88,7 @@ fn everything() -> Vec<Operation> {
     ]
 }
 
-/// An ACCEPT of offers that do not go together: all that it asks for is refused with this fault, and
-/// of the offers `left` stand.
+/// Checks that an ACCEPT of invalid offers rejects all operations with `fault`, and that `left` offers remain.
 fn check_invalid(named: impl Fn(&World) -> Vec<OfferReference>, fault: &str, left: usize) {
     let (mut world, framework) = by_roles();
     let (offers, operations) = (named(&world), everything());
@@ -101,7 +99,7 @@ fn check_invalid(named: impl Fn(&World) -> Vec<OfferReference>, fault: &str, lef
     let updates = told_states(&messages);
     assert_eq!(updates, [(TaskState::Dropped, Reason::INVALID_OFFERS); 4], "{fault}");
     for message in &messages {
-        let (said, words) = match message {
+        let (actual, expected_text) = match message {
             FrameworkMessage::Updated(update) => {
                 (update.status.message.as_deref(), "Task launched with invalid offers: ")
             }
@@ -111,24 +109,26 @@ fn check_invalid(named: impl Fn(&World) -> Vec<OfferReference>, fault: &str, lef
             }
             other => panic!("{other:?}"),
         };
-        let said = said.unwrap_or_default();
-        assert!(said.starts_with(&format!("{words}{fault}")), "{said} is not about {fault}");
+        let actual = actual.unwrap_or_default();
+        assert!(
+            actual.starts_with(&format!("{expected_text}{fault}")),
+            "{actual} is not about {fault}"
+        );
     }
-    assert_eq!(messages.len(), 5, "an operation without an id is refused in silence: {fault}");
+    assert_eq!(messages.len(), 5, "an operation without an id gets no update: {fault}");
 }
 
-/// semantics 79, 80, 81
 #[test]
-fn offers_that_do_not_go_together_refuse_all_that_is_asked() {
+fn invalid_offers_reject_all_operations() {
     check_invalid(|_| Vec::new(), "No offers specified", 5);
     check_invalid(
         |world| vec![of(world, 0, "a"), of(world, 0, "a")],
         "Duplicate offer c-O0 in offer list",
         4,
     );
-    let stranger = || OfferReference { id: None, text: "stranger".into() };
+    let malformed = || OfferReference { id: None, text: "stranger".into() };
     check_invalid(
-        |world| vec![of(world, 0, "a"), stranger()],
+        |world| vec![of(world, 0, "a"), malformed()],
         "Offer stranger is no longer valid",
         4,
     );
@@ -148,24 +148,22 @@ fn offers_that_do_not_go_together_refuse_all_that_is_asked() {
     check_invalid(|world| vec![of(world, 2, "c")], foreign, 5);
 }
 
-/// semantics 80
 #[test]
-fn who_cannot_tell_dropped_tasks_apart_hears_that_they_are_lost() {
+fn dropped_tasks_are_lost_without_partition_awareness() {
     let mut world = World::new();
     let mut subscribe = world.subscription(None, &["*"]);
     subscribe.description.capabilities = Capabilities::default();
     let framework = world.subscribe(subscribe);
     world.accept(framework, &[], launch(&[task("t", AgentId(0))]));
-    check_refused(&mut world, framework, TaskState::Lost, "No offers specified");
+    check_rejected(&mut world, framework, TaskState::Lost, "No offers specified");
 }
 
-/// semantics 83
 #[test]
-fn offers_of_an_agent_that_went_away_are_no_longer_valid() {
+fn offers_of_a_disconnected_agent_are_invalid() {
     let (mut world, framework, offers) = offered();
     let agent = world.state.offers[&offers[0]].agent;
     world.disconnect(agent);
     world.sent();
     world.accept(framework, &offers[..1], launch(&[task("t", agent)]));
-    check_refused(&mut world, framework, TaskState::Dropped, "is no longer valid");
+    check_rejected(&mut world, framework, TaskState::Dropped, "is no longer valid");
 }

@@ -12,7 +12,7 @@ use crate::status::{Reason, TaskState};
 use crate::task::{ExecutorSpec, Fault};
 use crate::testing::{World, command_task, plus, reserved, resources, told_states};
 
-/// A world with two agents and a framework that holds an offer of each, in their order.
+/// Creates two agents and a framework with an offer of each, in agent order.
 fn offered() -> (World, FrameworkId, Vec<OfferId>) {
     let mut world = World::new();
     world.agent("cpus:4;mem:4096");
@@ -33,31 +33,35 @@ fn launch(tasks: &[TaskSpec]) -> Vec<Operation> {
     vec![Operation::Launch(tasks.to_vec())]
 }
 
-/// What a framework is told of its tasks: state, reason and words.
+/// Returns the state, reason and message of each task update sent to the framework.
 fn told(world: &mut World, framework: FrameworkId) -> Vec<(TaskState, Option<Reason>, String)> {
     let told = world.told(framework).into_iter();
     told.map(|message| match message {
         FrameworkMessage::Updated(update) => {
             let status = &update.status;
-            let words = status.message.as_deref().unwrap_or_default().to_owned();
-            (status.state, status.reason, words)
+            let expected_text = status.message.as_deref().unwrap_or_default().to_owned();
+            (status.state, status.reason, expected_text)
         }
         other => panic!("not an update: {other:?}"),
     })
     .collect()
 }
 
-fn check_refused(world: &mut World, framework: FrameworkId, state: TaskState, words: &str) {
+fn check_rejected(
+    world: &mut World,
+    framework: FrameworkId,
+    state: TaskState,
+    expected_text: &str,
+) {
     let told = told(world, framework);
     assert_eq!(told.len(), 1, "{told:?}");
     let reason =
         if state == TaskState::Error { Reason::TASK_INVALID } else { Reason::INVALID_OFFERS };
     assert_eq!((told[0].0, told[0].1), (state, Some(reason)), "{told:?}");
-    assert!(told[0].2.contains(words), "{told:?} does not say {words}");
+    assert!(told[0].2.contains(expected_text), "{told:?} does not contain {expected_text}");
 }
 
-/// A world in which agents 0 and 1 have an offer each in roles `a` and `b` for the first framework,
-/// and agent 2 one for another.
+/// Offers agents 0 and 1 to one framework in roles `a` and `b`, and agent 2 to another framework.
 fn by_roles() -> (World, FrameworkId) {
     let mut world = World::new();
     for _ in 0..2 {
@@ -72,16 +76,15 @@ fn by_roles() -> (World, FrameworkId) {
     (world, framework)
 }
 
-/// The offer of an agent for a role.
+/// Returns the offer of an agent for a role.
 fn of(world: &World, agent: u32, role: &str) -> OfferReference {
     let mut offers = world.state.offers.values();
     let offer = offers.find(|offer| offer.agent == AgentId(agent) && &*offer.role == role);
     world.reference(offer.expect("an offer").id)
 }
 
-/// semantics 94
 #[test]
-fn a_launch_uses_and_the_rest_is_free() {
+fn a_launch_uses_its_resources_and_frees_the_rest() {
     let (mut world, framework, offers) = offered();
     world.accept(framework, &offers[..1], launch(&[task("t", AgentId(0))]));
     let agent = &world.state.agents[&AgentId(0)];
@@ -92,20 +95,19 @@ fn a_launch_uses_and_the_rest_is_free() {
     assert_eq!(told(&mut world, framework), [], "no TASK_STAGING is sent");
 }
 
-/// semantics 92, 102
 #[test]
 fn one_invalid_task_does_not_stop_its_siblings() {
     let (mut world, framework, offers) = offered();
     let greedy = command_task("greedy", AgentId(0), "cpus:9");
     let tasks = [task("a", AgentId(0)), greedy, task("b", AgentId(0))];
     world.accept(framework, &offers[..1], launch(&tasks));
-    let words = "Total resources cpus:9 required by task and its executor is more than available \
+    let expected_text = "Total resources cpus:9 required by task and its executor is more than available \
                  cpus:3;mem:4032";
-    check_refused(&mut world, framework, TaskState::Error, words);
+    check_rejected(&mut world, framework, TaskState::Error, expected_text);
     assert_eq!(world.state.tasks.len(), 2);
 }
 
-/// semantics 92: whatever else is wrong with it
+/// Authorization errors take precedence over other errors.
 #[test]
 fn a_task_that_is_not_authorized_does_not_stop_its_siblings() {
     let (mut world, framework, offers) = offered();
@@ -117,7 +119,6 @@ fn a_task_that_is_not_authorized_does_not_stop_its_siblings() {
     assert_eq!(world.state.tasks.len(), 1);
 }
 
-/// semantics 129
 #[test]
 fn revocable_resources_do_not_mix_with_others_of_their_name() {
     let revocable = |text: &str| -> Resources {
@@ -132,18 +133,18 @@ fn revocable_resources_do_not_mix_with_others_of_their_name() {
         });
         TaskSpec { resources: own, executor, ..task("t", AgentId(0)) }
     };
-    let check = |task: TaskSpec, words: &str| {
+    let check = |task: TaskSpec, expected_text: &str| {
         let (mut world, framework, offers) = offered();
         world.accept(framework, &offers[..1], launch(&[task]));
-        check_refused(&mut world, framework, TaskState::Error, words);
+        check_rejected(&mut world, framework, TaskState::Error, expected_text);
     };
     let (plain, mixed) = (resources("cpus:1"), plus(&resources("cpus:1"), &revocable("cpus:1")));
     check(with(mixed.clone(), None), "mix revocable and non-revocable resources: cpus");
     check(with(resources("mem:1"), Some(mixed)), "mix revocable");
     check(with(plain.clone(), Some(revocable("cpus:1"))), "mix revocable");
-    check(with(plain, Some(revocable("mem:1"))), "more than available"); // of other names they may
+    check(with(plain, Some(revocable("mem:1"))), "more than available"); // Resources with different names may mix.
 
-    // nor with what an executor uses that runs already
+    // The rule also covers an executor that is already running.
     let (mut world, framework, offers) = offered();
     let first = with(resources("cpus:1"), Some(resources("cpus:1")));
     world.accept(framework, &offers[..1], launch(std::slice::from_ref(&first)));
@@ -154,17 +155,16 @@ fn revocable_resources_do_not_mix_with_others_of_their_name() {
     let offer = *offers.iter().find(on_agent).expect("an offer");
     let second = TaskSpec { id: "u".into(), resources: revocable("cpus:1"), ..first };
     world.accept(framework, &[offer], launch(&[second]));
-    check_refused(&mut world, framework, TaskState::Error, "mix revocable");
+    check_rejected(&mut world, framework, TaskState::Error, "mix revocable");
 }
 
-/// semantics 140, 142
 #[test]
-fn faults_are_found_in_the_order_of_semantics_140() {
+fn validation_errors_follow_the_order_of_mesos() {
     let (mut world, framework, offers) = offered();
     let mut spec = task("t", AgentId(1));
     spec.fault = Some(Fault::Id("the id is wrong".into()));
     world.accept(framework, &offers[..1], launch(&[spec.clone()]));
-    check_refused(&mut world, framework, TaskState::Error, "the id is wrong");
+    check_rejected(&mut world, framework, TaskState::Error, "the id is wrong");
     world.allocate();
     world.sent();
     let offers = world.offers(framework);
@@ -172,25 +172,24 @@ fn faults_are_found_in_the_order_of_semantics_140() {
     let of_first = *of_first.expect("an offer");
     spec.fault = Some(Fault::Shape("the shape is wrong".into()));
     world.accept(framework, &[of_first], launch(&[spec.clone()]));
-    let words = "Task uses invalid agent c-S1 while agent c-S0 is expected";
-    check_refused(&mut world, framework, TaskState::Error, words);
+    let expected_text = "Task uses invalid agent c-S1 while agent c-S0 is expected";
+    check_rejected(&mut world, framework, TaskState::Error, expected_text);
     world.allocate();
     world.sent();
     let offers = world.offers(framework);
     spec.agent = None;
     spec.fault = Some(Fault::Agent("stranger".into()));
     world.accept(framework, &offers[..1], launch(&[spec]));
-    check_refused(&mut world, framework, TaskState::Error, "invalid agent stranger while");
+    check_rejected(&mut world, framework, TaskState::Error, "invalid agent stranger while");
 }
 
-/// semantics 141
 #[test]
 fn a_task_id_is_used_once_at_a_time() {
     let (mut world, framework, offers) = offered();
     let twice = [task("t", AgentId(0)), task("t", AgentId(0))];
     world.accept(framework, &offers[..1], launch(&twice));
-    check_refused(&mut world, framework, TaskState::Error, "Task has duplicate ID: t");
-    world.update(framework, "t", TaskState::Finished, 1).expect("taken");
+    check_rejected(&mut world, framework, TaskState::Error, "Task has duplicate ID: t");
+    world.update(framework, "t", TaskState::Finished, 1).expect("accepted");
     world.acknowledge(framework, "t", 1);
     world.launch(framework, "t", "cpus:1");
     assert_eq!(world.state.tasks.len(), 1, "completed ids may be reused");
@@ -202,13 +201,13 @@ fn a_task_id_is_used_once_at_a_time() {
     let offer = world.offers(framework)[0];
     let other = world.state.offers[&offer].agent;
     world.accept(framework, &[offer], launch(&[task("t", other)]));
-    let words = "Task reuses the ID of an unreachable task: t";
-    check_refused(&mut world, framework, TaskState::Error, words);
+    let expected_text = "Task reuses the ID of an unreachable task: t";
+    check_rejected(&mut world, framework, TaskState::Error, expected_text);
 }
 
-/// gaps 10: an id is taken while its task is out of reach, and whoever leads.
+/// This also holds after a leader change.
 #[test]
-fn the_id_of_a_task_out_of_reach_is_not_free() {
+fn the_id_of_an_unreachable_task_cannot_be_reused() {
     let (mut world, framework, _) = offered();
     let agent = world.launch(framework, "t", "cpus:1");
     world.disconnect(agent);
@@ -223,8 +222,8 @@ fn the_id_of_a_task_out_of_reach_is_not_free() {
     assert_ne!(other, agent);
     world.sent();
     world.accept(framework, &[offer], launch(&[task("t", other)]));
-    let words = "the ID of an unreachable task";
-    check_refused(&mut world, framework, TaskState::Error, words);
+    let expected_text = "the ID of an unreachable task";
+    check_rejected(&mut world, framework, TaskState::Error, expected_text);
 }
 
 #[test]
@@ -239,12 +238,11 @@ fn offers_survive_a_change_of_leader() {
     let again: Vec<_> = again.iter().map(|offer| offer.id).collect();
     assert!(again.len() == 2 && again.iter().all(|offer| offers.contains(offer)));
     world.accept(framework, &offers[..1], launch(&[task("t", AgentId(0))]));
-    assert_eq!(world.state.tasks.len(), 1, "gaps 13: the agent is awaited, not gone");
+    assert_eq!(world.state.tasks.len(), 1, "the agent is awaited, not gone");
 }
 
-/// semantics 82, 100, 104
 #[test]
-fn to_accept_without_operations_is_to_decline() {
+fn accept_without_operations_equals_decline() {
     for refuse_seconds in [None, Some(60.0), Some(0.0)] {
         let (mut accepted, framework, offers) = offered();
         let mut declined = accepted.state.clone();
@@ -258,7 +256,7 @@ fn to_accept_without_operations_is_to_decline() {
         std::mem::swap(&mut accepted.state, &mut declined);
         accepted.replica = accepted.state.clone();
         accepted.must(Decline { framework, offers: vec![offers[0]], refuse_seconds });
-        // they are only counted apart
+        // Only the counters differ.
         let after = &accepted.state;
         assert_eq!(after.book, declined.book, "{refuse_seconds:?}");
         assert_eq!((&after.offers, &after.agents), (&declined.offers, &declined.agents));
@@ -272,11 +270,10 @@ fn to_accept_without_operations_is_to_decline() {
     for (passed_ms, held) in [(REFUSE_DEFAULT_MS - 1, 1), (1, 2)] {
         world.pass_ms(passed_ms);
         world.allocate();
-        assert_eq!(world.offers(framework).len(), held, "what is left over is refused for 5 s");
+        assert_eq!(world.offers(framework).len(), held, "unused resources are filtered for 5 s");
     }
 }
 
-/// semantics 84
 #[test]
 fn an_operation_that_fails_does_not_stop_the_next() {
     let (mut world, framework) = by_roles();
@@ -291,11 +288,10 @@ fn an_operation_that_fails_does_not_stop_the_next() {
     world.must(Accept { framework, offers, operations, refuse_seconds: None });
     let launched: Vec<_> = world.state.tasks.keys().map(|key| key.task.to_string()).collect();
     assert_eq!(launched, ["rest", "t"], "each works on what the ones before left");
-    let refused = told_states(&world.told(framework));
-    assert_eq!(refused, [(TaskState::Error, Reason::TASK_INVALID); 2]);
+    let rejected = told_states(&world.told(framework));
+    assert_eq!(rejected, [(TaskState::Error, Reason::TASK_INVALID); 2]);
 }
 
-/// semantics 89
 #[test]
 fn an_operation_with_an_id_needs_an_agent_that_confirms() {
     let check = |capabilities: Capabilities, id: Option<&str>, done: bool| {
@@ -308,13 +304,13 @@ fn an_operation_with_an_id_needs_an_agent_that_confirms() {
         let reserve = Operation::Convert(Request::Reserve(Ok(some.clone())), id.map(Into::into));
         world.operate(framework, vec![reserve]);
         assert_eq!(world.state.agents[&AgentId(0)].total.contains(&some), done, "{id:?}");
-        let refused = world.told(framework).into_iter().any(|message| match message {
+        let rejected = world.told(framework).into_iter().any(|message| match message {
             FrameworkMessage::OperationUpdated(update) => {
                 update.message.is_some_and(|it| it.contains("AGENT_OPERATION_FEEDBACK"))
             }
             _ => false,
         });
-        assert_eq!(refused, !done, "{id:?}");
+        assert_eq!(rejected, !done, "{id:?}");
     };
     let confirms = Capabilities::default().with(capability::agent::AGENT_OPERATION_FEEDBACK);
     check(confirms, Some("id"), true);
@@ -322,7 +318,6 @@ fn an_operation_with_an_id_needs_an_agent_that_confirms() {
     check(Capabilities::default(), None, true);
 }
 
-/// semantics 95
 #[test]
 fn an_executor_is_charged_with_its_first_task() {
     let (mut world, framework, offers) = offered();
@@ -337,9 +332,8 @@ fn an_executor_is_charged_with_its_first_task() {
     assert_eq!(*used, resources("cpus:2.5;mem:160"));
 }
 
-/// semantics 149
 #[test]
-fn an_executor_id_means_one_executor() {
+fn an_executor_id_cannot_be_reused_with_another_description() {
     let (mut world, framework, offers) = offered();
     let executor = |payload: &'static [u8], text: &str| ExecutorSpec {
         id: "e".into(),
@@ -354,8 +348,9 @@ fn an_executor_id_means_one_executor() {
     ];
     world.accept(framework, &offers[..1], launch(&tasks));
     let told = told(&mut world, framework);
-    let words = "ExecutorInfo is not compatible with existing ExecutorInfo with same ExecutorID.";
+    let expected_text =
+        "ExecutorInfo is not compatible with existing ExecutorInfo with same ExecutorID.";
     let both = "'e' runs with cpus:0.5 and is asked for with cpus:0.1";
-    assert!(told.len() == 2 && told.iter().all(|it| it.2.starts_with(words)), "{told:?}");
+    assert!(told.len() == 2 && told.iter().all(|it| it.2.starts_with(expected_text)), "{told:?}");
     assert!(told[1].2.contains(both), "{told:?}");
 }

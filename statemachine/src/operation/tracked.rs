@@ -13,34 +13,34 @@ use crate::state::State;
 use crate::status::UpdateId;
 use crate::time::Time;
 
-/// An operation that its framework gave an id.
+/// A tracked operation: one that its framework gave an id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Followed {
-    /// Its framework and id.
+    /// The operation's framework and id.
     #[serde(rename = "k")]
     pub key: OperationKey,
-    /// Whose resources it converted.
+    /// The agent whose resources it converted.
     #[serde(rename = "a")]
     pub agent: AgentId,
-    /// What it did.
+    /// The kind of operation.
     #[serde(rename = "o")]
     pub kind: Conversion,
-    /// What was.
+    /// The resources before the conversion.
     #[serde(rename = "c")]
     pub consumed: Resources,
-    /// What is.
+    /// The resources after the conversion.
     #[serde(rename = "n")]
     pub converted: Resources,
-    /// Number of the directive that tells the agent; finished when the agent has confirmed that.
+    /// The number of the directive sent to the agent. The operation finishes when the agent confirms it.
     #[serde(rename = "d")]
     pub directive: EventNumber,
-    /// Names the status that says that it is finished.
+    /// The UUID of the terminal status update.
     #[serde(rename = "u")]
     pub update: UpdateId,
-    /// When it was decided.
+    /// When the operation was accepted.
     #[serde(rename = "t")]
     pub asked_at: Time,
-    /// When the agent had done its part.
+    /// When the agent confirmed it.
     #[serde(rename = "f", default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Time>,
     /// See [`super::Label::offer`].
@@ -60,26 +60,26 @@ pub enum OperationState {
     Unknown = 9,
 }
 
-/// One status of one operation, on its way to a framework.
+/// An operation status update for a framework.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperationUpdate {
-    /// Which.
+    /// The operation id.
     pub operation: OperationId,
-    /// What has become of it.
+    /// The operation's state.
     pub state: OperationState,
-    /// In words.
+    /// A human-readable message.
     pub message: Option<Arc<str>>,
-    /// Where.
+    /// The operation's agent.
     pub agent: Option<AgentId>,
-    /// What it made, once it is finished, if nobody could know before: resources that later operations
-    /// of the same call can use are no news.
+    /// The resulting resources of a finished non-speculative operation. The result of a speculative one is known in
+    /// advance.
     pub converted: Resources,
-    /// Set when it must be acknowledged.
+    /// Set if the update must be acknowledged.
     pub update: Option<UpdateId>,
 }
 
 impl OperationUpdate {
-    /// A status that says no more than a state.
+    /// Returns a status with only a state.
     pub(super) fn plain(operation: OperationId, state: OperationState) -> Self {
         let (message, agent, converted, update) = (None, None, Resources::default(), None);
         Self { operation, state, message, agent, converted, update }
@@ -87,7 +87,7 @@ impl OperationUpdate {
 }
 
 impl Followed {
-    /// What has become of it, as far as the agent's own state has no say.
+    /// Returns the operation's state, ignoring whether its agent is reachable.
     pub fn state(&self) -> OperationState {
         match self.finished_at {
             Some(_) => OperationState::Finished,
@@ -95,12 +95,12 @@ impl Followed {
         }
     }
 
-    /// What is said of it while its agent is out of reach.
+    /// Returns the status to report while the agent is unreachable.
     pub(crate) fn unreachable(&self) -> OperationUpdate {
         self.on_agent(OperationState::Unreachable)
     }
 
-    /// What is said of it, if it was pending when its agent left for good.
+    /// Returns the status to report if the agent was removed while the operation was pending.
     pub(crate) fn gone(&self) -> OperationUpdate {
         self.on_agent(OperationState::GoneByOperator)
     }
@@ -110,13 +110,13 @@ impl Followed {
         OperationUpdate { agent, ..OperationUpdate::plain(self.key.operation.clone(), state) }
     }
 
-    /// Its newest status.
+    /// Returns the latest status.
     pub(crate) fn status(&self) -> OperationUpdate {
         let finished = self.finished_at.is_some();
-        let is_news = finished && !self.kind.is_speculative();
+        let has_result = finished && !self.kind.is_speculative();
         OperationUpdate {
             agent: Some(self.agent),
-            converted: if is_news { self.converted.clone() } else { Resources::default() },
+            converted: if has_result { self.converted.clone() } else { Resources::default() },
             update: finished.then_some(self.update),
             ..OperationUpdate::plain(self.key.operation.clone(), self.state())
         }
@@ -124,54 +124,54 @@ impl Followed {
 }
 
 impl State {
-    /// What frameworks and operators are told of an operation: one that waits for an agent out of reach is that, too.
-    pub fn operation_status(&self, followed: &Followed) -> OperationUpdate {
-        let agent = self.agents.get(&followed.agent);
-        let is_away = agent.is_some_and(|agent| agent.unreachable_since.is_some());
-        let waits = followed.finished_at.is_none();
-        if is_away && waits { followed.unreachable() } else { followed.status() }
+    /// Returns an operation's current status. A pending operation on an unreachable agent is unreachable.
+    pub fn operation_status(&self, tracked: &Followed) -> OperationUpdate {
+        let agent = self.agents.get(&tracked.agent);
+        let is_unreachable = agent.is_some_and(|agent| agent.unreachable_since.is_some());
+        let is_pending = tracked.finished_at.is_none();
+        if is_unreachable && is_pending { tracked.unreachable() } else { tracked.status() }
     }
 
-    /// The operations of a framework that have an id, by that.
+    /// Returns a framework's tracked operations, in id order.
     pub fn operations_of(&self, framework: FrameworkId) -> impl Iterator<Item = &Arc<Followed>> {
         let first = OperationKey { framework, operation: "".into() };
-        let all = self.operations.range(first..).map(|(_, followed)| followed);
-        all.take_while(move |followed| followed.key.framework == framework)
+        let all = self.operations.range(first..).map(|(_, tracked)| tracked);
+        all.take_while(move |tracked| tracked.key.framework == framework)
     }
 
-    /// Starts to follow an operation, which is pending.
-    pub(super) fn follow(&mut self, followed: Arc<Followed>) {
-        if let Some(agent) = self.agent_mut(followed.agent) {
-            agent.operations.insert(followed.key.clone());
+    /// Starts tracking a pending operation.
+    pub(super) fn track_operation(&mut self, tracked: Arc<Followed>) {
+        if let Some(agent) = self.agent_mut(tracked.agent) {
+            agent.operations.insert(tracked.key.clone());
         }
-        self.operations.insert(followed.key.clone(), followed);
+        self.operations.insert(tracked.key.clone(), tracked);
     }
 
-    /// Ends that.
-    pub(crate) fn unfollow(&mut self, key: &OperationKey) {
-        if let Some(followed) = self.operations.remove(key)
-            && let Some(agent) = self.agent_mut(followed.agent)
+    /// Stops tracking an operation.
+    pub(crate) fn untrack_operation(&mut self, key: &OperationKey) {
+        if let Some(tracked) = self.operations.remove(key)
+            && let Some(agent) = self.agent_mut(tracked.agent)
         {
             agent.operations.remove(key);
-            self.note_emptied(followed.agent);
+            self.note_emptied(tracked.agent);
         }
     }
 
-    /// What is pending on an agent will never be done: it has left.
+    /// Reports the pending operations of a removed agent as gone, and stops tracking them.
     pub(crate) fn lose_operations(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
-        for followed in self.pending_on(agent) {
-            let framework = followed.key.framework;
-            self.tell(framework, FrameworkMessage::OperationUpdated(followed.gone()), effects);
-            self.unfollow(&followed.key);
-            self.note_outcome(framework, Fate::OperationGone(followed));
+        for tracked in self.pending_on(agent) {
+            let framework = tracked.key.framework;
+            self.tell(framework, FrameworkMessage::OperationUpdated(tracked.gone()), effects);
+            self.untrack_operation(&tracked.key);
+            self.note_outcome(framework, Fate::OperationGone(tracked));
         }
     }
 
-    /// What is pending on an agent waits: it is out of reach.
+    /// Reports the pending operations of an unreachable agent as unreachable.
     pub(crate) fn suspend_operations(&self, agent: AgentId, effects: &mut Vec<Effect>) {
-        for followed in self.pending_on(agent) {
-            let update = FrameworkMessage::OperationUpdated(followed.unreachable());
-            self.tell(followed.key.framework, update, effects);
+        for tracked in self.pending_on(agent) {
+            let update = FrameworkMessage::OperationUpdated(tracked.unreachable());
+            self.tell(tracked.key.framework, update, effects);
         }
     }
 

@@ -3,30 +3,30 @@
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::turns::ClientKey;
+use super::rotation::ClientKey;
 use crate::alter::alter;
 use crate::changes::changes;
 use crate::id::{FrameworkId, Role};
 use crate::quota;
 use crate::resources::{Quantities, Resource, Resources};
 
-/// What one framework holds in one role.
+/// The allocation of one framework in one role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holding {
-    /// Used by its tasks and executors, or offered to it.
+    /// Resources used by its tasks and executors, or offered to it.
     #[serde(rename = "q")]
     pub quantities: Quantities,
-    /// What of it does not count against the role's quota: reservations, which count for whom they are
-    /// made, and what is revocable.
+    /// The part that does not count against the role's quota: revocable resources, and reservations, which count
+    /// against the role that they are reserved for.
     #[serde(rename = "u", default, skip_serializing_if = "Quantities::is_empty")]
     pub uncounted: Quantities,
-    /// How many offers with something unreserved it has had: of equal shares, the one with fewer comes
-    /// first (semantics 173).
+    /// The number of offers received that had unreserved resources. Among equal shares, the framework with fewer comes
+    /// first.
     #[serde(rename = "n")]
     pub offers: u64,
-    /// How many offers of nothing but reservations, by how deep the role lies that they were reserved
-    /// for, top level first. They count among those below that role only: nobody else could have had
-    /// them, and who has reservations would fall behind for good where nobody holds anything.
+    /// The number of offers received that had only reserved resources, indexed by the depth of the reservation role,
+    /// top level first. They break ties only below that role: no other role could have received them, so counting them
+    /// higher up would permanently disadvantage a role with reservations in an idle cluster.
     #[serde(rename = "r", default, skip_serializing_if = "Vec::is_empty")]
     pub reserved: Vec<u64>,
 }
@@ -47,12 +47,12 @@ impl Holding {
         }
     }
 
-    /// How many offers count among those who stand below a role at this depth; 0 for all roles.
+    /// Returns the offer count that breaks ties below a role at this depth; depth 0 compares top-level roles.
     pub(super) fn offers_below(&self, depth: usize) -> u64 {
         self.offers + self.reserved.iter().take(depth).sum::<u64>()
     }
 
-    /// More is held.
+    /// Adds a resource to the allocation.
     pub(super) fn add(&mut self, resource: &Resource) {
         self.quantities.add(resource);
         if !quota::counts(resource) {
@@ -60,7 +60,7 @@ impl Holding {
         }
     }
 
-    /// Less is held.
+    /// Removes a resource from the allocation.
     pub(super) fn remove(&mut self, resource: &Resource) {
         self.quantities.remove(resource);
         if !quota::counts(resource) {
@@ -68,7 +68,7 @@ impl Holding {
         }
     }
 
-    /// Adds what somebody else in the same role holds.
+    /// Adds another allocation in the same role.
     fn join(&mut self, other: &Self) {
         self.quantities.add_all(&other.quantities);
         self.uncounted.add_all(&other.uncounted);
@@ -79,7 +79,7 @@ impl Holding {
         self.reserved.iter_mut().zip(&other.reserved).for_each(|(sum, more)| *sum += more);
     }
 
-    /// Takes out what was added.
+    /// Subtracts an allocation that was added before.
     fn part(&mut self, other: &Self) {
         self.quantities.remove_all(&other.quantities);
         self.uncounted.remove_all(&other.uncounted);
@@ -91,17 +91,17 @@ impl Holding {
     }
 }
 
-/// See the module. Snapshots keep what each framework holds alone; the sums follow from it.
+/// All allocations. Snapshots store only each framework's part, and the sums are recomputed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "OrdMap<ClientKey, Holding>", into = "OrdMap<ClientKey, Holding>")]
-pub struct Held(OrdMap<Role, Shared>);
+pub struct Held(OrdMap<Role, RoleAllocations>);
 
-/// What is held in one role.
+/// The allocations in one role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Shared {
-    /// By each framework.
+struct RoleAllocations {
+    /// The allocation of each framework.
     parts: OrdMap<FrameworkId, Holding>,
-    /// By all of them together.
+    /// The sum of `parts`.
     sum: Holding,
 }
 
@@ -109,9 +109,9 @@ impl From<OrdMap<ClientKey, Holding>> for Held {
     fn from(clients: OrdMap<ClientKey, Holding>) -> Self {
         let mut held = Self::default();
         for ((framework, role), holding) in clients {
-            let shared = held.0.entry(role).or_default();
-            shared.sum.join(&holding);
-            shared.parts.insert(framework, holding);
+            let allocations = held.0.entry(role).or_default();
+            allocations.sum.join(&holding);
+            allocations.parts.insert(framework, holding);
         }
         held
     }
@@ -124,48 +124,48 @@ impl From<Held> for OrdMap<ClientKey, Holding> {
 }
 
 impl Held {
-    /// What a framework holds in a role.
+    /// Returns a framework's allocation in a role.
     pub fn of(&self, client: &ClientKey) -> Option<&Holding> {
         self.0.get(&client.1)?.parts.get(&client.0)
     }
 
-    /// What each framework holds in one role, in the order of their ids.
+    /// Returns each framework's allocation in one role, in id order.
     pub(super) fn in_role(&self, role: &Role) -> impl Iterator<Item = (FrameworkId, &Holding)> {
-        let parts = self.0.get(role).into_iter().flat_map(|shared| &shared.parts);
+        let parts = self.0.get(role).into_iter().flat_map(|allocations| &allocations.parts);
         parts.map(|(id, holding)| (*id, holding))
     }
 
-    /// What each framework holds in each role, by role.
+    /// Returns every framework's allocation in every role, ordered by role.
     pub fn iter(&self) -> impl Iterator<Item = ((FrameworkId, &Role), &Holding)> {
         self.0.keys().flat_map(|role| self.in_role(role).map(move |(id, it)| ((id, role), it)))
     }
 
-    /// What is held in each role, without those below it.
+    /// Returns each role's total allocation, excluding its descendants.
     pub fn by_role(&self) -> impl Iterator<Item = (&Role, &Holding)> {
-        self.0.iter().map(|(role, shared)| (role, &shared.sum))
+        self.0.iter().map(|(role, allocations)| (role, &allocations.sum))
     }
 
-    /// Changes what a framework holds in a role, and what its role does.
+    /// Applies a change to a framework's allocation and to its role's sum.
     pub(super) fn change(&mut self, client: &ClientKey, change: impl Fn(&mut Holding)) {
-        alter(&mut self.0, &client.1, |shared| {
-            alter(&mut shared.parts, &client.0, &change);
-            change(&mut shared.sum);
+        alter(&mut self.0, &client.1, |allocations| {
+            alter(&mut allocations.parts, &client.0, &change);
+            change(&mut allocations.sum);
         });
     }
 
-    /// Forgets a framework in those of its roles of which this holds.
+    /// Removes those allocations of a framework that match the predicate.
     pub(super) fn forget(
         &mut self,
         framework: FrameworkId,
-        is_over: impl Fn(&Role, &Holding) -> bool,
+        should_remove: impl Fn(&Role, &Holding) -> bool,
     ) {
-        let own = self.iter_of(framework).filter(|(role, holding)| is_over(role, holding));
-        let over: Vec<Role> = own.map(|(role, _)| role.clone()).collect();
-        for role in over {
-            let Some(shared) = self.0.get_mut(&role) else { continue };
-            let Some(holding) = shared.parts.remove(&framework) else { continue };
-            shared.sum.part(&holding);
-            if shared.parts.is_empty() {
+        let own = self.iter_of(framework).filter(|(role, holding)| should_remove(role, holding));
+        let removed: Vec<Role> = own.map(|(role, _)| role.clone()).collect();
+        for role in removed {
+            let Some(allocations) = self.0.get_mut(&role) else { continue };
+            let Some(holding) = allocations.parts.remove(&framework) else { continue };
+            allocations.sum.part(&holding);
+            if allocations.parts.is_empty() {
                 self.0.remove(&role);
             }
         }
@@ -175,37 +175,37 @@ impl Held {
         self.0.iter().filter_map(move |(role, it)| Some((role, it.parts.get(&framework)?)))
     }
 
-    /// Who does not hold the same quantities in both.
+    /// Returns the clients whose allocated quantities differ between the two.
     pub(crate) fn differing(&self, other: &Self) -> Vec<ClientKey> {
         let mut found = Vec::new();
         for it in changes(&self.0, &other.0) {
-            let [here, there] = [it.before, it.after].map(parts);
-            let differing = changes(&here, &there).filter(|part| {
+            let [ours, theirs] = [it.before, it.after].map(parts);
+            let differing = changes(&ours, &theirs).filter(|part| {
                 let sums = |it: &Holding| [it.quantities.clone(), it.uncounted.clone()];
-                let [here, there] =
+                let [ours, theirs] =
                     [part.before, part.after].map(|it| it.map(sums).unwrap_or_default());
-                here != there
+                ours != theirs
             });
             found.extend(differing.map(|part| (*part.key, it.key.clone())));
         }
         found
     }
 
-    /// Whether the sums are those of the parts, if they were before.
+    /// Returns whether each sum matches its parts, assuming that it did in `before`.
     pub(crate) fn is_summed_up(&self, before: &Self) -> bool {
         changes(&before.0, &self.0).all(|it| {
             let [old, new] = [it.before, it.after].map(parts);
-            let mut sum = it.before.map(|shared| shared.sum.clone()).unwrap_or_default();
+            let mut sum = it.before.map(|allocations| allocations.sum.clone()).unwrap_or_default();
             let changed: Vec<_> = changes(&old, &new).collect();
             changed.iter().filter_map(|part| part.before).for_each(|part| sum.part(part));
             changed.iter().filter_map(|part| part.after).for_each(|part| sum.join(part));
-            sum == it.after.map(|shared| shared.sum.clone()).unwrap_or_default()
+            sum == it.after.map(|allocations| allocations.sum.clone()).unwrap_or_default()
         })
     }
 }
 
-fn parts(shared: Option<&Shared>) -> OrdMap<FrameworkId, Holding> {
-    shared.map(|shared| shared.parts.clone()).unwrap_or_default()
+fn parts(allocations: Option<&RoleAllocations>) -> OrdMap<FrameworkId, Holding> {
+    allocations.map(|allocations| allocations.parts.clone()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -224,9 +224,9 @@ mod tests {
     }
 
     proptest! {
-        /// However it came about, what is kept is what a snapshot makes of it.
+        /// After any sequence of changes, the sums equal those rebuilt from a snapshot.
         #[test]
-        fn sums_are_those_that_are_made_anew(
+        fn incremental_sums_equal_recomputed_sums(
             steps in prop::collection::vec((0u32..3, 0usize..3, 0usize..5, 0u8..4), 0..40),
         ) {
             let mut held = Held::default();
@@ -245,14 +245,14 @@ mod tests {
                     _ => held.forget(client.0, |role, _| *role == client.1),
                 }
                 prop_assert!(held.is_summed_up(&before), "{held:?}");
-                let anew = Held::from(OrdMap::from(held.clone()));
-                prop_assert_eq!(&held, &anew);
+                let rebuilt = Held::from(OrdMap::from(held.clone()));
+                prop_assert_eq!(&held, &rebuilt);
             }
         }
     }
 
     #[test]
-    fn roles_in_which_nobody_holds_anything_are_forgotten() {
+    fn roles_without_allocations_are_removed() {
         let mut held = Held::default();
         held.change(&client(0, 0), |it| it.offers += 1);
         held.change(&client(1, 0), |it| it.offers += 2);

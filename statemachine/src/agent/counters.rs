@@ -6,34 +6,34 @@ use crate::connection::Connection;
 use crate::id::AgentId;
 use crate::state::State;
 
-/// How many agents have gone through what, since the cluster began. No number ever goes down.
+/// Monotonic counters of agent lifecycle transitions since the cluster was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentCounts {
-    /// Registered for the first time.
+    /// First registrations.
     #[serde(rename = "r", default)]
     pub registered: u64,
-    /// Came back.
+    /// Re-registrations.
     #[serde(rename = "b", default)]
     pub reregistered: u64,
-    /// Went away, and are unreachable unless they come back.
+    /// Disconnections, each of which schedules marking the agent unreachable.
     #[serde(rename = "s", default)]
     pub scheduled: u64,
-    /// Came back before that.
+    /// Re-registrations that canceled a scheduled transition to unreachable.
     #[serde(rename = "c", default)]
     pub canceled: u64,
-    /// Did not, and became unreachable.
+    /// Disconnected agents that were marked unreachable.
     #[serde(rename = "u", default)]
     pub unreachable: u64,
-    /// Became unreachable without having been heard of since a change of leader.
+    /// Agents marked unreachable because they did not re-register after a leader change.
     #[serde(rename = "l", default)]
     pub unrecovered: u64,
-    /// Left for good, or were sent away because their machine is down.
+    /// Agents that unregistered, or were shut down because their machine is down.
     #[serde(rename = "x", default)]
     pub unregistered: u64,
-    /// Were away when another agent registered from their address.
+    /// Disconnected agents replaced by a new agent at the same address.
     #[serde(rename = "p", default)]
     pub replaced: u64,
-    /// Were declared gone.
+    /// Agents marked gone.
     #[serde(rename = "g", default)]
     pub gone: u64,
 }
@@ -43,24 +43,24 @@ impl AgentCounts {
         *self == Self::default()
     }
 
-    /// Taken from the cluster, for whatever reason.
+    /// Returns the number of removals for any reason.
     pub fn removed(&self) -> u64 {
         self.unreachable + self.unrecovered + self.unregistered + self.replaced + self.gone
     }
 }
 
 impl State {
-    /// An agent is about to count as back.
+    /// Counts a re-registration. Call before the agent's state changes.
     pub(crate) fn count_return(&mut self, id: AgentId) {
         self.agent_counts.reregistered += 1;
-        let waited = self.agents.get(&id).is_some_and(|agent| {
+        let was_scheduled = self.agents.get(&id).is_some_and(|agent| {
             agent.unreachable_since.is_none()
                 && matches!(agent.connection, Connection::Disconnected { .. })
         });
-        self.agent_counts.canceled += u64::from(waited);
+        self.agent_counts.canceled += u64::from(was_scheduled);
     }
 
-    /// An agent is about to count as unreachable.
+    /// Counts a transition to unreachable. Call before the agent's state changes.
     pub(crate) fn count_loss(&mut self, id: AgentId) {
         let connection = self.agents.get(&id).map(|agent| agent.connection);
         if matches!(connection, Some(Connection::Awaited { .. })) {
@@ -78,7 +78,7 @@ mod tests {
     use crate::testing::World;
 
     #[test]
-    fn what_happens_to_agents_is_counted_across_leaders() {
+    fn agent_counters_survive_leader_changes() {
         let mut world = World::new();
         let agents: Vec<_> = (0..5).map(|_| world.agent("cpus:4;mem:4096")).collect();
         for id in &agents[..2] {
@@ -103,7 +103,7 @@ mod tests {
         };
         assert_eq!(world.state.agent_counts, expected);
         world.lead(2);
-        assert_eq!(world.state.agent_counts, expected, "gaps 20");
+        assert_eq!(world.state.agent_counts, expected);
         let back = world.hello(Some(agents[0]), "cpus:4;mem:4096");
         world.must(back);
         world.pass_ms(600_000);

@@ -9,7 +9,7 @@ use crate::command::Decide;
 use crate::connection::Connection;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::Role;
 use crate::rejection::Rejection;
 use crate::settings::Retention;
@@ -19,42 +19,42 @@ use crate::time::Time;
 /// The first command of every leader.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Lead {
-    /// Its Raft term.
+    /// The leader's Raft term.
     pub term: u64,
-    /// Its Raft node.
+    /// The leader's Raft node id.
     pub leader: u64,
-    /// The cluster's id, made when the quorum was formed.
+    /// The cluster id, generated when the quorum was formed.
     pub cluster: Arc<str>,
-    /// Where clients are sent, as host:port, if it is not where the other masters reach it.
+    /// The host:port that clients are redirected to, if it differs from the leader's quorum address.
     pub public: Option<Arc<str>>,
 }
 
-/// A master became leader. Whoever was connected to the old one is awaited; all other deadlines run
-/// on (gaps 4, 8).
+/// A master became leader. Frameworks and agents that were connected to the previous leader are awaited. All other
+/// deadlines are unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderElected {
-    /// Its Raft term.
+    /// The leader's Raft term.
     #[serde(rename = "t")]
     pub term: u64,
-    /// Its Raft node.
+    /// The leader's Raft node id.
     #[serde(rename = "l")]
     pub leader: u64,
     /// The cluster's id.
     #[serde(rename = "i")]
     pub cluster: Arc<str>,
-    /// How long frameworks are awaited.
+    /// The deadline for frameworks to resubscribe.
     #[serde(rename = "f")]
     pub frameworks_until: Time,
-    /// How long agents are awaited.
+    /// The deadline for agents to re-register.
     #[serde(rename = "a")]
     pub agents_until: Time,
-    /// What is kept of what is over.
+    /// The retention of completed tasks and frameworks.
     #[serde(rename = "r")]
     pub retention: Retention,
-    /// Weights of roles in thousandths, if none were there yet (semantics 189).
+    /// Initial role weights in thousandths, if none had been set.
     #[serde(rename = "w", default, skip_serializing_if = "Vec::is_empty")]
     pub weights: Vec<(Role, u64)>,
-    /// Where clients are sent, as host:port, if it is not where the other masters reach it.
+    /// The host:port that clients are redirected to, if it differs from the leader's quorum address.
     #[serde(rename = "h", default, skip_serializing_if = "Option::is_none")]
     pub public: Option<Arc<str>>,
 }
@@ -88,15 +88,15 @@ impl Decide for Lead {
     }
 }
 
-impl Fold for LeaderElected {
-    fn fold(&self, state: &mut State, at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for LeaderElected {
+    fn apply(&self, state: &mut State, at: Time, _effects: &mut Vec<Effect>) {
         state.cluster.id = self.cluster.clone();
         state.cluster.term = self.term;
         state.cluster.leader = self.leader;
         state.cluster.public.clone_from(&self.public);
         state.cluster.elected_at = at;
         state.cluster.retention = self.retention;
-        state.plan_forgetting(at);
+        state.schedule_pruning(at);
         state.weights.extend(self.weights.iter().cloned());
         let frameworks: Vec<_> = state
             .frameworks
@@ -126,9 +126,8 @@ mod tests {
     use crate::id::Role;
     use crate::testing::World;
 
-    /// semantics 189
     #[test]
-    fn weights_of_the_flags_count_while_there_are_none() {
+    fn the_weights_flag_applies_only_if_no_weights_are_set() {
         let mut world = World::new();
         world.settings.weights = vec![("a".into(), 2000)];
         world.lead(2);

@@ -11,8 +11,9 @@ use crate::id::AgentId;
 use crate::resources::{Name, Quantities, amount_of};
 use crate::state::State;
 
-/// Those of `agents` on which less is free than somebody wants at least who could have as much there if nobody else did.
-pub(super) fn lacking(
+/// Returns those of `agents` whose free resources are below the minimum of a framework that the idle agent would
+/// satisfy.
+pub(super) fn below_minimum(
     state: &State,
     context: &Context,
     agents: &BTreeSet<AgentId>,
@@ -26,16 +27,17 @@ pub(super) fn lacking(
         members.values().filter_map(move |id| client(role, id)).filter(|it| it.minimums.is_some())
     });
     let (clients, none): (Vec<_>, _) = (clients.collect(), Quantities::default());
-    let mut lots = CandidateAgents::new(state, context);
+    let mut candidates = CandidateAgents::new(state, context);
     let lacks = |id: &AgentId| {
         let Some(agent) = state.agents.get(id) else { return false };
-        let (lot, all) = (lots.next(agent, None), FreeResources::from(agent.total.clone()));
+        let (candidate, all) =
+            (candidates.next(agent, None), FreeResources::from(agent.total.clone()));
         let free = state.book.free.get(id).unwrap_or(&none);
-        let items = |name: &Name| amount_of(lot.free.resources(), name);
+        let items = |name: &Name| amount_of(candidate.free.resources(), name);
         clients.iter().any(|client| {
             let open = all.open_to(client.role);
             client.minimums.is_some_and(|minimums| !is_enough(minimums, free, items))
-                && lot.fit(client, &open, Obstacle::TooLittle).is_ok()
+                && candidate.fit(client, &open, Obstacle::TooLittle).is_ok()
         })
     };
     agents.iter().copied().filter(lacks).collect()

@@ -12,18 +12,18 @@ use statemachine::{
 };
 
 use crate::agents::Hello;
+use crate::amounts::Amounts;
 use crate::call::Call;
 use crate::drive::{Pair, may_add, pick, roles, session_of, unwrap};
 use crate::frameworks::wire_id;
-use crate::model::{Agent, Framework, Link, Refused, TaskName};
-use crate::pile::Pile;
+use crate::model::{Agent, Framework, Link, Outcome, TaskName};
 use crate::tasks::Report;
 
-type Done = Option<(Result<Reply, Rejection>, Refused)>;
+type Done = Option<(Result<Reply, Rejection>, Outcome)>;
 
-/// How long frameworks may be away.
+/// The frameworks' failover timeouts.
 const TIMEOUTS_MS: [u64; 3] = [60_000, 0, 10_000_000];
-/// What agents report.
+/// The states that agents report.
 const STATES: [TaskState; 8] = [
     TaskState::Running,
     TaskState::Starting,
@@ -43,18 +43,18 @@ impl Pair {
                 let timeout_ms = pick(&TIMEOUTS_MS, timeout)?;
                 Some(self.subscribe(roles(bits), is_aware, timeout_ms))
             }
-            Call::Resubscribe { who, roles: bits, suppressed } => {
-                let id = pick(&self.frameworks(), who)?;
-                let (roles, suppressed) = self.wishes(id, bits, suppressed);
+            Call::Resubscribe { client_number, roles: bits, suppressed } => {
+                let id = pick(&self.frameworks(), client_number)?;
+                let (roles, suppressed) = self.role_choice(id, bits, suppressed);
                 let mut subscribe = self.subscription(id, &roles);
                 subscribe.suppressed = core_roles(&suppressed);
                 let session = subscribe.session;
                 let real = self.ask(subscribe);
                 Some((real, self.model.resubscribe(id, session, (roles, suppressed))))
             }
-            Call::UpdateFramework { who, roles: bits, suppressed } => {
-                let id = pick(&self.frameworks(), who)?;
-                let (roles, suppressed) = self.wishes(id, bits, suppressed);
+            Call::UpdateFramework { client_number, roles: bits, suppressed } => {
+                let id = pick(&self.frameworks(), client_number)?;
+                let (roles, suppressed) = self.role_choice(id, bits, suppressed);
                 let subscribe = self.subscription(id, &roles);
                 let real = self.ask(framework::Update {
                     framework: id,
@@ -64,29 +64,29 @@ impl Pair {
                 });
                 Some((real, self.model.update_framework(id, (roles, suppressed))))
             }
-            Call::HangUp { who, is_old } => {
-                let framework = pick(&self.frameworks(), who)?;
+            Call::FrameworkDisconnect { client_number, is_old } => {
+                let framework = pick(&self.frameworks(), client_number)?;
                 let link = self.model.frameworks.get(&framework).map(|it| it.link);
                 let session = session_of(link, is_old);
                 let real = self.ask(framework::Disconnect { framework, session });
-                Some((real, self.model.hang_up(framework, session)))
+                Some((real, self.model.disconnect(framework, session)))
             }
-            Call::Teardown { who } => {
-                let framework = pick(&self.frameworks(), who)?;
+            Call::Teardown { client_number } => {
+                let framework = pick(&self.frameworks(), client_number)?;
                 let real = self.ask(framework::Teardown { framework });
                 Some((real, self.model.teardown(framework)))
             }
-            Call::Suppress { who, roles: bits } => {
-                let (framework, named) = (pick(&self.frameworks(), who)?, named(bits));
+            Call::Suppress { client_number, roles: bits } => {
+                let (framework, named) = (pick(&self.frameworks(), client_number)?, named(bits));
                 let roles = core_roles(&named);
                 let real = self.ask(framework::Suppress { framework, roles });
-                Some((real, self.model.want(framework, &texts(&named), false)))
+                Some((real, self.model.set_revived(framework, &texts(&named), false)))
             }
-            Call::Revive { who, roles: bits } => {
-                let (framework, named) = (pick(&self.frameworks(), who)?, named(bits));
+            Call::Revive { client_number, roles: bits } => {
+                let (framework, named) = (pick(&self.frameworks(), client_number)?, named(bits));
                 let roles = core_roles(&named);
                 let real = self.ask(framework::Revive { framework, roles });
-                Some((real, self.model.want(framework, &texts(&named), true)))
+                Some((real, self.model.set_revived(framework, &texts(&named), true)))
             }
             _ => None,
         }
@@ -97,7 +97,7 @@ impl Pair {
         roles: BTreeSet<String>,
         is_aware: bool,
         timeout_ms: u64,
-    ) -> (Result<Reply, Rejection>, Refused) {
+    ) -> (Result<Reply, Rejection>, Outcome) {
         let names: Vec<&str> = roles.iter().map(String::as_str).collect();
         let mut subscribe = self.real.subscription(None, &names);
         describe(&mut subscribe.description, is_aware, timeout_ms);
@@ -115,16 +115,16 @@ impl Pair {
             is_aware,
             timeout_ms,
             subscribed_at: self.model.now,
-            unheard: Vec::new(),
-            refusals: Vec::new(),
+            undelivered_exits: Vec::new(),
+            rejections: Vec::new(),
             answered: 0,
         };
         self.model.subscribe(id.expect("a number"), framework);
         (real, Ok(()))
     }
 
-    /// Roles, mostly those that it has, and those of them that are to be suppressed, mostly none.
-    fn wishes(
+    /// Returns the roles, usually unchanged, and the suppressed roles, usually none.
+    fn role_choice(
         &self,
         id: FrameworkId,
         bits: u8,
@@ -137,7 +137,7 @@ impl Pair {
         (mine, suppressed)
     }
 
-    /// A SUBSCRIBE of a framework that was there, with the same description but for its roles.
+    /// Returns a resubscription that changes only the roles.
     fn subscription(&mut self, id: FrameworkId, roles: &BTreeSet<String>) -> framework::Subscribe {
         let names: Vec<&str> = roles.iter().map(String::as_str).collect();
         let mut subscribe = self.real.subscription(Some(&wire_id(id)), &names);
@@ -153,16 +153,16 @@ impl Pair {
                 may_add(self.model.agents.len()).then_some(())?;
                 Some(self.register(size))
             }
-            Call::Return { agent, tasks, executors, heard } => {
+            Call::Reregister { agent, tasks, executors, last_launch } => {
                 let id = pick(&self.agents(), agent)?;
-                Some(self.agent_returns(id, (tasks, executors, heard)))
+                Some(self.reregister(id, (tasks, executors, last_launch)))
             }
-            Call::AgentHangsUp { agent, is_old, is_silent } => {
+            Call::AgentDisconnect { agent, is_old, is_silent } => {
                 let agent = pick(&self.agents(), agent)?;
                 let session = self.agent_session(agent, is_old);
                 let cause = if is_silent { Cause::Silent } else { Cause::Closed };
                 let real = self.ask(agent::Disconnect { agent, session, cause });
-                Some((real, self.model.agent_hangs_up(agent, session, is_silent)))
+                Some((real, self.model.disconnect_agent(agent, session, is_silent)))
             }
             Call::Unregister { agent, is_old } => {
                 let agent = pick(&self.agents(), agent)?;
@@ -172,8 +172,8 @@ impl Pair {
             }
             Call::Stopped { agent, framework, is_old } => {
                 let mut all: Vec<_> = self.model.lingering.keys().copied().collect();
-                let strangers = self.agents().into_iter().zip(self.frameworks());
-                all.extend(strangers.take(usize::from(framework % 4 == 0)));
+                let unknown = self.agents().into_iter().zip(self.frameworks());
+                all.extend(unknown.take(usize::from(framework % 4 == 0)));
                 let (agent, id) = pick(&all, agent)?;
                 let session = self.agent_session(agent, is_old);
                 let framework = wire_id(id).into();
@@ -185,16 +185,16 @@ impl Pair {
         }
     }
 
-    fn register(&mut self, size: u8) -> (Result<Reply, Rejection>, Refused) {
-        let (tells, size) = (size < 192, i64::from(size % 8) + 1);
+    fn register(&mut self, size: u8) -> (Result<Reply, Rejection>, Outcome) {
+        let (reports_stops, size) = (size < 192, i64::from(size % 8) + 1);
         let text = format!("cpus:{size};mem:{};disk:{}", size * 512, size * 100);
-        // machines are used again once their number is free
+        // A machine number is reused once it is free.
         let taken: BTreeSet<u8> = self.model.agents.values().map(|agent| agent.machine).collect();
         let machine = (0..=u8::MAX).find(|machine| !taken.contains(machine)).unwrap_or_default();
         let mut hello = self.real.hello(None, &text);
         place(&mut hello.description, machine);
-        hello.description.tells_stops = tells;
-        let (link, total) = (Link::Up(hello.session), Pile::of(&hello.description.resources));
+        hello.description.tells_stops = reports_stops;
+        let (link, total) = (Link::Up(hello.session), Amounts::of(&hello.description.resources));
         let real = self.ask(hello);
         let id = unwrap(&real, |reply| match reply {
             Reply::Registered(id) => Some(*id),
@@ -207,29 +207,37 @@ impl Pair {
             drain: None,
             machine,
             total,
-            tells,
+            reports_stops,
         };
         (real, self.model.register(id.unwrap_or(AgentId(u32::MAX)), agent))
     }
 
-    fn agent_returns(
+    fn reregister(
         &mut self,
         id: AgentId,
-        (tasks, executors, heard): (u8, u8, u8),
-    ) -> (Result<Reply, Rejection>, Refused) {
+        (tasks, executors, last_launch): (u8, u8, u8),
+    ) -> (Result<Reply, Rejection>, Outcome) {
         let known = self.model.agents.get(&id).cloned();
         let machine = known.as_ref().map_or(200, |agent| agent.machine);
         let launches: Vec<u64> =
             self.model.tasks.values().filter(|it| it.agent == id).map(|it| it.launched).collect();
-        // mostly it has heard of all
-        let heard = if heard % 4 == 0 { pick(&launches, heard / 4).unwrap_or(0) } else { u64::MAX };
-        let there = self.model.tasks_on(id).into_iter().enumerate().filter(|(bit, name)| {
+        // Usually the agent has received all launches.
+        let last_launch = if last_launch % 4 == 0 {
+            pick(&launches, last_launch / 4).unwrap_or(0)
+        } else {
+            u64::MAX
+        };
+        let present = self.model.tasks_on(id).into_iter().enumerate().filter(|(bit, name)| {
             let task = &self.model.tasks[name];
-            tasks >> (bit % 8) & 1 == 1 && task.launched <= heard && !task.state.is_terminal()
+            tasks >> (bit % 8) & 1 == 1 && task.launched <= last_launch && !task.state.is_terminal()
         });
-        let mut there: Vec<TaskName> = there.map(|(_, name)| name).collect();
-        there.extend(
-            self.model.over.iter().take(usize::from(tasks % 5 == 0)).map(|id| (*id, "old".into())),
+        let mut present: Vec<TaskName> = present.map(|(_, name)| name).collect();
+        present.extend(
+            self.model
+                .removed
+                .iter()
+                .take(usize::from(tasks % 5 == 0))
+                .map(|id| (*id, "old".into())),
         );
         let own = self.model.executors.keys().filter(|name| name.0 == id).enumerate();
         let own = own.filter(|(bit, _)| executors >> (bit % 8) & 1 == 1).map(|(_, it)| it.clone());
@@ -237,15 +245,15 @@ impl Pair {
         let lingering = self.model.lingering.keys().filter(|name| name.0 == id).enumerate();
         let stay = lingering.filter(|(bit, _)| executors.rotate_left(3) >> (bit % 8) & 1 == 1);
         let mut running: BTreeSet<_> = stay.map(|(_, name)| name.1).collect();
-        running.extend(self.model.over.iter().take(usize::from(executors % 7 == 0)));
+        running.extend(self.model.removed.iter().take(usize::from(executors % 7 == 0)));
         let mut hello = self.real.hello(Some(id), "");
         if let Some(agent) = self.real.state.agents.get(&id) {
             hello.description.resources = agent.description.resources.clone();
             hello.description.tells_stops = agent.description.tells_stops;
         }
         place(&mut hello.description, machine);
-        hello.last_launch = EventNumber(heard);
-        hello.tasks = there.iter().map(report_task).collect();
+        hello.last_launch = EventNumber(last_launch);
+        hello.tasks = present.iter().map(report_task).collect();
         let report = |name: &(AgentId, FrameworkId, String)| agent::ExecutorReport {
             framework: wire_id(name.1).into(),
             executor: name.2.as_str().into(),
@@ -254,14 +262,14 @@ impl Pair {
         hello.running = running.iter().map(|id| wire_id(*id).into()).collect();
         let session = hello.session;
         let real = self.ask(hello);
-        let hello = Hello { session, tasks: there, executors: own, running, heard };
-        (real, self.model.agent_returns(id, machine, &hello))
+        let hello = Hello { session, tasks: present, executors: own, running, last_launch };
+        (real, self.model.reregister(id, machine, &hello))
     }
 
     pub(crate) fn task_call(&mut self, call: &Call) -> Done {
         match call {
-            Call::Kill { who, task, agent } => {
-                let id = pick(&self.frameworks(), *who)?;
+            Call::Kill { client_number, task, agent } => {
+                let id = pick(&self.frameworks(), *client_number)?;
                 let name = self.pick_task(id, *task);
                 let agent = agent.and_then(|agent| pick(&self.agents(), agent));
                 let real = self.ask(task::Kill {
@@ -275,8 +283,8 @@ impl Pair {
             Call::Report { task, state, ahead, again } => {
                 self.report(*task, (*state, *ahead), *again)
             }
-            Call::Acknowledge { who, task, is_other } => {
-                let framework = pick(&self.frameworks(), *who)?;
+            Call::Acknowledge { client_number, task, is_other } => {
+                let framework = pick(&self.frameworks(), *client_number)?;
                 let name = self.pick_task(framework, *task);
                 let known = self.model.tasks.get(&(framework, name.clone()));
                 let pending = known.and_then(|task| task.pending).filter(|_| !is_other);
@@ -287,9 +295,9 @@ impl Pair {
                     self.ask(task::Acknowledge { framework, agent: Some(agent), task, update });
                 Some((real, self.model.acknowledge(framework, agent, name, update)))
             }
-            Call::Reconcile { who, tasks } => {
-                let framework = pick(&self.frameworks(), *who)?;
-                let asked: Vec<_> = tasks
+            Call::Reconcile { client_number, tasks } => {
+                let framework = pick(&self.frameworks(), *client_number)?;
+                let requested: Vec<_> = tasks
                     .iter()
                     .map(|(task, agent)| {
                         let agent = agent.and_then(|agent| pick(&self.agents(), agent));
@@ -300,9 +308,9 @@ impl Pair {
                     task: task.as_str().into(),
                     agent: agent.map(NamedAgent::Ours),
                 };
-                let tasks = asked.iter().map(question).collect();
+                let tasks = requested.iter().map(question).collect();
                 let real = self.ask(task::Reconcile { framework, tasks });
-                Some((real, self.model.reconcile(framework, &asked)))
+                Some((real, self.model.reconcile(framework, &requested)))
             }
             Call::ShutdownExecutor { executor } => {
                 let names: Vec<_> = self.model.executors.keys().cloned().collect();
@@ -330,17 +338,17 @@ impl Pair {
         }
     }
 
-    /// A task of a framework, or one that nobody knows.
+    /// Picks a task of a framework, or an unknown task.
     fn pick_task(&self, id: FrameworkId, number: u8) -> String {
         let own = self.model.tasks.keys().filter(|name| name.0 == id).map(|name| name.1.clone());
-        let all: Vec<String> = own.chain(["nobody's".into()]).collect();
+        let all: Vec<String> = own.chain(["unknown".into()]).collect();
         pick(&all, number).unwrap_or_default()
     }
 
     fn report(&mut self, task: u8, (state, ahead): (u8, Option<u8>), again: u8) -> Done {
         let live = self.model.tasks.iter().map(|(name, task)| (name.clone(), task.agent));
-        let over = self.model.history.last().map(|(name, _)| (name.clone(), AgentId(0)));
-        let all: Vec<(TaskName, AgentId)> = live.chain(over).collect();
+        let removed = self.model.history.last().map(|(name, _)| (name.clone(), AgentId(0)));
+        let all: Vec<(TaskName, AgentId)> = live.chain(removed).collect();
         let (name, agent) = pick(&all, task)?;
         let known = self.model.tasks.get(&name);
         let in_history = self.model.history.iter().rev().find(|(it, _)| *it == name);
@@ -395,7 +403,7 @@ fn place(description: &mut agent::Description, machine: u8) {
     description.address = format!("10.0.0.{machine}:5051").into();
 }
 
-/// Mostly all roles, which are not named then.
+/// Returns the named roles; usually none, which means all.
 fn named(bits: u8) -> BTreeSet<String> {
     if bits.is_multiple_of(2) { BTreeSet::new() } else { roles(bits / 2) }
 }

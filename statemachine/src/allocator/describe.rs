@@ -7,11 +7,11 @@ use crate::quota::Bound;
 use crate::state::State;
 use crate::time::Time;
 
-/// How many others are named.
+/// The maximum number of items that a description lists.
 const NAMED_MAX: usize = 3;
 
 impl Standing {
-    /// What has to change before offers are made; none if they are.
+    /// Returns why the framework receives no offers; none if it does.
     pub fn words(self) -> Option<&'static str> {
         match self {
             Self::Asking => None,
@@ -24,7 +24,7 @@ impl Standing {
 }
 
 impl Verdict {
-    /// One word for programs.
+    /// Returns the verdict's machine-readable name.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Offered(_) => "OFFERED",
@@ -49,9 +49,8 @@ impl Verdict {
         }
     }
 
-    /// The same for people; frameworks and offers by the names they have on the wire. `asker` is the framework that it is
-    /// about.
-    pub fn words(&self, state: &State, asker: FrameworkId, now: Time) -> String {
+    /// Returns a description for the framework `asker`, using wire ids for frameworks and offers.
+    pub fn words(&self, state: &State, caller: FrameworkId, now: Time) -> String {
         match self {
             Self::Offered(offer) => {
                 format!("the framework holds offer {}", state.offer_text(*offer))
@@ -87,7 +86,7 @@ impl Verdict {
                 let roles = listed(roles.iter().map(|role| format!("'{role}'")));
                 format!("the agent's resources are reserved for {roles}")
             }
-            Self::Taken(taken) => taken.words(state, asker),
+            Self::Taken(taken) => taken.words(state, caller),
             Self::Used(rest) if rest.is_empty() => "the agent's resources are in use".into(),
             Self::Used(rest) => format!("only {rest} is unused"),
             Self::Refused(until) => {
@@ -105,20 +104,20 @@ impl Verdict {
 }
 
 impl Taken {
-    fn words(&self, state: &State, asker: FrameworkId) -> String {
-        let (own, others): (Vec<_>, Vec<_>) = self.offers.iter().partition(|it| it.0 == asker);
+    fn words(&self, state: &State, caller: FrameworkId) -> String {
+        let (own, others): (Vec<_>, Vec<_>) = self.offers.iter().partition(|it| it.0 == caller);
         let own = own.iter().map(|(_, role, id)| format!("{} for '{role}'", state.offer_text(*id)));
         let others = others.iter().map(|(framework, role, offer)| {
             format!("{} in {}", client(state, *framework, role), state.offer_text(*offer))
         });
         let over = self.over.iter().map(ToString::to_string);
-        let said = [
+        let clauses = [
             ("the agent is still stopping tasks of removed frameworks: ", listed(over)),
             ("the unused resources are offered to ", listed(others)),
             ("the framework already holds ", listed(own)),
         ];
-        let said = said.iter().filter(|(_, who)| !who.is_empty());
-        said.map(|(what, who)| format!("{what}{who}")).collect::<Vec<_>>().join("; ")
+        let clauses = clauses.iter().filter(|(_, names)| !names.is_empty());
+        clauses.map(|(prefix, names)| format!("{prefix}{names}")).collect::<Vec<_>>().join("; ")
     }
 }
 

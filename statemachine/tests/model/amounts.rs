@@ -8,8 +8,7 @@ use statemachine::resources::{
     Disk, Name, Persistence, Reservation, ReservationKind, Resource, Resources, Scalar, Value,
 };
 
-/// What a resource is: its name, the roles that it is reserved for, outermost first, and the volume
-/// that it is.
+/// A resource's name, reservation roles (outermost first) and volume id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Kind {
     pub(crate) name: String,
@@ -17,31 +16,31 @@ pub(crate) struct Kind {
     pub(crate) volume: Option<String>,
 }
 
-/// How much there is of each kind; what there is none of is not in it.
+/// The amount of each kind, without zero entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Pile(pub(crate) BTreeMap<Kind, i64>);
+pub(crate) struct Amounts(pub(crate) BTreeMap<Kind, i64>);
 
-impl Pile {
-    /// So much of one unreserved resource.
+impl Amounts {
+    /// Returns one unreserved resource.
     pub(crate) fn plain(name: &str, thousandths: i64) -> Self {
         let kind = Kind { name: name.into(), roles: Vec::new(), volume: None };
         Self([(kind, thousandths)].into())
     }
 
-    /// The sum of real resources, which must be scalars.
+    /// Converts real resources, which must be scalars.
     pub(crate) fn of(resources: &Resources) -> Self {
-        let mut pile = Self::default();
+        let mut amounts = Self::default();
         for resource in resources {
             let Value::Scalar(Scalar(amount)) = resource.value else { panic!("{resource}") };
             let roles = resource.reservations.iter().map(|it| it.role.to_string()).collect();
             let volume = resource.volume_id().map(|(_, id)| id.to_string());
             let kind = Kind { name: resource.name.to_string(), roles, volume };
-            *pile.0.entry(kind).or_default() += amount;
+            *amounts.0.entry(kind).or_default() += amount;
         }
-        pile
+        amounts
     }
 
-    /// The real resources that this is the sum of.
+    /// Converts to real resources.
     pub(crate) fn to_resources(&self) -> Resources {
         self.0.iter().map(|(kind, amount)| kind.to_resource(*amount)).collect()
     }
@@ -56,7 +55,7 @@ impl Pile {
         }
     }
 
-    /// Takes away what must be there.
+    /// Subtracts `other`, which must be contained.
     pub(crate) fn take(&mut self, other: &Self) {
         assert!(self.covers(other), "{other:?} is not in {self:?}");
         for (kind, amount) in &other.0 {
@@ -65,7 +64,7 @@ impl Pile {
         self.0.retain(|_, amount| *amount > 0);
     }
 
-    /// Whether all of `other` is there; a volume is there whole or not at all.
+    /// Returns whether `other` is contained. A volume must match exactly.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         other.0.iter().all(|(kind, wanted)| {
             let held = self.0.get(kind).copied().unwrap_or(0);
@@ -73,42 +72,42 @@ impl Pile {
         })
     }
 
-    /// The kinds that are wanted.
+    /// Returns the kinds that match the predicate.
     pub(crate) fn only(&self, wanted: impl Fn(&Kind) -> bool) -> Self {
         Self(self.0.iter().filter(|(kind, _)| wanted(kind)).map(|(k, n)| (k.clone(), *n)).collect())
     }
 
-    /// The same amounts of other kinds.
-    pub(crate) fn turned(&self, turn: impl Fn(&Kind) -> Kind) -> Self {
-        let mut turned = Self::default();
+    /// Maps each kind to another, keeping the amounts.
+    pub(crate) fn map_kinds(&self, turn: impl Fn(&Kind) -> Kind) -> Self {
+        let mut map_kinds = Self::default();
         for (kind, amount) in &self.0 {
-            *turned.0.entry(turn(kind)).or_default() += amount;
+            *map_kinds.0.entry(turn(kind)).or_default() += amount;
         }
-        turned
+        map_kinds
     }
 
-    /// All there is of a name, in thousandths.
+    /// Returns the total of one name, in thousandths.
     pub(crate) fn amount(&self, name: &str) -> i64 {
         self.0.iter().filter(|(kind, _)| kind.name == name).map(|(_, amount)| amount).sum()
     }
 }
 
 impl Kind {
-    /// Reserved for one more role.
+    /// Adds a reservation.
     pub(crate) fn reserved(&self, role: &str) -> Self {
         let mut kind = self.clone();
         kind.roles.push(role.into());
         kind
     }
 
-    /// Without its last reservation.
+    /// Removes the innermost reservation.
     pub(crate) fn unreserved(&self) -> Self {
         let mut kind = self.clone();
         kind.roles.pop();
         kind
     }
 
-    /// As a volume, or as the space that one is made of.
+    /// Sets or removes the volume id.
     pub(crate) fn with_volume(&self, id: Option<&str>) -> Self {
         Self { volume: id.map(Into::into), ..self.clone() }
     }

@@ -4,20 +4,20 @@ use imbl::OrdMap;
 use imbl::ordmap::RangedIter;
 use imbl::shared_ptr::DefaultSharedPtr;
 
-use super::turns::About;
+use super::rotation::ResourceClass;
 use crate::id::AgentId;
 
-/// So many entries are passed one by one before the next agent is looked up.
-const NEAR: usize = 8;
+/// The number of entries to step over before falling back to a lookup.
+const STEPS_MAX: usize = 8;
 
-/// A key that begins with an agent.
-pub(super) trait OfAgent: Ord {
-    /// The agent's first.
+/// A key whose first component is an agent id.
+pub(super) trait AgentKey: Ord {
+    /// Returns the agent's smallest key.
     fn first(agent: AgentId) -> Self;
     fn agent(&self) -> AgentId;
 }
 
-impl OfAgent for AgentId {
+impl AgentKey for AgentId {
     fn first(agent: AgentId) -> Self {
         agent
     }
@@ -27,9 +27,9 @@ impl OfAgent for AgentId {
     }
 }
 
-impl OfAgent for (AgentId, About) {
+impl AgentKey for (AgentId, ResourceClass) {
     fn first(agent: AgentId) -> Self {
-        (agent, About::Free)
+        (agent, ResourceClass::Free)
     }
 
     fn agent(&self) -> AgentId {
@@ -37,25 +37,25 @@ impl OfAgent for (AgentId, About) {
     }
 }
 
-/// Goes along a map.
-pub(super) struct Along<'a, K, V> {
+/// A forward cursor over a map.
+pub(super) struct AgentCursor<'a, K, V> {
     map: &'a OrdMap<K, V>,
     rest: RangedIter<'a, K, V, DefaultSharedPtr>,
-    /// The next of the rest.
+    /// The next entry.
     head: Option<(&'a K, &'a V)>,
 }
 
-impl<'a, K: OfAgent, V> Along<'a, K, V> {
+impl<'a, K: AgentKey, V> AgentCursor<'a, K, V> {
     pub(super) fn new(map: &'a OrdMap<K, V>) -> Self {
         let mut rest = map.range(K::first(AgentId(0))..);
         let head = rest.next();
         Self { map, rest, head }
     }
 
-    /// The next entry of an agent that does not come before those that were asked for already.
+    /// Returns the agent's next entry. Agents must be requested in ascending order.
     pub(super) fn next(&mut self, agent: AgentId) -> Option<(&'a K, &'a V)> {
         let is_before = |head: &Option<(&'a K, &'a V)>| head.is_some_and(|it| it.0.agent() < agent);
-        for _ in 0..NEAR {
+        for _ in 0..STEPS_MAX {
             if !is_before(&self.head) {
                 break;
             }
@@ -75,17 +75,17 @@ impl<'a, K: OfAgent, V> Along<'a, K, V> {
 mod tests {
     use super::*;
 
-    fn check(has: &[u32], asked: &[u32]) {
-        let map: OrdMap<AgentId, u32> = has.iter().map(|id| (AgentId(*id), *id)).collect();
-        let mut along = Along::new(&map);
-        for id in asked {
-            let found = along.next(AgentId(*id)).map(|it| *it.1);
-            assert_eq!(found, has.contains(id).then_some(*id), "{id} of {has:?}");
+    fn check(present: &[u32], requested: &[u32]) {
+        let map: OrdMap<AgentId, u32> = present.iter().map(|id| (AgentId(*id), *id)).collect();
+        let mut cursor = AgentCursor::new(&map);
+        for id in requested {
+            let found = cursor.next(AgentId(*id)).map(|it| *it.1);
+            assert_eq!(found, present.contains(id).then_some(*id), "{id} of {present:?}");
         }
     }
 
     #[test]
-    fn near_or_far_each_is_found() {
+    fn entries_are_found_by_stepping_and_by_lookup() {
         check(&[], &[0, 1]);
         check(&[1, 2, 3], &[0, 1, 2, 3, 4]);
         let even: Vec<u32> = (0..1000).map(|number| number * 2).collect();
@@ -94,14 +94,15 @@ mod tests {
 
     #[test]
     fn all_entries_of_an_agent_are_found_in_order() {
-        let about = [About::Free, About::Revocable, About::Reserved("a".into())];
-        let keys = [0, 2].into_iter().flat_map(|id| about.clone().map(|it| (AgentId(id), it)));
-        let map: OrdMap<(AgentId, About), ()> = keys.map(|key| (key, ())).collect();
-        let mut along = Along::new(&map);
-        assert!(along.next(AgentId(1)).is_none());
-        for about in &about {
-            assert_eq!(along.next(AgentId(2)).map(|it| &it.0.1), Some(about));
+        let class =
+            [ResourceClass::Free, ResourceClass::Revocable, ResourceClass::Reserved("a".into())];
+        let keys = [0, 2].into_iter().flat_map(|id| class.clone().map(|it| (AgentId(id), it)));
+        let map: OrdMap<(AgentId, ResourceClass), ()> = keys.map(|key| (key, ())).collect();
+        let mut cursor = AgentCursor::new(&map);
+        assert!(cursor.next(AgentId(1)).is_none());
+        for class in &class {
+            assert_eq!(cursor.next(AgentId(2)).map(|it| &it.0.1), Some(class));
         }
-        assert!(along.next(AgentId(2)).is_none());
+        assert!(cursor.next(AgentId(2)).is_none());
     }
 }

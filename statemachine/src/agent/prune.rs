@@ -5,34 +5,33 @@ use serde::{Deserialize, Serialize};
 use crate::deadline::Deadline;
 use crate::draft::Draft;
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::AgentId;
 use crate::state::State;
 use crate::time::Time;
 
-/// An agent that was unreachable or gone is not remembered any more. Its id is never given again, so
-/// it is refused all the same when it comes back; questions about its tasks are answered
-/// `TASK_UNKNOWN` (semantics 233).
+/// An unreachable or gone agent was pruned. Its id is never reused, so it is still rejected if it re-registers.
+/// Reconciliation of its tasks returns `TASK_UNKNOWN`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentForgotten {
-    /// Its number.
+    /// The agent's number.
     #[serde(rename = "i")]
     pub id: AgentId,
 }
 
-/// Forgets an agent whose time is over.
+/// Prunes an agent whose retention period has expired.
 pub(crate) fn forget(draft: &mut Draft<'_>, id: AgentId) {
     draft.record(AgentForgotten { id });
 }
 
-/// Forgets those that have been unreachable longest, if they are too many.
+/// Prunes the oldest unreachable agents beyond the retention count.
 pub(crate) fn trim_unreachable(draft: &mut Draft<'_>) {
     let agents = draft.state().agents.values();
     let unreachable = agents.filter_map(|agent| Some((agent.unreachable_since?, agent.id)));
     trim(draft, unreachable.collect());
 }
 
-/// Forgets those that were marked gone first, if they are too many.
+/// Prunes the oldest gone agents beyond the retention count.
 pub(super) fn trim_gone(draft: &mut Draft<'_>) {
     let gone = &draft.state().gone_agents;
     if gone.len() > draft.context().settings.agents_remembered as usize {
@@ -41,26 +40,26 @@ pub(super) fn trim_gone(draft: &mut Draft<'_>) {
     }
 }
 
-fn trim(draft: &mut Draft<'_>, mut known: Vec<(Time, AgentId)>) {
+fn trim(draft: &mut Draft<'_>, mut agents: Vec<(Time, AgentId)>) {
     let keep = draft.context().settings.agents_remembered as usize;
-    known.sort_unstable();
-    let excess = known.len().saturating_sub(keep);
-    for (_, id) in known.into_iter().take(excess) {
+    agents.sort_unstable();
+    let excess = agents.len().saturating_sub(keep);
+    for (_, id) in agents.into_iter().take(excess) {
         forget(draft, id);
     }
 }
 
-impl Fold for AgentForgotten {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for AgentForgotten {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         if let Some(gone) = state.gone_agents.remove(&self.id) {
             state.deadlines.remove(&(gone.until, Deadline::AgentForgotten(self.id)));
             return;
         }
         let tasks = state.agents.get(&self.id).map(|agent| agent.tasks.clone());
         for key in tasks.into_iter().flatten() {
-            let over = state.tasks.get(&key).is_none_or(|task| task.state.is_terminal());
-            // an end that is told stays until it is acknowledged; what is out of reach is history
-            if !over {
+            let is_terminal = state.tasks.get(&key).is_none_or(|task| task.state.is_terminal());
+            // A terminal task is retained until its update is acknowledged; an unreachable task is completed now.
+            if !is_terminal {
                 state.complete_task(&key);
             }
         }
@@ -69,8 +68,8 @@ impl Fold for AgentForgotten {
             state.end_executor(&key);
         }
         state.drop_lingering(self.id);
-        // its offers, filters and connection were over when it became unreachable
-        state.forget_agent(self.id);
+        // Its offers, filters and connection were removed when it became unreachable.
+        state.remove_agent_record(self.id);
     }
 }
 
@@ -81,9 +80,8 @@ mod tests {
     use crate::task::{Question, Reconcile};
     use crate::testing::{World, told_states};
 
-    /// semantics 233; gaps 48
     #[test]
-    fn an_unreachable_agent_is_forgotten_with_its_tasks_and_may_not_come_back() {
+    fn a_pruned_agent_loses_its_tasks_and_cannot_reregister() {
         let mut world = World::new();
         let agent = world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["*"]);
@@ -99,12 +97,11 @@ mod tests {
         world.must(Reconcile { framework, tasks });
         assert_eq!(told_states(&world.told(framework))[0].0, TaskState::Unknown);
         let back = world.hello(Some(agent), "cpus:4;mem:4096");
-        world.ask(back).expect_err("its tasks are not in the books any more");
+        world.ask(back).expect_err("the agent has been pruned");
     }
 
-    /// semantics 233
     #[test]
-    fn of_too_many_those_that_are_away_longest_are_forgotten() {
+    fn the_oldest_agents_are_pruned_beyond_the_retention_count() {
         let mut world = World::new();
         world.settings.agents_remembered = 1;
         let agents = [world.agent("cpus:1"), world.agent("cpus:1"), world.agent("cpus:1")];

@@ -10,14 +10,14 @@ use crate::state::State;
 use crate::status::{Status, TaskState};
 
 impl Task {
-    /// Whether it uses its resources: not once it is over, nor while its agent is unreachable.
+    /// Returns whether the task occupies its resources: it is neither terminal nor unreachable.
     pub fn holds(&self) -> bool {
         holds(self.state)
     }
 
-    /// Whether its framework has been sent its end. It may be known earlier: agents say how far they
-    /// are while earlier updates wait.
-    pub(crate) fn is_end_told(&self) -> bool {
+    /// Returns whether a terminal status has been forwarded to the framework. The terminal state can be known earlier,
+    /// because agents report their latest state while earlier updates are unacknowledged.
+    pub(crate) fn has_terminal_status(&self) -> bool {
         self.statuses.last().is_some_and(|status| status.state.is_terminal())
     }
 }
@@ -26,7 +26,7 @@ fn holds(state: TaskState) -> bool {
     !state.is_terminal() && state != TaskState::Unreachable
 }
 
-/// The status as history keeps it: without `data`.
+/// Returns the status without `data`, as the task's history stores it.
 fn stripped(status: &Arc<Status>) -> Arc<Status> {
     if status.data.is_empty() {
         return status.clone();
@@ -35,7 +35,7 @@ fn stripped(status: &Arc<Status>) -> Arc<Status> {
 }
 
 impl State {
-    /// A framework's tasks that are in the books.
+    /// Returns a framework's tasks that are not completed.
     pub fn tasks_of(&self, framework: FrameworkId) -> impl Iterator<Item = &Arc<Task>> {
         let first = TaskKey { framework, task: TaskId::from("") };
         self.tasks
@@ -44,7 +44,7 @@ impl State {
             .map(|(_, task)| task)
     }
 
-    /// The custom executors of one agent.
+    /// Returns the custom executors of one agent.
     pub fn executors_on(&self, agent: AgentId) -> impl Iterator<Item = &Arc<Executor>> {
         let first =
             ExecutorKey { agent, framework: FrameworkId(0), executor: ExecutorId::from("") };
@@ -54,25 +54,25 @@ impl State {
             .map(|(_, executor)| executor)
     }
 
-    /// Whether a task can use what it uses. One that was unreachable, and that its agent did not bring
-    /// back at once, cannot when others have been given it since.
+    /// Returns whether a task can occupy its resources. An unreachable task that its agent did not report at
+    /// re-registration cannot if they have been reallocated since.
     pub(crate) fn may_return(&self, task: &Task) -> bool {
         let agent = self.agents.get(&task.agent);
         task.holds() || agent.is_some_and(|agent| agent.has_free(&task.resources))
     }
 
-    /// A task reaches `latest`, and `status` is what is said of it. Its resources follow. Gives the task as it is now, and
-    /// whether the status before said something else.
+    /// Moves a task to the state `latest`, records `status` and updates the resource accounting. Returns the updated
+    /// task, and whether the status differs from the previous one in state or health.
     pub(crate) fn advance(
         &mut self,
         key: &TaskKey,
         status: &Arc<Status>,
         latest: TaskState,
     ) -> Option<(Arc<Task>, bool)> {
-        let held = self.tasks.get_mut(key)?;
-        let task = Arc::make_mut(held);
-        let said = |status: &Arc<Status>| (status.state, status.healthy);
-        let is_news = task.statuses.last().map(said) != Some(said(status));
+        let entry = self.tasks.get_mut(key)?;
+        let task = Arc::make_mut(entry);
+        let summary = |status: &Arc<Status>| (status.state, status.healthy);
+        let has_changed = task.statuses.last().map(summary) != Some(summary(status));
         let before = std::mem::replace(&mut task.state, latest);
         match task.statuses.last_mut() {
             Some(last) if last.state == status.state => *last = stripped(status),
@@ -84,27 +84,27 @@ impl State {
         if status.update.is_some() {
             task.pending = Some(status.clone());
         }
-        let task = held.clone();
+        let task = entry.clone();
         match (holds(before), holds(latest)) {
             (true, false) => {
-                self.vacate(task.agent, key.framework, &task.role, &task.resources);
+                self.release_used(task.agent, key.framework, &task.role, &task.resources);
             }
             (false, true) => {
                 self.occupy(task.agent, key.framework, &task.role, &task.resources);
             }
             (true, true) | (false, false) => {}
         }
-        // who cannot tell is told that a task is lost, which it is as far as they are concerned
+        // A task reported as lost to a framework that is not partition-aware is counted as lost.
         let is_lost = latest == TaskState::Unreachable && status.state == TaskState::Lost;
         if (latest.is_terminal() && !before.is_terminal()) || (is_lost && before != latest) {
             let end = if is_lost { status.state } else { latest };
             *self.ended.entry((end, status.source, status.reason)).or_default() += 1;
             self.count_end(key.framework, end);
         }
-        Some((task, is_news))
+        Some((task, has_changed))
     }
 
-    /// A task leaves the books for its framework's history.
+    /// Moves a task to its framework's completed tasks.
     pub(crate) fn complete_task(&mut self, key: &TaskKey) {
         let Some(mut task) = self.tasks.remove(key) else {
             return;
@@ -120,7 +120,7 @@ impl State {
         self.note_history(now, retention.completed_task_age_ms);
         let keep = retention.completed_tasks_per_framework as usize;
         if let Some(framework) = self.framework_mut(key.framework) {
-            framework.outdate_refusals(&key.task);
+            framework.supersede_rejections(&key.task);
             framework.completed.push_back(task);
             while framework.completed.len() > keep {
                 framework.completed.pop_front();
@@ -128,21 +128,21 @@ impl State {
         }
     }
 
-    /// An executor is over: its resources are free.
+    /// Removes an executor and frees its resources.
     pub(crate) fn end_executor(&mut self, key: &ExecutorKey) -> Option<Arc<Executor>> {
         let executor = self.executors.remove(key)?;
         if executor.holds {
-            self.vacate(key.agent, key.framework, &executor.role, &executor.resources);
+            self.release_used(key.agent, key.framework, &executor.role, &executor.resources);
         }
         Some(executor)
     }
 
-    /// An agent's executors hold nothing while it is unreachable.
+    /// Releases the resources of an unreachable agent's executors.
     pub(crate) fn suspend_executors(&mut self, agent: AgentId) {
         self.hold_executors(agent, false);
     }
 
-    /// An agent's executors count again.
+    /// Allocates the resources of a re-registered agent's executors again.
     pub(crate) fn restore_executors(&mut self, agent: AgentId) {
         self.hold_executors(agent, true);
     }
@@ -154,7 +154,7 @@ impl State {
             if hold {
                 self.occupy(agent, key.framework, &executor.role, &executor.resources);
             } else {
-                self.vacate(agent, key.framework, &executor.role, &executor.resources);
+                self.release_used(agent, key.framework, &executor.role, &executor.resources);
             }
             if let Some(executor) = self.executors.get_mut(key) {
                 Arc::make_mut(executor).holds = hold;

@@ -6,73 +6,75 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::forget::{forget, trim_unreachable};
-use super::unreachable::lose;
+use super::prune::{forget, trim_unreachable};
+use super::unreachable::mark_unreachable;
 use crate::connection::Connection;
 use crate::draft::Draft;
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::AgentId;
 use crate::settings::Settings;
 use crate::state::State;
 use crate::time::Time;
 
-/// These agents have been away for long enough, and are not given up before `until`.
+/// Marking these timed-out agents unreachable is deferred until `until`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentsSpared {
-    /// Which.
+    /// The deferred agents.
     #[serde(rename = "a")]
     pub agents: Vec<AgentId>,
-    /// When that is looked at again.
+    /// When the limit is checked again.
     #[serde(rename = "u")]
     pub until: Time,
-    /// Why.
+    /// The limit that applied.
     #[serde(rename = "w")]
     pub why: Spared,
 }
 
-/// Why an agent is not given up yet.
+/// The limit that defers marking an agent unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Spared {
-    /// Too many have not come back since the leader changed (`--recovery-agent-removal-limit`).
+    /// Too many agents have not re-registered since the leader changed (`--recovery-agent-removal-limit`).
     #[serde(rename = "r")]
     Recovery,
-    /// As many as may be were given up not long ago (`--agent-removal-rate-limit`).
+    /// The removal rate limit has been reached (`--agent-removal-rate-limit`).
     #[serde(rename = "q")]
     Rate,
 }
 
-/// Deals with agents that have been away until their deadline, one by one: they are given up, or
-/// spared, or are unreachable already and are forgotten.
+/// Handles agents whose deadline has passed: each is marked unreachable, deferred, or pruned if it is already
+/// unreachable.
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
-    /// Whether too many have not come back since the leader changed; looked at once.
-    too_many: Option<bool>,
+    /// Whether the recovery removal limit is exceeded; computed once.
+    exceeds_limit: Option<bool>,
     missing: Vec<AgentId>,
-    waiting: Vec<AgentId>,
-    has_lost: bool,
+    rate_limited: Vec<AgentId>,
+    has_removed: bool,
 }
 
 impl Expiry {
-    /// The time of this agent has come.
+    /// Handles one agent whose deadline has passed.
     pub(crate) fn of(&mut self, draft: &mut Draft<'_>, id: AgentId) {
         let Some(agent) = draft.state().agents.get(&id) else { return };
         let (context, state) = (draft.context(), draft.state());
         if agent.unreachable_since.is_some() {
             forget(draft, id);
         } else if agent.is_missing()
-            && *self.too_many.get_or_insert_with(|| are_too_many(state, &context.settings))
+            && *self
+                .exceeds_limit
+                .get_or_insert_with(|| exceeds_recovery_limit(state, &context.settings))
         {
             self.missing.push(id);
         } else if allowance(state, &context.settings, context.now) == 0 {
-            self.waiting.push(id);
+            self.rate_limited.push(id);
         } else {
-            self.has_lost = true;
-            lose(draft, id);
+            self.has_removed = true;
+            mark_unreachable(draft, id);
         }
     }
 
-    /// All who are away too long have been looked at: says who is spared, and until when.
+    /// Records the deferred agents. Call after all expired agents have been handled.
     pub(crate) fn finish(self, draft: &mut Draft<'_>) {
         let context = draft.context();
         if !self.missing.is_empty() {
@@ -80,18 +82,18 @@ impl Expiry {
             let until = context.now.after_ms(pause_ms);
             draft.record(AgentsSpared { agents: self.missing, until, why: Spared::Recovery });
         }
-        let turn = next_allowance(draft.state(), &context.settings);
-        if let (false, Some(until)) = (self.waiting.is_empty(), turn) {
-            draft.record(AgentsSpared { agents: self.waiting, until, why: Spared::Rate });
+        let next_slot = next_allowance(draft.state(), &context.settings);
+        if let (false, Some(until)) = (self.rate_limited.is_empty(), next_slot) {
+            draft.record(AgentsSpared { agents: self.rate_limited, until, why: Spared::Rate });
         }
-        if self.has_lost {
+        if self.has_removed {
             trim_unreachable(draft);
         }
     }
 }
 
-/// Whether more agents have not come back since the leader changed than may be given up for that.
-fn are_too_many(state: &State, settings: &Settings) -> bool {
+/// Returns whether the share of agents that have not re-registered since the leader changed exceeds the limit.
+fn exceeds_recovery_limit(state: &State, settings: &Settings) -> bool {
     let limit = u64::from(settings.recovery_removal_permille);
     if limit >= 1000 {
         return false;
@@ -103,7 +105,7 @@ fn are_too_many(state: &State, settings: &Settings) -> bool {
     missing * 1000 > limit * all
 }
 
-/// How many more agents may be given up now.
+/// Returns how many more agents the rate limit allows to be marked unreachable now.
 fn allowance(state: &State, settings: &Settings, now: Time) -> usize {
     let Some(limit) = settings.removal_limit else { return usize::MAX };
     let count = limit.count as usize;
@@ -111,7 +113,7 @@ fn allowance(state: &State, settings: &Settings, now: Time) -> usize {
     count.saturating_sub(state.cluster.removals.iter().rev().take(count).filter(is_recent).count())
 }
 
-/// When the next one may be given up, if there is a limit that has been reached.
+/// Returns when the rate limit allows the next removal, if it has been reached.
 fn next_allowance(state: &State, settings: &Settings) -> Option<Time> {
     let limit = settings.removal_limit?;
     let first = state.cluster.removals.len().checked_sub(limit.count as usize)?;
@@ -119,15 +121,15 @@ fn next_allowance(state: &State, settings: &Settings) -> Option<Time> {
 }
 
 impl super::Agent {
-    /// Whether it has not come back since the leader changed.
+    /// Returns whether the agent has not re-registered since the leader changed.
     fn is_missing(&self) -> bool {
         matches!(self.connection, Connection::Awaited { .. })
             || self.spared == Some(Spared::Recovery)
     }
 }
 
-impl Fold for AgentsSpared {
-    fn fold(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
+impl Apply for AgentsSpared {
+    fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         for id in &self.agents {
             let known = state.agents.get(id).map(|agent| agent.connection);
             if matches!(known, Some(Connection::Awaited { .. })) {
@@ -143,7 +145,7 @@ impl Fold for AgentsSpared {
 }
 
 impl State {
-    /// Remembers when an agent was given up, if so many of those times count.
+    /// Records the time of a removal, retaining the latest `counted` for the rate limit.
     pub(crate) fn note_removal(&mut self, at: Time, counted: u32) {
         let removals = &mut self.cluster.removals;
         removals.push_back(at);

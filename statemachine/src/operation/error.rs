@@ -6,28 +6,28 @@ use crate::id::{OperationId, Principal, Role};
 use crate::quota::PassedLimit;
 use crate::resources::{AGENT_BYTES_MAX, Resource, Resources, Scalar};
 
-/// What is wrong with RESERVE, UNRESERVE, CREATE or DESTROY.
+/// Why a resource operation is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConversionError {
-    /// The resources could not be read.
+    /// The resources are malformed.
     #[error("Operation attempted with invalid resources: {0}")]
     Unreadable(Arc<str>),
-    /// Nothing is named.
+    /// The operation names no resources.
     #[error("no resources specified")]
     Nothing,
     /// The agent is gone or not connected.
     #[error("the agent is not connected")]
     AgentAway,
-    /// What is to be converted is not in hand.
+    /// The consumed resources are not available.
     #[error("the offered resources, after the preceding operations, do not contain {0}")]
     NotOffered(Resources),
-    /// A reservation was expected.
+    /// The resource has no dynamic reservation.
     #[error("{0} is not dynamically reserved")]
     NotReserved(Resource),
-    /// The reservation is for another role than the offer (semantics 159).
+    /// The reservation's role differs from the offer's.
     #[error("{resource} must be reserved for {role}, the role it was offered for")]
     OtherRole {
-        /// What.
+        /// The offending resource.
         resource: Resource,
         /// The offer's role.
         role: Role,
@@ -35,92 +35,92 @@ pub enum ConversionError {
     /// The framework has left the role since the offer was made.
     #[error("the framework is no longer subscribed to role {0}")]
     NotSubscribed(Role),
-    /// The stack is not one of ever narrower roles (semantics 122).
+    /// A reservation's role is not a descendant of the previous reservation's.
     #[error("the reservations of {0} do not refine one another")]
     NotRefined(Resource),
-    /// Reserver or creator is missing or somebody else (semantics 159, 162).
+    /// The principal of the reservation or volume is missing or differs from the caller's.
     #[error("{resource} does not specify principal {principal}")]
     OtherPrincipal {
-        /// What.
+        /// The offending resource.
         resource: Resource,
-        /// The framework's.
+        /// The caller's principal.
         principal: Principal,
     },
-    /// What may be taken back cannot be reserved (semantics 126, 127).
+    /// Revocable resources cannot be reserved or become volumes.
     #[error("{0} is revocable")]
     Revocable(Resource),
-    /// All must come from one provider (semantics 159).
+    /// All resources must have the same provider.
     #[error("{0} has a different resource provider than the preceding resources")]
     OtherProvider(Resource),
-    /// Reservations of volumes cannot change.
+    /// A volume's reservations cannot be changed.
     #[error("{0} is a persistent volume, whose reservations cannot be changed")]
     IsVolume(Resource),
-    /// Nor be undone (semantics 161).
+    /// A volume cannot be unreserved.
     #[error("{0} cannot be unreserved directly. Please destroy the persistent volume first")]
     HoldsVolume(Resource),
-    /// A whole description of a persistent volume was expected (semantics 162).
+    /// The resource does not fully describe a persistent volume.
     #[error("{0} does not describe a persistent volume")]
     NotVolume(Resource),
-    /// Only frameworks that know of shared resources may make them (semantics 162).
+    /// Creating a shared volume requires `SHARED_RESOURCES`.
     #[error("{0} is shared, but the framework lacks the SHARED_RESOURCES capability")]
     NotCapable(Resource),
-    /// The id is taken (semantics 128).
+    /// The persistence id is in use.
     #[error(
         "Persistence ID '{id}' is not unique: role {role} already has a volume with that ID on this agent"
     )]
     VolumeExists {
-        /// Its id.
+        /// The persistence id.
         id: Arc<str>,
-        /// Whose.
+        /// The volume's role.
         role: Role,
     },
-    /// The scheduler API cannot change reservations (semantics 90).
+    /// The scheduler API cannot update reservations.
     #[error(
         "Reservation updates are not yet implemented for the scheduler API. Use the operator API"
     )]
     Rereserved,
-    /// A new reservation of something else than what there was.
+    /// A reservation update's target differs from its source in more than reservations.
     #[error("{0} does not match the source resources of the reservation update")]
     OtherAmount(Resources),
-    /// A volume grows by space like its own (semantics 164).
+    /// The added disk does not match the volume's source and reservations.
     #[error("{0} does not match the volume's disk and reservations")]
     OtherSpace(Resource),
-    /// A volume shrinks by less than its size (semantics 164).
+    /// A volume must shrink by more than zero and less than its size.
     #[error("{volume} cannot shrink by {by}")]
     OtherSize {
-        /// What.
+        /// The volume.
         volume: Resource,
-        /// By how much, in MB.
+        /// The requested reduction, in MB.
         by: Scalar,
     },
-    /// Shared, mounted or provided volumes keep their size (semantics 164).
+    /// Shared, MOUNT and resource provider volumes cannot be resized.
     #[error("{0} cannot be resized: {1}")]
     Fixed(Resource, &'static str),
-    /// An offer of the agent has to fit into the journal.
+    /// The agent's offers would no longer fit into a journal entry.
     #[error(
         "the names, labels and principals of the agent's resources would exceed {AGENT_BYTES_MAX} bytes: use \
          fewer reservations and volumes, or shorter labels"
     )]
     TooMuch,
-    /// It takes a resource provider, and this cluster has none.
+    /// The operation requires a resource provider, which is not supported.
     #[error("{0} needs a resource provider, and the agent has none")]
     Unsupported(&'static str),
-    /// The agent could not keep what would become of it (semantics 89, 160, 164).
+    /// The agent lacks a capability that the operation requires.
     #[error("the agent does not have the capability {0}")]
     AgentNotCapable(&'static str),
-    /// Its caller may not do that (semantics 304).
+    /// The caller is not authorized.
     #[error("{0}")]
     Unauthorized(Arc<str>),
-    /// The operation id is taken.
+    /// The operation id is in use.
     #[error("operation id {0} is in use")]
     IdInUse(OperationId),
-    /// A role would have more than its quota allows.
+    /// A role would exceed its quota limit.
     #[error("{0}")]
     PassesLimit(PassedLimit),
-    /// Nothing to destroy (semantics 163).
+    /// The volume does not exist.
     #[error("Persistent volumes not found: {0}")]
     VolumeUnknown(Resource),
-    /// A task or executor has it (semantics 163).
+    /// A task or executor uses the volume.
     #[error("Persistent volumes in use: {0}")]
     VolumeInUse(Resource),
 }

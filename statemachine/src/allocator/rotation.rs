@@ -5,94 +5,94 @@
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::along::Along;
 use super::bloom::FrameworkBloom;
+use super::cursor::AgentCursor;
 use crate::id::{AgentId, FrameworkId, Role};
 use crate::resources::{Quantities, Resource, Resources};
 
-/// How many that were asked are remembered for one agent. When so many in a row took nothing, the
-/// next are asked in the order of their ids, of which only the last needs to be remembered.
+/// The number of clients that a rotation records individually. After that many have declined, the rotation continues in
+/// id order and records only the last client.
 pub const ASKED_MAX: usize = 16;
 
 /// A framework in one of its roles.
 pub(crate) type ClientKey = (FrameworkId, Role);
 
-/// Those who were asked since somebody took something, for each agent.
+/// The offer rotations of all agents: the clients offered each agent since resources were last accepted on it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Turns(OrdMap<(AgentId, About), Turn>);
+pub struct Turns(OrdMap<(AgentId, ResourceClass), Turn>);
 
-/// What they were asked about. Whoever alone can have something of one kind would otherwise always
-/// have been asked last, and never have its turn at the others.
+/// The kind of resources that a rotation covers. With a single rotation, a client that alone is eligible for one kind
+/// would always be last, and would never be offered the other kinds.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum About {
-    /// All that is free: what is not reserved, with whatever else was open to them.
+pub(crate) enum ResourceClass {
+    /// Unreserved resources, with whatever else was available to the client.
     #[serde(rename = "f")]
     Free,
-    /// What is revocable, which is offered apart.
+    /// Revocable resources, which are offered separately.
     #[serde(rename = "v")]
     Revocable,
-    /// What is reserved for this role, which those in it or below it can have.
+    /// Resources reserved for this role, which it and its descendants can be offered.
     #[serde(rename = "r")]
     Reserved(Role),
 }
 
-/// Who was asked about one thing.
+/// One offer rotation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Stored")]
 pub(super) struct Turn {
-    /// What of the agent was not in use when they were asked.
+    /// The agent's unused resources when the rotation began.
     #[serde(rename = "u")]
     unused: Quantities,
     #[serde(rename = "a")]
-    asked: Asked,
-    /// Of those who are remembered one by one.
+    rotation: Offered,
+    /// The frameworks that are recorded individually.
     #[serde(skip)]
-    crowd: FrameworkBloom,
+    bloom: FrameworkBloom,
 }
 
-/// A turn as snapshots keep it.
+/// A rotation as stored in snapshots.
 #[derive(Deserialize)]
 struct Stored {
     #[serde(rename = "u")]
     unused: Quantities,
     #[serde(rename = "a")]
-    asked: Asked,
+    rotation: Offered,
 }
 
 impl From<Stored> for Turn {
-    fn from(Stored { unused, asked }: Stored) -> Self {
-        Self { unused, crowd: asked.crowd(), asked }
+    fn from(Stored { unused, rotation }: Stored) -> Self {
+        Self { unused, bloom: rotation.bloom(), rotation }
     }
 }
 
-/// Who was asked.
+/// The clients that have been offered the resources.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Asked {
-    /// These, longest ago first.
+enum Offered {
+    /// These clients, least recent first.
     #[serde(rename = "t")]
-    These(Vec<ClientKey>),
-    /// More than are remembered, and this one last.
+    Listed(Vec<ClientKey>),
+    /// More than [`ASKED_MAX`] clients, of which this was the last.
     #[serde(rename = "m")]
     Many(ClientKey),
 }
 
 impl Turns {
-    /// None at all.
+    /// Returns whether there are no rotations.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Who was asked about something of an agent.
-    pub(super) fn of(&self, agent: AgentId, about: About) -> Option<&Turn> {
-        self.0.get(&(agent, about))
+    /// Returns one rotation of an agent.
+    pub(super) fn of(&self, agent: AgentId, class: ResourceClass) -> Option<&Turn> {
+        self.0.get(&(agent, class))
     }
 
-    /// The same for one agent after another.
-    pub(super) fn along(&self) -> Along<'_, (AgentId, About), Turn> {
-        Along::new(&self.0)
+    /// Returns a cursor over the rotations of all agents.
+    pub(super) fn cursor(&self) -> AgentCursor<'_, (AgentId, ResourceClass), Turn> {
+        AgentCursor::new(&self.0)
     }
 
-    /// Somebody is asked whether it takes these.
+    /// Records an offer to a client.
     pub(crate) fn offer(
         &mut self,
         agent: AgentId,
@@ -100,8 +100,8 @@ impl Turns {
         resources: &Resources,
         unused: &Quantities,
     ) {
-        for about in subjects(resources) {
-            let turn = self.0.entry((agent, about)).or_insert_with(|| Turn::new(unused));
+        for class in resource_classes(resources) {
+            let turn = self.0.entry((agent, class)).or_insert_with(|| Turn::new(unused));
             if !turn.unused.covers(unused) {
                 *turn = Turn::new(unused);
             }
@@ -109,21 +109,22 @@ impl Turns {
         }
     }
 
-    /// Somebody took these.
+    /// Resets the rotations of resources that were accepted.
     pub(crate) fn take(&mut self, agent: AgentId, resources: &Resources) {
-        for about in subjects(resources) {
-            self.0.remove(&(agent, about));
+        for class in resource_classes(resources) {
+            self.0.remove(&(agent, class));
         }
     }
 
-    /// What anybody may have, or who comes first, has changed.
+    /// Resets all rotations, after quotas or weights have changed.
     pub(crate) fn clear(&mut self) {
         self.0.clear();
     }
 
-    /// An agent has changed, or has gone.
+    /// Resets the rotations of an agent that changed or was removed.
     pub(crate) fn forget(&mut self, agent: AgentId) {
-        let of_agent = self.0.range((agent, About::Free)..).take_while(|(key, _)| key.0 == agent);
+        let of_agent =
+            self.0.range((agent, ResourceClass::Free)..).take_while(|(key, _)| key.0 == agent);
         let keys: Vec<_> = of_agent.map(|(key, _)| key.clone()).collect();
         for key in keys {
             self.0.remove(&key);
@@ -133,45 +134,45 @@ impl Turns {
 
 impl Turn {
     fn new(unused: &Quantities) -> Self {
-        let (asked, crowd) = (Asked::These(Vec::new()), FrameworkBloom::default());
-        Self { unused: unused.clone(), asked, crowd }
+        let (rotation, bloom) = (Offered::Listed(Vec::new()), FrameworkBloom::default());
+        Self { unused: unused.clone(), rotation, bloom }
     }
 
-    /// It, if it counts for an agent of which this is not in use.
-    pub(super) fn counting(&self, unused: &Quantities) -> Option<&Self> {
+    /// Returns the rotation, unless more resources are unused than when it began.
+    pub(super) fn if_current(&self, unused: &Quantities) -> Option<&Self> {
         self.unused.covers(unused).then_some(self)
     }
 
-    /// Who was asked last, if more were asked than are remembered.
+    /// Returns the last client, if more were offered the resources than are recorded individually.
     pub(super) fn last_of_many(&self) -> Option<&ClientKey> {
-        match &self.asked {
-            Asked::These(_) => None,
-            Asked::Many(last) => Some(last),
+        match &self.rotation {
+            Offered::Listed(_) => None,
+            Offered::Many(last) => Some(last),
         }
     }
 
-    /// How many were asked before this one; none if it is not remembered that it was.
-    pub(super) fn place(&self, (framework, role): (FrameworkId, &Role)) -> Option<usize> {
-        if !self.crowd.may_have(framework) {
+    /// Returns a client's position in the rotation, if it is recorded.
+    pub(super) fn position(&self, (framework, role): (FrameworkId, &Role)) -> Option<usize> {
+        if !self.bloom.may_have(framework) {
             return None;
         }
-        match &self.asked {
-            Asked::These(clients) => {
+        match &self.rotation {
+            Offered::Listed(clients) => {
                 clients.iter().position(|it| it.0 == framework && it.1 == *role)
             }
-            Asked::Many(_) => None,
+            Offered::Many(_) => None,
         }
     }
 
     fn push(&mut self, client: &ClientKey) {
-        self.asked.push(client);
-        self.crowd = self.asked.crowd();
+        self.rotation.push(client);
+        self.bloom = self.rotation.bloom();
     }
 }
 
-impl Asked {
+impl Offered {
     fn push(&mut self, client: &ClientKey) {
-        let Self::These(clients) = self else {
+        let Self::Listed(clients) = self else {
             *self = Self::Many(client.clone());
             return;
         };
@@ -183,25 +184,26 @@ impl Asked {
         }
     }
 
-    fn crowd(&self) -> FrameworkBloom {
+    fn bloom(&self) -> FrameworkBloom {
         match self {
-            Self::These(clients) => clients.iter().map(|client| client.0).collect(),
+            Self::Listed(clients) => clients.iter().map(|client| client.0).collect(),
             Self::Many(_) => FrameworkBloom::default(),
         }
     }
 }
 
-/// What an offer of these is about: all that is free, if any of it is not reserved, and what is
-/// reserved for the outermost of their roles.
-pub(super) fn subjects(resources: &Resources) -> impl Iterator<Item = About> {
+/// Returns the rotations that an offer belongs to: that of the unreserved resources, if it has any, and that of its
+/// shallowest reservation role.
+pub(super) fn resource_classes(resources: &Resources) -> impl Iterator<Item = ResourceClass> {
     let mut unreserved = resources.iter().filter(|it| it.reservations.is_empty());
     let first = unreserved.next();
-    let open = first.map(|it| if it.revocable { About::Revocable } else { About::Free });
-    let reserved = outermost(resources).cloned().map(About::Reserved);
+    let open =
+        first.map(|it| if it.revocable { ResourceClass::Revocable } else { ResourceClass::Free });
+    let reserved = outermost(resources).cloned().map(ResourceClass::Reserved);
     open.into_iter().chain(reserved)
 }
 
-/// The outermost of the roles that these are reserved for.
+/// Returns the shallowest role that the resources are reserved for.
 pub(super) fn outermost(resources: &Resources) -> Option<&Role> {
     resources.iter().filter_map(Resource::role).min_by_key(|role| role.depth())
 }
@@ -217,7 +219,7 @@ mod tests {
         (FrameworkId(number), "a".into())
     }
 
-    /// The turn of 8 CPUs after these offers of `cpus:8`.
+    /// Returns the rotations after offering `cpus:8` to these frameworks.
     fn offered(to: impl IntoIterator<Item = u32>) -> Turns {
         let mut turns = Turns::default();
         let all = resources("cpus:8");
@@ -227,25 +229,25 @@ mod tests {
         turns
     }
 
-    fn check(turns: &Turns, about: Option<&str>, unused: &str, want: Option<&[u32]>) {
-        let about = about.map_or(About::Free, |role| About::Reserved(role.into()));
+    fn check(turns: &Turns, class: Option<&str>, unused: &str, expected: Option<&[u32]>) {
+        let class = class.map_or(ResourceClass::Free, |role| ResourceClass::Reserved(role.into()));
         let unused = Quantities::of(&resources(unused));
-        let found = turns.of(AGENT, about.clone()).and_then(|turn| turn.counting(&unused));
-        let found = found.map(|turn| match &turn.asked {
-            Asked::These(clients) => clients.iter().map(|it| it.0.0).collect::<Vec<_>>(),
-            Asked::Many(last) => vec![last.0.0],
+        let found = turns.of(AGENT, class.clone()).and_then(|turn| turn.if_current(&unused));
+        let found = found.map(|turn| match &turn.rotation {
+            Offered::Listed(clients) => clients.iter().map(|it| it.0.0).collect::<Vec<_>>(),
+            Offered::Many(last) => vec![last.0.0],
         });
-        assert_eq!(found.as_deref(), want, "{about:?}");
+        assert_eq!(found.as_deref(), expected, "{class:?}");
     }
 
     #[test]
-    fn who_was_asked_again_was_asked_last() {
+    fn a_repeated_offer_moves_the_client_to_the_end() {
         check(&offered([1, 2, 3, 1]), None, "cpus:8", Some(&[2, 3, 1]));
         check(&offered([]), None, "cpus:8", None);
     }
 
     #[test]
-    fn more_that_is_free_is_another_matter() {
+    fn freed_resources_reset_the_rotation() {
         let mut turns = offered([1, 2]);
         check(&turns, None, "cpus:7", Some(&[1, 2]));
         check(&turns, None, "cpus:8.001", None);
@@ -256,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_reserved_is_a_matter_of_its_own() {
+    fn reserved_and_revocable_resources_have_their_own_rotations() {
         let mut turns = offered([1]);
         let unused = Quantities::of(&resources("cpus:8"));
         turns.offer(AGENT, &client(2), &resources("cpus(a):4"), &unused);
@@ -266,8 +268,8 @@ mod tests {
         check(&turns, Some("a/b"), "cpus:8", None);
         turns.offer(AGENT, &client(4), &revocable(&resources("cpus:1")), &unused);
         check(&turns, None, "cpus:8", Some(&[1, 3]));
-        let found = turns.of(AGENT, About::Revocable).map(|turn| &turn.asked);
-        assert_eq!(found, Some(&Asked::These(vec![client(4)])));
+        let found = turns.of(AGENT, ResourceClass::Revocable).map(|turn| &turn.rotation);
+        assert_eq!(found, Some(&Offered::Listed(vec![client(4)])));
         turns.take(AGENT, &resources("cpus(a):1"));
         check(&turns, None, "cpus:8", Some(&[1, 3]));
         check(&turns, Some("a"), "cpus:8", None);
@@ -276,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_are_remembered_than_are_needed() {
+    fn a_rotation_has_bounded_size() {
         let many = ASKED_MAX as u32;
         let all: Vec<u32> = (0..many).collect();
         check(&offered(0..many), None, "cpus:8", Some(&all));

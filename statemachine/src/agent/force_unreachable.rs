@@ -1,17 +1,17 @@
 //! Lets an operator mark agents unreachable when a removal limit has deferred that.
 
-use super::forget::trim_unreachable;
-use super::unreachable::lose;
+use super::prune::trim_unreachable;
+use super::unreachable::mark_unreachable;
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::id::AgentId;
 use crate::rejection::Rejection;
 
-/// These agents, which have been away for long enough and are spared, are unreachable from now on. Those of
-/// them that came back after all meanwhile are left alone.
+/// Marks unreachable those of these agents whose removal was deferred. Agents that have re-registered in the meantime
+/// are unaffected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GiveUp {
-    /// Which.
+    /// The agents to mark unreachable.
     pub agents: Vec<AgentId>,
 }
 
@@ -24,7 +24,7 @@ impl Decide for GiveUp {
         for id in &self.agents {
             let agent = draft.state().agents.get(id);
             if agent.is_some_and(|agent| agent.spared.is_some()) {
-                lose(draft, *id);
+                mark_unreachable(draft, *id);
             }
         }
         trim_unreachable(draft);

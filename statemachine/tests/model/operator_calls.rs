@@ -14,15 +14,15 @@ use statemachine::resources::{Name, Scalar};
 use statemachine::testing::command_task;
 use statemachine::{AgentId, Event, FrameworkId, OfferId, Rejection, Reply, task};
 
-use crate::call::{Call, Convert, Do, Piece};
+use crate::amounts::{Amounts, Kind};
+use crate::call::{Call, Convert, OperationChoice, TaskChoice};
 use crate::drive::{Pair, ROLES, pick, refusal};
-use crate::model::{OFFER_TIMEOUT_MS, Offer, Refused};
-use crate::offers::{Conversion, Operation, Wanted};
-use crate::pile::{Kind, Pile};
+use crate::model::{OFFER_TIMEOUT_MS, Offer, Outcome};
+use crate::offers::{Conversion, Operation, TaskRequest};
 
-type Done = Option<(Result<Reply, Rejection>, Refused)>;
+type Done = Option<(Result<Reply, Rejection>, Outcome)>;
 
-/// How long time passes by itself: up to fifteen days, after which absent agents are forgotten.
+/// The steps by which time advances: up to fifteen days, after which absent agents are pruned.
 const PASSES_MS: [u64; 16] = [
     100,
     1_000,
@@ -41,7 +41,7 @@ const PASSES_MS: [u64; 16] = [
     601_000,
     15 * 24 * 3_600_000,
 ];
-/// What an executor uses.
+/// The CPUs of an executor, in thousandths.
 const EXECUTOR_CPUS: i64 = 100;
 
 impl Pair {
@@ -54,13 +54,13 @@ impl Pair {
                 self.take_offers(only);
                 Some((real, Ok(())))
             }
-            Call::Accept { who, offers, operations, refuse } => {
-                let id = self.pick_holder(*who)?;
+            Call::Accept { client_number, offers, operations, refuse } => {
+                let id = self.pick_holder(*client_number)?;
                 let offers = self.pick_offers(id, offers);
                 Some(self.accept(id, &offers, operations, *refuse))
             }
-            Call::Decline { who, offers, refuse } => {
-                let framework = self.pick_holder(*who)?;
+            Call::Decline { client_number, offers, refuse } => {
+                let framework = self.pick_holder(*client_number)?;
                 let offers = self.pick_offers(framework, offers);
                 let (refuse_seconds, refuse_ms) = refusal(*refuse);
                 let declined = offers.clone();
@@ -71,10 +71,9 @@ impl Pair {
         }
     }
 
-    /// Each new offer must be one that may be made; after a cycle over all agents, none that may be made
-    /// is missing.
+    /// Checks that each new offer is allowed, and that a full cycle omitted none.
     fn take_offers(&mut self, only: Option<AgentId>) {
-        let mut told: Vec<(FrameworkId, Vec<u64>)> = Vec::new();
+        let mut sent_state: Vec<(FrameworkId, Vec<u64>)> = Vec::new();
         for (id, offer) in &self.real.state.offers.clone() {
             if self.model.offers.contains_key(id) {
                 continue;
@@ -86,31 +85,31 @@ impl Pair {
                     framework: offer.framework,
                     role: offer.role.to_string(),
                     agent: offer.agent,
-                    pile: Pile::of(&offer.resources),
+                    amounts: Amounts::of(&offer.resources),
                     until: Some(self.model.now + OFFER_TIMEOUT_MS),
                 },
             );
-            match told.iter_mut().find(|(framework, _)| *framework == offer.framework) {
+            match sent_state.iter_mut().find(|(framework, _)| *framework == offer.framework) {
                 Some((_, offers)) => offers.push(id.0),
-                None => told.push((offer.framework, vec![id.0])),
+                None => sent_state.push((offer.framework, vec![id.0])),
             }
         }
-        for (framework, offers) in told {
-            self.model.tell(framework, crate::said::Said::Offers(offers));
+        for (framework, offers) in sent_state {
+            self.model.send(framework, crate::messages::Message::Offers(offers));
         }
         if only.is_none() {
             self.model.check_nothing_is_kept_back();
         }
-        self.model.ask_back(only);
+        self.model.make_inverse_offers(only);
     }
 
     fn accept(
         &mut self,
         framework: FrameworkId,
         offers: &[OfferId],
-        operations: &[Do],
+        operations: &[OperationChoice],
         refuse: u8,
-    ) -> (Result<Reply, Rejection>, Refused) {
+    ) -> (Result<Reply, Rejection>, Outcome) {
         let operations = self.concrete(offers, operations);
         let (refuse_seconds, refuse_ms) = refusal(refuse);
         let before = self.real.events.len();
@@ -120,47 +119,51 @@ impl Pair {
             operations: operations.iter().map(to_core).collect(),
             refuse_seconds,
         });
-        let refused = self.real.events[before..].iter().find_map(|event| match event {
-            Event::OffersFiltered(filtered) => Some(Pile::of(&filtered.resources)),
+        let rejected = self.real.events[before..].iter().find_map(|event| match event {
+            Event::OffersFiltered(filtered) => Some(Amounts::of(&filtered.resources)),
             _ => None,
         });
-        (real, self.model.accept(framework, offers, &operations, (refuse_ms, refused)))
+        (real, self.model.accept(framework, offers, &operations, (refuse_ms, rejected)))
     }
 
     fn reference(&self, offer: OfferId) -> OfferReference {
         self.real.reference(offer)
     }
 
-    /// What operations come to, given what the offers hold. It may still be too much.
-    fn concrete(&self, offers: &[OfferId], operations: &[Do]) -> Vec<Operation> {
+    /// Turns generated operations into concrete ones for these offers. They may still exceed the offers.
+    fn concrete(&self, offers: &[OfferId], operations: &[OperationChoice]) -> Vec<Operation> {
         let held: Vec<&Offer> = offers.iter().filter_map(|id| self.model.offers.get(id)).collect();
-        let mut hand = Pile::default();
+        let mut accepted = Amounts::default();
         for offer in &held {
-            hand.add(&offer.pile);
+            accepted.add(&offer.amounts);
         }
         let agent = held.first().map_or(AgentId(0), |offer| offer.agent);
         let role = held.first().map_or_else(|| "a".to_owned(), |offer| offer.role.clone());
         let mut done = Vec::new();
         for operation in operations {
             let operation = match operation {
-                Do::Launch(pieces) => Operation::Launch(wanted(agent, &hand, pieces)),
-                Do::Group { executor, tasks } => {
-                    let own = Pile::plain("cpus", EXECUTOR_CPUS);
-                    let name = format!("e{}", executor % 2);
-                    Operation::Group(name, own, wanted(agent, &hand, tasks))
+                OperationChoice::Launch(choices) => {
+                    Operation::Launch(requested_tasks(agent, &accepted, choices))
                 }
-                Do::Convert(convert) => match conversion(&hand, *convert, Some(&role)) {
-                    Some(conversion) => Operation::Convert(conversion),
-                    None => continue,
-                },
+                OperationChoice::Group { executor, tasks } => {
+                    let own = Amounts::plain("cpus", EXECUTOR_CPUS);
+                    let name = format!("e{}", executor % 2);
+                    Operation::Group(name, own, requested_tasks(agent, &accepted, tasks))
+                }
+                OperationChoice::Convert(convert) => {
+                    match conversion(&accepted, *convert, Some(&role)) {
+                        Some(conversion) => Operation::Convert(conversion),
+                        None => continue,
+                    }
+                }
             };
-            // later operations may use what earlier ones make
+            // Later operations may use the results of earlier ones.
             if let Operation::Convert(conversion) = &operation
-                && let Some((consumed, made)) = self.model.plan(agent, conversion)
-                && hand.covers(&consumed)
+                && let Some((consumed, produced)) = self.model.plan(agent, conversion)
+                && accepted.covers(&consumed)
             {
-                hand.take(&consumed);
-                hand.add(&made);
+                accepted.take(&consumed);
+                accepted.add(&produced);
             }
             done.push(operation);
         }
@@ -181,10 +184,11 @@ impl Pair {
                 let agent = pick(&self.agents(), agent)?;
                 Some((self.ask(Reactivate { agent }), self.model.reactivate(agent)))
             }
-            Call::Drain { agent, goes } => {
+            Call::Drain { agent, marks_gone } => {
                 let agent = pick(&self.agents(), agent)?;
-                let real = self.ask(DrainAgent { agent, max_grace_ns: None, mark_gone: goes });
-                Some((real, self.model.drain(agent, goes)))
+                let real =
+                    self.ask(DrainAgent { agent, max_grace_ns: None, mark_gone: marks_gone });
+                Some((real, self.model.drain(agent, marks_gone)))
             }
             Call::Limit { role, limit, is_forced } => {
                 let role = pick(&ROLES, role)?;
@@ -209,8 +213,8 @@ impl Pair {
                 let real = self.ask(Operate { agent: Some(id), request });
                 Some((real, self.model.operate(id, &conversion)))
             }
-            Call::AnswerAsked { who, agent, refuse } => {
-                let framework = pick(&self.frameworks(), who)?;
+            Call::AnswerInverse { client_number, agent, refuse } => {
+                let framework = pick(&self.frameworks(), client_number)?;
                 let agent = pick(&self.agents(), agent)?;
                 let inverse = self.real.state.maintenance.inverse.get(&(agent, framework));
                 let offers = inverse.and_then(|inverse| inverse.offer).into_iter().collect();
@@ -218,7 +222,7 @@ impl Pair {
                 let accepts = refuse % 2 == 0;
                 let answer = AnswerInverseOffers { framework, offers, accepts, refuse_seconds };
                 let real = self.ask(answer);
-                Some((real, self.model.answer_asked(framework, agent, refuse_ms)))
+                Some((real, self.model.answer_inverse(framework, agent, refuse_ms)))
             }
             _ => self.machine_call(call),
         }
@@ -271,79 +275,79 @@ fn machine(number: u8) -> Machine {
     Machine::new(&format!("node{number}"), &format!("10.0.0.{number}"))
 }
 
-/// Tasks, each with a part of what is in hand: some of it reserved, some of it a volume, and now and
-/// then more than there is.
-fn wanted(agent: AgentId, hand: &Pile, pieces: &[Piece]) -> Vec<Wanted> {
-    let task = |piece: &Piece| {
-        let mut pile = Pile::default();
-        for (kind, held) in &hand.0 {
+/// Returns tasks that each use a part of the offered resources, sometimes with reservations or a volume, and sometimes
+/// too much.
+fn requested_tasks(agent: AgentId, accepted: &Amounts, choices: &[TaskChoice]) -> Vec<TaskRequest> {
+    let task = |choice: &TaskChoice| {
+        let mut amounts = Amounts::default();
+        for (kind, held) in &accepted.0 {
             let takes = match (kind.volume.is_some(), kind.roles.is_empty()) {
-                (true, _) => piece.part & 64 != 0,
-                (false, false) => piece.part & 32 != 0,
+                (true, _) => choice.part & 64 != 0,
+                (false, false) => choice.part & 32 != 0,
                 (false, true) => kind.name != "disk",
             };
-            let part = match piece.part % 16 {
+            let part = match choice.part % 16 {
                 _ if kind.volume.is_some() => *held,
                 0 => held + 1,
                 1 => *held,
                 part => held / i64::from(part),
             };
             if takes && part > 0 {
-                pile.0.insert(kind.clone(), part);
+                amounts.0.insert(kind.clone(), part);
             }
         }
-        if pile.is_empty() {
-            pile = Pile::plain("cpus", 100);
+        if amounts.is_empty() {
+            amounts = Amounts::plain("cpus", 100);
         }
-        let agent = if piece.is_misplaced { AgentId(agent.0 + 1) } else { agent };
-        Wanted { id: format!("t{}", piece.id % 40), agent, pile }
+        let agent = if choice.is_misplaced { AgentId(agent.0 + 1) } else { agent };
+        TaskRequest { id: format!("t{}", choice.id % 40), agent, amounts }
     };
-    pieces.iter().map(task).collect()
+    choices.iter().map(task).collect()
 }
 
-/// A conversion of something that is there: of one kind, and a part of it.
-fn conversion(there: &Pile, convert: Convert, own: Option<&str>) -> Option<Conversion> {
-    let kinds = |wanted: &dyn Fn(&Kind) -> bool| -> Vec<(Kind, i64)> {
-        there.only(wanted).0.into_iter().collect()
+/// Returns a conversion of a part of one available resource.
+fn conversion(present: &Amounts, convert: Convert, own: Option<&str>) -> Option<Conversion> {
+    let kinds = |requested_tasks: &dyn Fn(&Kind) -> bool| -> Vec<(Kind, i64)> {
+        present.only(requested_tasks).0.into_iter().collect()
     };
     let share = |amount: i64, part: u8| (amount / i64::from(part % 3 + 1)).max(1);
     Some(match convert {
         Convert::Reserve { which, role, part } => {
             let (kind, amount) = pick(&kinds(&|kind| kind.volume.is_none()), which)?;
-            // frameworks mostly reserve for the role that they were offered it for
+            // Frameworks usually reserve for the role of the offer.
             let role = own.filter(|_| role < 230).unwrap_or(pick(&ROLES, role)?);
-            Conversion::Reserve(Pile([(kind.reserved(role), share(amount, part))].into()))
+            Conversion::Reserve(Amounts([(kind.reserved(role), share(amount, part))].into()))
         }
         Convert::Unreserve { which, part } => {
             let (kind, amount) = pick(&kinds(&|kind| !kind.roles.is_empty()), which)?;
             let amount = if kind.volume.is_some() { amount } else { share(amount, part) };
-            Conversion::Unreserve(Pile([(kind, amount)].into()))
+            Conversion::Unreserve(Amounts([(kind, amount)].into()))
         }
         Convert::Create { which, id, part } => {
             let (kind, amount) =
                 pick(&kinds(&|it| it.name == "disk" && it.volume.is_none()), which)?;
             let volume = kind.with_volume(Some(&format!("v{}", id % 3)));
-            Conversion::Create(Pile([(volume, share(amount, part))].into()))
+            Conversion::Create(Amounts([(volume, share(amount, part))].into()))
         }
         Convert::Destroy { which } => {
             let (kind, amount) = pick(&kinds(&|kind| kind.volume.is_some()), which)?;
-            Conversion::Destroy(Pile([(kind, amount)].into()))
+            Conversion::Destroy(Amounts([(kind, amount)].into()))
         }
     })
 }
 
 fn to_request(conversion: &Conversion) -> Request {
     match conversion {
-        Conversion::Reserve(pile) => Request::Reserve(Ok(pile.to_resources())),
-        Conversion::Unreserve(pile) => Request::Unreserve(Ok(pile.to_resources())),
-        Conversion::Create(pile) => Request::Create(Ok(pile.to_resources())),
-        Conversion::Destroy(pile) => Request::Destroy(Ok(pile.to_resources())),
+        Conversion::Reserve(amounts) => Request::Reserve(Ok(amounts.to_resources())),
+        Conversion::Unreserve(amounts) => Request::Unreserve(Ok(amounts.to_resources())),
+        Conversion::Create(amounts) => Request::Create(Ok(amounts.to_resources())),
+        Conversion::Destroy(amounts) => Request::Destroy(Ok(amounts.to_resources())),
     }
 }
 
 fn to_core(operation: &Operation) -> offer::Operation {
-    let spec = |task: &Wanted| {
-        let resources = task.pile.to_resources();
+    let spec = |task: &TaskRequest| {
+        let resources = task.amounts.to_resources();
         task::TaskSpec { resources, ..command_task(&task.id, task.agent, "") }
     };
     match operation {

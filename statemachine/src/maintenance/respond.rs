@@ -5,37 +5,36 @@ use serde::{Deserialize, Serialize};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::{FrameworkId, OfferId};
 use crate::offer::refusal_ms;
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// `ACCEPT_INVERSE_OFFERS` or `DECLINE_INVERSE_OFFERS`. Ids that name no inverse offer of the framework mean
-/// nothing (semantics 114).
+/// `ACCEPT_INVERSE_OFFERS` or `DECLINE_INVERSE_OFFERS`. Ids that are not inverse offers of the framework are ignored.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AnswerInverseOffers {
-    /// Who.
+    /// The calling framework.
     pub framework: FrameworkId,
-    /// Which.
+    /// The inverse offers.
     pub offers: Vec<OfferId>,
-    /// Whether it will give the resources back in time.
+    /// Whether the framework will release the resources in time.
     pub accepts: bool,
-    /// How long it is not to be asked again; none if the call has no filters.
+    /// How long to withhold further inverse offers; none if the call has no filters.
     pub refuse_seconds: Option<f64>,
 }
 
-/// A framework said whether it will give resources back.
+/// A framework accepted or declined inverse offers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InverseOffersAnswered {
-    /// Which were answered.
+    /// The inverse offers.
     #[serde(rename = "o")]
     pub offers: Vec<OfferId>,
-    /// What.
+    /// Whether they were accepted.
     #[serde(rename = "a")]
     pub accepts: bool,
-    /// When it may be asked again; at once if it is not said.
+    /// When the next inverse offer may be made; immediately if absent.
     #[serde(rename = "u", default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
 }
@@ -46,9 +45,10 @@ impl Decide for AnswerInverseOffers {
         if !state.frameworks.contains_key(&self.framework) {
             return Err(Rejection::FrameworkUnknown);
         }
-        let asked = &state.maintenance.offers;
-        let is_its = |id: &&OfferId| asked.get(*id).is_some_and(|key| key.1 == self.framework);
-        let mut offers: Vec<_> = self.offers.iter().filter(is_its).copied().collect();
+        let outstanding = &state.maintenance.offers;
+        let is_own =
+            |id: &&OfferId| outstanding.get(*id).is_some_and(|key| key.1 == self.framework);
+        let mut offers: Vec<_> = self.offers.iter().filter(is_own).copied().collect();
         offers.sort_unstable();
         offers.dedup();
         if !offers.is_empty() {
@@ -61,8 +61,8 @@ impl Decide for AnswerInverseOffers {
     }
 }
 
-impl Fold for InverseOffersAnswered {
-    fn fold(&self, state: &mut State, at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for InverseOffersAnswered {
+    fn apply(&self, state: &mut State, at: Time, _effects: &mut Vec<Effect>) {
         for offer in &self.offers {
             let Some(key) = state.maintenance.offers.remove(offer) else { continue };
             if let Some(inverse) = state.maintenance.inverse.get_mut(&key) {

@@ -7,23 +7,22 @@ use crate::id::FrameworkId;
 use crate::state::State;
 use crate::status::TaskState;
 
-/// What a framework has been offered and what became of it, since it subscribed for the first time.
-/// No number ever goes down.
+/// Monotonic counters of a framework's offers and tasks since its first subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameworkCounts {
-    /// Offers made to it.
+    /// Offers sent.
     #[serde(rename = "s", default)]
     pub offers_sent: u64,
-    /// Offers that it took.
+    /// Offers accepted.
     #[serde(rename = "a", default)]
     pub offers_accepted: u64,
-    /// Offers that it refused.
+    /// Offers declined.
     #[serde(rename = "d", default)]
     pub offers_declined: u64,
-    /// Offers that were withdrawn from it.
+    /// Offers rescinded.
     #[serde(rename = "r", default)]
     pub offers_rescinded: u64,
-    /// Its tasks that ended in each way, refused ones included.
+    /// Tasks by terminal state, including rejected tasks.
     #[serde(rename = "t", default, skip_serializing_if = "OrdMap::is_empty")]
     pub tasks_ended: OrdMap<TaskState, u64>,
 }
@@ -35,7 +34,7 @@ impl FrameworkCounts {
 }
 
 impl State {
-    /// Counts something of a framework that is not over.
+    /// Updates the counters of a framework, unless it has been removed.
     pub(crate) fn count_of(
         &mut self,
         framework: FrameworkId,
@@ -46,7 +45,7 @@ impl State {
         }
     }
 
-    /// Counts one more task of a framework that ended so.
+    /// Counts a task that reached a terminal state.
     pub(crate) fn count_end(&mut self, framework: FrameworkId, end: TaskState) {
         self.count_of(framework, |counts| *counts.tasks_ended.entry(end).or_default() += 1);
     }
@@ -74,7 +73,7 @@ mod tests {
         world.allocate();
         let offers = world.offers(framework);
         world.must(Decline { framework, offers, refuse_seconds: Some(0.0) });
-        world.update(framework, "t", TaskState::Finished, 1).expect("taken");
+        world.update(framework, "t", TaskState::Finished, 1).expect("accepted");
         world.allocate();
         world.disconnect(agent);
         let expected = FrameworkCounts {
@@ -90,6 +89,6 @@ mod tests {
         world.lead(2);
         let again = world.subscription(Some("c-0000"), &["*"]);
         world.subscribe(again);
-        assert_eq!(counts(&world, framework), expected, "gaps 20");
+        assert_eq!(counts(&world, framework), expected);
     }
 }

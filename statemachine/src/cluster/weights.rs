@@ -5,21 +5,21 @@ use serde::{Deserialize, Serialize};
 use crate::command::Decide;
 use crate::draft::{Draft, Reply};
 use crate::effect::Effect;
-use crate::event::Fold;
+use crate::event::Apply;
 use crate::id::Role;
 use crate::offer::OffersRescinded;
 use crate::rejection::Rejection;
 use crate::state::State;
 use crate::time::Time;
 
-/// `UPDATE_WEIGHTS`, its shape checked (semantics 189).
+/// `UPDATE_WEIGHTS`, after syntactic validation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Weigh {
     /// Roles and their weights in thousandths, each above 0.
     pub weights: Vec<(Role, u64)>,
 }
 
-/// Roles weigh something else from now on.
+/// Role weights changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WeightsUpdated {
     /// Roles and their weights in thousandths.
@@ -39,7 +39,7 @@ impl Decide for Weigh {
         if changed.is_empty() {
             return Ok(Reply::Done);
         }
-        // what was offered under other weights is taken back where they count (semantics 189)
+        // As in Mesos, all offers are rescinded if a changed role is active.
         let counts = changed.iter().any(|(role, _)| is_active(state, role));
         let offers: Vec<_> = state.offers.keys().copied().filter(|_| counts).collect();
         draft.record(WeightsUpdated { weights: changed });
@@ -50,14 +50,14 @@ impl Decide for Weigh {
     }
 }
 
-/// Whether a framework is in this role or below it.
+/// Returns whether a framework is subscribed to this role or a descendant.
 fn is_active(state: &State, role: &Role) -> bool {
     let mut roles = state.frameworks.values().flat_map(|it| it.description.roles.iter());
     roles.any(|it| it.is_within(role))
 }
 
-impl Fold for WeightsUpdated {
-    fn fold(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
+impl Apply for WeightsUpdated {
+    fn apply(&self, state: &mut State, _at: Time, _effects: &mut Vec<Effect>) {
         state.weights.extend(self.weights.iter().cloned());
         state.book.turns.clear();
     }
@@ -72,9 +72,8 @@ mod tests {
         world.must(Weigh { weights: vec![(role.into(), weight)] });
     }
 
-    /// semantics 189
     #[test]
-    fn offers_are_taken_back_where_the_weights_count() {
+    fn offers_are_rescinded_if_an_active_roles_weight_changes() {
         let mut world = World::new();
         world.agent("cpus:4;mem:4096");
         let framework = world.framework(&["a/b"]);
