@@ -2,4 +2,4 @@
 
 /// Former name of [`AllocatorState`](crate::allocator::AllocatorState).
 #[deprecated(note = "renamed to `AllocatorState`")]
-pub type Book = crate::allocator::AllocatorState;
+pub type Book = crate::model::allocation::state::AllocatorState;

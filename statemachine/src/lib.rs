@@ -11,67 +11,61 @@
 //!                          ▼                                  ▼
 //!                    working State                      committed State
 //! ```
+//!
+//! # Layers
+//!
+//! Each layer imports only from those above it in this list.
+//!
+//! | layer | contents |
+//! |---|---|
+//! | `types` | ids, time, resources and statuses |
+//! | `model` | the [`State`], its data and its resource accounting |
+//! | `allocator` | DRF, sorters and quota headroom, as pure functions of the state |
+//! | `events` | each [`Event`] and how it changes the state |
+//! | `commands` | each [`Command`], its validation and the events that it records |
+//! | `codec` | the encoding of batches and snapshots |
+//! | `invariants` | checks of a state or a change |
+//! | `api` | the public modules, such as [`agent`] and [`task`] |
 #![forbid(unsafe_code)]
 #![cfg_attr(not(any(test, feature = "testing")), deny(clippy::wildcard_enum_match_arm))]
 
-mod alter;
-mod capability;
-mod changes;
-mod codec;
-mod command;
-mod compat;
-mod connection;
-mod context;
-mod deadline;
-mod draft;
-mod effect;
-mod event;
-mod guard;
-mod id;
-mod ledger;
-mod outstanding;
-mod rejection;
-mod settings;
-mod shared;
-mod state;
-mod status;
-#[cfg(test)]
-mod tests;
-mod time;
-
-pub mod adoption;
-pub mod agent;
 pub mod allocator;
-pub mod cluster;
-pub mod framework;
+mod api;
+mod codec;
+mod commands;
+mod compat;
+mod events;
 pub mod invariants;
-pub mod maintenance;
-pub mod offer;
-pub mod operation;
-pub mod quota;
-pub mod resources;
-pub mod task;
+mod model;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+#[cfg(test)]
+mod tests;
+mod types;
 
-pub use capability::{Capabilities, agent as agent_capability, framework as framework_capability};
+pub use api::{adoption, agent, cluster, framework, maintenance, offer, operation, quota, task};
 pub use codec::{Batch, DecodeError, FRAMED_SNAPSHOT, Record, StateBuilder, TaskBlock, Written};
-pub use command::{Command, decide};
-pub use connection::Connection;
-pub use context::Context;
-pub use deadline::Deadline;
-pub use draft::{Decision, Draft, Reply};
-pub use effect::{Directive, Effect, FrameworkMessage, OperatorMessage, TaskUpdate};
-pub use event::{Event, apply};
-pub use guard::{CALLS_MAX, CallRemembered, Guarded, Tag};
-pub use id::{
+pub use commands::draft::{Decision, Draft, Reply};
+pub use commands::guard::Guarded;
+pub use commands::{Command, decide};
+pub use events::{Event, apply};
+pub use model::calls::{CALLS_MAX, CallRemembered, Tag};
+pub use model::context::Context;
+pub use model::effect::{Directive, Effect, FrameworkMessage, OperatorMessage, TaskUpdate};
+pub use model::settings::{RemovalLimit, Retention, Settings, Sorter};
+pub use model::state::State;
+#[cfg(any(test, feature = "testing"))]
+pub use testing::mutation;
+pub use types::capability::{
+    Capabilities, agent as agent_capability, framework as framework_capability,
+};
+pub use types::connection::Connection;
+pub use types::deadline::Deadline;
+pub use types::id::{
     AgentId, EventNumber, ExecutorId, ExecutorKey, FrameworkId, NamedAgent, OfferId, OperationId,
     OperationKey, Principal, Role, Session, TaskId, TaskKey,
 };
-pub use rejection::Rejection;
-pub use settings::{RemovalLimit, Retention, Settings, Sorter};
-pub use state::State;
-pub use status::{Reason, Source, Status, TaskState, UpdateId};
-#[cfg(any(test, feature = "testing"))]
-pub use testing::mutation;
-pub use time::Time;
+pub use types::rejection::Rejection;
+pub use types::resources;
+pub use types::status::{Reason, Source, Status, TaskState, UpdateId};
+pub use types::time::Time;

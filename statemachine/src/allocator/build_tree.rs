@@ -3,14 +3,15 @@
 use std::cell::OnceCell;
 
 use super::queue::Position;
-use super::roster::{Members, Roster};
+use super::role_index::Index;
 use super::sampler::Sampler;
 use super::siblings::Siblings;
 use super::tree::{Group, Kind, Node, ROOT, Tree};
-use crate::id::Role;
-use crate::quota::{Index, self_and_ancestors};
-use crate::settings::{Settings, Sorter};
-use crate::state::State;
+use crate::model::allocation::roster::{Members, Roster};
+use crate::model::quota::self_and_ancestors;
+use crate::model::settings::{Settings, Sorter};
+use crate::model::state::State;
+use crate::types::id::Role;
 
 /// A role, with its frameworks if any accept offers for the role itself.
 type RoleEntry<'a> = (&'a str, Option<(&'a Role, &'a Members)>);

@@ -2,24 +2,24 @@
 
 use std::borrow::Cow;
 
-use super::cursor::AgentCursor;
-use super::filters::{AgentFilters, blocks};
 use super::free_resources::FreeResources;
-use super::rotation::{ResourceClass, Turn, Turns};
-use super::state::AllocatorState;
 use super::trace::Obstacle;
 use super::tree::Client;
-use crate::agent::Agent;
-use crate::capability::framework as capability;
-use crate::context::Context;
-use crate::framework::Framework;
-use crate::id::AgentId;
-use crate::offer::Offer;
-use crate::quota::Amounts;
-use crate::resources::{Name, Quantities, Scalar};
-use crate::settings::Settings;
-use crate::state::State;
-use crate::time::Time;
+use crate::model::agent::Agent;
+use crate::model::allocation::cursor::AgentCursor;
+use crate::model::allocation::filters::{AgentFilters, blocks};
+use crate::model::allocation::rotation::{ResourceClass, Turn, Turns};
+use crate::model::allocation::state::AllocatorState;
+use crate::model::context::Context;
+use crate::model::framework::Framework;
+use crate::model::offer::Offer;
+use crate::model::quota::Amounts;
+use crate::model::settings::Settings;
+use crate::model::state::State;
+use crate::types::capability::framework as capability;
+use crate::types::id::AgentId;
+use crate::types::resources::{Name, Quantities, Scalar};
+use crate::types::time::Time;
 
 /// Builds a [`CandidateAgent`] for each agent, in ascending id order.
 pub(super) struct CandidateAgents<'a> {

@@ -6,10 +6,10 @@ use super::candidate::{CandidateAgents, is_enough};
 use super::free_resources::FreeResources;
 use super::trace::Obstacle;
 use super::tree::Client;
-use crate::context::Context;
-use crate::id::AgentId;
-use crate::resources::{Name, Quantities, amount_of};
-use crate::state::State;
+use crate::model::context::Context;
+use crate::model::state::State;
+use crate::types::id::AgentId;
+use crate::types::resources::{Name, Quantities, amount_of};
 
 /// Returns those of `agents` whose free resources are below the minimum of a framework that the idle agent would
 /// satisfy.

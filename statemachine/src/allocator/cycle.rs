@@ -5,23 +5,25 @@ use std::collections::BTreeSet;
 
 use super::candidate::{CandidateAgent, CandidateAgents, is_enough};
 use super::coalescing::below_minimum;
-use super::cursor::AgentCursor;
 use super::free_resources::FreeResources;
+use super::headroom::Headroom;
 use super::search::{Choice, Pass, Search};
 use super::shuffle::shuffle;
 use super::siblings::PartitionMask;
 use super::trace::{Skip, Trace};
 use super::tree::Tree;
-use crate::context::Context;
-use crate::id::AgentId;
-use crate::offer::OfferSpec;
-use crate::quota::{Amounts, Headroom};
-use crate::resources::{Quantities, Scalar};
-use crate::state::State;
+use crate::model::allocation::cursor::AgentCursor;
+use crate::model::context::Context;
+use crate::model::offer::OfferSpec;
+use crate::model::quota::Amounts;
+use crate::model::state::State;
+use crate::types::id::AgentId;
+use crate::types::resources::{Quantities, Scalar};
 
 /// The number of offers that ends a cycle, which keeps the journal entry within a few MB. The next cycle starts
 /// immediately.
 pub(crate) const OFFERS_PER_CYCLE_MAX: usize = 20_000;
+
 /// The encoded size of offered resources that ends a cycle.
 pub(crate) const OFFER_BYTES_PER_CYCLE: usize = 5 << 20;
 
@@ -41,7 +43,7 @@ pub fn allocate(
 
 /// Like [`allocate`], but coalesces freed resources on `busy` agents. Also returns whether a limit ended the cycle
 /// early.
-pub(super) fn run(
+pub(crate) fn run(
     state: &State,
     context: &Context,
     (agents, busy): (Option<&[AgentId]>, &BTreeSet<AgentId>),
@@ -57,8 +59,8 @@ pub(super) fn run(
     let lowest_minimums: &[Amounts] =
         if tree.has_minimums() { &anything } else { &settings.offer_minimums };
     let mut candidates = candidates((state, context), agents, lowest_minimums, trace);
-    let below_minimum = below_minimum(state, context, busy);
-    candidates.retain(|candidate| !below_minimum.contains(&candidate.agent.id));
+    let coalescing = below_minimum(state, context, busy);
+    candidates.retain(|candidate| !coalescing.contains(&candidate.agent.id));
     shuffle(&mut candidates, context.seed);
     let headroom = Headroom::new(state);
     if !headroom.is_empty() {
@@ -165,9 +167,9 @@ impl<'s, T: Trace> Cycle<'_, 's, T> {
         mut left: FreeResources,
     ) -> FreeResources {
         while !left.is_empty() {
-            let Some(choose) = self.choose(candidate, &left) else { break };
-            left = left.without(choose.1.resources());
-            self.make_offer(candidate, choose);
+            let Some(choice) = self.choose(candidate, &left) else { break };
+            left = left.without(choice.1.resources());
+            self.make_offer(candidate, choice);
         }
         left
     }
@@ -212,10 +214,27 @@ impl<'s, T: Trace> Cycle<'_, 's, T> {
             mask,
             deferred,
         };
-        let choose = search.choose();
+        let choice = search.choose();
         for (group, names) in exhausted {
             self.tree.mark_exhausted(group, names);
         }
-        choose
+        choice
+    }
+}
+
+/// Runs an allocation cycle.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Allocate {
+    /// The agents to allocate; none for all.
+    pub agents: Option<Vec<AgentId>>,
+    /// Agents whose freed resources are coalesced: they are not offered until every framework's minimum is met
+    /// (decision 0041).
+    pub busy: BTreeSet<AgentId>,
+}
+
+impl Allocate {
+    /// Returns a cycle limited to these agents.
+    pub fn of(agents: Vec<AgentId>) -> Self {
+        Self { agents: Some(agents), busy: BTreeSet::new() }
     }
 }

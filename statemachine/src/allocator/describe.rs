@@ -1,11 +1,11 @@
 //! Human-readable descriptions of the allocator's verdicts.
 
 use super::explain::{Inactive, Standing, Taken, Verdict};
+use super::headroom::Bound;
 use super::trace::Obstacle;
-use crate::id::{FrameworkId, Role};
-use crate::quota::Bound;
-use crate::state::State;
-use crate::time::Time;
+use crate::model::state::State;
+use crate::types::id::{FrameworkId, Role};
+use crate::types::time::Time;
 
 /// The maximum number of items that a description lists.
 const NAMED_MAX: usize = 3;
@@ -49,7 +49,7 @@ impl Verdict {
         }
     }
 
-    /// Returns a description for the framework `asker`, using wire ids for frameworks and offers.
+    /// Returns a description for the framework `caller`, using wire ids for frameworks and offers.
     pub fn words(&self, state: &State, caller: FrameworkId, now: Time) -> String {
         match self {
             Self::Offered(offer) => {

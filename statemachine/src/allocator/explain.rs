@@ -7,18 +7,20 @@ use std::sync::Arc;
 
 use super::candidate::{CandidateAgent, CandidateAgents, is_enough};
 use super::cycle::allocate;
-use super::filters::filtered_until;
 use super::free_resources::FreeResources;
+use super::headroom::{Bound, Headroom};
 use super::trace::{Obstacle, Step};
 use super::tree::{Client, Tree};
-use crate::agent::{Agent, DrainState};
-use crate::context::Context;
-use crate::framework::Framework;
-use crate::id::{AgentId, FrameworkId, OfferId, Role};
-use crate::quota::{Amounts, Bound, Headroom};
-use crate::resources::{Quantities, Resource, Resources, amount_of};
-use crate::state::State;
-use crate::time::Time;
+use crate::model::agent::Agent;
+use crate::model::agent::lifecycle::DrainState;
+use crate::model::allocation::filters::filtered_until;
+use crate::model::context::Context;
+use crate::model::framework::Framework;
+use crate::model::quota::Amounts;
+use crate::model::state::State;
+use crate::types::id::{AgentId, FrameworkId, OfferId, Role};
+use crate::types::resources::{Quantities, Resource, Resources, amount_of};
+use crate::types::time::Time;
 
 /// The framework, roles and agents to explain.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-use super::allocations::Holding;
 use super::queue::{Position, Queue};
-use super::roster::Members;
 use super::sampler::Sampler;
-use crate::id::{FrameworkId, Role};
-use crate::resources::Quantities;
-use crate::state::State;
+use crate::model::allocation::allocations::Holding;
+use crate::model::allocation::roster::Members;
+use crate::model::state::State;
+use crate::types::id::{FrameworkId, Role};
+use crate::types::resources::Quantities;
 
 /// The frameworks of one role, in allocation order.
 pub(super) struct FrameworkSorter<'a> {

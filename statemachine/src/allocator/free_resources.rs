@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-use super::allocations::Holding;
 use super::candidate::is_enough;
-use super::rotation::outermost;
-use crate::capability::{Capabilities, framework as capability};
-use crate::id::Role;
-use crate::quota::{Amounts, counts};
-use crate::resources::{Quantities, Resource, Resources, amount_of};
+use crate::model::allocation::allocations::Holding;
+use crate::model::allocation::rotation::outermost;
+use crate::model::quota::{Amounts, counts};
+use crate::types::capability::{Capabilities, framework as capability};
+use crate::types::id::Role;
+use crate::types::resources::{Quantities, Resource, Resources, amount_of};
 
 /// A subset of one agent's resources.
 #[derive(Clone, Debug, Default)]

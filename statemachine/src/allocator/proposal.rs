@@ -6,23 +6,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::candidate::{CandidateAgent, CandidateAgents};
 use super::coalescing::below_minimum;
+use super::cycle::{Allocate, OFFER_BYTES_PER_CYCLE, OFFERS_PER_CYCLE_MAX};
 use super::free_resources::FreeResources;
+use super::headroom::Headroom;
 use super::trace::Obstacle;
 use super::tree::Client;
-use super::{Allocate, OFFER_BYTES_PER_CYCLE, OFFERS_PER_CYCLE_MAX};
-use crate::changes::changes;
-use crate::command::Decide;
-use crate::context::Context;
-use crate::draft::{Draft, Reply};
-use crate::id::{AgentId, FrameworkId, Role};
-use crate::offer::OfferSpec;
-use crate::quota::{Amounts, Headroom};
-use crate::rejection::Rejection;
-use crate::resources::{Name, Quantities, Resource, Resources, Scalar, Value};
-use crate::state::State;
+use crate::model::context::Context;
+use crate::model::offer::OfferSpec;
+use crate::model::quota::Amounts;
+use crate::model::state::State;
+use crate::types::changes::changes;
+use crate::types::id::{AgentId, FrameworkId, Role};
+use crate::types::resources::{Name, Quantities, Resource, Resources, Scalar, Value};
 
 /// Eligibility checks after which a cycle ends, so that a module cannot stall the leader.
 const CHECKS_PER_CYCLE_MAX: usize = 1_000_000;
+
 /// The cost of matching a constraint pattern, in eligibility checks.
 const CHECKS_PER_PATTERN: usize = 50;
 
@@ -59,16 +58,9 @@ pub fn changed_between(before: &State, after: &State) -> (Vec<AgentId>, BTreeSet
     (agents.collect(), frameworks.chain(holders).collect())
 }
 
-impl Decide for ProposeOffers {
-    fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
-        let (offers, is_cut_short) = self.validate(draft.state(), draft.context());
-        Ok(self.cycle.record(draft, offers, is_cut_short))
-    }
-}
-
 impl ProposeOffers {
     /// Returns the valid offers, and whether a limit ended the cycle early.
-    fn validate(&self, state: &State, context: &Context) -> (Vec<OfferSpec>, bool) {
+    pub(crate) fn validate(&self, state: &State, context: &Context) -> (Vec<OfferSpec>, bool) {
         let mut agents = self.candidates(state, context);
         let minimums: &[Amounts] =
             if state.book.roster.has_minimums() { &[] } else { &context.settings.offer_minimums };

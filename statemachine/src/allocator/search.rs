@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 
 use super::candidate::CandidateAgent;
 use super::free_resources::FreeResources;
-use super::rotation::{ResourceClass, Turn};
+use super::headroom::{Bound, Headroom};
 use super::siblings::{PartitionMask, ResourceFlags};
 use super::trace::{Obstacle, Trace};
 use super::tree::{Client, ClientIndex, Kind, ROOT, Tree};
-use crate::id::{FrameworkId, Role};
-use crate::quota::{Amounts, Bound, Headroom};
-use crate::resources::{Resource, Resources, Scalar};
+use crate::model::allocation::rotation::{ResourceClass, Turn};
+use crate::model::quota::Amounts;
+use crate::types::id::{FrameworkId, Role};
+use crate::types::resources::{Resource, Resources, Scalar};
 
 /// A pass over the agents.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 //! skipped in bulk.
 
 use super::queue::{Position, Queue};
-use crate::resources::Name;
+use crate::types::resources::Name;
 
 /// The resources tracked in a [`ResourceFlags`], by bit.
 const NAMES: [Name; 4] = [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus];

@@ -1,7 +1,7 @@
 //! Records the steps of an allocation cycle, for explanations.
 
-use crate::id::{AgentId, FrameworkId, Role};
-use crate::offer::OfferSpec;
+use crate::model::offer::OfferSpec;
+use crate::types::id::{AgentId, FrameworkId, Role};
 
 /// Receives each step of an allocation cycle. `()` ignores them at no cost.
 pub trait Trace {

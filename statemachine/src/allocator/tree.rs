@@ -5,19 +5,21 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use super::allocations::Holding;
 use super::framework_sorter::FrameworkSorter;
+use super::headroom::Headroom;
 use super::queue::Position;
-use super::roster::Members;
-use super::rotation::ClientKey;
+use super::role_index::Index;
 use super::sampler::Sampler;
 use super::siblings::{InOrder, PartitionMask, ResourceFlags, Siblings};
-use crate::capability::Capabilities;
-use crate::framework::Framework;
-use crate::id::{FrameworkId, Role};
-use crate::quota::{Amounts, Headroom, Index};
-use crate::resources::Quantities;
-use crate::state::State;
+use crate::model::allocation::allocations::Holding;
+use crate::model::allocation::roster::Members;
+use crate::model::allocation::rotation::ClientKey;
+use crate::model::framework::Framework;
+use crate::model::quota::Amounts;
+use crate::model::state::State;
+use crate::types::capability::Capabilities;
+use crate::types::id::{FrameworkId, Role};
+use crate::types::resources::Quantities;
 
 /// The index of the root node.
 pub(super) const ROOT: usize = 0;

@@ -1,5 +1,8 @@
 //! The only encoder and decoder of batches and snapshots. `docs/internals/journal-format.md` specifies the bytes.
 
+mod frames;
+mod reader;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -7,16 +10,13 @@ use serde::de::{DeserializeOwned, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_bytes::{ByteBuf, Bytes};
 
-use crate::event::{Decoder, Encoder, Event};
-use crate::id::Principal;
-use crate::state::State;
-use crate::time::Time;
-
-mod frames;
-mod reader;
+use crate::events::{Decoder, Encoder, Event};
+use crate::model::state::State;
+use crate::types::id::Principal;
+use crate::types::time::Time;
+use reader::Reader;
 
 pub use frames::{FRAMED_SNAPSHOT, StateBuilder, TaskBlock};
-use reader::Reader;
 
 /// Precedes a snapshot above the initial feature level. `MessagePack` never uses this byte, so a version that
 /// predates feature levels rejects the snapshot instead of ignoring its new fields.
@@ -192,7 +192,7 @@ impl Batch {
     pub fn apply(&self, state: &mut State) {
         let mut effects = Vec::new();
         for event in self.records.iter().flat_map(|record| &record.events) {
-            crate::apply(state, self.at, event, &mut effects);
+            crate::events::apply(state, self.at, event, &mut effects);
             effects.clear();
         }
     }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::agent::Agent;
-use crate::changes::{Changed, changes};
-use crate::framework::Framework;
-use crate::id::{AgentId, FrameworkId, OfferId, TaskKey};
-use crate::offer::Offer;
-use crate::state::State;
-use crate::task::Task;
+use crate::model::agent::Agent;
+use crate::model::framework::Framework;
+use crate::model::offer::Offer;
+use crate::model::state::State;
+use crate::model::task::Task;
+use crate::types::changes::{Changed, changes};
+use crate::types::id::{AgentId, FrameworkId, OfferId, TaskKey};
 
 /// The differences that most invariants need, computed once.
 pub(super) struct Change<'a> {

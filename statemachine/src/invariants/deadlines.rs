@@ -7,14 +7,15 @@ use imbl::ordset::DiffItem;
 
 use super::Violation;
 use super::change::Change;
-use crate::agent::{Agent, GoneAgent};
-use crate::changes::changes;
-use crate::connection::Connection;
-use crate::deadline::Deadline;
-use crate::framework::Framework;
-use crate::id::AgentId;
-use crate::offer::Offer;
-use crate::time::Time;
+use crate::model::agent::Agent;
+use crate::model::agent::lifecycle::GoneAgent;
+use crate::model::framework::Framework;
+use crate::model::offer::Offer;
+use crate::types::changes::changes;
+use crate::types::connection::Connection;
+use crate::types::deadline::Deadline;
+use crate::types::id::AgentId;
+use crate::types::time::Time;
 
 const NAME: &str = "deadlines";
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::change::Change;
 use super::{Violation, ensure};
-use crate::changes::{changes, moved};
-use crate::id::AgentId;
-use crate::state::State;
+use crate::model::state::State;
+use crate::types::changes::{changes, moved};
+use crate::types::id::AgentId;
 
 const NAME: &str = "drains";
 

@@ -2,9 +2,9 @@
 
 use super::change::Change;
 use super::{Violation, ensure};
-use crate::agent::Agent;
-use crate::changes::changes;
-use crate::state::State;
+use crate::model::agent::Agent;
+use crate::model::state::State;
+use crate::types::changes::changes;
 
 const NAME: &str = "lingering";
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::change::Change;
 use super::{Violation, ensure};
-use crate::state::State;
+use crate::model::state::State;
 
 const NAME: &str = "maintenance";
 

@@ -17,8 +17,8 @@ mod tests;
 
 use std::fmt;
 
-use self::change::Change;
-use crate::state::State;
+use crate::model::state::State;
+use change::Change;
 
 /// A violated invariant, caused by a bug in this crate or by a modified journal.
 #[derive(Clone, Debug, PartialEq, Eq)]

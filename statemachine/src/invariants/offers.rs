@@ -6,9 +6,9 @@ use imbl::OrdSet;
 
 use super::change::Change;
 use super::{Violation, ensure};
-use crate::changes::moved;
-use crate::id::OfferId;
-use crate::state::State;
+use crate::model::state::State;
+use crate::types::changes::moved;
+use crate::types::id::OfferId;
 
 const NAME: &str = "offers";
 

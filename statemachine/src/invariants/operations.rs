@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::change::Change;
 use super::{Violation, ensure};
-use crate::changes::{changes, moved};
-use crate::id::{OperationId, OperationKey};
+use crate::types::changes::{changes, moved};
+use crate::types::id::{OperationId, OperationKey};
 
 const NAME: &str = "operations";
 

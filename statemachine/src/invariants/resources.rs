@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use super::change::Change;
 use super::{Violation, ensure};
-use crate::agent::Agent;
-use crate::allocator::{AllocatorState, ClientKey, exclusive};
-use crate::changes::changes;
-use crate::id::AgentId;
-use crate::offer::Offer;
-use crate::resources::{Quantities, Resources};
-use crate::state::State;
-use crate::task::{Executor, Task};
+use crate::model::agent::Agent;
+use crate::model::allocation::rotation::ClientKey;
+use crate::model::allocation::state::{AllocatorState, exclusive};
+use crate::model::offer::Offer;
+use crate::model::state::State;
+use crate::model::task::{Executor, Task};
+use crate::types::changes::changes;
+use crate::types::id::AgentId;
+use crate::types::resources::{Quantities, Resources};
 
 const NAME: &str = "resources";
 
@@ -28,6 +29,7 @@ struct Allocation<'a> {
 }
 
 const USED: usize = 0;
+
 const OFFERED: usize = 1;
 
 /// The expected sums.

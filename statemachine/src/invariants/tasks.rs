@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::change::Change;
 use super::{Violation, ensure};
-use crate::changes::{changes, moved};
-use crate::id::{EventNumber, ExecutorKey, TaskKey};
-use crate::state::State;
-use crate::task::Task;
+use crate::model::state::State;
+use crate::model::task::Task;
+use crate::types::changes::{changes, moved};
+use crate::types::id::{EventNumber, ExecutorKey, TaskKey};
 
 const NAME: &str = "tasks";
 

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use crate::agent::{Agent, DrainAgent, Lingering};
-use crate::deadline::Deadline;
 use crate::framework::Framework;
-use crate::id::{AgentId, EventNumber, FrameworkId, OfferId, OperationKey, TaskKey};
-use crate::resources::{Quantities, Resources};
-use crate::state::State;
 use crate::task::Task;
 use crate::testing::{World, resources};
-use crate::time::Time;
+use crate::types::resources::{Quantities, Resources};
+use crate::{
+    AgentId, Deadline, EventNumber, FrameworkId, OfferId, OperationKey, State, TaskKey, Time,
+};
 
 const FRAMEWORK: FrameworkId = FrameworkId(0);
 

@@ -6,23 +6,24 @@
 pub mod mutation;
 mod restore;
 
-pub use restore::Restore;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::resources::{
+use crate::types::capability::Capabilities;
+use crate::types::resources::{
     Disk, Name, Persistence, Ranges, Reservation, ReservationKind, Resource, Resources, Scalar,
     Value,
 };
 use crate::{
-    AgentId, Batch, Capabilities, Command, Context, Decision, Effect, Event, EventNumber,
-    FrameworkId, FrameworkMessage, OfferId, Principal, Record, Rejection, Reply, Role, Session,
-    Settings, State, Status, TaskState, Time, UpdateId, agent, allocator, cluster, decide,
-    framework, offer, operation, task,
+    AgentId, Batch, Command, Context, Decision, Effect, Event, EventNumber, FrameworkId,
+    FrameworkMessage, OfferId, Principal, Record, Rejection, Reply, Role, Session, Settings, State,
+    Status, TaskState, Time, UpdateId, agent, allocator, cluster, decide, framework, offer,
+    operation, task,
 };
+
+pub use restore::Restore;
 
 /// A simulated cluster.
 #[derive(Debug)]
@@ -229,9 +230,9 @@ impl World {
                 user: "nobody".into(),
                 roles: roles.iter().map(|role| Role::from(*role)).collect(),
                 capabilities: Capabilities::default()
-                    .with(crate::framework_capability::PARTITION_AWARE)
-                    .with(crate::framework_capability::MULTI_ROLE)
-                    .with(crate::framework_capability::RESERVATION_REFINEMENT),
+                    .with(crate::types::capability::framework::PARTITION_AWARE)
+                    .with(crate::types::capability::framework::MULTI_ROLE)
+                    .with(crate::types::capability::framework::RESERVATION_REFINEMENT),
                 checkpoint: true,
                 minimums: std::collections::BTreeMap::new(),
                 failover_timeout_ms: 60_000,
@@ -248,7 +249,7 @@ impl World {
         let mut subscribe = self.subscription(None, &["*"]);
         if !partition_aware {
             let capabilities = &mut subscribe.description.capabilities;
-            capabilities.0 &= !(1 << crate::framework_capability::PARTITION_AWARE);
+            capabilities.0 &= !(1 << crate::types::capability::framework::PARTITION_AWARE);
         }
         subscribe
     }

@@ -3,9 +3,7 @@
 
 use std::cell::Cell;
 
-use crate::effect::Effect;
-use crate::event::Event;
-use crate::state::State;
+use crate::{Effect, Event, State};
 
 /// An injected bug.
 #[derive(Clone, Copy, Debug)]
@@ -54,8 +52,8 @@ pub(crate) fn applied(
 
 #[cfg(test)]
 mod tests {
+    use super::super::World;
     use super::*;
-    use crate::testing::World;
 
     #[test]
     fn an_injected_bug_is_active_until_it_is_removed() {

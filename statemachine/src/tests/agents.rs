@@ -9,8 +9,8 @@ use crate::agent::{
 };
 use crate::framework::Stopped;
 use crate::operation::{Acknowledge, Confirm, Operate, Request};
-use crate::resources::Resources;
 use crate::testing::{World, reserved, resources, revocable, volume};
+use crate::types::resources::Resources;
 use crate::{AgentId, EventNumber, Session};
 
 #[derive(Clone, Copy, Debug)]

@@ -3,11 +3,11 @@
 use proptest::prelude::*;
 
 use super::pick;
+use crate::Role;
 use crate::framework::{Description, Disconnect, Revive, Suppress, Teardown, Update};
-use crate::framework_capability::{REVOCABLE_RESOURCES, SHARED_RESOURCES};
-use crate::id::Role;
 use crate::offer::OfferConstraints;
 use crate::testing::World;
+use crate::types::capability::framework::{REVOCABLE_RESOURCES, SHARED_RESOURCES};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum OnFramework {

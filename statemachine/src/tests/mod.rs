@@ -11,14 +11,13 @@ mod tasks;
 
 use proptest::prelude::*;
 
-use crate::settings::RemovalLimit;
+use crate::RemovalLimit;
 use crate::testing::World;
-
-use self::agents::OnAgent;
-use self::frameworks::OnFramework;
-use self::maintenance::OnMaintenance;
-use self::offers::OnOffer;
-use self::tasks::OnTask;
+use agents::OnAgent;
+use frameworks::OnFramework;
+use maintenance::OnMaintenance;
+use offers::OnOffer;
+use tasks::OnTask;
 
 /// The resources of every agent.
 const AGENT_RESOURCES: &str = "cpus:8;mem:8192;disk:10000;ports:[31000-32000]";

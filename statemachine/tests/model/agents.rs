@@ -273,7 +273,7 @@ impl Model {
 
     pub(crate) fn rescind_inverse_offers(&mut self, id: AgentId) {
         for framework in self.frameworks.keys().copied().collect::<Vec<_>>() {
-            if self.requested.remove(&(id, framework)).is_some_and(|(is_awaited, _)| is_awaited) {
+            if self.inverse.remove(&(id, framework)).is_some_and(|(is_awaited, _)| is_awaited) {
                 self.send(framework, Message::InverseOfferRescinded(id));
             }
         }

@@ -153,8 +153,8 @@ fn compare_operators(state: &State, model: &Model) {
         .iter()
         .map(|(machine, (start, is_down))| (format!("node{machine}"), *start, *is_down));
     assert_eq!(machines.collect::<Vec<_>>(), expected.collect::<Vec<_>>(), "machines");
-    let requested = state.maintenance.inverse.iter().filter(|(_, it)| it.offer.is_some());
-    let expected = model.requested.iter().filter(|(_, (is_awaited, _))| *is_awaited);
-    let (requested, expected) = (requested.map(|(key, _)| *key), expected.map(|(key, _)| *key));
-    assert_eq!(requested.collect::<Vec<_>>(), expected.collect::<Vec<_>>(), "inverse offers");
+    let inverse = state.maintenance.inverse.iter().filter(|(_, it)| it.offer.is_some());
+    let expected = model.inverse.iter().filter(|(_, (is_awaited, _))| *is_awaited);
+    let (inverse, expected) = (inverse.map(|(key, _)| *key), expected.map(|(key, _)| *key));
+    assert_eq!(inverse.collect::<Vec<_>>(), expected.collect::<Vec<_>>(), "inverse offers");
 }

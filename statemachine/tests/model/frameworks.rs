@@ -41,11 +41,9 @@ impl Model {
         if !offers.is_empty() {
             self.send(id, Message::Offers(offers));
         }
-        let requested = self
-            .requested
-            .iter()
-            .filter(|((_, framework), requested)| *framework == id && requested.0);
-        for agent in requested.map(|((agent, _), _)| *agent).collect::<Vec<_>>() {
+        let inverse =
+            self.inverse.iter().filter(|((_, framework), inverse)| *framework == id && inverse.0);
+        for agent in inverse.map(|((agent, _), _)| *agent).collect::<Vec<_>>() {
             let start = self.machines[&self.agents[&agent].machine].0;
             self.send(id, Message::InverseOffered(agent, start));
         }
@@ -146,10 +144,8 @@ impl Model {
         self.send(id, Message::Closed);
         self.offers.retain(|_, offer| offer.framework != id);
         self.filters.retain(|filter| filter.client.0 != id);
-        let requested = self.requested.iter_mut().filter(|((_, framework), _)| *framework == id);
-        requested
-            .filter(|(_, requested)| requested.0)
-            .for_each(|(_, requested)| *requested = (false, None));
+        let inverse = self.inverse.iter_mut().filter(|((_, framework), _)| *framework == id);
+        inverse.filter(|(_, inverse)| inverse.0).for_each(|(_, inverse)| *inverse = (false, None));
         if let Some(framework) = self.frameworks.get_mut(&id) {
             framework.link = Link::Down(until);
         }
@@ -167,7 +163,7 @@ impl Model {
         self.send(id, Message::Closed);
         self.offers.retain(|_, offer| offer.framework != id);
         self.filters.retain(|filter| filter.client.0 != id);
-        self.requested.retain(|(_, framework), _| *framework != id);
+        self.inverse.retain(|(_, framework), _| *framework != id);
         let tasks = self.tasks.iter().filter(|(name, _)| name.0 == id).map(|(_, it)| it.agent);
         let executors = self.executors.keys().filter(|name| name.1 == id).map(|name| name.0);
         let agents: BTreeSet<AgentId> = tasks.chain(executors).collect();
@@ -222,11 +218,8 @@ impl Model {
             }
         }
         if wants {
-            let requested =
-                self.requested.iter_mut().filter(|((_, framework), _)| *framework == id);
-            requested
-                .filter(|(_, requested)| !requested.0)
-                .for_each(|(_, requested)| requested.1 = None);
+            let inverse = self.inverse.iter_mut().filter(|((_, framework), _)| *framework == id);
+            inverse.filter(|(_, inverse)| !inverse.0).for_each(|(_, inverse)| inverse.1 = None);
         }
         Ok(())
     }

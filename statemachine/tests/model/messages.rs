@@ -81,10 +81,10 @@ fn from_framework_message(message: &FrameworkMessage, before: &State) -> Vec<Mes
         FrameworkMessage::Failure(_) => Message::Error,
         FrameworkMessage::Closed => Message::Closed,
         FrameworkMessage::InverseOffers(offers) => {
-            let requested = |it: &statemachine::maintenance::InverseOffer| {
+            let convert = |it: &statemachine::maintenance::InverseOffer| {
                 Message::InverseOffered(it.agent, it.unavailability.start_ns)
             };
-            return offers.iter().map(requested).collect();
+            return offers.iter().map(convert).collect();
         }
         FrameworkMessage::InverseRescinded(offer) => {
             let (agent, _) = before.maintenance.offers[offer];

@@ -150,7 +150,7 @@ pub(crate) struct Model {
     /// The scheduled machines: the start of maintenance, and whether they are down.
     pub(crate) machines: BTreeMap<u8, (i64, bool)>,
     /// The inverse offer state: whether one is outstanding, and when the next may be made.
-    pub(crate) requested: BTreeMap<(AgentId, FrameworkId), (bool, Option<u64>)>,
+    pub(crate) inverse: BTreeMap<(AgentId, FrameworkId), (bool, Option<u64>)>,
     /// The messages that the current call produces.
     pub(crate) messages: Vec<(Recipient, Message)>,
 }

@@ -307,8 +307,8 @@ fn requested_tasks(agent: AgentId, accepted: &Amounts, choices: &[TaskChoice]) -
 
 /// Returns a conversion of a part of one available resource.
 fn conversion(present: &Amounts, convert: Convert, own: Option<&str>) -> Option<Conversion> {
-    let kinds = |requested_tasks: &dyn Fn(&Kind) -> bool| -> Vec<(Kind, i64)> {
-        present.only(requested_tasks).0.into_iter().collect()
+    let kinds = |wanted: &dyn Fn(&Kind) -> bool| -> Vec<(Kind, i64)> {
+        present.only(wanted).0.into_iter().collect()
     };
     let share = |amount: i64, part: u8| (amount / i64::from(part % 3 + 1)).max(1);
     Some(match convert {

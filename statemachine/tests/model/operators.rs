@@ -174,13 +174,13 @@ impl Model {
             for framework in self.frameworks.keys().copied().collect::<Vec<_>>() {
                 let is_there = !matches!(self.frameworks[&framework].link, Link::Down(_));
                 let (is_awaited, until) =
-                    self.requested.get(&(agent, framework)).copied().unwrap_or_default();
+                    self.inverse.get(&(agent, framework)).copied().unwrap_or_default();
                 let is_due = until.map_or(!is_awaited, |until| until <= self.now);
                 if is_there && is_due && self.holds_on(framework, agent) {
                     if is_awaited {
                         self.send(framework, Message::InverseOfferRescinded(agent));
                     }
-                    self.requested
+                    self.inverse
                         .insert((agent, framework), (true, Some(self.now + OFFER_TIMEOUT_MS)));
                     self.send(framework, Message::InverseOffered(agent, start));
                 }
@@ -206,10 +206,8 @@ impl Model {
             return Err("FrameworkUnknown");
         }
         let until = refuse_ms.map(|refuse_ms| self.now + refuse_ms);
-        if let Some(requested) =
-            self.requested.get_mut(&(agent, id)).filter(|requested| requested.0)
-        {
-            *requested = (false, until);
+        if let Some(inverse) = self.inverse.get_mut(&(agent, id)).filter(|inverse| inverse.0) {
+            *inverse = (false, until);
         }
         Ok(())
     }

@@ -21,7 +21,7 @@ pub(crate) fn origin(root: &str, name: &str) -> Option<String> {
     })
 }
 
-fn is(token: &TokenTree, text: &str) -> bool {
+pub(crate) fn is(token: &TokenTree, text: &str) -> bool {
     !matches!(token, TokenTree::Group(_)) && token.to_string() == text
 }
 

@@ -17,6 +17,7 @@ const LAYERS: &[(&str, &str)] = &[
         "agent/shim",
         "allocator cgroups container executable runtime_directory switchboard exec_in_container fork_server supervisor entry",
     ),
+    ("statemachine", "types model allocator events commands codec invariants api"),
     ("journal", "runtime types storage reader raft service"),
     ("libmesos", "runtime transport state executor scheduler java"),
     ("master", "config auth telemetry wire views quorum leader sessions service frontends run"),

@@ -1,6 +1,7 @@
 //! Checks of the repository itself. They read sources and documents, and link no product code.
 
 mod conformance;
+mod cycles;
 mod imports;
 mod layers;
 mod links;

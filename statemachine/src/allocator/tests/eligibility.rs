@@ -5,12 +5,12 @@ use std::sync::Arc;
 use crate::agent::{Attribute, Domain};
 use crate::allocator::{Allocate, Obstacle, Skip, Step, allocate};
 use crate::framework::{Description, Revive, Suppress, Update};
-use crate::framework_capability as capability;
 use crate::offer::{Constraint, Decline, OfferConstraints, Operation, Predicate, Selector};
 use crate::quota::Amounts;
-use crate::resources::{Name, Resources, Scalar};
 use crate::testing::{World, command_task, plus, reserved, resources, revocable, shared, volume};
-use crate::{AgentId, Capabilities, Context, FrameworkId};
+use crate::types::capability::{Capabilities, framework as capability};
+use crate::types::resources::{Name, Resources, Scalar};
+use crate::{AgentId, Context, FrameworkId};
 
 /// Runs a cycle and returns all resources offered to a framework.
 fn offered(world: &mut World, framework: FrameworkId) -> Resources {

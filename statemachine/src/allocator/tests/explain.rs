@@ -7,8 +7,8 @@ use crate::allocator::{Question, RoleAnswer, Standing, explain};
 use crate::framework::{Disconnect, Suppress, Teardown};
 use crate::offer::{Constraint, Decline, OfferConstraints, Predicate, Selector};
 use crate::quota::{Amounts, Before, Quota, SetQuotas};
-use crate::resources::{Name, Scalar};
 use crate::testing::{World, resources};
+use crate::types::resources::{Name, Scalar};
 use crate::{AgentId, Context, FrameworkId};
 
 fn ask(world: &World, framework: FrameworkId, needs: Amounts) -> Vec<RoleAnswer> {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::offer::{Accept, Decline, Operation};
-use crate::resources::Resources;
 use crate::testing::{World, command_task, resources};
+use crate::types::resources::Resources;
 use crate::{FrameworkId, OfferId, Role};
 
 /// Frameworks that each launch tasks of a fixed size until none fits. A framework with an empty demand declines every
@@ -20,9 +20,9 @@ impl Contest {
     fn new(agent: &str, frameworks: &[(&str, &str)]) -> Self {
         let mut world = World::new();
         world.agent(agent);
-        let demands = frameworks.iter().map(|(role, ensure)| (world.framework(&[*role]), *ensure));
+        let demands = frameworks.iter().map(|(role, demand)| (world.framework(&[*role]), *demand));
         let demands: Vec<_> = demands.collect();
-        let demands = demands.into_iter().map(|(id, ensure)| (id, resources(ensure))).collect();
+        let demands = demands.into_iter().map(|(id, demand)| (id, resources(demand))).collect();
         Self { world, demands, launched: BTreeMap::new() }
     }
 
@@ -49,16 +49,16 @@ impl Contest {
 
     fn respond(&mut self, framework: FrameworkId, id: OfferId) {
         let offer = self.world.state.offers[&id].clone();
-        let ensure = &self.demands[&framework];
-        if ensure.is_empty() || !offer.resources.contains(ensure) {
-            let refuse_seconds = Some(if ensure.is_empty() { 0.0 } else { 3600.0 });
+        let demand = &self.demands[&framework];
+        if demand.is_empty() || !offer.resources.contains(demand) {
+            let refuse_seconds = Some(if demand.is_empty() { 0.0 } else { 3600.0 });
             self.world.must(Decline { framework, offers: vec![id], refuse_seconds });
             return;
         }
         let launched = self.launched.entry(framework).or_default();
         *launched += 1;
         let mut task = command_task(&format!("t{launched}"), offer.agent, "");
-        task.resources = ensure.clone();
+        task.resources = demand.clone();
         self.world.accept(framework, &[id], vec![Operation::Launch(vec![task])]);
     }
 }

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use crate::allocator::filters::blocks;
-use crate::allocator::rotation::{ASKED_MAX, ClientKey, ResourceClass, resource_classes};
-use crate::allocator::{Question, Step, Verdict, allocate, explain};
+use crate::allocator::{ASKED_MAX, Question, Step, Verdict, allocate, explain};
+use crate::model::allocation::filters::blocks;
+use crate::model::allocation::rotation::{ClientKey, ResourceClass, resource_classes};
 use crate::offer::{Decline, Operation};
 use crate::quota::Amounts;
-use crate::resources::Resources;
 use crate::testing::{World, command_task};
+use crate::types::resources::Resources;
 use crate::{AgentId, Context, FrameworkId};
 
 const ROLES: [&str; 5] = ["*", "a", "a/b", "a/c", "d"];
@@ -80,7 +80,7 @@ type RotationKey = (AgentId, ResourceClass);
 impl Waits {
     /// Runs one cycle and checks that no client has waited beyond its bound.
     fn cycle(&mut self, world: &mut World) {
-        let rejected = world.state.book.filters.clone();
+        let filters = world.state.book.filters.clone();
         let before: BTreeSet<_> = world.state.offers.keys().copied().collect();
         world.allocate();
         let mut clients: Vec<ClientKey> = Vec::new();
@@ -96,13 +96,13 @@ impl Waits {
             }
         }
         for ((agent, class), offered_to) in offered_to {
-            let rejected = rejected.of(agent);
+            let filters = filters.of(agent);
             for client in &clients {
                 let is_eligible = match &class {
                     ResourceClass::Reserved(role) => client.1.is_within(role),
                     ResourceClass::Free | ResourceClass::Revocable => true,
                 };
-                let is_free = rejected.is_none_or(|rejected| rejected.of(client).is_none());
+                let is_free = filters.is_none_or(|filters| filters.of(client).is_none());
                 let waits = self.0.entry(((agent, class.clone()), client.clone())).or_default();
                 let waits_on = is_eligible && is_free && !offered_to.contains(client);
                 *waits = if waits_on { *waits + 1 } else { 0 };
@@ -178,12 +178,12 @@ proptest! {
         rounds in 1usize..8,
     ) {
         for _ in 0..rounds {
-            let rejected = world.state.book.filters.clone();
+            let filters = world.state.book.filters.clone();
             let before: BTreeSet<_> = world.state.offers.keys().copied().collect();
             world.allocate();
             for offer in world.state.offers.values().filter(|it| !before.contains(&it.id)) {
                 let client = (offer.framework, offer.role.clone());
-                let agent_filters = rejected.of(offer.agent).cloned().unwrap_or_default();
+                let agent_filters = filters.of(offer.agent).cloned().unwrap_or_default();
                 prop_assert!(!blocks(&agent_filters, &client, &offer.resources, world.now));
             }
             respond(&mut world, &responses);
@@ -239,10 +239,10 @@ proptest! {
         for framework in world.state.frameworks.keys() {
             let question =
                 Question { framework: *framework, role: None, agent: None, needs: Amounts::new() };
-            for respond in explain(&world.state, &context, &question) {
-                for (agent, verdict) in &respond.agents {
+            for answer in explain(&world.state, &context, &question) {
+                for (agent, verdict) in &answer.agents {
                     let is_made = made.iter().any(|offer| {
-                        (offer.framework, &offer.role, offer.agent) == (*framework, &respond.role, *agent)
+                        (offer.framework, &offer.role, offer.agent) == (*framework, &answer.role, *agent)
                     });
                     let is_had = matches!(verdict, Verdict::Offered(_));
                     prop_assert!(is_had || (*verdict == Verdict::Next) == is_made, "{verdict:?}");

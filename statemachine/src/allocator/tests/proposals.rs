@@ -5,8 +5,8 @@ use crate::allocator::{OfferProposal, ProposeOffers, Recipient, changed_between}
 use crate::framework::Suppress;
 use crate::offer::Decline;
 use crate::quota::{Amounts, Before, Quota, SetQuotas};
-use crate::resources::{Name, Resources, Scalar};
 use crate::testing::{World, resources};
+use crate::types::resources::{Name, Resources, Scalar};
 use crate::{AgentId, FrameworkId};
 
 fn to(framework: FrameworkId, role: &str) -> Recipient {

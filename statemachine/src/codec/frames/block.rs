@@ -8,13 +8,14 @@ use serde::{Deserialize, Serialize};
 use super::malformed;
 use crate::codec::reader::Reader;
 use crate::codec::{DecodeError, append};
-use crate::id::{FrameworkId, Role, TaskKey};
-use crate::resources::Resources;
-use crate::status::Status;
-use crate::task::Task;
+use crate::model::task::Task;
+use crate::types::id::{FrameworkId, Role, TaskKey};
+use crate::types::resources::Resources;
+use crate::types::status::Status;
 
 /// A block ends with the task that reaches this size.
 const BLOCK_BYTES: usize = 256 << 10;
+
 /// The number of recent table entries that the encoder searches.
 const SEARCH_DEPTH: usize = 16;
 

@@ -13,11 +13,12 @@ use std::sync::Arc;
 use imbl::Vector;
 
 use super::{DecodeError, LEVEL_MARKER, from_bytes, to_bytes};
-use crate::id::{AgentId, TaskKey};
-use crate::state::State;
-use crate::task::Task;
-pub use block::TaskBlock;
+use crate::model::state::State;
+use crate::model::task::Task;
+use crate::types::id::{AgentId, TaskKey};
 use block::TaskList;
+
+pub use block::TaskBlock;
 
 /// The first bytes of a framed snapshot. Each frame follows its length, a little-endian `u64`.
 pub const FRAMED_SNAPSHOT: [u8; 2] = [LEVEL_MARKER; 2];

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use crate::framework::Teardown;
 use crate::offer::Operation;
-use crate::resources::{Resource, Resources};
 use crate::testing::{World, command_task, framed_snapshot, volume};
+use crate::types::resources::{Resource, Resources};
 use crate::{State, TaskState};
 
 /// Returns a state with live tasks, a completed task and a completed framework.

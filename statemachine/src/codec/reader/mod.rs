@@ -1,6 +1,9 @@
 //! A type-directed `MessagePack` decoder for in-memory data. It is faster than the general decoder of
 //! `rmp-serde`, which matters when millions of events are replayed.
 
+#[cfg(test)]
+mod tests;
+
 use serde::de::value::{BorrowedStrDeserializer, MapAccessDeserializer};
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde::forward_to_deserialize_any;
@@ -14,6 +17,7 @@ type Result<T> = std::result::Result<T, Box<DecodeError>>;
 pub(super) struct Reader<'de>(pub(super) &'de [u8]);
 
 const NIL: u8 = 0xc0;
+
 /// The nesting limit for skipped values: far deeper than any event, and far from overflowing the stack.
 const MAX_DEPTH: usize = 100;
 
@@ -265,6 +269,3 @@ impl<'de> MapAccess<'de> for Elements<'_, 'de> {
         Some(self.remaining)
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,0 +1,69 @@
+//! Records a leader election.
+
+use std::sync::Arc;
+
+use super::epoch::start_epoch;
+use crate::commands::draft::{Decide, Draft, Reply};
+use crate::events::cluster::LeaderElected;
+use crate::types::feature_level::FeatureLevel;
+use crate::types::rejection::Rejection;
+
+/// The first command of every leader.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Lead {
+    /// The leader's Raft term.
+    pub term: u64,
+    /// The leader's Raft node id.
+    pub leader: u64,
+    /// The cluster id, generated when the quorum was formed.
+    pub cluster: Arc<str>,
+    /// The host:port that clients are redirected to, if it differs from the leader's quorum address.
+    pub public: Option<Arc<str>>,
+}
+
+impl Decide for Lead {
+    fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
+        let known = &draft.state().cluster;
+        if !known.id.is_empty() && known.id != self.cluster {
+            return Err(Rejection::Invalid(
+                format!("the journal belongs to cluster {}, not {}", known.id, self.cluster).into(),
+            ));
+        }
+        let (level, term_start) = (known.feature_level, known.events);
+        let context = draft.context();
+        let are_first = draft.state().weights.is_empty();
+        let weights = if are_first { context.settings.weights.clone() } else { Vec::new() };
+        draft.record(LeaderElected {
+            term: self.term,
+            leader: self.leader,
+            cluster: self.cluster.clone(),
+            frameworks_until: context.now.after_ms(context.settings.framework_reconnect_timeout_ms),
+            agents_until: context.now.after_ms(context.settings.agent_reregister_timeout_ms),
+            retention: context.settings.retention,
+            weights,
+            public: self.public.clone(),
+        });
+        if level >= FeatureLevel::ADOPTION {
+            start_epoch(draft, term_start, 0);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Role;
+    use crate::testing::World;
+
+    #[test]
+    fn the_weights_flag_applies_only_if_no_weights_are_set() {
+        let mut world = World::new();
+        world.settings.weights = vec![("a".into(), 2000)];
+        world.lead(2);
+        assert_eq!(world.state.weights.get(&Role::from("a")), Some(&2000));
+        world.settings.weights = vec![("a".into(), 500), ("b".into(), 500)];
+        world.lead(3);
+        assert_eq!(world.state.weights.len(), 1);
+        assert_eq!(world.state.weights.get(&Role::from("a")), Some(&2000));
+    }
+}

@@ -1,0 +1,9 @@
+//! Commands that subscribe, update and remove frameworks.
+
+pub(crate) mod disconnect;
+pub(crate) mod remove;
+pub(crate) mod revive;
+pub(crate) mod stop;
+pub(crate) mod subscribe;
+pub(crate) mod suppress;
+pub(crate) mod update;

@@ -1,0 +1,53 @@
+//! Creates inverse offers for frameworks that use machines scheduled for maintenance.
+
+use std::collections::BTreeSet;
+
+use crate::allocator::cycle::OFFERS_PER_CYCLE_MAX;
+use crate::commands::draft::Draft;
+use crate::events::maintenance::InverseOffersMade;
+use crate::model::state::State;
+use crate::types::id::{AgentId, FrameworkId, OfferId};
+use crate::types::time::Time;
+
+/// Makes inverse offers to active frameworks with resources on agents scheduled for maintenance, unless one is
+/// outstanding or filtered. An inverse offer that exceeds the offer timeout is replaced.
+pub(crate) fn make_inverse_offers(draft: &mut Draft<'_>, agents: Option<&[AgentId]>) {
+    let state = draft.state();
+    if state.maintenance.agents.is_empty() {
+        return;
+    }
+    let now = draft.context().now;
+    let in_scope = |agent: &&AgentId| agents.is_none_or(|agents| agents.contains(agent));
+    let mut offers = Vec::new();
+    for agent in state.maintenance.agents.iter().filter(in_scope) {
+        let is_reachable = state.agents.get(agent).is_some_and(|it| it.is_reachable());
+        let holders = if is_reachable { holders(state, *agent) } else { BTreeSet::new() };
+        let due = holders.into_iter().filter(|framework| is_due(state, *agent, *framework, now));
+        offers.extend(due.map(|framework| (framework, *agent)));
+    }
+    offers.truncate(OFFERS_PER_CYCLE_MAX);
+    if !offers.is_empty() {
+        let first = Some(OfferId(draft.state().cluster.offers));
+        let until = draft.context().settings.offer_timeout_ms.map(|after| now.after_ms(after));
+        draft.record(InverseOffersMade { offers, first, until });
+    }
+}
+
+/// Returns the frameworks with used or offered resources on an agent.
+fn holders(state: &State, agent: AgentId) -> BTreeSet<FrameworkId> {
+    let Some(known) = state.agents.get(&agent) else {
+        return BTreeSet::new();
+    };
+    let tasks = known.tasks.iter().filter_map(|key| state.tasks.get(key));
+    let tasks = tasks.filter(|task| task.holds()).map(|task| task.key.framework);
+    let executors = state.executors_on(agent).map(|executor| executor.key.framework);
+    let offers = known.offers.iter().filter_map(|offer| state.offers.get(offer));
+    tasks.chain(executors).chain(offers.map(|offer| offer.framework)).collect()
+}
+
+fn is_due(state: &State, agent: AgentId, framework: FrameworkId, now: Time) -> bool {
+    let is_active =
+        state.frameworks.get(&framework).is_some_and(|framework| framework.connection.is_active());
+    let inverse = state.maintenance.inverse.get(&(agent, framework)).copied().unwrap_or_default();
+    is_active && inverse.until.map_or(inverse.offer.is_none(), |until| until <= now)
+}

@@ -1,0 +1,8 @@
+//! Commands that make, accept and decline offers.
+
+pub(crate) mod accept;
+mod allocate;
+pub(crate) mod decline;
+pub(crate) mod filter;
+mod launch;
+mod launch_group;

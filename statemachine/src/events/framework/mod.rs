@@ -1,0 +1,4 @@
+//! Framework events.
+
+pub(crate) mod removal;
+pub(crate) mod subscription;

@@ -1,0 +1,4 @@
+//! Task and executor events.
+
+pub(crate) mod launch;
+pub(crate) mod status;

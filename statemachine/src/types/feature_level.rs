@@ -1,0 +1,61 @@
+//! The cluster feature level, which gates new event kinds, fields and formats during a rolling upgrade.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// A feature level that this version supports. Decoding any other fails, so a master stops before it
+/// applies an entry or snapshot that it could misread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "u32", into = "u32")]
+pub struct FeatureLevel(u32);
+
+impl FeatureLevel {
+    /// The level of a journal that has never recorded one.
+    pub const INITIAL: Self = Self(1);
+    /// Adds epochs and adoption.
+    pub const ADOPTION: Self = Self(2);
+    /// Adds framed snapshots and compact segments.
+    pub const COMPACT_STORAGE: Self = Self(3);
+    /// Adds the built-in scheduler's events and state.
+    pub const SCHEDULER: Self = Self(4);
+    /// The highest level that this version supports.
+    pub const LATEST: Self = Self::SCHEDULER;
+
+    /// Returns whether this is [`Self::INITIAL`].
+    pub fn is_initial(&self) -> bool {
+        *self == Self::INITIAL
+    }
+}
+
+impl Default for FeatureLevel {
+    fn default() -> Self {
+        Self::INITIAL
+    }
+}
+
+impl fmt::Display for FeatureLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A feature level outside the range that this version supports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unsupported feature level {0}: this version supports 1 to {latest}", latest = FeatureLevel::LATEST)]
+pub struct UnsupportedLevel(pub u32);
+
+impl TryFrom<u32> for FeatureLevel {
+    type Error = UnsupportedLevel;
+
+    fn try_from(level: u32) -> Result<Self, UnsupportedLevel> {
+        let is_supported = (Self::INITIAL.0..=Self::LATEST.0).contains(&level);
+        is_supported.then_some(Self(level)).ok_or(UnsupportedLevel(level))
+    }
+}
+
+impl From<FeatureLevel> for u32 {
+    fn from(level: FeatureLevel) -> Self {
+        level.0
+    }
+}
