@@ -47,12 +47,12 @@ pub use api::{adoption, agent, cluster, framework, maintenance, offer, operation
 pub use codec::{Batch, DecodeError, FRAMED_SNAPSHOT, Record, StateBuilder, TaskBlock, Written};
 pub use commands::draft::{Decision, Draft, Reply};
 pub use commands::guard::Guarded;
-pub use commands::{Command, decide};
+pub use commands::{Command, decide, decide_with};
 pub use events::{Event, apply};
 pub use model::calls::{CALLS_MAX, CallRemembered, Tag};
 pub use model::context::Context;
 pub use model::effect::{Directive, Effect, FrameworkMessage, OperatorMessage, TaskUpdate};
-pub use model::settings::{RemovalLimit, Retention, Settings, Sorter};
+pub use model::settings::{ExtraSettings, RemovalLimit, Retention, Settings, Sorter};
 pub use model::state::State;
 #[cfg(any(test, feature = "testing"))]
 pub use testing::mutation;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::events::Event;
 use crate::model::context::Context;
 use crate::model::effect::{Directive, Effect, FrameworkMessage};
+use crate::model::settings::ExtraSettings;
 use crate::model::state::State;
 use crate::types::id::{AgentId, EventNumber, FrameworkId};
 use crate::types::rejection::Rejection;
@@ -16,13 +17,14 @@ use crate::types::rejection::Rejection;
 pub struct Draft<'a> {
     state: &'a mut State,
     context: &'a Context,
+    extra: ExtraSettings,
     events: Vec<Event>,
     effects: Vec<Effect>,
 }
 
 impl<'a> Draft<'a> {
-    pub(crate) fn new(state: &'a mut State, context: &'a Context) -> Self {
-        Self { state, context, events: Vec::new(), effects: Vec::new() }
+    pub(crate) fn new(state: &'a mut State, context: &'a Context, extra: ExtraSettings) -> Self {
+        Self { state, context, extra, events: Vec::new(), effects: Vec::new() }
     }
 
     /// Returns the working state, with all recorded events applied.
@@ -33,6 +35,11 @@ impl<'a> Draft<'a> {
     /// Returns the decision's external inputs.
     pub fn context(&self) -> &'a Context {
         self.context
+    }
+
+    /// Returns the flags that are not part of the context's settings.
+    pub(crate) fn extra_settings(&self) -> ExtraSettings {
+        self.extra
     }
 
     /// Records an event and applies it to the working state.

@@ -15,6 +15,7 @@ pub(crate) mod task;
 
 use crate::commands::agent::drain::finish_drains;
 use crate::model::context::Context;
+use crate::model::settings::ExtraSettings;
 use crate::model::state::State;
 use crate::types::rejection::Rejection;
 use draft::{Decide, Decision, Draft, Reply};
@@ -168,7 +169,23 @@ pub fn decide(
     context: &Context,
     command: &Command,
 ) -> Result<Decision, Rejection> {
-    let mut draft = Draft::new(state, context);
+    decide_with(state, context, ExtraSettings::default(), command)
+}
+
+/// Like [`decide`], with the flags that [`Settings`](crate::Settings) has no field for.
+///
+/// # Errors
+/// Returns the rejection, in which case `state` is unchanged.
+///
+/// # Panics
+/// Panics if a command records an event before it is rejected, which would be a bug in this crate.
+pub fn decide_with(
+    state: &mut State,
+    context: &Context,
+    extra: ExtraSettings,
+    command: &Command,
+) -> Result<Decision, Rejection> {
+    let mut draft = Draft::new(state, context, extra);
     match dispatch(command, &mut draft) {
         Ok(reply) => {
             finish_drains(&mut draft);

@@ -14,7 +14,8 @@ use crate::types::resources::{Name, Scalar};
 /// so masters may have different values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// How long an agent has to re-register before it is marked unreachable.
+    /// How long an agent has to re-register after a leader change before it is marked unreachable. It also bounds the
+    /// time after a disconnection; see [`ExtraSettings::agent_ping_timeout_ms`].
     pub agent_reregister_timeout_ms: u64,
     /// After a leader change, a framework that has not resubscribed within this time loses its offers. Mesos drops all
     /// offers in a failover.
@@ -57,6 +58,15 @@ pub struct Settings {
     pub recovery_removal_permille: u32,
     /// How much history the state retains.
     pub retention: Retention,
+}
+
+/// Further leader flags that decisions depend on. Unlike [`Settings`], this type can gain fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExtraSettings {
+    /// The total of an agent's ping timeouts. An agent whose stream closes is marked unreachable after this time, or
+    /// after the re-registration timeout if that is shorter. With `None`, only the latter applies.
+    pub agent_ping_timeout_ms: Option<u64>,
 }
 
 /// An allocation order.

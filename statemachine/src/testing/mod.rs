@@ -17,10 +17,10 @@ use crate::types::resources::{
     Value,
 };
 use crate::{
-    AgentId, Batch, Command, Context, Decision, Effect, Event, EventNumber, FrameworkId,
-    FrameworkMessage, OfferId, Principal, Record, Rejection, Reply, Role, Session, Settings, State,
-    Status, TaskState, Time, UpdateId, agent, allocator, cluster, decide, framework, offer,
-    operation, task,
+    AgentId, Batch, Command, Context, Decision, Effect, Event, EventNumber, ExtraSettings,
+    FrameworkId, FrameworkMessage, OfferId, Principal, Record, Rejection, Reply, Role, Session,
+    Settings, State, Status, TaskState, Time, UpdateId, agent, allocator, cluster, decide_with,
+    framework, offer, operation, task,
 };
 
 pub use restore::Restore;
@@ -36,6 +36,8 @@ pub struct World {
     pub now: Time,
     /// The leader's flags.
     pub settings: Settings,
+    /// The leader's further flags.
+    pub extra_settings: ExtraSettings,
     /// The authenticated principal of subsequent commands.
     pub principal: Option<Principal>,
     /// The effects that the test has not taken yet.
@@ -59,6 +61,7 @@ impl World {
             replica: State::default(),
             now: Time(1_000_000),
             settings: Settings::default(),
+            extra_settings: ExtraSettings::default(),
             principal: None,
             effects: Vec::new(),
             events: Vec::new(),
@@ -84,7 +87,7 @@ impl World {
             settings: Arc::new(self.settings.clone()),
         };
         let before = self.state.clone();
-        match decide(&mut self.state, &context, &command) {
+        match decide_with(&mut self.state, &context, self.extra_settings, &command) {
             Ok(decision) => Ok(self.take(&before, &command, decision)),
             Err(rejection) => {
                 assert_eq!(self.state, before, "{} was rejected", command.name());

@@ -32,7 +32,7 @@ enum Action {
     Maintenance(OnMaintenance, u8),
     Allocate,
     Lead,
-    /// Changes the removal rate limit and the recovery removal limit.
+    /// Changes the removal limits and the ping timeout.
     Limit(u8),
     Pass(u8),
 }
@@ -73,6 +73,7 @@ fn act(world: &mut World, action: Action) {
         Action::Limit(number) => {
             let limit = RemovalLimit { count: 1 + u32::from(number % 3), per_ms: 60_000 };
             world.settings.removal_limit = (!number.is_multiple_of(4)).then_some(limit);
+            world.extra_settings.agent_ping_timeout_ms = number.is_multiple_of(2).then_some(75_000);
             world.settings.recovery_removal_permille = u32::from(number % 5) * 250;
             None
         }

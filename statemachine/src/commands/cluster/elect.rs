@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::epoch::start_epoch;
+use crate::commands::agent::disconnect::restart_ping_timeouts;
 use crate::commands::draft::{Decide, Draft, Reply};
 use crate::events::cluster::LeaderElected;
 use crate::types::feature_level::FeatureLevel;
@@ -46,6 +47,7 @@ impl Decide for Lead {
         if level >= FeatureLevel::ADOPTION {
             start_epoch(draft, term_start, 0);
         }
+        restart_ping_timeouts(draft);
         Ok(Reply::Done)
     }
 }
