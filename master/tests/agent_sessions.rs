@@ -26,6 +26,19 @@ async fn an_agent_that_misses_its_pings_is_unreachable() {
     .await;
 }
 
+/// The default `--agent-reregister-timeout` of ten minutes is longer than this test waits.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_whose_connection_closes_is_unreachable_after_the_ping_timeouts() {
+    let flags = ["--agent_ping_timeout=1secs", "--max_agent_ping_timeouts=2"];
+    let cluster = Cluster::start_with(1, &flags).await;
+    let address = cluster.leader().await;
+    drop(Agent::connect(&address, hello("cpus:4;mem:1024")).await);
+    eventually("an unreachable agent", || async {
+        gauge(&address, "master/slaves_unreachable").await == Some(1.0)
+    })
+    .await;
+}
+
 /// The timeout is the total over all pings that may be missed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_welcome_carries_the_total_ping_timeout() {

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use protocol::duration_text;
 use protocol::tls::TlsFlags;
-use statemachine::Settings;
 use statemachine::cluster::FeatureLevel;
+use statemachine::{ExtraSettings, Settings};
 
 mod access;
 mod address;
@@ -117,11 +117,11 @@ pub struct Config {
     #[arg(long, help_heading = "Agents", alias = "agent_ping_timeout", env = "MESOLITH_AGENT_PING_TIMEOUT",
           default_value = "15secs", value_parser = duration_text::parse)]
     pub agent_ping_timeout: Duration,
-    /// Number of missed pings after which an agent is disconnected
+    /// Number of ping intervals after which a silent or disconnected agent is marked unreachable
     #[arg(long, help_heading = "Agents", alias = "max_agent_ping_timeouts", env = "MESOLITH_MAX_AGENT_PING_TIMEOUTS",
           default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pub max_agent_ping_timeouts: u32,
-    /// Time that a disconnected agent has to reregister before it is marked unreachable
+    /// Time that an agent has to reregister after a leader change before it is marked unreachable
     #[arg(long, help_heading = "Agents", alias = "agent_reregister_timeout", env = "MESOLITH_AGENT_REREGISTER_TIMEOUT",
           default_value = "10mins", value_parser = duration_text::parse)]
     pub agent_reregister_timeout: Duration,
@@ -259,9 +259,16 @@ impl Config {
         }
     }
 
-    /// Returns the time without a message after which an agent's stream is closed.
+    /// Returns the settings of the state machine that [`Settings`] has no field for.
+    pub(crate) fn extra_settings(&self) -> ExtraSettings {
+        let mut extra = ExtraSettings::default();
+        extra.agent_ping_timeout_ms = Some(milliseconds(self.ping_timeout()));
+        extra
+    }
+
+    /// Returns how long an agent may be silent or disconnected before it is marked unreachable.
     pub fn ping_timeout(&self) -> Duration {
-        self.agent_ping_timeout * self.max_agent_ping_timeouts
+        self.agent_ping_timeout.saturating_mul(self.max_agent_ping_timeouts)
     }
 
     /// Returns the path of the log file that this master writes.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use journal::{Journal, Leadership, Outcome, runtime};
 use statemachine::cluster::{FeatureLevel, Lead, RaiseFeatureLevel};
-use statemachine::{Batch, Command, EventNumber, Settings, Time};
+use statemachine::{Batch, Command, EventNumber, ExtraSettings, Settings, Time};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
@@ -51,6 +51,7 @@ pub(crate) struct Shell {
     pub(crate) journal: Journal,
     pub(crate) committed: Reader,
     pub(crate) settings: Arc<Settings>,
+    pub(crate) extra_settings: ExtraSettings,
     pub(crate) whitelist: Option<Whitelist>,
     pub(crate) features: FeatureGate,
     pub(crate) leadership: LeadershipWatch,
@@ -188,6 +189,7 @@ impl Shell {
     }
 
     fn configure<T>(&self, mut core: Core<T>) -> Core<T> {
+        core.extra_settings = self.extra_settings;
         core.follow_whitelist(self.whitelist.as_ref());
         let committed = self.committed.machines().scheduler.clone();
         core.scheduler = scheduler::Scheduler::new(committed, self.scheduler.clone());

@@ -271,6 +271,7 @@ fn start(
         journal: journal.clone(),
         committed: committed.clone(),
         settings: Arc::new(config.settings()),
+        extra_settings: config.extra_settings(),
         whitelist: config.allowlists.whitelist.clone(),
         features: services.features.clone(),
         leadership: leadership.clone(),

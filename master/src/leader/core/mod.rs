@@ -18,8 +18,8 @@ use scheduler::{EntryWriter, Scheduler};
 use statemachine::cluster::Tick;
 use statemachine::operation::Retell;
 use statemachine::{
-    Batch, Command, Context, Effect, Principal, Record, Rejection, Reply, Settings, State, Time,
-    Written, decide,
+    Batch, Command, Context, Effect, ExtraSettings, Principal, Record, Rejection, Reply, Settings,
+    State, Time, Written, decide_with,
 };
 
 pub(crate) use self::builtin::{Transaction, TransactionBody, Work};
@@ -99,6 +99,8 @@ pub struct Core<T> {
     state: State,
     pub(super) scheduler: Scheduler,
     settings: Arc<Settings>,
+    /// The flags that `settings` has no field for.
+    pub(super) extra_settings: ExtraSettings,
     proposed: u64,
     committed: u64,
     /// Pending releases, each with the batch that it waits for and its size.
@@ -120,6 +122,7 @@ impl<T> Core<T> {
             scheduler: Scheduler::default(),
             demand: Demand::new(settings.allocation_interval_ms),
             settings,
+            extra_settings: ExtraSettings::default(),
             proposed: 0,
             committed: 0,
             parked: VecDeque::new(),
@@ -290,7 +293,8 @@ impl<T> Core<T> {
         };
         let recorded = turn.records.len();
         let allowed = self.scheduler.protect(&self.state, command);
-        let decision = allowed.and_then(|()| decide(&mut self.state, &context, command));
+        let decision = allowed
+            .and_then(|()| decide_with(&mut self.state, &context, self.extra_settings, command));
         let decided = decision.and_then(|mut decision| {
             decision.effects.retain(|effect| !builtin::is_internal(effect));
             let cause = command.cause().to_owned();
