@@ -117,6 +117,18 @@ impl Sandbox {
         self.files.seek_tail("stderr", lines, &mut self.stderr.0).await
     }
 
+    /// Returns whether [`Self::copy`] has anything to copy.
+    pub(crate) async fn has_output(&self) -> Result<bool, OutputError> {
+        for (name, copied) in [("stdout", &self.stdout.0), ("stderr", &self.stderr.0)] {
+            let Some(chunk) = self.files.read(name, copied.bytes).await? else { continue };
+            let was_rotated = copied.file.as_ref().is_some_and(|it| *it != chunk.file);
+            if was_rotated || chunk.size != copied.bytes {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Copies new output. Cancel safe: the next call resumes at the same position.
     pub(crate) async fn copy(&mut self) -> Result<(), OutputError> {
         self.files.copy("stdout", &mut self.stdout).await?;

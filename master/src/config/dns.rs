@@ -28,7 +28,7 @@ pub struct DnsFlags {
     #[serde(serialize_with = "super::listing::text")]
     pub dns_domain: Domain,
     /// How long clients may cache an answer, including the answer that a name does not exist
-    #[arg(long, help_heading = "DNS", env = "MESOLITH_DNS_TTL", value_name = "DURATION", default_value = "5secs",
+    #[arg(long, help_heading = "DNS", env = "MESOLITH_DNS_TTL", value_name = "DURATION", default_value = "3secs",
           value_parser = parse_ttl)]
     pub dns_ttl: Duration,
     /// Forward queries for other domains to --dns-resolvers if the client is in one of these networks, such as

@@ -81,8 +81,9 @@ impl Discovery {
     }
 
     fn update(&self, view: &mut View) {
-        let (began, status, committed) =
-            (Instant::now(), self.journal.status(), self.committed.load());
+        let (began, status, machines) =
+            (Instant::now(), self.journal.status(), self.committed.machines());
+        let committed = &machines.cluster;
         let has_caught_up = status.leader.is_some()
             && committed.state.cluster.term >= status.term
             && status.applied >= status.committed;
@@ -90,7 +91,7 @@ impl Discovery {
             return;
         }
         let masters = status.members.into_iter().map(|it| (it.node, it.address));
-        view.zone.update(committed.state.clone(), masters.collect());
+        view.zone.update(committed.state.clone(), machines.scheduler.clone(), masters.collect());
         view.index = committed.index;
         view.updated_at = Some(Instant::now());
         (view.update_time, view.lookup_time) = (began.elapsed(), Duration::ZERO);

@@ -7,8 +7,16 @@ use statemachine::{ExecutorKey, State, TaskState};
 ///
 /// This runs again after every change of the state, so a condition may depend on any part of it. The caller supplies
 /// `has_health_check` because it is costly to decode.
-pub(super) fn is_published(state: &State, task: &Task, has_health_check: bool) -> bool {
-    is_running(task) && is_healthy(task, has_health_check) && !is_stopping(state, task)
+pub(super) fn is_published(
+    state: &State,
+    scheduler: &scheduler::State,
+    task: &Task,
+    has_health_check: bool,
+) -> bool {
+    is_running(task)
+        && is_healthy(task, has_health_check)
+        && !is_stopping(state, task)
+        && !is_withdrawn(state, scheduler, task)
 }
 
 /// The state can be ahead of the status updates, and only they carry the container's address.
@@ -29,7 +37,13 @@ fn is_stopping(state: &State, task: &Task) -> bool {
             executor,
         })
     });
-    task.kill.is_some()
-        || executor.is_some_and(|executor| executor.shutdown.is_some())
-        || state.agents.get(&task.agent).is_none_or(|agent| agent.drain.is_some())
+    task.kill.is_some() || executor.is_some_and(|executor| executor.shutdown.is_some())
+}
+
+/// The built-in scheduler withdraws an instance itself, and on a draining agent only once its replacement is ready.
+fn is_withdrawn(state: &State, scheduler: &scheduler::State, task: &Task) -> bool {
+    if scheduler.framework == Some(task.key.framework) {
+        return scheduler.withholds(&task.key);
+    }
+    state.agents.get(&task.agent).is_none_or(|agent| agent.drain.is_some())
 }

@@ -19,6 +19,7 @@ use super::published::is_published;
 #[derive(Default)]
 pub(super) struct Zone {
     state: State,
+    scheduler: scheduler::State,
     masters: Masters,
     index: Index,
     hosts: Hosts,
@@ -34,9 +35,10 @@ struct Cache {
 }
 
 impl Zone {
-    pub(super) fn update(&mut self, state: State, masters: Masters) {
+    pub(super) fn update(&mut self, state: State, scheduler: scheduler::State, masters: Masters) {
         self.index.update(&self.state, &state);
-        (self.state, self.masters, self.cache) = (state, masters, Cache::default());
+        (self.state, self.scheduler) = (state, scheduler);
+        (self.masters, self.cache) = (masters, Cache::default());
     }
 
     /// Returns the host names whose addresses should be looked up next.
@@ -90,7 +92,8 @@ impl Zone {
         running.peek()?;
         let members = running.filter_map(|(key, entry)| {
             let task = self.state.tasks.get(key)?;
-            is_published(&self.state, task, entry.has_health_check).then_some(())?;
+            is_published(&self.state, &self.scheduler, task, entry.has_health_check)
+                .then_some(())?;
             let (host, _) = split(&self.state.agents.get(&task.agent)?.description.address)?;
             Some(Member { entry: entry.clone(), agent: self.hosts.addresses(host) })
         });
