@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use protocol::access::OperatorFlags;
 
-/// Who this agent is to the masters, and who may ask it for what.
+/// The agent's credential, and the authentication and authorization of its clients.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct AccessFlags {
     /// JSON file with the credential that the agent uses to authenticate to the masters:
@@ -29,7 +29,7 @@ pub struct AccessFlags {
 }
 
 impl AccessFlags {
-    /// The flags as Mesos's `/flags` shows them.
+    /// Lists the flags for `/flags`.
     pub fn shown(&self) -> Vec<(&'static str, String)> {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let own = [

@@ -8,7 +8,7 @@ use agent_model::layout::SOCKETS;
 use clap::{ArgAction, Args};
 use protocol::duration_text;
 
-/// How executors reach this agent, and how long it waits for them.
+/// Executor timeouts, environment and transport.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct ExecutorFlags {
     /// Timeout for a new executor to subscribe
@@ -92,14 +92,14 @@ impl ExecutorFlags {
         self.executor_environment_variables.clone().into_iter().flatten().collect()
     }
 
-    /// The socket for executors, if there is to be one.
+    /// Returns the path of the executor socket, if it is enabled.
     pub fn socket(&self, work_dir: &Path) -> Option<PathBuf> {
         let location = self.domain_socket_location.clone();
         let location = location.unwrap_or_else(|| work_dir.join(SOCKETS).join("agent.sock"));
         self.http_executor_domain_sockets.then_some(location)
     }
 
-    /// The flags as Mesos's `/flags` shows them.
+    /// Lists the flags for `/flags`.
     pub fn shown(&self) -> Vec<(&'static str, String)> {
         let location = self.domain_socket_location.as_ref();
         let location = location.map(|it| ("domain_socket_location", it.display().to_string()));

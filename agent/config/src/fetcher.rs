@@ -8,7 +8,7 @@ use protocol::duration_text;
 
 use crate::bytes;
 
-/// How URIs are fetched, and what is kept of them.
+/// Download and cache settings of the fetcher.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct FetcherFlags {
     /// Abort a download that stays below one byte per second for this long

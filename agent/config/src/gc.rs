@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use protocol::duration_text;
 
-/// When sandboxes are removed.
+/// Retention of sandboxes.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct GcFlags {
     /// Maximum time to keep the sandboxes of terminated containers; shortened as the disk fills
@@ -22,7 +22,7 @@ pub struct GcFlags {
         long,
         env = "MESOLITH_GC_DISK_HEADROOM",
         default_value_t = 0.1,
-        value_parser = parse_share
+        value_parser = parse_fraction
     )]
     pub gc_disk_headroom: f64,
 
@@ -54,9 +54,9 @@ impl GcFlags {
     }
 }
 
-fn parse_share(text: &str) -> Result<f64, String> {
+fn parse_fraction(text: &str) -> Result<f64, String> {
     match text.parse() {
-        Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
+        Ok(fraction) if (0.0..=1.0).contains(&fraction) => Ok(fraction),
         _ => Err("expected a fraction between 0 and 1".to_owned()),
     }
 }

@@ -1,21 +1,21 @@
 //! Parses Docker image references: `[registry/]repository[:tag][@digest]`.
 
-/// Where images come from whose names say nothing.
+/// The tag of a reference that has none.
 const DEFAULT_TAG: &str = "latest";
 
-/// Whether the first part of a name is a registry's address, and not somebody's name.
+/// Returns whether the first component of a name is a registry address rather than a namespace.
 fn is_host(part: &str) -> bool {
     let is_plain = part.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '[');
     is_plain && part.contains(['.', ':']) || part == "localhost"
 }
 
-/// An image's name in its parts.
+/// A parsed image reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reference {
-    /// host:port, if the name says one.
+    /// `host:port`, if the reference names a registry.
     pub registry: Option<String>,
     pub repository: String,
-    /// A tag, or a digest, which wins.
+    /// The digest if there is one, otherwise the tag.
     pub version: String,
 }
 
@@ -36,18 +36,18 @@ impl Reference {
                 && text.chars().all(|it| it.is_ascii_alphanumeric() || extra.contains(&it))
         };
         let is_part = |part: &str| part != ".." && part != "." && is_plain(part, &['.', '_', '-']);
-        let is_one = repository.split('/').all(is_part)
+        let is_valid = repository.split('/').all(is_part)
             && version != ".."
             && is_plain(version, &['.', '_', '-', ':'])
             && registry.as_deref().is_none_or(|host| is_plain(host, &['.', '-', ':', '[', ']']));
-        is_one.then(|| Self {
+        is_valid.then(|| Self {
             registry,
             repository: repository.to_owned(),
             version: version.to_owned(),
         })
     }
 
-    /// One name for a file, told apart from all others.
+    /// Returns a file name that is unique to this reference.
     pub fn file_name(&self) -> String {
         let registry = self.registry.as_deref().unwrap_or_default();
         format!("{registry}%{}%{}", self.repository.replace('/', "%"), self.version)
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_read_as_docker_reads_them() {
+    fn references_are_parsed_like_docker() {
         check("busybox", Some((None, "busybox", "latest")));
         check("library/busybox:1.36", Some((None, "library/busybox", "1.36")));
         check("localhost:5000/a/b:c", Some((Some("localhost:5000"), "a/b", "c")));

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::image_reference::Reference;
 use crate::registry_auth::Logins;
 
-/// Where images come from, and how long they stay.
+/// Image sources and image garbage collection.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct ImageFlags {
     /// Default image source: a registry URL, or a directory of archives (`<name>:<tag>.tar`) and OCI layouts
@@ -59,9 +59,9 @@ pub struct ImageFlags {
 /// See [`ImageFlags::docker_config`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum DockerConfig {
-    /// Read whenever an image is fetched.
+    /// Read before every pull.
     File(PathBuf),
-    /// Given as it is.
+    /// Given inline.
     Text(Logins),
 }
 
@@ -69,20 +69,20 @@ pub enum DockerConfig {
 #[derive(Debug, Clone, PartialEq)]
 pub struct ImageGc {
     text: String,
-    /// Share of the disk that is to stay free.
+    /// Fraction of the disk to keep free.
     pub headroom: f64,
     pub watch_interval: Duration,
-    /// Names of images that stay.
+    /// Images that are never removed.
     pub excluded: Vec<String>,
 }
 
 impl ImageFlags {
-    /// The backend that was chosen.
+    /// Returns the selected provisioner backend.
     pub fn backend(&self) -> Backend {
         self.image_provisioner_backend.unwrap_or_default()
     }
 
-    /// The flags as Mesos's `/flags` shows them, without passwords.
+    /// Lists the flags for `/flags`, without passwords.
     pub fn shown(&self) -> Vec<(&'static str, String)> {
         let config = self.docker_config.as_ref().map(|config| match config {
             DockerConfig::File(path) => path.display().to_string(),
@@ -132,11 +132,11 @@ pub fn parse_gc(text: &str) -> Result<ImageGc, String> {
     let read = text.starts_with('/').then(|| fs::read_to_string(text)).transpose();
     let read = read.map_err(|error| format!("cannot read the value: {error}"))?;
     let text = read.as_deref().unwrap_or(text);
-    let whole: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-    let headroom = whole.get("image_disk_headroom").map_or(Some(0.1), Value::as_f64);
-    let interval = &whole["image_disk_watch_interval"]["nanoseconds"];
+    let document: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let headroom = document.get("image_disk_headroom").map_or(Some(0.1), Value::as_f64);
+    let interval = &document["image_disk_watch_interval"]["nanoseconds"];
     let interval = if interval.is_null() { Some(3_600_000_000_000) } else { interval.as_u64() };
-    let excluded = whole["excluded_images"].as_array().into_iter().flatten();
+    let excluded = document["excluded_images"].as_array().into_iter().flatten();
     let name = |image: &Value| {
         let image: v1::Image = from_slice(image.to_string().as_bytes())
             .map_err(|error| format!("'excluded_images': {error}"))?;
@@ -162,8 +162,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn images_are_collected_as_said() {
-        let gc = parse_gc("{}").expect("all has a default");
+    fn image_gc_config_is_parsed_and_validated() {
+        let gc = parse_gc("{}").expect("every field has a default");
         assert_eq!((gc.headroom, gc.watch_interval), (0.1, Duration::from_secs(3600)));
         let gc = parse_gc(
             r#"{"image_disk_headroom":0.5,"image_disk_watch_interval":{"nanoseconds":1000},
@@ -175,7 +175,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
         fs::write(&file, &gc.text).expect("written");
         assert_eq!(parse_gc(&file.path().to_string_lossy()), Ok(gc));
-        for wrong in [
+        for invalid in [
             "",
             r#"{"image_disk_headroom":2}"#,
             r#"{"image_disk_watch_interval":{"nanoseconds":0}}"#,
@@ -183,7 +183,7 @@ mod tests {
             r#"{"excluded_images":[{"type":"DOCKER","docker":{"name":"a b"}}]}"#,
             r#"{"excluded_images":[{"type":"APPC","appc":{"name":"a"}}]}"#,
         ] {
-            parse_gc(wrong).expect_err(wrong);
+            parse_gc(invalid).expect_err(invalid);
         }
     }
 }

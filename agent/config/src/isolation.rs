@@ -9,7 +9,7 @@ use protocol::duration_text;
 
 use crate::xfs::XfsFlags;
 
-/// How containers are kept apart and within their limits.
+/// Selection and settings of isolators.
 #[derive(Debug, Clone, PartialEq, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "independent command-line flags")]
 pub struct IsolationFlags {
@@ -79,19 +79,19 @@ pub struct IsolationFlags {
     pub xfs: XfsFlags,
 }
 
-/// Isolators as an operator named them.
+/// The parsed value of `--isolation`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Isolators {
     text: String,
     optional: Vec<IsolatorKind>,
-    /// Of the operator's own.
+    /// External isolator programs.
     programs: Vec<PathBuf>,
     modules: Vec<String>,
-    /// Whether they take the place of the default. Names for what is always so here do not.
-    is_choice: bool,
+    /// Whether the list replaces the default isolators. Naming only always-on isolators does not.
+    replaces_default: bool,
 }
 
-/// An isolator that needs something of the kernel.
+/// An optional isolator, which depends on kernel support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IsolatorKind {
     Cpu,
@@ -117,7 +117,7 @@ pub enum IsolatorKind {
     NoNewPrivileges,
 }
 
-/// What keeps the processes of a container together.
+/// The method for tracking a container's processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum LauncherKind {
     /// Track processes with a cgroup.
@@ -126,7 +126,7 @@ pub enum LauncherKind {
     Posix,
 }
 
-/// What runs containers of these types in Mesos.
+/// A containerizer name of Mesos.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ContainerizerKind {
     /// Containers of type DOCKER.
@@ -136,7 +136,7 @@ pub enum ContainerizerKind {
 }
 
 /// Names of isolators that are always on.
-const ALWAYS: [&str; 12] = [
+const ALWAYS_ON: [&str; 12] = [
     "docker/runtime",
     "docker/volume",
     "environment_secret",
@@ -151,19 +151,19 @@ const ALWAYS: [&str; 12] = [
     "volume/secret",
 ];
 
-/// Those among them by which Mesos is told to measure and not to limit.
+/// The always-on isolators with which Mesos measures usage without enforcing limits.
 const WITHOUT_LIMITS: [&str; 2] = ["posix/cpu", "posix/mem"];
 
-/// Names that stand for others; `cgroups/all` is all that every machine's cgroups can do.
-const OTHER_NAMES: [(&str, &[IsolatorKind]); 4] = [
+/// Aliases. `cgroups/all` covers the controllers that every host has.
+const ALIASES: [(&str, &[IsolatorKind]); 4] = [
     ("cgroups", &[IsolatorKind::Cpu, IsolatorKind::Memory]),
     ("cgroups/all", &IsolatorKind::CGROUPS),
     ("linux/devices", &[IsolatorKind::Devices]),
     ("posix/disk", &[IsolatorKind::Disk]),
 ];
 
-/// Isolators of Mesos that are not here, and what to do about it.
-const ABSENT: [(&str, &str); 5] = [
+/// Unsupported Mesos isolators, each with a remedy.
+const UNSUPPORTED: [(&str, &str); 5] = [
     ("appc/runtime", "remove it; only images of type DOCKER are supported"),
     ("cgroups/net_cls", "remove it; packets are not tagged"),
     ("cgroups/net_prio", "remove it; packets are not prioritized"),
@@ -237,10 +237,9 @@ impl IsolationFlags {
     /// Returns the optional isolators to enable.
     pub fn wanted(&self) -> Vec<IsolatorKind> {
         let named = IsolatorKind::ALL.into_iter().filter(|kind| self.is_named(*kind));
-        // Looking at disks takes time, and who has other process ids than the machine's is confused: either is done for
-        // those who want it.
-        let is_choice = self.isolation.as_ref().is_some_and(|named| named.is_choice);
-        if is_choice { named.collect() } else { IsolatorKind::CGROUPS.to_vec() }
+        // Disk scans are slow and a PID namespace changes the pids that tasks see, so both are opt-in.
+        let replaces_default = self.isolation.as_ref().is_some_and(|named| named.replaces_default);
+        if replaces_default { named.collect() } else { IsolatorKind::CGROUPS.to_vec() }
     }
 
     /// Returns whether `--containerizers` includes `docker`.
@@ -256,7 +255,7 @@ impl IsolationFlags {
             .any(|name| name.trim() == "docker/volume")
     }
 
-    /// Isolators that are programs of the operator's.
+    /// Returns the external isolator programs.
     pub fn programs(&self) -> &[PathBuf] {
         self.isolation.as_ref().map_or(&[], |named| &named.programs)
     }
@@ -266,7 +265,7 @@ impl IsolationFlags {
         self.isolation.as_ref().map_or(&[], |named| &named.modules)
     }
 
-    /// Whether the operator wants this one, rather than what can be had.
+    /// Returns whether `--isolation` names this isolator, which makes it required rather than best-effort.
     pub fn is_named(&self, kind: IsolatorKind) -> bool {
         self.isolation.as_ref().is_some_and(|named| named.optional.contains(&kind))
     }
@@ -305,39 +304,40 @@ impl IsolationFlags {
 }
 
 fn parse(text: &str) -> Result<Isolators, String> {
-    let (mut optional, mut programs, mut is_choice) = (Vec::new(), Vec::new(), false);
+    let (mut optional, mut programs, mut replaces_default) = (Vec::new(), Vec::new(), false);
     let mut modules = Vec::new();
     for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-        is_choice |= !ALWAYS.contains(&name) || WITHOUT_LIMITS.contains(&name);
+        replaces_default |= !ALWAYS_ON.contains(&name) || WITHOUT_LIMITS.contains(&name);
         if name.starts_with('/') {
             programs.push(PathBuf::from(name));
-        } else if !ALWAYS.contains(&name) {
+        } else if !ALWAYS_ON.contains(&name) {
             match named(name) {
                 Err(_) if !name.contains('/') => modules.push(name.to_owned()),
                 kinds => optional.extend(kinds?),
             }
         }
     }
-    Ok(Isolators { text: text.to_owned(), optional, programs, modules, is_choice })
+    Ok(Isolators { text: text.to_owned(), optional, programs, modules, replaces_default })
 }
 
 fn named(name: &str) -> Result<Vec<IsolatorKind>, String> {
     if let Some(kind) = IsolatorKind::ALL.into_iter().find(|kind| kind.name() == name) {
         return Ok(vec![kind]);
     }
-    if let Some((_, kinds)) = OTHER_NAMES.iter().find(|(other, _)| *other == name) {
+    if let Some((_, kinds)) = ALIASES.iter().find(|(other, _)| *other == name) {
         return Ok(kinds.to_vec());
     }
-    if let Some((_, advice)) = ABSENT.iter().find(|(absent, _)| *absent == name) {
+    if let Some((_, advice)) = UNSUPPORTED.iter().find(|(absent, _)| *absent == name) {
         return Err(format!("unsupported isolator '{name}': {advice}"));
     }
-    let others = OTHER_NAMES.iter().map(|(other, _)| *other);
-    let known = IsolatorKind::ALL.map(IsolatorKind::name).into_iter().chain(others).chain(ALWAYS);
+    let others = ALIASES.iter().map(|(other, _)| *other);
+    let known =
+        IsolatorKind::ALL.map(IsolatorKind::name).into_iter().chain(others).chain(ALWAYS_ON);
     let known = known.collect::<Vec<_>>().join(", ");
     Err(format!("unknown isolator '{name}' (available: {known})"))
 }
 
-/// A path below the hierarchy.
+/// Parses a cgroup path relative to the hierarchy.
 fn parse_root(text: &str) -> Result<String, String> {
     let name = text.trim_matches('/');
     let is_plain = |part: &str| !part.is_empty() && part != "." && part != "..";
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn isolators_have_the_names_that_mesos_gives_them() {
+    fn mesos_isolator_names_are_accepted() {
         check("cgroups/cpu,cgroups/mem", &[IsolatorKind::Cpu, IsolatorKind::Memory]);
         check("posix/cpu, posix/mem", &[]);
         check("", &[]);
@@ -374,22 +374,22 @@ mod tests {
         assert_eq!(flags.programs, [PathBuf::from("/opt/tape")]);
         let error = parse("cgroups/cpu,cgroups/moon").expect_err("unknown");
         assert!(error.contains("cgroups/moon") && error.contains("cgroups/pids"), "{error}");
-        let error = parse("filesystem/shared").expect_err("not here");
+        let error = parse("filesystem/shared").expect_err("unsupported");
         assert!(error.contains("'filesystem/linux' instead"), "{error}");
     }
 
     #[test]
-    fn the_default_stays_unless_something_else_is_chosen() {
+    fn always_on_isolators_do_not_replace_the_default() {
         for text in ["", "docker/runtime,volume/secret"] {
-            assert!(!parse(text).expect(text).is_choice, "{text}");
+            assert!(!parse(text).expect(text).replaces_default, "{text}");
         }
         for text in ["posix/cpu,posix/mem", "docker/runtime,disk/du", "/opt/tape"] {
-            assert!(parse(text).expect(text).is_choice, "{text}");
+            assert!(parse(text).expect(text).replaces_default, "{text}");
         }
     }
 
     #[test]
-    fn a_root_is_a_path_below() {
+    fn cgroups_root_must_stay_inside_the_hierarchy() {
         assert_eq!(parse_root("/mesos/"), Ok("mesos".to_owned()));
         assert_eq!(parse_root("a/b"), Ok("a/b".to_owned()));
         for text in ["", "/", "..", "a//b", "a/../.."] {

@@ -48,9 +48,8 @@ use self::secrets::SecretFlags;
 
 /// The flags of an agent.
 ///
-/// Each can also come from the environment, as `MESOLITH_` and its name in capitals. Names may be
-/// written with underscores, as Mesos writes them, once the command line went through
-/// [`accept_underscores`].
+/// Most can also be set by an environment variable: `MESOLITH_` and the name in upper case. [`accept_underscores`] adds
+/// support for the Mesos spelling with underscores.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct Config {
     /// Masters to register with: comma-separated host:port, or `file://PATH` of a file with that list. Any master
@@ -190,7 +189,7 @@ pub struct Config {
     pub launcher_exe: Option<PathBuf>,
 }
 
-/// Which changes against its checkpoint an agent accepts when it restarts (semantics 272).
+/// The configuration changes that an agent accepts when it restarts with an existing checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ReconfigurationPolicy {
     /// Allow no changes.
@@ -219,7 +218,7 @@ pub fn accept_underscores(arguments: impl IntoIterator<Item = OsString>) -> Vec<
 }
 
 impl Config {
-    /// Directory in which each container has its runtime directory.
+    /// Returns the parent of the containers' runtime directories.
     pub fn runtime_dir(&self) -> PathBuf {
         self.runtime_dir.clone().unwrap_or_else(|| self.work_dir.join(RUN))
     }
@@ -240,7 +239,7 @@ impl Config {
         self.isolation.is_named(IsolatorKind::FileSystem) || !self.implied_isolators().is_empty()
     }
 
-    /// The flags as Mesos's `/flags` shows them: names with underscores, values as text.
+    /// Lists the flags for `/flags`, in the format of Mesos: names with underscores, values as text.
     pub fn flags(&self) -> Vec<(&'static str, String)> {
         let path = |path: &PathBuf| path.display().to_string();
         let mut flags = vec![
@@ -348,7 +347,7 @@ mod tests {
         let shown: Vec<&str> = config.flags().into_iter().map(|(name, _)| name).collect();
         let command = Command::command();
         let known = command.get_arguments().map(|flag| flag.get_id().as_str());
-        // an older name of another
+        // A deprecated alias.
         let mut known: Vec<&str> = known.filter(|name| *name != "ssl_require_cert").collect();
         known.sort_unstable();
         assert_eq!(shown, known);
@@ -360,17 +359,16 @@ mod tests {
         assert_eq!(rewritten, ["--a-b=c_d", "--", "--e_f"].map(OsString::from));
     }
 
-    /// semantics 269, gaps 53
     #[test]
-    fn executors_have_as_long_to_come_back_as_they_may() {
+    fn executor_reregistration_timeout_defaults_to_its_maximum() {
         let config = parse("--master a:1 --work_dir /w").expect("valid flags");
         assert_eq!(config.executors.executor_reregistration_timeout, Duration::from_secs(15));
         parse("--master a:1 --work_dir /w --executor_reregistration_timeout 15001ms")
-            .expect_err("there is no more");
+            .expect_err("above the maximum");
     }
 
     #[test]
-    fn wrong_flags_are_named() {
+    fn invalid_flags_are_rejected_with_a_reason() {
         for (flags, text) in [
             ("--master zk://a:1 --work_dir /w", "ZooKeeper"),
             ("--master a --work_dir /w", "'a' is not host:port"),

@@ -8,7 +8,7 @@ use protocol::v1::{CapabilityInfo, DeviceAccess};
 
 use crate::bytes;
 
-/// What containers get of the kernel if they ask for nothing else, and what they may ask for.
+/// Defaults and limits for the kernel features of containers.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct LinuxFlags {
     /// Size of a private `/dev/shm` if the container specifies none, such as `64MB` (`namespaces/ipc`). Default: half
@@ -63,12 +63,12 @@ pub struct LinuxFlags {
     pub allowed_devices: Option<Devices>,
 }
 
-/// A list of devices, as Mesos's flag has it.
+/// The value of `--allowed-devices`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Devices(Vec<DeviceAccess>);
 
 impl Devices {
-    fn written(&self) -> String {
+    fn to_json(&self) -> String {
         let all: Vec<_> =
             self.0.iter().map(|it| String::from_utf8_lossy(&to_vec(it)).into_owned()).collect();
         format!(r#"{{"allowed_devices":[{}]}}"#, all.join(","))
@@ -88,16 +88,16 @@ impl LinuxFlags {
             ("disallow_sharing_agent_ipc_namespace", no_ipc.to_string()),
             ("disallow_sharing_agent_pid_namespace", no_pids.to_string()),
         ];
-        let written = |info: &CapabilityInfo| String::from_utf8_lossy(&to_vec(info)).into_owned();
+        let to_json = |info: &CapabilityInfo| String::from_utf8_lossy(&to_vec(info)).into_owned();
         let optional = [
-            ("effective_capabilities", self.effective_capabilities.as_ref().map(written)),
-            ("bounding_capabilities", self.bounding_capabilities.as_ref().map(written)),
+            ("effective_capabilities", self.effective_capabilities.as_ref().map(to_json)),
+            ("bounding_capabilities", self.bounding_capabilities.as_ref().map(to_json)),
             (
                 "seccomp_config_dir",
                 self.seccomp_config_dir.as_ref().map(|path| path.display().to_string()),
             ),
             ("seccomp_profile_name", self.seccomp_profile_name.clone()),
-            ("allowed_devices", self.allowed_devices.as_ref().map(Devices::written)),
+            ("allowed_devices", self.allowed_devices.as_ref().map(Devices::to_json)),
         ];
         flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
         let size = self.default_container_shm_size.map(bytes::format);
@@ -111,8 +111,9 @@ fn parse_capabilities(text: &str) -> Result<CapabilityInfo, String> {
 }
 
 fn parse_devices(text: &str) -> Result<Devices, String> {
-    let whole: serde_json::Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-    let Some(list) = whole["allowed_devices"].as_array() else {
+    let document: serde_json::Value =
+        serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let Some(list) = document["allowed_devices"].as_array() else {
         return Err("missing list 'allowed_devices'".to_owned());
     };
     let read = |device: &serde_json::Value| {
@@ -126,11 +127,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn devices_are_shown_as_they_are_written() {
+    fn allowed_devices_round_trip() {
         let text = r#"{"allowed_devices":[{"device":{"path":"/dev/kvm"},"access":{"read":true}}]}"#;
-        assert_eq!(parse_devices(text).map(|devices| devices.written()).as_deref(), Ok(text));
-        for wrong in ["", "{}", "[]", r#"{"allowed_devices":[{}]}"#] {
-            parse_devices(wrong).expect_err(wrong);
+        assert_eq!(parse_devices(text).map(|devices| devices.to_json()).as_deref(), Ok(text));
+        for invalid in ["", "{}", "[]", r#"{"allowed_devices":[{}]}"#] {
+            parse_devices(invalid).expect_err(invalid);
         }
     }
 }

@@ -7,12 +7,12 @@ use clap::Args;
 
 use crate::bytes;
 
-/// Smallest size that a file may be given.
-const LEAST_BYTES: u64 = 4096;
-/// The one option of logrotate that is known.
+/// Minimum rotation size.
+const MIN_BYTES: u64 = 4096;
+/// The only supported logrotate option.
 const ROTATE: &str = "rotate ";
 
-/// Where the agent's log is, and how long the files of containers may grow.
+/// The agent's log file and the rotation of container output.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct LogFlags {
     /// Write the log to `mesolith-agent.log` in this directory as well as to stderr, and serve it like
@@ -52,12 +52,12 @@ pub struct LogFlags {
 }
 
 impl LogFlags {
-    /// The log that this agent keeps itself.
+    /// Returns the log file that the agent writes.
     pub fn own_log(&self) -> Option<PathBuf> {
         self.log_dir.as_ref().map(|directory| directory.join("mesolith-agent.log"))
     }
 
-    /// The log that is shown to those who ask.
+    /// Returns the log file that is served as `/slave/log`.
     pub fn shown_log(&self) -> Option<PathBuf> {
         self.external_log_file.clone().or_else(|| self.own_log())
     }
@@ -92,8 +92,8 @@ impl LogFlags {
 /// Parses a rotation size.
 pub fn parse_size(text: &str) -> Result<u64, String> {
     let size = bytes::parse(text)?;
-    let least = || format!("the minimum is {}", bytes::format(LEAST_BYTES));
-    if size < LEAST_BYTES { Err(least()) } else { Ok(size) }
+    let too_small = || format!("the minimum is {}", bytes::format(MIN_BYTES));
+    if size < MIN_BYTES { Err(too_small()) } else { Ok(size) }
 }
 
 /// Parses the number of rotated files from logrotate options.
@@ -112,8 +112,8 @@ mod tests {
         assert_eq!((parse_size("4KB"), parse_size("10MB")), (Ok(4096), Ok(10 << 20)));
         parse_size("4095B").expect_err("too small");
         assert_eq!((parse_options("rotate 9"), parse_options("rotate 0")), (Ok(9), Ok(0)));
-        for wrong in ["", "9", "compress", "rotate -1", "rotate 9\ncompress", "rotate 1001"] {
-            parse_options(wrong).expect_err(wrong);
+        for invalid in ["", "9", "compress", "rotate -1", "rotate 9\ncompress", "rotate 1001"] {
+            parse_options(invalid).expect_err(invalid);
         }
     }
 }

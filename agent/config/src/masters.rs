@@ -24,20 +24,20 @@ impl Masters {
     }
 }
 
-/// Reads them from the text of the flag, or from a file that it names.
+/// Parses the flag's value, or the file that it names.
 pub(crate) fn parse(text: &str) -> Result<Masters, String> {
     if text.starts_with(zookeeper::SCHEME) {
         text.parse::<zookeeper::Url>().map_err(|error| error.to_string())?;
         return Ok(Masters(vec![text.to_owned()]));
     }
     if let Some(path) = text.strip_prefix("file://") {
-        let named = protocol::text_file::read(path)
+        let contents = protocol::text_file::read(path)
             .map_err(|error| format!("cannot read {path}: {error}"))?;
-        let named = named.trim();
-        if named.starts_with("file://") {
+        let contents = contents.trim();
+        if contents.starts_with("file://") {
             return Err(format!("{path} must list the masters, not another file"));
         }
-        return parse(named).map_err(|fault| format!("{path}: {fault}"));
+        return parse(contents).map_err(|cause| format!("{path}: {cause}"));
     }
     let addresses = text.split([',', '\n']).map(|it| it.trim().trim_start_matches("master@"));
     let addresses: Vec<String> = addresses.map(str::to_owned).collect();
@@ -70,14 +70,14 @@ mod tests {
         check("file:///no/such", Err("read /no/such: "));
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("masters");
-        let named = format!("file://{}", path.display());
+        let contents = format!("file://{}", path.display());
         for (text, expected) in [
             ("m1:5050,m2:5050\n", Ok(&["m1:5050", "m2:5050"][..])),
             ("zk://z:2181/mesos\n", Ok(&["zk://z:2181/mesos"])),
-            (&named, Err("not another file")),
+            (&contents, Err("not another file")),
         ] {
             std::fs::write(&path, text).expect("written");
-            check(&named, expected);
+            check(&contents, expected);
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::dns::{self, ContainerDns};
 /// The resource that `network/port_mapping` divides among containers. It is not offered to frameworks.
 pub const EPHEMERAL_PORTS: &str = "ephemeral_ports";
 
-/// Where the networks are that containers can join (`network/cni`).
+/// Settings of the network isolators.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct NetworkFlags {
     /// Colon-separated directories to search for CNI plugins

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use protocol::duration_text;
 
-/// How much an agent lends out revocably, and when it takes that back.
+/// The estimation of revocable resources and the preemption of their users.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct OversubscriptionFlags {
     /// Estimator that determines the revocable resources to offer: `noop`, `fixed` or a module
@@ -21,7 +21,7 @@ pub struct OversubscriptionFlags {
         long,
         env = "MESOLITH_OVERSUBSCRIBED_RESOURCES_INTERVAL",
         default_value = "15secs",
-        value_parser = parse_pause
+        value_parser = parse_interval
     )]
     pub oversubscribed_resources_interval: Duration,
 
@@ -49,7 +49,7 @@ pub struct OversubscriptionFlags {
     pub qos_correction_interval_min: Duration,
 }
 
-/// Who says how much is lent out.
+/// The resource estimator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EstimatorKind {
     /// Offer no revocable resources.
@@ -80,7 +80,7 @@ impl EstimatorKind {
     }
 }
 
-/// Who says that too much is lent out.
+/// The QoS controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControllerKind {
     /// Never preempt.
@@ -111,12 +111,12 @@ impl ControllerKind {
     }
 }
 
-fn parse_pause(text: &str) -> Result<Duration, String> {
-    let pause = duration_text::parse(text).map_err(|error| error.to_string())?;
-    if pause < Duration::from_millis(1) {
+fn parse_interval(text: &str) -> Result<Duration, String> {
+    let interval = duration_text::parse(text).map_err(|error| error.to_string())?;
+    if interval < Duration::from_millis(1) {
         return Err("must be at least 1ms".to_owned());
     }
-    Ok(pause)
+    Ok(interval)
 }
 
 fn parse_threshold(text: &str) -> Result<f64, String> {
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_flags_are_named() {
+    fn invalid_flags_are_rejected_with_a_reason() {
         for (text, part) in [
             ("--load-threshold-5min=-1", "expected a load average"),
             ("--load-threshold-15min=high", "expected a load average"),

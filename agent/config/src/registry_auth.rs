@@ -54,18 +54,18 @@ impl Logins {
     /// Parses `config.json`, or the older `.dockercfg` without `auths`.
     pub fn parse(text: &[u8]) -> Result<Self, String> {
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-        let mut whole: serde_json::Map<String, serde_json::Value> =
+        let mut document: serde_json::Map<String, serde_json::Value> =
             serde_json::from_slice(text).map_err(|error| error.to_string())?;
         let mut logins = Self::default();
-        if let Some(name) = whole.get("credsStore").filter(|name| !name.is_null()) {
+        if let Some(name) = document.get("credsStore").filter(|name| !name.is_null()) {
             logins.default_helper = helper_name(name)?;
         }
-        let helpers = whole.remove("credHelpers").unwrap_or_default();
+        let helpers = document.remove("credHelpers").unwrap_or_default();
         for (address, name) in helpers.as_object().into_iter().flatten() {
             logins.helpers.insert(host(address).to_owned(), helper_name(name)?);
         }
-        whole.retain(|name, value| name == "auths" || value.is_object());
-        let all = whole.remove("auths").unwrap_or(whole.into());
+        document.retain(|name, value| name == "auths" || value.is_object());
+        let all = document.remove("auths").unwrap_or(document.into());
         let all: BTreeMap<String, AuthEntry> =
             serde_json::from_value(all).map_err(|error| error.to_string())?;
         for (address, entry) in all {
@@ -142,10 +142,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn registries_are_known_by_their_host() {
-        let packed = STANDARD.encode("me:secret");
+    fn credentials_are_matched_by_registry_host() {
+        let encoded = STANDARD.encode("me:secret");
         let text = format!(
-            r#"{{"auths":{{"https://index.docker.io/v1/":{{"auth":"{packed}"}},
+            r#"{{"auths":{{"https://index.docker.io/v1/":{{"auth":"{encoded}"}},
                 "r.example:5000":{{"username":"a","password":"b"}},"left.example":{{}}}}}}"#
         );
         let logins = Logins::parse(text.as_bytes()).expect("valid");
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_are_read_and_nonsense_is_not() {
+    fn both_config_formats_are_parsed_and_invalid_ones_rejected() {
         let old = Logins::parse(br#"{"r.example":{"auth":"YTpi","email":"x"}}"#).expect("valid");
         assert!(old.authorization("r.example").is_some());
         let none = Logins::parse(br#"{"credsStore":"pass"}"#).expect("valid");
@@ -172,8 +172,8 @@ mod tests {
             None,
             "a task names no helper"
         );
-        for wrong in ["", "[]", r#"{"auths":{"a":{"auth":"%"}}}"#, r#"{"auths":{"a":1}}"#] {
-            Logins::parse(wrong.as_bytes()).expect_err(wrong);
+        for invalid in ["", "[]", r#"{"auths":{"a":{"auth":"%"}}}"#, r#"{"auths":{"a":1}}"#] {
+            Logins::parse(invalid.as_bytes()).expect_err(invalid);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-/// Where secrets come from.
+/// The secret resolver and executor authentication.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct SecretFlags {
     /// Resolver for secret references: a module, a directory of files named `<name>` or `<name>/<key>`, or a program that takes

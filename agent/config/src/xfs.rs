@@ -8,7 +8,7 @@ use protocol::value_text;
 
 use crate::bytes;
 
-/// How `disk/xfs` holds containers to the disk that they asked for.
+/// Quota settings of `disk/xfs`.
 #[derive(Debug, Clone, PartialEq, Args)]
 pub struct XfsFlags {
     /// Range of XFS project ids reserved for `disk/xfs`
@@ -34,7 +34,7 @@ pub struct XfsFlags {
     pub xfs_quota_headroom: u64,
 }
 
-/// Ids of projects; there is at least one, and none is 0, which stands for no project.
+/// A non-empty set of project ids. It excludes 0, which means no project.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProjectIds(Vec<RangeInclusive<u32>>);
 
@@ -43,14 +43,14 @@ impl ProjectIds {
         self.0.iter().any(|range| range.contains(&id))
     }
 
-    /// The lowest id from this one on.
+    /// Returns the lowest id that is at least `id`.
     pub fn from(&self, id: u32) -> Option<u32> {
         let ranges = self.0.iter().filter(|range| *range.end() >= id);
         ranges.map(|range| id.max(*range.start())).min()
     }
 }
 
-/// As `[5000-10000]`.
+/// Formats as `[5000-10000]`.
 impl fmt::Display for ProjectIds {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ranges = self.0.iter().map(|range| format!("{}-{}", range.start(), range.end()));
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_come_in_ranges() {
+    fn project_ranges_are_parsed_and_validated() {
         let ids = parse("[20-30, 5-7]").expect("ranges");
         assert_eq!(ids.to_string(), "[20-30,5-7]");
         let check = |id, expected| assert_eq!(ids.from(id), expected, "{id}");

@@ -11,25 +11,25 @@ use crate::state::apply::PrunedEntries;
 use crate::state::wire::Wire;
 use crate::state::{Executor, Task};
 
-/// Executors that are kept after their end.
+/// Maximum number of completed executors.
 const EXECUTORS: usize = 1_000;
-/// Ended tasks that are kept for each executor.
+/// Maximum number of completed tasks per executor.
 const TASKS: usize = 200;
-/// Longest description of an ended task that is kept whole, in bytes.
+/// Maximum size of a completed task's `TaskInfo` that is retained in full, in bytes.
 const INFO_BYTES_MAX: usize = 4 << 10;
-/// Frameworks that are kept after their last executor ended.
+/// Maximum number of completed frameworks.
 const FRAMEWORKS: usize = 50;
 
-/// What is over.
+/// Completed tasks, executors and frameworks.
 #[derive(Debug, Clone, Default)]
 pub struct History {
-    /// Ended tasks of executors that still run.
+    /// Completed tasks of running executors.
     tasks: BTreeMap<ExecutorKey, VecDeque<(TaskKey, Task)>>,
     pub executors: VecDeque<EndedExecutor>,
     pub frameworks: VecDeque<v1::FrameworkInfo>,
 }
 
-/// An executor that is over, with its last tasks.
+/// A completed executor with its latest tasks.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct EndedExecutor {
     pub key: ExecutorKey,
@@ -38,23 +38,23 @@ pub struct EndedExecutor {
 }
 
 impl History {
-    /// Takes what the state forgot.
-    pub fn keep(&mut self, forgotten: PrunedEntries) {
-        for (key, mut task) in forgotten.tasks {
+    /// Adds the entries that were pruned from the state.
+    pub fn keep(&mut self, pruned: PrunedEntries) {
+        for (key, mut task) in pruned.tasks {
             task.info.as_mut().into_iter().for_each(shorten);
             let Some(executor_id) = task.executor_id.clone() else { continue };
             let executor = ExecutorKey { framework_id: key.framework_id.clone(), executor_id };
             let tasks = self.tasks.entry(executor).or_default();
             push(tasks, (key, task), TASKS);
         }
-        for (key, mut executor) in forgotten.executors {
+        for (key, mut executor) in pruned.executors {
             executor.info.data = None;
             let tasks = self.tasks.remove(&key).unwrap_or_default();
             push(&mut self.executors, EndedExecutor { key, executor, tasks }, EXECUTORS);
         }
-        for framework in forgotten.frameworks {
+        for framework in pruned.frameworks {
             self.frameworks.retain(|known| known.id != framework.id);
-            // Tasks without an executor of ours went with their framework.
+            // Tasks without an executor on this agent are dropped with their framework.
             let id = framework.id.as_ref().map_or("", |id| &id.value);
             self.tasks.retain(|key, _| key.framework_id != id);
             push(&mut self.frameworks, framework, FRAMEWORKS);
@@ -85,7 +85,7 @@ impl History {
         }
     }
 
-    /// Forgets what is not wanted.
+    /// Keeps only the entries that pass the predicates.
     pub fn retain(
         &mut self,
         framework: impl Fn(&v1::FrameworkInfo) -> bool,
@@ -100,13 +100,13 @@ impl History {
         }
     }
 
-    /// Ended tasks of an executor that still runs, oldest first.
+    /// Returns the completed tasks of a running executor, oldest first.
     pub fn tasks_of(&self, executor: &ExecutorKey) -> impl Iterator<Item = &(TaskKey, Task)> {
         self.tasks.get(executor).into_iter().flatten()
     }
 }
 
-/// Leaves out what no view shows, and all that is long.
+/// Drops the fields that no view shows, and large fields.
 fn shorten(info: &mut Wire<v1::TaskInfo>) {
     info.data = None;
     if info.encoded_len() > INFO_BYTES_MAX {
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_last_tasks_are_kept() {
+    fn only_the_latest_tasks_are_retained() {
         let mut history = History::default();
         for number in 0..TASKS + 10 {
             history.keep(ended(number));

@@ -5,29 +5,29 @@ use protocol::v1;
 /// The resources of a container, and its limits.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Allocation {
-    /// What it was promised.
+    /// The requested resources.
     pub resources: Vec<v1::Resource>,
     pub limits: Limits,
 }
 
-/// Limits beyond what was asked for (`TaskInfo.limits`); `f64::INFINITY` is none at all.
+/// Limits above the request (`TaskInfo.limits`). `f64::INFINITY` means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Limits {
-    /// In processors; unset if nothing was said.
+    /// In CPUs.
     pub cpus: Option<f64>,
-    /// In megabytes; unset if nothing was said.
+    /// In megabytes.
     pub mem: Option<f64>,
 }
 
 impl Limits {
-    /// A task's own.
+    /// Returns a task's limits.
     pub fn of(task: &v1::TaskInfo) -> Self {
         let limit = |name: &str| task.limits.get(name).map(|limit| limit.value);
         Self { cpus: limit("cpus"), mem: limit("mem") }
     }
 
-    /// Those of an executor and its tasks together: once one task has a limit, the limit of the whole
-    /// is the sum of the limits of those that have one and the requests of those that have none.
+    /// Returns the combined limits of an executor and its tasks. If any task has a limit, the result is the sum of the
+    /// limits, with the request standing in for each missing limit.
     pub fn together(executor: &[v1::Resource], tasks: &[&v1::TaskInfo]) -> Self {
         let sum = |name: &str, limit: fn(&Self) -> Option<f64>| {
             let has_any = tasks.iter().any(|task| limit(&Self::of(task)).is_some());
@@ -40,10 +40,10 @@ impl Limits {
     }
 }
 
-/// Ports, as ranges with both their ends.
+/// Inclusive port ranges.
 pub type Ranges = Vec<(u64, u64)>;
 
-/// Ports among resources.
+/// Returns the port ranges among the resources.
 pub fn ports(resources: &[v1::Resource]) -> Ranges {
     let named = resources.iter().filter(|resource| resource.name == "ports");
     let ranges = named.filter_map(|resource| resource.ranges.as_ref()).flat_map(|it| &it.range);
@@ -51,22 +51,22 @@ pub fn ports(resources: &[v1::Resource]) -> Ranges {
 }
 
 impl Allocation {
-    /// Processors that were asked for.
+    /// Returns the requested CPUs.
     pub fn cpus(&self) -> f64 {
         scalar(&self.resources, "cpus")
     }
 
-    /// Megabytes of memory that were asked for.
+    /// Returns the requested memory in megabytes.
     pub fn mem(&self) -> f64 {
         scalar(&self.resources, "mem")
     }
 }
 
-/// Sum of a scalar resource.
+/// Sums a scalar resource.
 pub fn scalar(resources: &[v1::Resource], name: &str) -> f64 {
     let named = resources.iter().filter(|resource| resource.name == name);
     let values = named.filter_map(|resource| resource.scalar.as_ref().map(|scalar| scalar.value));
-    // Summed in thousandths, as Mesos compares them (semantics 116).
+    // Summed in thousandths, the precision at which Mesos compares scalars.
     values.fold(0.0, |sum, value| sum + (value * 1000.0).round()) / 1000.0
 }
 
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_of_a_whole_is_the_sum_of_its_parts() {
+    fn combined_limit_sums_limits_and_requests() {
         check(&[(1.0, None), (2.0, None)], None);
         check(&[(1.0, Some(3.0)), (2.0, None)], Some(5.5));
         check(&[(1.0, Some(3.0)), (2.0, Some(f64::INFINITY))], Some(f64::INFINITY));

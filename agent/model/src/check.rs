@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::v1::network_info::Protocol;
 use protocol::v1::{self, CheckInfo, CommandInfo, HealthCheck, check_info, health_check};
 
-/// Longest delay, interval or timeout: the clock's end is beyond it.
+/// Maximum delay, interval or timeout, which keeps deadlines from overflowing.
 pub const LONGEST: Duration = Duration::from_secs(365 * 86_400);
 
 /// Which of a task's two checks.
@@ -14,25 +14,25 @@ pub const LONGEST: Duration = Duration::from_secs(365 * 86_400);
 pub enum CheckKind {
     /// `TaskInfo.health_check`: enough failures kill the task.
     Health,
-    /// `TaskInfo.check`: the results are told, and nothing follows.
+    /// `TaskInfo.check`: results are only reported.
     General,
 }
 
-/// What one try found.
+/// The result of one attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CheckResult {
     /// A command's exit code.
     Exit(i32),
-    /// The status of an HTTP answer.
+    /// The status of an HTTP response.
     Status(u16),
-    /// Whether a connection could be made.
+    /// Whether the TCP connection succeeded.
     Connected(bool),
-    /// The try itself failed, or took too long.
+    /// The attempt itself failed or timed out.
     Nothing,
 }
 
 impl CheckResult {
-    /// Whether a health check takes this for health.
+    /// Returns whether a health check passes with this result.
     pub fn is_healthy(self) -> bool {
         match self {
             Self::Exit(code) => code == 0,
@@ -43,7 +43,7 @@ impl CheckResult {
     }
 }
 
-/// A check that a task asks for.
+/// A check of a task.
 #[derive(Debug, Clone)]
 pub struct Check {
     pub kind: CheckKind,
@@ -54,7 +54,7 @@ pub struct Check {
 }
 
 impl Check {
-    /// The checks of a task; why not, if this agent cannot make one of them.
+    /// Returns the checks of a task, or the reason why one is invalid.
     pub fn all_of(task: &v1::TaskInfo) -> Result<Vec<Self>, &'static str> {
         let mut checks = Vec::new();
         if let Some(health) = &task.health_check {
@@ -79,7 +79,7 @@ impl Check {
     }
 }
 
-/// A number of seconds as it came: negative ones and nonsense are none.
+/// Converts seconds to a duration. Negative values and NaN become zero.
 pub fn seconds(seconds: f64) -> Duration {
     if seconds >= LONGEST.as_secs_f64() {
         return LONGEST;
@@ -87,7 +87,7 @@ pub fn seconds(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds).unwrap_or_default()
 }
 
-/// Where a check looks.
+/// The target of a check.
 #[derive(Debug, Clone)]
 pub enum Probe {
     Command(Box<CommandInfo>),
@@ -102,7 +102,7 @@ pub enum Probe {
 }
 
 impl Probe {
-    /// The type may be left out where it can be told from the rest (semantics 157).
+    /// Builds the probe of a health check. A missing type is inferred from the other fields.
     pub fn of_health_check(check: &HealthCheck) -> Result<Self, ValidationError> {
         let inferred = if check.command.is_some() {
             health_check::Type::Command
@@ -152,7 +152,7 @@ const NO_TYPE: ValidationError = "the check lacks a type, or the field that its 
 
 pub const NO_PORT: ValidationError = "the check's port is not between 1 and 65535";
 
-/// Where a server listens for its own container at least.
+/// Returns the loopback address, on which a server in the container is always reachable.
 fn own_address(protocol: Protocol, port: u32) -> Result<SocketAddr, ValidationError> {
     let port = u16::try_from(port).ok().filter(|port| *port > 0).ok_or(NO_PORT)?;
     let ip: IpAddr = match protocol {
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seconds_may_be_any_number() {
+    fn any_number_of_seconds_is_clamped() {
         for (number, expected) in [
             (1.5, Duration::from_millis(1500)),
             (0.0, Duration::ZERO),
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn health_is_what_mesos_takes_for_it() {
+    fn health_criteria_match_mesos() {
         for (found, expected) in [
             (CheckResult::Exit(0), true),
             (CheckResult::Exit(1), false),

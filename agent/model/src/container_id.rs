@@ -3,7 +3,7 @@
 use protocol::v1;
 use uuid::fmt::Hyphenated;
 
-/// Between the names of a parent and its child.
+/// Separates the ids of a parent and its child.
 pub const SEPARATOR: char = '.';
 
 /// Returns the full id of the container `own` nested in `parent`.
@@ -11,42 +11,42 @@ pub fn within(parent: &str, own: &str) -> String {
     format!("{parent}{SEPARATOR}{own}")
 }
 
-/// Whether this could be a container's name.
+/// Returns whether the name has the form of a generated container id.
 pub fn is_one(name: &str) -> bool {
     name.split(SEPARATOR).all(|part| part.parse::<Hyphenated>().is_ok())
 }
 
-/// What a container is called beside others with its parent.
+/// Returns the last component of an id.
 pub fn own(id: &str) -> &str {
     id.rsplit(SEPARATOR).next().unwrap_or(id)
 }
 
-/// The container that one lives in, if it lives in one.
+/// Returns the parent's id, if the container is nested.
 pub fn parent(id: &str) -> Option<&str> {
     id.rsplit_once(SEPARATOR).map(|(parent, _)| parent)
 }
 
-/// Its name and those of what it lives in, outermost first: the parts of a path.
+/// Returns the components of an id, outermost first.
 pub fn path(id: &str) -> impl Iterator<Item = &str> {
     id.split(SEPARATOR)
 }
 
-/// The container that one lives in, however deep, and that lives in none.
+/// Returns the top-level ancestor, or the container itself.
 pub fn outermost(id: &str) -> &str {
     path(id).next().unwrap_or(id)
 }
 
-/// Whether a container is `parent` or lives in it.
+/// Returns whether a container is `parent` or is nested in it.
 pub fn belongs(id: &str, parent: &str) -> bool {
     id.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with(SEPARATOR))
 }
 
-/// Files of every cgroup (v1), in which one of that name would lie.
-const OF_CGROUPS: [&str; 2] = ["notify_on_release", "tasks"];
-/// Most bytes of a whole name: it names files and directories.
+/// Files in every v1 cgroup, which would collide with a child cgroup of the same name.
+const CGROUP_FILES: [&str; 2] = ["notify_on_release", "tasks"];
+/// Maximum length of a full id, which is used in file names.
 const BYTES_MAX: usize = 200;
 
-/// The name of a container as a client says it. Errors say in words why it cannot be one.
+/// Validates a client's `ContainerID` and converts it to the dotted form.
 pub fn from_wire(id: &v1::ContainerId) -> Result<String, String> {
     let mut parts = Vec::new();
     let mut next = Some(id);
@@ -54,7 +54,7 @@ pub fn from_wire(id: &v1::ContainerId) -> Result<String, String> {
         let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_".contains(it);
         if !id.value.chars().all(is_plain)
             || !is_name(&id.value)
-            || OF_CGROUPS.contains(&&*id.value)
+            || CGROUP_FILES.contains(&&*id.value)
         {
             return Err(format!("invalid container ID '{}'", id.value.escape_default()));
         }
@@ -64,13 +64,13 @@ pub fn from_wire(id: &v1::ContainerId) -> Result<String, String> {
     parts.reverse();
     let name = parts.join(&SEPARATOR.to_string());
     if name.len() > BYTES_MAX {
-        let why = format!("the container ID, including its parents, exceeds {BYTES_MAX} bytes");
-        return Err(why);
+        let message = format!("the container ID, including its parents, exceeds {BYTES_MAX} bytes");
+        return Err(message);
     }
     Ok(name)
 }
 
-/// The id as clients see it.
+/// Converts a dotted id to a `ContainerID`.
 pub fn on_wire(id: &str) -> v1::ContainerId {
     match id.rsplit_once(SEPARATOR) {
         None => id.into(),
@@ -80,8 +80,7 @@ pub fn on_wire(id: &str) -> v1::ContainerId {
     }
 }
 
-/// Whether an id can be part of a path: one name, not too long, neither `.` nor `..` (semantics
-/// 138).
+/// Returns whether an id is a valid path component: at most 255 bytes, without separators, and neither `.` nor `..`.
 pub fn is_name(id: &str) -> bool {
     let is_plain = |character: char| !character.is_control() && !matches!(character, '/' | '\\');
     (1..=255).contains(&id.len()) && id != "." && id != ".." && id.chars().all(is_plain)
@@ -92,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_come_as_they_went() {
+    fn container_ids_round_trip() {
         for name in ["a", "a.b", "a.b.c-d_e"] {
             assert_eq!(from_wire(&on_wire(name)).as_deref(), Ok(name));
         }

@@ -9,16 +9,16 @@ use protocol::{duration_text, v1};
 
 use crate::launch::IsolateError;
 
-/// `PATH` of containers that bring none.
+/// `PATH` of containers that set none.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// What a program's arguments and environment may have together (`ARG_MAX`).
+/// Maximum combined size of a program's arguments and environment (`ARG_MAX`).
 const BYTES_MAX: usize = 2 << 20;
 /// Names the Unix socket by which an executor reaches the agent.
 pub const SOCKET: &str = "MESOS_DOMAIN_SOCKET";
-/// Longest pause between two tries of an executor to reach a restarting agent.
+/// Maximum backoff of an executor that reconnects to a restarting agent.
 const SUBSCRIPTION_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
-/// What the variables are made from.
+/// The inputs of an executor's environment.
 #[derive(Debug)]
 pub struct ExecutorContext<'a> {
     pub framework: &'a v1::FrameworkInfo,
@@ -34,44 +34,43 @@ pub struct ExecutorContext<'a> {
     pub recovery_timeout: Duration,
 }
 
-/// The agent's variables, for any container.
-pub fn variables(facts: &ExecutorContext<'_>) -> Vec<(String, String)> {
-    let framework_id = facts.framework.id.as_ref().map_or("", |id| &id.value);
-    let ip = protocol::address::split(facts.agent_address).map_or("", |(ip, _)| ip);
+/// Returns the variables that the agent sets in every executor and task.
+pub fn variables(context: &ExecutorContext<'_>) -> Vec<(String, String)> {
+    let framework_id = context.framework.id.as_ref().map_or("", |id| &id.value);
+    let ip = protocol::address::split(context.agent_address).map_or("", |(ip, _)| ip);
     let mut variables = vec![
         ("LIBPROCESS_IP", ip.to_owned()),
         ("LIBPROCESS_PORT", "0".to_owned()),
-        ("MESOS_AGENT_ENDPOINT", facts.agent_address.to_owned()),
-        ("MESOS_CHECKPOINT", u8::from(facts.framework.checkpoint()).to_string()),
+        ("MESOS_AGENT_ENDPOINT", context.agent_address.to_owned()),
+        ("MESOS_CHECKPOINT", u8::from(context.framework.checkpoint()).to_string()),
         ("MESOS_CONTAINER_IP", ip.to_owned()),
-        ("MESOS_DIRECTORY", facts.sandbox.to_owned()),
-        ("MESOS_EXECUTOR_ID", facts.executor_id.to_owned()),
-        ("MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", duration_text::format(facts.shutdown_grace)),
+        ("MESOS_DIRECTORY", context.sandbox.to_owned()),
+        ("MESOS_EXECUTOR_ID", context.executor_id.to_owned()),
+        ("MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD", duration_text::format(context.shutdown_grace)),
         ("MESOS_FRAMEWORK_ID", framework_id.to_owned()),
         ("MESOS_HTTP_COMMAND_EXECUTOR", "0".to_owned()),
-        ("MESOS_SANDBOX", facts.sandbox.to_owned()),
-        ("MESOS_SLAVE_ID", facts.agent_id.to_owned()),
-        ("MESOS_SLAVE_PID", format!("slave(1)@{}", facts.agent_address)),
+        ("MESOS_SANDBOX", context.sandbox.to_owned()),
+        ("MESOS_SLAVE_ID", context.agent_id.to_owned()),
+        ("MESOS_SLAVE_PID", format!("slave(1)@{}", context.agent_address)),
         ("PATH", DEFAULT_PATH.to_owned()),
-        ("PWD", facts.sandbox.to_owned()),
+        ("PWD", context.sandbox.to_owned()),
     ];
-    // Only executors of checkpointing frameworks are to wait for a restarting agent (semantics
-    // 273).
-    if facts.framework.checkpoint() {
-        variables.push(("MESOS_RECOVERY_TIMEOUT", duration_text::format(facts.recovery_timeout)));
+    // Only executors of checkpointing frameworks wait for a restarting agent.
+    if context.framework.checkpoint() {
+        variables.push(("MESOS_RECOVERY_TIMEOUT", duration_text::format(context.recovery_timeout)));
         let backoff = duration_text::format(SUBSCRIPTION_BACKOFF_MAX);
         variables.push(("MESOS_SUBSCRIPTION_BACKOFF_MAX", backoff));
     }
-    if let Some(task_id) = facts.task_id {
+    if let Some(task_id) = context.task_id {
         variables.push(("MESOS_TASK_ID", task_id.to_owned()));
     }
-    if let Some(role) = facts.allocation_role {
+    if let Some(role) = context.allocation_role {
         variables.push(("MESOS_ALLOCATION_ROLE", role.to_owned()));
     }
     variables.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
-/// The agent's variables, for a container that belongs to no framework.
+/// Returns the variables of a container that belongs to no framework.
 pub fn of_standalone(agent_address: &str, sandbox: &Path) -> Vec<(String, String)> {
     let ip = protocol::address::split(agent_address).map_or("", |(ip, _)| ip);
     let own = [("MESOS_CONTAINER_IP", ip), ("PATH", DEFAULT_PATH)];
@@ -80,7 +79,7 @@ pub fn of_standalone(agent_address: &str, sandbox: &Path) -> Vec<(String, String
     variables
 }
 
-/// Says where the container finds its sandbox.
+/// Sets the variables that hold the sandbox path.
 pub fn set_sandbox(variables: &mut Vec<(String, String)>, inside: &Path) {
     for name in ["MESOS_SANDBOX", "PWD"] {
         set(variables, name.to_owned(), inside.to_string_lossy().into_owned());
@@ -92,7 +91,7 @@ pub fn set(variables: &mut Vec<(String, String)>, name: String, value: String) {
     variables.push((name, value));
 }
 
-/// The agent's variables with the command's own on top: of two of one name the last counts.
+/// Overlays the command's variables on the agent's. The last value of a name wins.
 pub fn merge(
     mut variables: Vec<(String, String)>,
     command: &v1::CommandInfo,
@@ -103,8 +102,8 @@ pub fn merge(
     }
     let size: usize = variables.iter().map(|(name, value)| name.len() + value.len()).sum();
     if size > BYTES_MAX {
-        let why = format!("the environment is {size} bytes; the maximum is {BYTES_MAX}");
-        return Err(IsolateError::Refused(why));
+        let message = format!("the environment is {size} bytes; the maximum is {BYTES_MAX}");
+        return Err(IsolateError::Refused(message));
     }
     let (mut seen, mut merged) = (HashSet::new(), Vec::new());
     for (name, value) in variables.iter().rev().filter(|(name, _)| seen.insert(name)) {
@@ -115,23 +114,23 @@ pub fn merge(
 }
 
 fn value(variable: &v1::environment::Variable) -> Result<String, IsolateError> {
-    let refuse = |what: &str| {
-        Err(IsolateError::Refused(format!("environment variable {} {what}", variable.name)))
+    let reject = |problem: &str| {
+        Err(IsolateError::Refused(format!("environment variable {} {problem}", variable.name)))
     };
     match variable.r#type() {
         Type::Value => Ok(variable.value.clone().unwrap_or_default()),
         Type::Secret => {
             let secret = variable.secret.as_ref().and_then(|secret| secret.value.as_ref());
             let Some(secret) = secret else {
-                return refuse("is a secret without a value");
+                return reject("is a secret without a value");
             };
-            // Checked here, since later errors would tell it.
+            // Checked here, since later errors would reveal the secret.
             match String::from_utf8(secret.data.clone()) {
                 Ok(value) if !value.contains('\0') => Ok(value),
-                _ => refuse("is a secret that is not valid UTF-8 or contains NUL"),
+                _ => reject("is a secret that is not valid UTF-8 or contains NUL"),
             }
         }
-        Type::Unknown => refuse("has an unknown type"),
+        Type::Unknown => reject("has an unknown type"),
     }
 }
 
@@ -153,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn the_commands_own_variables_win() {
+    fn command_variables_take_precedence() {
         let agent = vec![("PATH".to_owned(), "/bin".to_owned()), ("A".to_owned(), "1".to_owned())];
         let merged = merge(agent, &command(vec![variable("PATH", "/x"), variable("B", "2")]));
         let expected = [("A", "1"), ("PATH", "/x"), ("B", "2")];
@@ -162,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_have_to_be_text() {
+    fn secret_variables_must_be_text() {
         let check = |data: Option<&[u8]>, expected: Option<&str>| {
             let mut secret = variable("TOKEN", "");
             secret.r#type = Some(Type::Secret.into());
@@ -177,7 +176,7 @@ mod tests {
         check(None, None);
     }
 
-    fn told(is_checkpointing: bool) -> Vec<String> {
+    fn environment(is_checkpointing: bool) -> Vec<String> {
         let (id, checkpoint) = (Some("f".into()), Some(is_checkpointing));
         let variables = variables(&ExecutorContext {
             framework: &v1::FrameworkInfo { id, checkpoint, ..Default::default() },
@@ -193,22 +192,20 @@ mod tests {
         variables.iter().map(|(name, value)| format!("{name}={value}")).collect()
     }
 
-    /// semantics 267
     #[test]
-    fn executors_find_the_variables_of_mesos() {
+    fn executor_environment_matches_mesos() {
         let expected = format!(
             "LIBPROCESS_IP=10.0.0.9 LIBPROCESS_PORT=0 MESOS_AGENT_ENDPOINT=10.0.0.9:5051 MESOS_CHECKPOINT=0 MESOS_CONTAINER_IP=10.0.0.9 \
              MESOS_DIRECTORY=/s MESOS_EXECUTOR_ID=e MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD=5secs MESOS_FRAMEWORK_ID=f \
              MESOS_HTTP_COMMAND_EXECUTOR=0 MESOS_SANDBOX=/s MESOS_SLAVE_ID=a MESOS_SLAVE_PID=slave(1)@10.0.0.9:5051 \
              PATH={DEFAULT_PATH} PWD=/s MESOS_ALLOCATION_ROLE=r"
         );
-        assert_eq!(told(false).join(" "), expected);
+        assert_eq!(environment(false).join(" "), expected);
     }
 
-    /// semantics 273
     #[test]
     fn only_checkpointing_frameworks_wait_for_the_agent() {
-        let (mut more, others) = (told(true), told(false));
+        let (mut more, others) = (environment(true), environment(false));
         more.retain(|variable| !others.contains(variable));
         let expected =
             "MESOS_CHECKPOINT=1 MESOS_RECOVERY_TIMEOUT=15mins MESOS_SUBSCRIPTION_BACKOFF_MAX=2secs";

@@ -1,9 +1,9 @@
 //! Formats error chains for status messages and logs.
 
-/// Longest text of an error, in bytes: names in it may be anybody's, and the masters keep what is said of tasks.
+/// Maximum length of an error text in bytes. It may contain client input, and the masters store task statuses.
 const TEXT_BYTES_MAX: usize = 4096;
 
-/// An error with its causes, as people read it in a task's status.
+/// Formats an error and its causes on one line.
 pub fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -14,7 +14,7 @@ pub fn error_chain(error: &dyn std::error::Error) -> String {
     shorten(text)
 }
 
-/// Leaves out what is too much to be read.
+/// Redacts a text and truncates it to the maximum length.
 pub fn shorten(text: String) -> String {
     // Mask first: a truncated URI could no longer be recognized.
     let mut text = protocol::redact::redacted(text);

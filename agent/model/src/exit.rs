@@ -2,16 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How a container ended.
+/// How a container terminated.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Exit {
-    /// Raw wait status of the container's first process; unset if it never ran or was lost.
+    /// Raw wait status of the init process. Unset if it never ran or was lost.
     pub status: Option<i32>,
-    /// What ended it, if it did not end by itself.
+    /// Set if it was killed.
     pub killed: Option<KillReason>,
     /// Why it could not be run, or how it was lost.
     pub failure: Option<String>,
-    /// What it used too much of. The shim does not know: the agent finds out.
+    /// The exceeded limit, which the agent determines. The shim does not know it.
     #[serde(skip)]
     pub limitation: Option<Limitation>,
 }
@@ -23,19 +23,19 @@ pub enum KillReason {
     Ordered,
     /// It ran for longer than `max_completion_ms`.
     MaxCompletionTime,
-    /// The machine was restarted, or is about to be.
+    /// The host rebooted or is shutting down.
     Reboot,
 }
 
-/// A container used more than it may, and was ended for it.
+/// A container was killed for exceeding a limit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limitation {
     pub resource: LimitedResource,
-    /// The numbers, for people.
+    /// A message with the usage and the limit.
     pub message: String,
 }
 
-/// What there can be too much of, with the limit that was overstepped.
+/// A limited resource, with the limit that was exceeded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LimitedResource {
     Memory {
@@ -44,9 +44,9 @@ pub enum LimitedResource {
     Disk {
         limit_mb: u64,
     },
-    /// Those that were not asked for, as ranges with both their ends.
+    /// Inclusive ranges of ports that were used but not allocated.
     Ports(Vec<(u64, u64)>),
-    /// Nothing that is known: its limits could not be changed.
+    /// The container's limits could not be updated.
     Unheld,
     /// A limit that an isolator module enforces.
     Custom,

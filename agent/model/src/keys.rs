@@ -11,7 +11,7 @@ pub struct TaskKey {
 }
 
 impl TaskKey {
-    /// The task that a status is about.
+    /// Returns the key of a status update's task.
     pub fn of(framework_id: &str, status: &v1::TaskStatus) -> Self {
         Self { framework_id: framework_id.to_owned(), task_id: status.task_id.value.clone() }
     }

@@ -15,20 +15,20 @@ use crate::exit::Exit;
 pub struct ContainerLaunch {
     pub id: String,
     pub sandbox: PathBuf,
-    /// Whether a client launched it for itself.
+    /// Whether it is a standalone container.
     pub is_standalone: bool,
-    /// What it lives in, if it is a task's beside others of a default executor.
+    /// The parent, if it is nested in a default executor.
     pub parent: Option<ParentExecutor>,
     pub command: v1::CommandInfo,
     pub info: Option<v1::ContainerInfo>,
-    /// Name of the user it is to run as.
+    /// The user to run as.
     pub user: String,
-    /// Of the executor and its tasks together, or a task's own if it has a parent.
+    /// The total of the executor and its tasks, or the task's own if it has a parent.
     pub share: Allocation,
-    /// What the agent tells the container; the command's own environment comes on top.
+    /// The agent's variables. The command's environment overrides them.
     pub environment: Vec<(String, String)>,
     pub max_completion: Option<Duration>,
-    /// Grace of a kill that nobody ordered (the machine goes down).
+    /// Grace period of a kill that the agent did not order, such as at host shutdown.
     pub grace: Duration,
 }
 
@@ -48,15 +48,15 @@ impl ContainerLaunch {
     }
 }
 
-/// The sandbox of a default executor, in which its tasks' containers live. No process of it runs there.
+/// A default executor as the parent of its tasks' containers. It has a sandbox but no process.
 #[derive(Debug, Clone, Default)]
 pub struct ParentExecutor {
     pub sandbox: PathBuf,
-    /// Name of the user whom its output files belong to.
+    /// The owner of its output files.
     pub user: String,
-    /// The executor's own.
+    /// The executor's own resources.
     pub resources: Vec<v1::Resource>,
-    /// The executor's container as it was asked for.
+    /// The executor's `ContainerInfo`.
     pub info: Option<v1::ContainerInfo>,
     /// The task that runs in the container, or `None` for a client container.
     pub task_id: Option<String>,
@@ -79,7 +79,7 @@ pub enum LaunchFailure {
 /// The result of adding one persistent volume to a running container.
 pub type VolumeOutcome = (v1::Resource, Result<(), LaunchFailure>);
 
-/// Why an isolator cannot do its part.
+/// The failure of an isolator.
 #[derive(Debug, thiserror::Error)]
 pub enum IsolateError {
     #[error("{0}")]
@@ -88,19 +88,19 @@ pub enum IsolateError {
     Io { doing: String, source: std::io::Error },
 }
 
-/// What a guest is made from.
+/// A request to launch a nested container.
 #[derive(Debug)]
 pub struct NestedLaunch {
     pub id: String,
     pub command: v1::CommandInfo,
     pub info: Option<v1::ContainerInfo>,
-    /// Its own, if it has cgroups of its own.
+    /// Empty unless it has its own cgroups.
     pub share: Allocation,
-    /// The connection of the client whose session it is, if it is one: it ends with that.
+    /// For a session: the client's connection. The container is killed when it closes.
     pub owner: Option<OwnedFd>,
 }
 
-/// One process, told apart from a later one with the same pid by when it started.
+/// A process, whose start time distinguishes it from a later one with the same pid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Process {
     pub pid: i32,
@@ -108,13 +108,13 @@ pub struct Process {
     pub start_time_ticks: u64,
 }
 
-/// What became of a container that an earlier agent process launched.
+/// The state in which recovery finds a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RecoveredContainer {
-    /// A shim has it: it runs, is being started, or its end is still to be read.
+    /// It has a shim: it is starting or running, or its exit status is still unread.
     Adopted { process: Option<Process> },
-    /// It never ran, and now never will: its task may be launched in another container.
+    /// It never started and never will, so its task may be launched in another container.
     NeverRan,
-    /// It ended with an earlier boot of the machine.
+    /// It terminated in an earlier boot of the host.
     Gone(Exit),
 }

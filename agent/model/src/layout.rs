@@ -2,10 +2,10 @@
 
 use crate::sandbox_layout::STANDALONE;
 
-/// The file that makes a directory an agent's, whatever else came to lie in it.
+/// The checkpoint, whose presence identifies an agent's work directory.
 pub const CHECKPOINT: &str = "meta/agent.redb";
 
-/// What an agent keeps in its work directory.
+/// The entries that an agent creates in its work directory.
 pub const TOP_LEVEL_ENTRIES: [&str; 12] = [
     STANDALONE,
     FETCHED,
@@ -21,25 +21,25 @@ pub const TOP_LEVEL_ENTRIES: [&str; 12] = [
     "volumes",
 ];
 
-/// The socket's directory, in the agent's work directory.
+/// The directory of the executor socket.
 pub const SOCKETS: &str = "socket";
 
-/// Directory of all this in the agent's.
+/// GPU assignments.
 pub const GPUS: &str = "gpus";
 
 /// The runtime directory in the work directory, unless a flag names another.
 pub const RUN: &str = "run";
 
-/// Directory of all this in the agent's.
+/// The state of container networks.
 pub const NETWORKS: &str = "networks";
 /// The namespaces of `network/port_mapping`.
 pub const PORT_MAPPING: &str = "port_mapping";
 
-/// Directory of what tasks share, in the agent's.
+/// Shared IPC namespaces and `/dev/shm` directories.
 pub const IPC: &str = "ipc";
 
-/// Directory of what is kept for others, in the agent's.
+/// The fetcher cache.
 pub const FETCHED: &str = "fetch";
 
-/// Directory of all this in the agent's.
+/// The image store.
 pub const IMAGES: &str = "images";

@@ -8,7 +8,7 @@ use crate::keys::ExecutorKey;
 /// Name of the link to an executor's newest sandbox, beside it.
 pub const LATEST: &str = "latest";
 
-/// The sandbox of a container (semantics 268).
+/// Returns the sandbox of an executor's container, in the layout of Mesos.
 pub fn path(
     work_dir: &Path,
     agent_id: &str,
@@ -18,7 +18,7 @@ pub fn path(
     runs(work_dir, agent_id, executor).join(container_id)
 }
 
-/// Directory of all sandboxes of an executor.
+/// Returns the parent of all sandboxes of an executor.
 pub fn runs(work_dir: &Path, agent_id: &str, executor: &ExecutorKey) -> PathBuf {
     work_dir
         .join("slaves")
@@ -30,7 +30,7 @@ pub fn runs(work_dir: &Path, agent_id: &str, executor: &ExecutorKey) -> PathBuf 
         .join("runs")
 }
 
-/// The sandbox of a task's container in its executor's.
+/// Returns the sandbox of a nested container.
 pub fn nested(parent: &Path, container_id: &str) -> PathBuf {
     parent.join("containers").join(container_id::own(container_id))
 }
@@ -38,12 +38,12 @@ pub fn nested(parent: &Path, container_id: &str) -> PathBuf {
 /// Directory of the sandboxes of standalone containers, in the agent's work directory.
 pub const STANDALONE: &str = "containers";
 
-/// The sandbox of a standalone container.
+/// Returns the sandbox of a standalone container.
 pub fn standalone(work_dir: &Path, container_id: &str) -> PathBuf {
     work_dir.join(STANDALONE).join(container_id)
 }
 
-/// Whether a path is one sandbox, or lies in one.
+/// Returns whether a path is a sandbox or is inside one.
 pub fn is_in_one(work_dir: &Path, path: &Path) -> bool {
     let is_below = |top, depth| {
         path.strip_prefix(work_dir.join(top)).is_ok_and(|rest| rest.components().count() >= depth)

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::container_id;
 
-/// Where a disk has its volumes, see `VolumePath::directory`.
+/// The parent of a disk's volumes. See `VolumePath::directory`.
 pub const ROLES: &str = "volumes/roles";
 
 /// One persistent volume of the agent.
@@ -21,7 +21,7 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// The volume that a resource is, if it is one whose names can be part of a path.
+    /// Returns the volume of a resource, if it is one and its role and id are valid path components.
     pub fn of(resource: &v1::Resource) -> Option<Self> {
         let mut resource = resource.clone();
         protocol::resource::upgrade(&mut resource);
@@ -33,25 +33,25 @@ impl Volume {
         is_safe.then(|| Self { role, id: persistence.id.clone(), disk })
     }
 
-    /// The same from the disk's directory of volumes.
+    /// Returns the volume's path relative to the disk's `volumes` directory.
     pub fn place(&self) -> PathBuf {
-        // A role's own separators must not make directories that another role could share.
+        // Slashes in a role must not create directories that another role could share.
         let role = self.role.replace('/', " ");
         Path::new("roles").join(role).join(&self.id)
     }
 }
 
-/// Where volumes are kept (Mesos's page on multiple disks). Paths may be relative to the work directory.
+/// The disk that holds a volume. Paths may be relative to the work directory.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum DiskSource {
     /// The root of a PATH disk, which has many volumes, or the work directory itself.
     Shared(PathBuf),
-    /// The root of a MOUNT disk, all of which is for one volume.
+    /// The root of a MOUNT disk, which holds a single volume.
     Whole(PathBuf),
 }
 
 impl DiskSource {
-    /// The disk that a resource is on, if it can have volumes.
+    /// Returns the disk of a resource, if it can hold volumes.
     pub fn of(resource: &v1::Resource) -> Option<Self> {
         let source = resource.disk.as_ref().and_then(|disk| disk.source.as_ref());
         let Some(source) = source else { return Some(Self::Shared(PathBuf::new())) };
@@ -68,11 +68,11 @@ impl DiskSource {
         }
     }
 
-    /// Whether it is the disk of the work directory, which is always there.
+    /// Returns whether this is the work directory's disk, which is always present.
     pub fn is_work_dirs(&self) -> bool {
         matches!(self, Self::Shared(root) if root.as_os_str().is_empty())
     }
 }
 
-/// Volumes, and the directive with which each began.
+/// Volumes, each with the index of the directive that created it.
 pub type VolumeGenerations = BTreeMap<Volume, u64>;

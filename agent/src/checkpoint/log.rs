@@ -21,23 +21,23 @@ use super::pending::{PendingUpdates, is_missing};
 use super::verify;
 use super::writer::{self, Batch};
 
-/// Batches that may wait for the disk. When as many do, the agent takes no new input until some are
-/// written, so that the next batch grows instead of the queue.
+/// Maximum number of batches that wait for the disk. At this limit the agent accepts no input, so that the next batch
+/// grows instead of the queue.
 pub(crate) const WINDOW: usize = 64;
-/// The log is compacted once it holds this many events, and four for each task that is kept.
+/// The log is compacted once it holds this many events, plus four per task.
 const COMPACT_AFTER: u64 = 16_384;
-/// On a disk that is full its file cannot grow: then after this many, and one for each task.
-const SHORT_COMPACT_AFTER: u64 = 512;
-/// Or this many bytes beyond what the state took when it was written the last time, and as many as that.
+/// On a full disk the file cannot grow, so the threshold is this many events, plus one per task.
+const FULL_DISK_COMPACT_AFTER: u64 = 512;
+/// It is also compacted once its events exceed the last snapshot's size by this many bytes.
 const COMPACT_AFTER_BYTES: u64 = 4 << 20;
-/// What is told of a task whatever room there is takes so much, in events and in the state.
-const OWED_BYTES: u64 = 4 << 10;
-/// What a task counts for in the share of its framework, beside what is said of it. It is less than what is owed, of which
-/// little is in the files at any time.
+/// Space reserved per task for the updates that are always stored, in events and in the snapshot.
+const RESERVED_TASK_BYTES: u64 = 4 << 10;
+/// A task's fixed cost in its framework's share. It is less than the reservation, little of which is in use at any
+/// time.
 pub(crate) const TASK_BYTES: u64 = 1 << 10;
-/// A framework may always have this part of what is plenty.
+/// A framework may always use this fraction of the ample size.
 const SHARES: u64 = 4;
-/// Least pause between two times on a disk that is full, on which it is always worth a try.
+/// Minimum interval between compactions on a full disk, where each may free space.
 const COMPACT_PAUSE: Duration = Duration::from_secs(1);
 
 /// Why the checkpoint cannot be used.
@@ -48,10 +48,10 @@ pub enum CheckpointError {
     Open {
         /// The file.
         path: PathBuf,
-        /// What the database said.
+        /// The database error.
         source: redb::Error,
     },
-    /// The file is there and holds nothing.
+    /// The file exists but is empty.
     #[error(
         "the checkpoint {0} is empty, so the state of running tasks is lost. Remove the work directory to start as a new agent"
     )]
@@ -59,36 +59,36 @@ pub enum CheckpointError {
     /// Another process has it open.
     #[error("another agent is using {0}")]
     InUse(PathBuf),
-    /// The file is of another layout.
+    /// The file has another format version.
     #[error("the checkpoint {path} has format {found}, but this agent supports format {FORMAT}")]
     Format {
         /// The file.
         path: PathBuf,
-        /// The number it carries.
+        /// The file's version.
         found: u64,
     },
-    /// An event cannot be read: it is damaged, or written by a newer agent.
+    /// An event is corrupt, or was written by a newer agent.
     #[error("cannot decode event {index} of the checkpoint")]
     Decode {
-        /// Its place in the log.
+        /// Its position in the log.
         index: u64,
-        /// What is wrong with it.
+        /// The decoding error.
         source: rmp_serde::decode::Error,
     },
-    /// Events cannot be made durable. The agent stops: it must not act on what it could forget.
+    /// Events cannot be made durable. The agent stops, because it must not act on state that it could lose.
     #[error("cannot write to the checkpoint")]
     Write(#[source] redb::Error),
     /// An event cannot be encoded.
     #[error("cannot encode an event for the checkpoint")]
     Encode(#[from] rmp_serde::encode::Error),
-    /// The writing thread cannot be started, or is gone.
+    /// The writer thread cannot be started, or has exited.
     #[error("the checkpoint writer is unavailable")]
     Writer(#[source] std::io::Error),
 }
 
 impl CheckpointError {
-    /// Whether it is the file's content that is wrong, and trying again is no use.
-    pub(super) fn is_damage(&self) -> bool {
+    /// Returns whether the file's content is corrupt, so that a retry cannot help.
+    pub(super) fn is_corruption(&self) -> bool {
         match self {
             Self::Lost(_)
             | Self::Decode { .. }
@@ -104,40 +104,40 @@ impl CheckpointError {
     }
 }
 
-/// The agent's end of the checkpoint.
+/// The event loop's handle to the checkpoint.
 #[derive(Debug)]
 pub(crate) struct Log {
     batches: SyncSender<Batch>,
     durable: mpsc::Receiver<Result<u64, CheckpointError>>,
-    /// Number of the last batch handed over.
+    /// Number of the last submitted batch.
     sent: u64,
     /// Number of the last batch known to be durable.
     written: u64,
-    /// Key of the next event handed over.
+    /// Key of the next submitted event.
     next_key: u64,
     pending: PendingUpdates,
     events_since_compaction: u64,
     last_compaction: Option<Instant>,
     size: Arc<Size>,
-    room: Capacity,
-    /// What others want remembered that is not written yet, in bytes by the number of its batch.
-    coming: BTreeMap<u64, u64>,
-    /// What the ends of all tasks may take, which are always told.
-    owed_bytes: u64,
-    /// Whether the disk has no room for more of that.
-    is_short: bool,
-    /// Whether it was just begun in the place of one that could not be read.
+    capacity: Capacity,
+    /// Admitted bytes that are not written yet, by batch number.
+    incoming: BTreeMap<u64, u64>,
+    /// Space reserved for the terminal updates of all tasks.
+    reserved_bytes: u64,
+    /// Whether the last reservation failed.
+    is_disk_full: bool,
+    /// Whether it replaces an unreadable checkpoint.
     pub(crate) is_salvaged: bool,
     /// The completed tasks and executors found while the log was opened.
     pub(crate) replayed: History,
 }
 
-/// What the log takes, in bytes.
+/// The size of the log, in bytes.
 #[derive(Debug, Default)]
 pub(super) struct Size {
-    /// The state, as it was written the last time.
+    /// The last snapshot.
     state: AtomicU64,
-    /// The events since.
+    /// The events after it.
     events: AtomicU64,
 }
 
@@ -163,13 +163,13 @@ impl Size {
 }
 
 impl Log {
-    /// Opens or makes the checkpoint at `path` and folds what it holds.
+    /// Opens or creates the checkpoint at `path` and replays it.
     pub(crate) fn open(path: &Path) -> Result<(Self, State), CheckpointError> {
         let open = |source: redb::Error| CheckpointError::Open { path: path.to_owned(), source };
         if let Some(parent) = path.parent() {
             std::fs::create_dir_all(parent).map_err(|error| open(error.into()))?;
         }
-        // an empty file would be made a checkpoint that knows nothing, and what runs be killed for it
+        // redb would initialize an empty file as a blank checkpoint, and all running containers would be killed.
         if std::fs::metadata(path).is_ok_and(|file| file.len() == 0) {
             return Err(CheckpointError::Lost(path.to_owned()));
         }
@@ -177,7 +177,7 @@ impl Log {
             make(path, &[])?;
         }
         let (database, storage) = verify::open(path).map_err(|error| match error {
-            // the work directory, as the operator named it
+            // Name the work directory, which is what the operator configured.
             redb::Error::DatabaseAlreadyOpen => {
                 let work_dir = path.parent().and_then(Path::parent).unwrap_or(path);
                 CheckpointError::InUse(work_dir.to_owned())
@@ -202,12 +202,12 @@ impl Log {
             files.write(&updates)?;
         }
         pending.clear().map_err(|error| open(error.into()))?;
-        let room = files.room.clone();
+        let capacity = files.capacity.clone();
         let (batches, received) = sync_channel(WINDOW);
-        let (answers, durable) = mpsc::channel(WINDOW);
+        let (results, durable) = mpsc::channel(WINDOW);
         thread::Builder::new()
             .name("checkpoint".to_owned())
-            .spawn(move || writer::run(files, &received, &answers))
+            .spawn(move || writer::run(files, &received, &results))
             .map_err(CheckpointError::Writer)?;
         let log = Self {
             batches,
@@ -219,72 +219,75 @@ impl Log {
             events_since_compaction: count,
             last_compaction: None,
             size,
-            room,
-            coming: BTreeMap::new(),
-            owed_bytes: state.tasks.len() as u64 * OWED_BYTES,
-            is_short: false,
+            capacity,
+            incoming: BTreeMap::new(),
+            reserved_bytes: state.tasks.len() as u64 * RESERVED_TASK_BYTES,
+            is_disk_full: false,
             is_salvaged: false,
             replayed,
         };
         Ok((log, state))
     }
 
-    /// Keeps room on the disk for so many bytes that others want remembered with the next batch, for the ends of so many new
-    /// tasks, and for what the agent itself will add. False if there is none.
-    pub(crate) fn keep_room(&mut self, bytes: u64, tasks: u64) -> bool {
-        // A full disk takes long to say so.
-        if !self.is_short || bytes + tasks > 0 {
-            let (coming, owed) =
-                (self.coming_bytes() + bytes, self.owed_bytes + tasks * OWED_BYTES);
-            self.is_short = !self.room.make(self.size.all(), coming, owed);
-            if !self.is_short {
-                *self.coming.entry(self.sent + 1).or_default() += bytes;
-                self.owed_bytes = owed;
+    /// Reserves space for `bytes` in the next batch, for the terminal updates of `tasks` new tasks, and for the agent's
+    /// own events. Returns false if the disk is full.
+    pub(crate) fn reserve_space(&mut self, bytes: u64, tasks: u64) -> bool {
+        // Allocation fails slowly on a full disk.
+        if !self.is_disk_full || bytes + tasks > 0 {
+            let (incoming, reserved) =
+                (self.incoming_bytes() + bytes, self.reserved_bytes + tasks * RESERVED_TASK_BYTES);
+            self.is_disk_full = !self.capacity.make(self.size.all(), incoming, reserved);
+            if !self.is_disk_full {
+                *self.incoming.entry(self.sent + 1).or_default() += bytes;
+                self.reserved_bytes = reserved;
             }
         }
-        !self.is_short
+        !self.is_disk_full
     }
 
-    fn coming_bytes(&self) -> u64 {
-        self.coming.values().sum()
+    fn incoming_bytes(&self) -> u64 {
+        self.incoming.values().sum()
     }
 
-    /// The most that is to be remembered for one framework, in bytes. There is no such limit while there is plenty of room.
+    /// Returns the limit on one framework's checkpoint size, in bytes. There is none while space is ample.
     pub(crate) fn share_bytes(&self) -> Option<u64> {
-        let plenty = self.room.plenty_bytes();
-        let tasks = self.owed_bytes / OWED_BYTES;
-        let taken = self.size.all() + self.coming_bytes() + tasks * TASK_BYTES;
-        (taken > plenty).then_some(plenty / SHARES)
+        let ample = self.capacity.ample_bytes();
+        let tasks = self.reserved_bytes / RESERVED_TASK_BYTES;
+        let used = self.size.all() + self.incoming_bytes() + tasks * TASK_BYTES;
+        (used > ample).then_some(ample / SHARES)
     }
 
-    /// Whether another batch may be appended now.
-    pub(crate) fn has_room(&self) -> bool {
+    /// Returns whether another batch may be appended now.
+    pub(crate) fn can_append(&self) -> bool {
         self.sent - self.written < WINDOW as u64
     }
 
-    /// Hands events over to be written, and returns the number that [`Log::wait`] will report. With
-    /// no events it is the number of what was handed over last.
+    /// Submits events and returns the batch number that [`Log::wait`] will report. Without events, returns the number
+    /// of the previous batch.
     ///
-    /// `state` is the state after them; from time to time it replaces the log.
+    /// `state` is the state after the events. It periodically replaces the log as a snapshot.
     pub(crate) fn append(
         &mut self,
         mut events: Vec<Event>,
         state: &State,
     ) -> Result<u64, CheckpointError> {
-        self.owed_bytes = state.tasks.len() as u64 * OWED_BYTES;
+        self.reserved_bytes = state.tasks.len() as u64 * RESERVED_TASK_BYTES;
         if events.is_empty() {
-            self.coming.remove(&(self.sent + 1));
+            self.incoming.remove(&(self.sent + 1));
             return Ok(self.sent);
         }
         let has_pending = self.pending.append(self.sent + 1, self.next_key, &events, state);
         self.events_since_compaction += events.len() as u64;
         let tasks = state.tasks.len() as u64;
-        let most =
-            if self.is_short { SHORT_COMPACT_AFTER + tasks } else { COMPACT_AFTER + 4 * tasks };
+        let threshold = if self.is_disk_full {
+            FULL_DISK_COMPACT_AFTER + tasks
+        } else {
+            COMPACT_AFTER + 4 * tasks
+        };
         let pause = self.last_compaction.map(|last| last.elapsed());
-        let is_worth_a_try = self.is_short && pause.is_none_or(|pause| pause > COMPACT_PAUSE);
-        if self.events_since_compaction > most || self.size.is_large() || is_worth_a_try {
-            // until it is written it is still as large
+        let may_free_space = self.is_disk_full && pause.is_none_or(|pause| pause > COMPACT_PAUSE);
+        if self.events_since_compaction > threshold || self.size.is_large() || may_free_space {
+            // Reset now, so that the pending snapshot does not trigger another.
             self.size.events.store(0, Ordering::Relaxed);
             events = vec![Event::Compacted(Box::new(state.clone()))];
             self.events_since_compaction = 1;
@@ -294,20 +297,20 @@ impl Log {
         self.next_key += events.len() as u64;
         let batch = Batch { number: self.sent, events, has_pending };
         if let Err(error) = self.batches.try_send(batch) {
-            let mut answers = std::iter::from_fn(|| self.durable.try_recv().ok());
-            let why = match error {
+            let mut results = std::iter::from_fn(|| self.durable.try_recv().ok());
+            let cause = match error {
                 TrySendError::Full(_) => "the write queue is full",
                 TrySendError::Disconnected(_) => "the writer thread has exited",
             };
-            let failure = answers.find_map(Result::err);
+            let failure = results.find_map(Result::err);
             return Err(
-                failure.unwrap_or_else(|| CheckpointError::Writer(std::io::Error::other(why)))
+                failure.unwrap_or_else(|| CheckpointError::Writer(std::io::Error::other(cause)))
             );
         }
         Ok(self.sent)
     }
 
-    /// Number of the last batch known to be durable.
+    /// Returns the number of the last durable batch.
     pub(crate) fn written(&self) -> u64 {
         self.written
     }
@@ -317,13 +320,13 @@ impl Log {
         self.pending.is_complete()
     }
 
-    /// Waits until more is durable. Never returns while nothing is under way.
+    /// Waits until another batch is durable. Never returns while no write is pending.
     pub(crate) async fn wait(&mut self) -> Result<(), CheckpointError> {
         match self.durable.recv().await {
             Some(Ok(number)) => {
                 self.written = number;
                 self.pending.committed(number);
-                self.coming.retain(|batch, _| *batch > number);
+                self.incoming.retain(|batch, _| *batch > number);
                 Ok(())
             }
             Some(Err(error)) => Err(error),
@@ -334,7 +337,7 @@ impl Log {
     }
 }
 
-/// Folds the whole file: the state, the key of the next event, and how many there are.
+/// Replays the file. Returns the state, the next key, the number of events and their size.
 fn load(
     database: &Database,
     history: &mut History,
@@ -377,7 +380,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_written_is_there_after_a_restart() {
+    async fn events_survive_a_restart() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("meta/agent.redb");
         let (mut log, mut state) = Log::open(&path).expect("opened");
@@ -389,19 +392,19 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_file_is_not_taken_for_a_new_checkpoint() {
+    fn empty_checkpoint_file_is_rejected() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("agent.redb");
         std::fs::write(path.with_extension("new"), "of an agent that died").expect("written");
-        drop(Log::open(&path).expect("made anew"));
-        // another one: the writer of the first lets go of its file a moment later
+        drop(Log::open(&path).expect("created"));
+        // Use another path, since the first writer releases its file asynchronously.
         let path = directory.path().join("emptied.redb");
         std::fs::write(&path, "").expect("emptied");
-        let error = Log::open(&path).expect_err("refused");
+        let error = Log::open(&path).expect_err("rejected");
         assert!(matches!(error, CheckpointError::Lost(_)), "{error}");
     }
 
-    /// The writer lets go of the file a moment after its log is dropped.
+    /// Retries, since the writer releases the file shortly after its log is dropped.
     fn poll_open(path: &Path) -> State {
         poll_log(path).1
     }
@@ -417,9 +420,8 @@ mod tests {
         }
     }
 
-    /// gaps 52
     #[tokio::test]
-    async fn a_compacted_log_folds_into_the_same_state() {
+    async fn compacted_log_replays_to_the_same_state() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("agent.redb");
         let (mut log, mut state) = Log::open(&path).expect("opened");
@@ -432,9 +434,9 @@ mod tests {
         assert_eq!(poll_open(&path), state);
     }
 
-    /// What is written after a compaction is in the file that was the spare one, whatever that has held before.
+    /// After a compaction, writes go to the former spare file, whatever it held before.
     #[tokio::test]
-    async fn files_change_places_again_and_again() {
+    async fn repeated_compaction_swaps_the_files() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("agent.redb");
         let mut state = State::default();
@@ -453,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_checkpoint_is_named() {
+    fn error_names_an_invalid_checkpoint_file() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("agent.redb");
         std::fs::write(&path, vec![7; 8192]).expect("written");
@@ -462,10 +464,10 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_event_is_named_by_its_place() {
+    fn error_names_the_position_of_an_unknown_event() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("agent.redb");
-        make(&path, &[]).expect("made");
+        make(&path, &[]).expect("created");
         let database = Database::open(&path).expect("opened");
         let transaction = database.begin_write().expect("begun");
         {

@@ -17,11 +17,11 @@ use redb::{Database, ReadableDatabase, ReadableTable};
 use super::files::{EVENTS, make};
 use super::log::{CheckpointError, Log};
 
-/// Opens or makes the checkpoint at `path`, or begins another one if what is in it cannot be read.
+/// Opens or creates the checkpoint at `path`. Unless `is_strict`, replaces one that is corrupt.
 pub(crate) fn open(path: &Path, is_strict: bool) -> Result<(Log, State), CheckpointError> {
     match Log::open(path) {
-        Err(error) if !is_strict && error.is_damage() => {
-            begin_anew(path, &error)?;
+        Err(error) if !is_strict && error.is_corruption() => {
+            replace(path, &error)?;
             let (mut log, state) = Log::open(path)?;
             log.is_salvaged = true;
             Ok((log, state))
@@ -30,42 +30,42 @@ pub(crate) fn open(path: &Path, is_strict: bool) -> Result<(Log, State), Checkpo
     }
 }
 
-/// Puts another checkpoint in the place of one that stays beside it.
-fn begin_anew(path: &Path, error: &CheckpointError) -> Result<(), CheckpointError> {
-    let kept = keep(path).map_err(|error| {
+/// Replaces the checkpoint, and keeps the old file next to it.
+fn replace(path: &Path, error: &CheckpointError) -> Result<(), CheckpointError> {
+    let backup = back_up(path).map_err(|error| {
         let source = redb::Error::Io(error);
         CheckpointError::Open { path: path.to_owned(), source }
     })?;
-    // Of the volumes that are there it may not know the newest: they stay as they are.
+    // The salvaged state may lack the newest volumes, so existing volume directories must not be removed.
     let work_dir = path.parent().and_then(Path::parent).unwrap_or(path);
     forget(work_dir)
         .map_err(|error| CheckpointError::Open { path: path.to_owned(), source: error.into() })?;
-    // what lies in a damaged file may say anything
-    let is_whole = matches!(error, CheckpointError::Decode { .. });
-    let state = if is_whole { salvage(path).unwrap_or_default() } else { State::default() };
-    let (error, kept, resources) = (error_chain(error), kept.display(), state.total.len());
+    // Nothing in a corrupt file can be trusted.
+    let is_intact = matches!(error, CheckpointError::Decode { .. });
+    let state = if is_intact { salvage(path).unwrap_or_default() } else { State::default() };
+    let (error, backup, resources) = (error_chain(error), backup.display(), state.total.len());
     tracing::error!(
         error,
-        %kept,
+        %backup,
         resources,
         "cannot read the checkpoint; starting as a new agent and killing all existing containers"
     );
     make(path, &[Event::Compacted(Box::new(state))])
 }
 
-/// Gives the file at `path` a second name that tells the time, or the next that is free.
-fn keep(path: &Path) -> std::io::Result<PathBuf> {
+/// Hard-links the file at `path` to a name with the current time, or the next free second.
+fn back_up(path: &Path) -> std::io::Result<PathBuf> {
     let mut seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     loop {
-        let kept = path.with_extension(format!("damaged-{seconds}"));
-        match std::fs::hard_link(path, &kept) {
+        let backup = path.with_extension(format!("damaged-{seconds}"));
+        match std::fs::hard_link(path, &backup) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => seconds += 1,
-            linked => return linked.map(|()| kept),
+            linked => return linked.map(|()| backup),
         }
     }
 }
 
-/// What a new agent may know of the old one.
+/// Returns the state that a new agent inherits from the old one.
 fn salvage(path: &Path) -> Result<State, redb::Error> {
     let mut state = State::default();
     let transaction = Database::open(path)?.begin_read()?;
@@ -98,11 +98,11 @@ mod tests {
         vec![Wire(v1::Resource::scalar("cpus", 1.0))]
     }
 
-    /// What is known after an event that nobody can read, one that says what is reserved, and this one.
+    /// Returns the state salvaged from an unreadable event, a resource change and `last`.
     fn salvaged(last: Event) -> State {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("agent.redb");
-        make(&path, &[welcomed(7)]).expect("made");
+        make(&path, &[welcomed(7)]).expect("created");
         let database = Database::open(&path).expect("opened");
         let transaction = database.begin_write().expect("begun");
         let mut table = transaction.open_table(EVENTS).expect("opened");
@@ -113,21 +113,21 @@ mod tests {
             Event::ResourcesChanged { total: total(), directive_index: 3, renewed: Vec::new() };
         write(&database, &mut 2, &[changed, last], &Size::default()).expect("written");
         drop(database);
-        let error = open(&path, true).expect_err("refused").to_string();
+        let error = open(&path, true).expect_err("rejected").to_string();
         assert!(error.contains("event 1 of the checkpoint"), "{error}");
-        let (_, state) = open(&path, false).expect("another one");
+        let (_, state) = open(&path, false).expect("replaced");
         assert_eq!(directory.path().read_dir().expect("listed").count(), 4, "the old one stays");
         state
     }
 
     #[test]
-    fn what_stands_for_itself_is_kept() {
+    fn salvage_keeps_resources_and_the_gone_state() {
         assert_eq!(salvaged(welcomed(8)), State { total: total(), ..State::default() });
-        assert!(salvaged(Event::Gone).is_gone, "whoever may not come back stays away");
+        assert!(salvaged(Event::Gone).is_gone, "a gone agent stays gone");
     }
 
     #[test]
-    fn a_file_that_is_no_checkpoint_gives_way() {
+    fn invalid_file_is_replaced_when_not_strict() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         for (name, content) in [("empty", vec![]), ("other", vec![7; 8192])] {
             let path = directory.path().join(name);
@@ -137,7 +137,7 @@ mod tests {
             assert_eq!(state, State::default());
         }
         let path = directory.path().join("other");
-        let names = [(); 3].map(|()| keep(&path).expect("within the same second"));
+        let names = [(); 3].map(|()| back_up(&path).expect("within the same second"));
         assert!(names.iter().all(|name| name.exists()), "{names:?}");
     }
 }

@@ -13,54 +13,54 @@ use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::fstatvfs;
 use redb::{Error, StorageBackend};
 
-/// No file takes more than this part of its disk.
+/// A file may use at most this fraction of its disk.
 const DISK_SHARE: u64 = 4;
-/// Files of other lengths are none to redb.
+/// redb rejects a file whose length is not a multiple of this.
 const PAGE_BYTES: u64 = 4096;
-/// Room is taken in steps of this size.
+/// Space is allocated in steps of this size.
 const STEP_BYTES: u64 = 1 << 20;
 /// What `st_blocks` counts (stat(2)).
 const SECTOR_BYTES: u64 = 512;
 
-/// See the module. Clones are the same file.
+/// A preallocated file. Clones share it.
 #[derive(Debug, Clone)]
-pub(super) struct Storage(Arc<Held>);
+pub(super) struct Storage(Arc<Inner>);
 
 #[derive(Debug)]
-struct Held {
+struct Inner {
     file: File,
-    /// What redb uses of it. To cut off the rest would give room back that a task takes at once.
+    /// The length that redb sees. Truncating the file would release space that a task could take at once.
     used: AtomicU64,
-    /// So many bytes from its beginning are on the disk for certain, whatever is written there.
-    owned: AtomicU64,
-    /// See [`Storage::most_bytes`].
-    most: AtomicU64,
+    /// The length of the prefix that is known to be allocated.
+    allocated: AtomicU64,
+    /// See [`Storage::max_bytes`].
+    max: AtomicU64,
 }
 
-impl Drop for Held {
+impl Drop for Inner {
     fn drop(&mut self) {
-        // redb does not close what it could not open, and whoever was forked meanwhile would keep the lock.
+        // redb does not close a backend that it failed to open, and a forked child would keep the lock.
         let _ = self.file.unlock();
     }
 }
 
 impl Storage {
     fn new(file: File, used: u64) -> Self {
-        let [used, owned, most] = [used, 0, 0].map(AtomicU64::new);
-        Self(Arc::new(Held { file, used, owned, most }))
+        let [used, allocated, max] = [used, 0, 0].map(AtomicU64::new);
+        Self(Arc::new(Inner { file, used, allocated, max }))
     }
 
-    /// Opens the file that is there, for this process alone.
+    /// Opens and locks an existing file.
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
         let file = File::options().read(true).write(true).open(path)?;
-        // redb takes nothing that its pages do not fill.
+        // redb requires whole pages.
         let length = file.metadata()?.len();
         let storage = Self::new(file, length - length % PAGE_BYTES);
         storage.lock()?;
         Ok(storage)
     }
 
-    /// Opens a file for its room alone, or makes one.
+    /// Opens or creates a file that only holds space.
     pub(super) fn spare(path: &Path) -> io::Result<Self> {
         let mut options = File::options();
         let file = options.read(true).write(true).create(true).truncate(false).mode(0o600);
@@ -70,41 +70,41 @@ impl Storage {
     fn lock(&self) -> Result<(), Error> {
         match self.0.file.try_lock() {
             Err(TryLockError::WouldBlock) => Err(Error::DatabaseAlreadyOpen),
-            // Not every file system knows locks.
+            // Not every filesystem supports locks.
             Err(TryLockError::Error(_)) | Ok(()) => Ok(()),
         }
     }
 
-    /// Takes a spare file for this process alone, and what is in it for nothing.
+    /// Locks a spare file and discards its content.
     pub(super) fn clear(&self) -> Result<(), Error> {
         self.0.used.store(0, Ordering::Relaxed);
         self.lock()
     }
 
-    /// The most that the file may take of its disk, as large as that was when it was asked for room the last time.
-    pub(super) fn most_bytes(&self) -> u64 {
-        self.0.most.load(Ordering::Relaxed)
+    /// Returns the file's size limit, based on the disk's size at the last reservation.
+    pub(super) fn max_bytes(&self) -> u64 {
+        self.0.max.load(Ordering::Relaxed)
     }
 
-    /// Whether the file has room on the disk for so many bytes, and does not take much of it with them.
-    pub(super) fn make_room(&self, bytes: u64) -> bool {
-        let Held { file, owned, most, .. } = &*self.0;
-        if bytes > owned.load(Ordering::Relaxed).min(self.most_bytes()) {
+    /// Allocates `bytes`. Returns false if the disk is full or the file would exceed its limit.
+    pub(super) fn reserve(&self, bytes: u64) -> bool {
+        let Inner { file, allocated, max, .. } = &*self.0;
+        if bytes > allocated.load(Ordering::Relaxed).min(self.max_bytes()) {
             let size = fstatvfs(file).map_or(0, |disk| disk.blocks() * disk.fragment_size());
-            most.store(size / DISK_SHARE, Ordering::Relaxed);
+            max.store(size / DISK_SHARE, Ordering::Relaxed);
         }
-        // Each task asks for a little more, and the disk is slow to give any.
-        bytes <= self.most_bytes() && self.own(bytes.next_multiple_of(STEP_BYTES)).is_ok()
+        // Allocate in steps, since each task needs little and allocation is slow.
+        bytes <= self.max_bytes() && self.allocate(bytes.next_multiple_of(STEP_BYTES)).is_ok()
     }
 
-    /// Takes room on the disk for so many bytes from the file's beginning.
-    fn own(&self, bytes: u64) -> io::Result<()> {
-        let Held { file, owned, .. } = &*self.0;
-        let before = owned.load(Ordering::Relaxed);
+    /// Allocates the first `bytes` of the file.
+    fn allocate(&self, bytes: u64) -> io::Result<()> {
+        let Inner { file, allocated, .. } = &*self.0;
+        let before = allocated.load(Ordering::Relaxed);
         if bytes <= before {
             return Ok(());
         }
-        // A disk that has less would give all of it before it says so.
+        // A failing `fallocate` would first consume all remaining space.
         let disk = fstatvfs(file)?;
         let missing = bytes.saturating_sub(file.metadata()?.blocks() * SECTOR_BYTES);
         if missing > disk.blocks_free() * disk.fragment_size() {
@@ -113,25 +113,25 @@ impl Storage {
         let beyond_end = FallocateFlags::FALLOC_FL_KEEP_SIZE;
         let [from, more] = [before, bytes - before].map(|it| i64::try_from(it).unwrap_or(i64::MAX));
         match fallocate(file, beyond_end, from, more) {
-            // Not every file system can: there it takes its chances.
-            Ok(()) | Err(Errno::EOPNOTSUPP) => drop(owned.fetch_max(bytes, Ordering::Relaxed)),
+            // Without `fallocate` support, continue without the guarantee.
+            Ok(()) | Err(Errno::EOPNOTSUPP) => drop(allocated.fetch_max(bytes, Ordering::Relaxed)),
             Err(error) => return Err(error.into()),
         }
         Ok(())
     }
 
-    /// Has a file that redb has closed be a spare one, with room for so many bytes; much more than that it gives back.
+    /// Turns a closed file into a spare with space for `bytes`. A much larger allocation is released.
     pub(super) fn retire(&self, bytes: u64) -> io::Result<()> {
-        let Held { file, used, owned, .. } = &*self.0;
+        let Inner { file, used, allocated, .. } = &*self.0;
         used.store(0, Ordering::Relaxed);
-        if owned.load(Ordering::Relaxed) > 2 * bytes {
+        if allocated.load(Ordering::Relaxed) > 2 * bytes {
             file.set_len(bytes.next_multiple_of(PAGE_BYTES))?;
-            owned.store(0, Ordering::Relaxed);
+            allocated.store(0, Ordering::Relaxed);
         }
-        self.own(bytes)
+        self.allocate(bytes)
     }
 
-    /// All of it.
+    /// Reads the used part of the file.
     pub(super) fn read_all(&self) -> io::Result<Vec<u8>> {
         let mut all = vec![0; self.0.used.load(Ordering::Relaxed) as usize];
         self.read(0, &mut all)?;
@@ -150,8 +150,8 @@ impl StorageBackend for Storage {
 
     fn set_len(&self, length: u64) -> io::Result<()> {
         if length > self.0.file.metadata()?.len() {
-            // Else it would have holes that nobody can fill.
-            self.own(length)?;
+            // Otherwise the file would have holes that cannot be filled on a full disk.
+            self.allocate(length)?;
             self.0.file.set_len(length)?;
         }
         self.0.used.store(length, Ordering::Relaxed);
@@ -167,7 +167,7 @@ impl StorageBackend for Storage {
     }
 
     fn close(&self) -> io::Result<()> {
-        // Whoever was forked meanwhile would keep it.
+        // A forked child would keep the lock.
         self.0.file.unlock()
     }
 }
@@ -183,7 +183,7 @@ mod tests {
     use crate::checkpoint::verify;
 
     #[test]
-    fn what_redb_cuts_off_stays_on_the_disk() {
+    fn truncation_keeps_the_allocated_space() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let storage = Storage::open(file.path()).expect("opened");
         for (length, expected) in [(9, 9), (4, 9), (7, 9), (12, 12)] {
@@ -204,10 +204,10 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_used_in_part_is_opened() {
+    fn partially_used_file_is_reopened() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("agent.redb");
-        make(&path, &[]).expect("made");
+        make(&path, &[]).expect("created");
         let mut next = 0;
         for term in 0..3 {
             let (database, storage) = verify::open(&path).expect("opened");

@@ -62,7 +62,7 @@ fn task_key() -> TaskKey {
 }
 
 fn state() -> State {
-    let known = Executor {
+    let data = Executor {
         info: executor(),
         is_command: true,
         container_id: text("c"),
@@ -84,7 +84,7 @@ fn state() -> State {
         statuses: vec![status()],
         unacknowledged: VecDeque::from([status()]).into(),
     };
-    let guest = ClientContainer { launch: launch(), is_session: true, end: Some(end()) };
+    let client = ClientContainer { launch: launch(), is_session: true, end: Some(end()) };
     State {
         identity: Some(Identity { cluster_id: text("cl"), agent_id: text("a") }),
         is_gone: true,
@@ -99,9 +99,9 @@ fn state() -> State {
         total: vec![Wire(v1::Resource::scalar("mem", 64.0))],
         renewed: Vec::new(),
         frameworks: BTreeMap::from([(text("F"), framework())]),
-        executors: BTreeMap::from([(executor_key(), known)]),
+        executors: BTreeMap::from([(executor_key(), data)]),
         tasks: BTreeMap::from([(task_key(), launched)]),
-        guests: BTreeMap::from([(text("c.g"), guest)]),
+        client_containers: BTreeMap::from([(text("c.g"), client)]),
     }
 }
 
@@ -155,23 +155,23 @@ fn changes() -> Vec<Event> {
 }
 
 fn examples() -> Vec<Event> {
-    let guest = |change| Event::Guest { container_id: text("c.g"), change };
+    let client = |change| Event::Guest { container_id: text("c.g"), change };
     let volume = Volume { role: text("r"), id: text("v"), disk: DiskSource::Whole("/d".into()) };
-    let begun = [
+    let initial = [
         Event::Started { boot_id: text("b"), info: agent() },
         Event::Welcomed { cluster_id: text("cl"), agent_id: text("a"), term: 1 },
     ];
     let others = [
-        guest(ClientContainerChange::Launched { launch: Box::new(launch()), is_session: true }),
-        guest(ClientContainerChange::Ended(end())),
-        guest(ClientContainerChange::Removed),
+        client(ClientContainerChange::Launched { launch: Box::new(launch()), is_session: true }),
+        client(ClientContainerChange::Ended(end())),
+        client(ClientContainerChange::Removed),
         Event::Unregistered,
         Event::Gone,
         Event::Compacted(Box::new(state())),
         Event::LaunchPassed { index: 3, task: task_key() },
         Event::VolumesDestroyed { volumes: BTreeSet::from([volume]) },
     ];
-    begun.into_iter().chain(launches()).chain(changes()).chain(others).collect()
+    initial.into_iter().chain(launches()).chain(changes()).chain(others).collect()
 }
 
 fn name(event: &Event) -> String {
@@ -200,7 +200,7 @@ fn every_kind_has_an_example() {
 }
 
 #[test]
-fn every_event_ever_written_is_read_as_it_was_meant() {
+fn golden_events_decode_unchanged() {
     let mut golden = std::fs::read_to_string(GOLDEN).unwrap_or_default();
     let examples = examples();
     if std::env::var_os("UPDATE_GOLDEN").is_some() {

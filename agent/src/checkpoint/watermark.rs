@@ -6,8 +6,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// Where the note lies: at the end of the file's first page, of which redb uses the first 320 bytes.
-const PLACE: usize = 4096 - 2 * NUMBER_BYTES;
+/// Offset of the watermark: the end of the first page, of which redb uses only the first 320 bytes.
+const OFFSET: usize = 4096 - 2 * NUMBER_BYTES;
 const NUMBER_BYTES: usize = 8;
 
 pub(super) struct Watermark(File);
@@ -17,19 +17,19 @@ impl Watermark {
         File::options().write(true).open(path).map(Self)
     }
 
-    /// Notes that all events before `next` are on the disk. The note itself is not synced: what is lost of it with the power
-    /// only leaves open whether a write was whole.
+    /// Records that all events before `next` are durable. The watermark is not synced: losing it to a power failure
+    /// only leaves open whether the last write was complete.
     pub(super) fn write(&self, next: u64) {
-        let note = [next.to_le_bytes(), (!next).to_le_bytes()].concat();
-        // a disk that takes no note will fail the next write, too
-        let _ = self.0.write_all_at(&note, PLACE as u64);
+        let mark = [next.to_le_bytes(), (!next).to_le_bytes()].concat();
+        // If this fails, the next commit fails too.
+        let _ = self.0.write_all_at(&mark, OFFSET as u64);
     }
 }
 
-/// The key of the event that was to come next when something was last noted in these bytes of a checkpoint: 0 if nothing was.
-pub(super) fn noted(checkpoint: &[u8]) -> u64 {
-    let note = checkpoint.get(PLACE..).unwrap_or_default();
-    let number = |from| note.get(from..)?.first_chunk().copied().map(u64::from_le_bytes);
+/// Returns the watermark in the bytes of a checkpoint, or 0 if there is none.
+pub(super) fn watermark_of(checkpoint: &[u8]) -> u64 {
+    let mark = checkpoint.get(OFFSET..).unwrap_or_default();
+    let number = |from| mark.get(from..)?.first_chunk().copied().map(u64::from_le_bytes);
     match (number(0), number(NUMBER_BYTES)) {
         (Some(next), Some(check)) if next == !check => next,
         _ => 0,

@@ -25,18 +25,18 @@ use crate::runtime::modules::AgentModules;
 const OWN_CONTAINERS: &str = "An executor token only allows access to the executor's nested containers, \
                               and launching them as the executor's user";
 
-/// What an agent knows of who somebody is and what he may do.
+/// The agent's authenticators and authorizer.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
     pub(super) security: Arc<Security>,
     pub(super) modules: Arc<AgentModules>,
-    /// Those of executors, if they have any.
+    /// Verifies executor tokens, if a key is configured.
     tokens: Option<Tokens>,
-    /// Whose names are proven.
-    closed: Vec<Realm>,
+    /// The realms that require authentication.
+    protected: Vec<Realm>,
 }
 
-/// Those who ask, as Mesos parts them.
+/// The authentication realms of Mesos.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Realm {
     ReadOnly,
@@ -44,18 +44,18 @@ pub(super) enum Realm {
     Executor,
 }
 
-/// Who asks.
+/// The sender of a request.
 #[derive(Debug, Clone)]
 pub(super) enum Caller {
-    /// An operator, or whoever need not say.
+    /// An operator, or an anonymous client where authentication is not required.
     Operator(Rights),
-    /// An executor: it has the containers in its own, and nothing else, whatever lists say.
+    /// An executor, which may access its own nested containers and nothing else, regardless of ACLs.
     Executor(Claims),
 }
 
-/// What is asked for of a container.
+/// An operation on a container.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Use<'a> {
+pub(super) enum ContainerAction<'a> {
     Launch(Option<&'a CommandInfo>),
     Session(Option<&'a CommandInfo>),
     Wait,
@@ -79,8 +79,8 @@ impl Access {
             (flags.operators.authenticate_http_readwrite, Realm::ReadWrite),
             (config.secrets.authenticate_http_executors, Realm::Executor),
         ];
-        let closed = realms.into_iter().filter(|(is_closed, _)| *is_closed);
-        Self { security, modules, tokens, closed: closed.map(|(_, realm)| realm).collect() }
+        let protected = realms.into_iter().filter(|(is_protected, _)| *is_protected);
+        Self { security, modules, tokens, protected: protected.map(|(_, realm)| realm).collect() }
     }
 
     async fn operator(&self, realm: Realm, principal: Option<&str>) -> Caller {
@@ -107,7 +107,7 @@ impl Access {
         realm: Realm,
         headers: &HeaderMap,
     ) -> Result<Caller, Box<Reply>> {
-        if !self.closed.contains(&realm) {
+        if !self.protected.contains(&realm) {
             return Ok(self.operator(realm, None).await);
         }
         let header = authorization(headers);
@@ -132,12 +132,12 @@ impl Access {
     }
 }
 
-fn forbidden(why: impl Into<String>) -> Reply {
-    reply::text(StatusCode::FORBIDDEN, why)
+fn forbidden(message: impl Into<String>) -> Reply {
+    reply::text(StatusCode::FORBIDDEN, message)
 }
 
 impl Caller {
-    /// What he may do beyond the containers in his own.
+    /// Returns an operator's permissions. An executor has none beyond its nested containers.
     pub(super) fn rights(&self) -> Result<&Rights, Box<Reply>> {
         match self {
             Self::Operator(rights) => Ok(rights),
@@ -145,12 +145,12 @@ impl Caller {
         }
     }
 
-    /// Refuses him what he may not do to `object`, or to whatever there is.
+    /// Authorizes an action on `object`.
     pub(super) fn check(&self, action: Action, object: Option<&str>) -> Result<(), Box<Reply>> {
-        self.rights()?.check(action, object).map_err(|why| Box::new(forbidden(why)))
+        self.rights()?.check(action, object).map_err(|message| Box::new(forbidden(message)))
     }
 
-    /// The same for files: those of `user`, or of anybody.
+    /// Authorizes access to the files of `user`, or of all users.
     pub(super) fn permit(&self, action: Action, user: Option<&str>) -> Result<(), FileError> {
         let Self::Operator(rights) = self else {
             return Err(FileError::Forbidden(OWN_CONTAINERS.to_owned()));
@@ -162,89 +162,98 @@ impl Caller {
         checked.map_err(FileError::Forbidden)
     }
 
-    /// Refuses an executor the secrets that its framework has named neither for it nor for one of its tasks.
+    /// Rejects an executor's reference to a secret that neither it nor one of its tasks was launched with.
     pub(super) fn check_secrets(
         &self,
         api: &Api,
         launch: &LaunchContainer,
     ) -> Result<(), Box<Reply>> {
         let Self::Executor(claims) = self else { return Ok(()) };
-        let wanted = references(launch.command.as_ref(), launch.container.as_ref());
-        if wanted.is_empty() {
+        let requested = references(launch.command.as_ref(), launch.container.as_ref());
+        if requested.is_empty() {
             return Ok(());
         }
         let (framework_id, executor_id) = (claims.framework.clone(), claims.executor.clone());
-        let given = secrets_of(&api.known.read(), &ExecutorKey { framework_id, executor_id });
-        let why = |name| format!("Secret '{name}' is not referenced by the executor or its tasks");
-        let foreign = wanted.iter().find(|reference| !given.contains(reference));
-        foreign.map_or(Ok(()), |foreign| Err(Box::new(forbidden(why(&foreign.name)))))
+        let referenced = secrets_of(&api.data.read(), &ExecutorKey { framework_id, executor_id });
+        let message =
+            |name| format!("Secret '{name}' is not referenced by the executor or its tasks");
+        let foreign = requested.iter().find(|reference| !referenced.contains(reference));
+        foreign.map_or(Ok(()), |foreign| Err(Box::new(forbidden(message(&foreign.name)))))
     }
 
-    /// Refuses him what he may not do with a container, by who runs it; with a new one, also by who runs what it is to
-    /// live in.
-    pub(super) fn check_use(&self, api: &Api, id: &str, wanted: Use<'_>) -> Result<(), Box<Reply>> {
-        let known = api.known.read();
-        let host = container_id::parent(id);
-        let host_user = host.map(|host| user_of_container(&known, host));
-        let user = match wanted {
-            Use::Launch(command) | Use::Session(command) => {
-                runs_as(command, host_user.as_deref().unwrap_or_default()).to_owned()
+    /// Authorizes an operation by the container's user and, for a launch, also by its parent's user.
+    pub(super) fn check_use(
+        &self,
+        api: &Api,
+        id: &str,
+        requested: ContainerAction<'_>,
+    ) -> Result<(), Box<Reply>> {
+        let data = api.data.read();
+        let parent = container_id::parent(id);
+        let parent_user = parent.map(|parent| user_of_container(&data, parent));
+        let user = match requested {
+            ContainerAction::Launch(command) | ContainerAction::Session(command) => {
+                runs_as(command, parent_user.as_deref().unwrap_or_default()).to_owned()
             }
-            _ => user_of_container(&known, id),
+            _ => user_of_container(&data, id),
         };
         if let Self::Executor(claims) = self
             && container_id::outermost(id) == claims.container
         {
             let (framework_id, executor_id) = (claims.framework.clone(), claims.executor.clone());
-            let own = user_of_executor(&known, &ExecutorKey { framework_id, executor_id });
-            let allowed = match wanted {
-                Use::Output => true,
-                Use::Wait | Use::Kill | Use::Remove => host.is_some(),
-                // root alone may become somebody else
-                Use::Launch(_) | Use::Session(_) => {
-                    host.is_some() && (own == user || own == "root")
+            let own = user_of_executor(&data, &ExecutorKey { framework_id, executor_id });
+            let allowed = match requested {
+                ContainerAction::Output => true,
+                ContainerAction::Wait | ContainerAction::Kill | ContainerAction::Remove => {
+                    parent.is_some()
                 }
-                Use::Input => false,
+                // Only root may switch to another user.
+                ContainerAction::Launch(_) | ContainerAction::Session(_) => {
+                    parent.is_some() && (own == user || own == "root")
+                }
+                ContainerAction::Input => false,
             };
             return if allowed { Ok(()) } else { Err(Box::new(forbidden(OWN_CONTAINERS))) };
         }
         let check = |action| self.check(action, Some(&user));
-        let check_host = |action| self.check(action, host_user.as_deref());
-        match wanted {
-            Use::Launch(_) if host.is_none() => {
+        let check_parent = |action| self.check(action, parent_user.as_deref());
+        match requested {
+            ContainerAction::Launch(_) if parent.is_none() => {
                 check(Action::LaunchStandaloneContainers)?;
-                // It would take the place of one that has ended, and one that runs may have by the time that it is launched.
-                let Some(before) = known.state.guests.get(id) else { return Ok(()) };
-                let user = user_of_container(&known, id);
+                // The launch would replace a terminated container, and a running one may have terminated by then.
+                let Some(before) = data.state.client_containers.get(id) else { return Ok(()) };
+                let user = user_of_container(&data, id);
                 let checked = self.check(Action::RemoveStandaloneContainers, Some(&user));
                 checked
                     .map_err(|it| if before.end.is_some() { it } else { reply::accepted().into() })
             }
-            Use::Wait if host.is_none() => check(Action::WaitStandaloneContainers),
-            Use::Kill if host.is_none() => check(Action::KillStandaloneContainers),
-            Use::Remove if host.is_none() => check(Action::RemoveStandaloneContainers),
-            Use::Launch(_) => {
-                check_host(Action::LaunchNestedContainersUnderParentWithUser)?;
+            ContainerAction::Wait if parent.is_none() => check(Action::WaitStandaloneContainers),
+            ContainerAction::Kill if parent.is_none() => check(Action::KillStandaloneContainers),
+            ContainerAction::Remove if parent.is_none() => {
+                check(Action::RemoveStandaloneContainers)
+            }
+            ContainerAction::Launch(_) => {
+                check_parent(Action::LaunchNestedContainersUnderParentWithUser)?;
                 check(Action::LaunchNestedContainersAsUser)
             }
-            Use::Session(_) => {
-                check_host(Action::LaunchNestedContainerSessionsUnderParentWithUser)?;
+            ContainerAction::Session(_) => {
+                check_parent(Action::LaunchNestedContainerSessionsUnderParentWithUser)?;
                 check(Action::LaunchNestedContainerSessionsAsUser)
             }
-            Use::Wait => check(Action::WaitNestedContainers),
-            Use::Kill => check(Action::KillNestedContainers),
-            Use::Remove => check(Action::RemoveNestedContainers),
-            Use::Input => check(Action::AttachContainersInput),
-            Use::Output => check(Action::AttachContainersOutput),
+            ContainerAction::Wait => check(Action::WaitNestedContainers),
+            ContainerAction::Kill => check(Action::KillNestedContainers),
+            ContainerAction::Remove => check(Action::RemoveNestedContainers),
+            ContainerAction::Input => check(Action::AttachContainersInput),
+            ContainerAction::Output => check(Action::AttachContainersOutput),
         }
     }
 }
 
-/// The secrets that a framework has named for an executor and its tasks.
-fn secrets_of(known: &AgentData, key: &ExecutorKey) -> HashSet<Reference> {
-    let executor = known.state.executors.get(key);
+/// Returns the secrets that an executor and its tasks reference.
+fn secrets_of(data: &AgentData, key: &ExecutorKey) -> HashSet<Reference> {
+    let executor = data.state.executors.get(key);
     let own = executor.map(|it| (it.info.command.as_ref(), it.info.container.as_ref()));
-    let of_tasks = known.state.unfinished_of(key).flat_map(|task| {
+    let of_tasks = data.state.unfinished_of(key).flat_map(|task| {
         let health = task.health_check.as_ref().and_then(|check| check.command.as_ref());
         let general = task.check.as_ref().and_then(|check| Some(&check.command.as_ref()?.command));
         [(task.command.as_ref(), task.container.as_ref()), (health, None), (general, None)]
@@ -252,49 +261,50 @@ fn secrets_of(known: &AgentData, key: &ExecutorKey) -> HashSet<Reference> {
     own.into_iter().chain(of_tasks).flat_map(|(command, info)| references(command, info)).collect()
 }
 
-/// As whom a container runs; one that is not known would run as its host does, and outside of any as root.
-pub(super) fn user_of_container(known: &AgentData, id: &str) -> String {
-    if let Some(guest) = known.state.guests.get(id) {
-        let host = container_id::parent(id).map(|host| user_of_container(known, host));
-        return runs_as(guest.launch.command.as_ref(), &host.unwrap_or_default()).to_owned();
+/// Returns a container's user. An unknown container inherits its parent's, or is root if it has no parent.
+pub(super) fn user_of_container(data: &AgentData, id: &str) -> String {
+    if let Some(client) = data.state.client_containers.get(id) {
+        let parent = container_id::parent(id).map(|parent| user_of_container(data, parent));
+        return runs_as(client.launch.command.as_ref(), &parent.unwrap_or_default()).to_owned();
     }
-    let found = known.state.executors.iter().find_map(|(key, executor)| {
+    let found = data.state.executors.iter().find_map(|(key, executor)| {
         if executor.container_id == id {
-            return Some(user_of_executor(known, key));
+            return Some(user_of_executor(data, key));
         }
-        let task = known.state.task_in(key, id)?;
-        Some(user_of_task(known, &task, known.state.tasks.get(&task)?))
+        let task = data.state.task_in(key, id)?;
+        Some(user_of_task(data, &task, data.state.tasks.get(&task)?))
     });
     found.unwrap_or_else(|| {
-        container_id::parent(id).map_or("root".to_owned(), |host| user_of_container(known, host))
+        container_id::parent(id).map_or("root".to_owned(), |parent| user_of_container(data, parent))
     })
 }
 
-/// As whom a task runs, or ran: as its command says, or else as its executor does.
-pub(super) fn user_of_task(known: &AgentData, key: &TaskKey, task: &Task) -> String {
+/// Returns a task's user: its command's, or else its executor's.
+pub(super) fn user_of_task(data: &AgentData, key: &TaskKey, task: &Task) -> String {
     let command = task.info.as_ref().and_then(|info| info.command.as_ref());
     if let Some(user) = user_of(command) {
         return user.to_owned();
     }
     let executor_id = task.executor_id.clone().unwrap_or_default();
-    user_of_executor(known, &ExecutorKey { framework_id: key.framework_id.clone(), executor_id })
+    user_of_executor(data, &ExecutorKey { framework_id: key.framework_id.clone(), executor_id })
 }
 
-/// As whom an executor runs, or ran: as its command says, or else as its framework does.
-pub(super) fn user_of_executor(known: &AgentData, key: &ExecutorKey) -> String {
+/// Returns an executor's user: its command's, or else its framework's.
+pub(super) fn user_of_executor(data: &AgentData, key: &ExecutorKey) -> String {
     let ended = || {
-        let mut ended = known.history.executors.iter().rev();
+        let mut ended = data.history.executors.iter().rev();
         ended.find(|ended| ended.key == *key).map(|ended| &ended.executor)
     };
-    let executor = known.state.executors.get(key).or_else(ended);
+    let executor = data.state.executors.get(key).or_else(ended);
     let command = executor.and_then(|executor| executor.info.command.as_ref());
-    runs_as(command, user_of_framework(known, &key.framework_id)).to_owned()
+    runs_as(command, user_of_framework(data, &key.framework_id)).to_owned()
 }
 
-/// The user of a framework, be it over or not; none if it is not known.
-pub(super) fn user_of_framework<'a>(known: &'a AgentData, id: &str) -> &'a str {
-    let over = || known.history.frameworks.iter().rev().find(|framework| id_of(framework) == id);
-    let framework = known.state.frameworks.get(id).map(|framework| &framework.0).or_else(over);
+/// Returns the user of an active or completed framework, or an empty string if it is unknown.
+pub(super) fn user_of_framework<'a>(data: &'a AgentData, id: &str) -> &'a str {
+    let completed =
+        || data.history.frameworks.iter().rev().find(|framework| id_of(framework) == id);
+    let framework = data.state.frameworks.get(id).map(|framework| &framework.0).or_else(completed);
     framework.map_or("", |framework| &framework.user)
 }
 
@@ -311,7 +321,7 @@ mod tests {
 
     use super::*;
 
-    /// The users that the commands of a task and its executor name, in a framework of ann's.
+    /// Checks a task's user, given the users of its command and its executor, in a framework that runs as ann.
     fn check(own: &str, of_executor: &str, expected: &str) {
         let command = |user: &str| {
             Some(CommandInfo { user: Some(user.to_owned()), ..CommandInfo::default() })
@@ -330,15 +340,14 @@ mod tests {
             is_command: false,
             container_id: "c".to_owned(),
         };
-        let mut known = AgentData::default();
-        apply(&mut known.state, &Event::TaskLaunched(Box::new(launched)));
-        let (key, task) = known.state.tasks.first_key_value().expect("a task");
-        assert_eq!(user_of_task(&known, key, task), expected);
+        let mut data = AgentData::default();
+        apply(&mut data.state, &Event::TaskLaunched(Box::new(launched)));
+        let (key, task) = data.state.tasks.first_key_value().expect("a task");
+        assert_eq!(user_of_task(&data, key, task), expected);
     }
 
-    /// semantics 296
     #[test]
-    fn a_task_runs_as_its_executor_unless_it_says_more() {
+    fn task_user_defaults_to_the_executor_user() {
         check("cid", "bob", "cid");
         check("", "bob", "bob");
         check("", "", "ann");

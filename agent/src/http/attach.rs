@@ -28,17 +28,17 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, Interval, interval_at};
 
 use super::Api;
-use super::access::{Caller, Use};
-use super::bodies::Part;
+use super::access::{Caller, ContainerAction};
+use super::bodies::BodyBudget;
 use super::reply::{self, Reply};
 use super::request::{self, PostedCall};
 
-/// How often a silent stream shows that it lives (semantics 283).
+/// Interval between heartbeats on an output stream.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 /// Largest record that a client may send.
 const RECORD_BYTES_MAX: usize = 1 << 20;
 
-/// What a container writes from now on.
+/// Streams a container's output from now on.
 pub(super) async fn output(api: &Api, id: &str, posted: &PostedCall<Call>) -> Reply {
     let mut watch = BytesMut::new();
     Frame::Watch.encode(&mut watch);
@@ -47,11 +47,11 @@ pub(super) async fn output(api: &Api, id: &str, posted: &PostedCall<Call>) -> Re
             Ok(()) => stream_records(stream, posted),
             Err(_) => unknown(id),
         },
-        Err(refusal) => *refusal,
+        Err(rejection) => *rejection,
     }
 }
 
-/// All that comes on a connection to a shim.
+/// Streams everything that arrives on a connection to a shim.
 pub(super) fn records(stream: StdUnixStream, posted: &PostedCall<Call>) -> Reply {
     let opened = stream.set_nonblocking(true).and_then(|()| UnixStream::from_std(stream));
     match opened {
@@ -67,7 +67,7 @@ pub(super) fn records(stream: StdUnixStream, posted: &PostedCall<Call>) -> Reply
 async fn connect(api: &Api, id: &str) -> Result<UnixStream, Box<Reply>> {
     let directory = RuntimeDirectory(api.config.runtime_dir().join(id));
     let Ok(opened) = File::open(&directory.0) else { return Err(Box::new(unknown(id))) };
-    // The whole path may be longer than a socket's may be.
+    // The full path may exceed the limit for socket addresses.
     let name = directory.streams().file_name().map(|name| proc_fd_path(&opened).join(name));
     UnixStream::connect(name.unwrap_or_default()).await.map_err(|error| {
         Box::new(if error.kind() == io::ErrorKind::NotFound {
@@ -89,10 +89,10 @@ struct Output {
     record_as: ContentType,
 }
 
-/// It is read as fast as the client reads, and no faster.
+/// Streams output records, with backpressure from the client.
 fn stream_records(stream: UnixStream, posted: &PostedCall<Call>) -> Reply {
     let heartbeat = interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
-    let record_as = posted.records_as.unwrap_or(posted.answer_as);
+    let record_as = posted.records_as.unwrap_or(posted.response_type);
     let output = Output { stream, received: BytesMut::new(), heartbeat, record_as };
     let records = unfold(output, |mut output| async {
         let message = output.next().await?;
@@ -103,12 +103,12 @@ fn stream_records(stream: UnixStream, posted: &PostedCall<Call>) -> Reply {
 }
 
 impl Output {
-    /// Nothing once the shim has said all.
+    /// Returns the next message, or `None` once the shim has closed the stream.
     async fn next(&mut self) -> Option<ProcessIo> {
         loop {
             match Frame::decode(&mut self.received).ok()? {
-                Some(Frame::Output(data)) => return Some(written(data::Type::Stdout, &data)),
-                Some(Frame::Error(data)) => return Some(written(data::Type::Stderr, &data)),
+                Some(Frame::Output(data)) => return Some(output_record(data::Type::Stdout, &data)),
+                Some(Frame::Error(data)) => return Some(output_record(data::Type::Stderr, &data)),
                 Some(_) => {}
                 None => {
                     tokio::select! {
@@ -123,7 +123,7 @@ impl Output {
     }
 }
 
-fn written(kind: data::Type, data: &Bytes) -> ProcessIo {
+fn output_record(kind: data::Type, data: &Bytes) -> ProcessIo {
     let data = process_io::Data { r#type: Some(kind.into()), data: Some(data.to_vec()) };
     let kind = Some(process_io::Type::Data.into());
     ProcessIo { r#type: kind, data: Some(data), control: None }
@@ -141,30 +141,31 @@ fn heartbeat() -> ProcessIo {
     ProcessIo { r#type: kind, control: Some(control), data: None }
 }
 
-/// `ATTACH_CONTAINER_INPUT`: its body is a stream of records, the first of which names the container (semantics
-/// 278). Answered when the client has said all, or the container has ended.
+/// Handles `ATTACH_CONTAINER_INPUT`, whose body is a stream of records. The first names the container. Responds when
+/// the client ends the stream or the container terminates.
 pub(super) async fn input(
     api: &Api,
-    asker: &Caller,
+    caller: &Caller,
     request: Request<Incoming>,
     record_as: ContentType,
 ) -> Reply {
-    let (part, coming) = (Part::new(request::closing(&request)), request::coming(&request));
+    let (part, pending_body) =
+        (BodyBudget::new(request::eviction_token(&request)), request::pending_body(&request));
     let mut body = request.into_body();
     let mut unread = 0;
     let mut decoder = Decoder::with_limit(RECORD_BYTES_MAX);
     let mut container: Option<UnixStream> = None;
     loop {
-        let piece = tokio::select! {
-            piece = body.frame() => piece,
-            () = ended(container.as_ref()) => return reply::empty(),
+        let chunk = tokio::select! {
+            chunk = body.frame() => chunk,
+            () = closed(container.as_ref()) => return reply::empty(),
         };
-        match piece {
-            Some(Ok(piece)) => {
-                let piece = piece.data_ref().map_or(&[][..], |data| data);
-                unread += piece.len();
+        match chunk {
+            Some(Ok(chunk)) => {
+                let chunk = chunk.data_ref().map_or(&[][..], |data| data);
+                unread += chunk.len();
                 part.set(unread);
-                decoder.feed(piece);
+                decoder.feed(chunk);
             }
             Some(Err(error)) => {
                 return reply::bad_request(format!("The request body was interrupted: {error}"));
@@ -186,26 +187,26 @@ pub(super) async fn input(
                 }
                 Err(error) => return reply::bad_request(error.to_string()),
             };
-            match take_record((api, asker), &record, record_as, &mut container).await {
-                Ok(true) => coming.received(),
+            match process_record((api, caller), &record, record_as, &mut container).await {
+                Ok(true) => pending_body.received(),
                 Ok(false) => return reply::empty(),
-                Err(refusal) => return *refusal,
+                Err(rejection) => return *rejection,
             }
         }
     }
 }
 
-/// Takes one record. False if the container has ended.
-async fn take_record(
-    (api, asker): (&Api, &Caller),
+/// Processes one record. Returns false if the container has terminated.
+async fn process_record(
+    (api, caller): (&Api, &Caller),
     record: &[u8],
     record_as: ContentType,
     container: &mut Option<UnixStream>,
 ) -> Result<bool, Box<Reply>> {
-    let refuse = |text: String| Box::new(reply::bad_request(text));
+    let reject = |text: String| Box::new(reply::bad_request(text));
     let call: Call = record_as
         .decode(record)
-        .map_err(|error| refuse(format!("Failed to parse a record: {error}")))?;
+        .map_err(|error| reject(format!("Failed to parse a record: {error}")))?;
     if call.r#type() != CallType::AttachContainerInput {
         let name = call.r#type().as_str_name();
         let message = format!(
@@ -218,31 +219,31 @@ async fn take_record(
         (container @ None, AttachContainerInput { r#type: kind, container_id: Some(id), .. })
             if kind == Some(Type::ContainerId.into()) =>
         {
-            let id = container_id::from_wire(&id).map_err(refuse)?;
-            asker.check_use(api, &id, Use::Input)?;
+            let id = container_id::from_wire(&id).map_err(reject)?;
+            caller.check_use(api, &id, ContainerAction::Input)?;
             *container = Some(connect(api, &id).await?);
             Ok(true)
         }
-        (None, _) => Err(refuse("Expecting the first record to name a container".to_owned())),
-        (Some(container), AttachContainerInput { process_io: Some(said), .. }) => {
-            let frames = frames(&said).map_err(|problem| refuse(problem.to_owned()))?;
+        (None, _) => Err(reject("Expecting the first record to name a container".to_owned())),
+        (Some(container), AttachContainerInput { process_io: Some(input), .. }) => {
+            let frames = frames(&input).map_err(|problem| reject(problem.to_owned()))?;
             Ok(container.write_all(&frames).await.is_ok())
         }
-        (Some(_), _) => Err(refuse("Expecting 'process_io' to be present".to_owned())),
+        (Some(_), _) => Err(reject("Expecting 'process_io' to be present".to_owned())),
     }
 }
 
-/// What a client says, for the shim.
-fn frames(said: &ProcessIo) -> Result<BytesMut, &'static str> {
+/// Converts a client's message to shim frames.
+fn frames(input: &ProcessIo) -> Result<BytesMut, &'static str> {
     let mut frames = BytesMut::new();
-    match (said.r#type(), &said.data, &said.control) {
+    match (input.r#type(), &input.data, &input.control) {
         (process_io::Type::Data, Some(data), _) if data.r#type() == data::Type::Stdin => {
             let data = Bytes::copy_from_slice(data.data());
             if data.is_empty() {
                 Frame::Input(data).encode(&mut frames);
             } else {
-                let pieces = data.chunks(FRAME_BYTES_MAX);
-                pieces.for_each(|piece| Frame::Input(data.slice_ref(piece)).encode(&mut frames));
+                let chunks = data.chunks(FRAME_BYTES_MAX);
+                chunks.for_each(|chunk| Frame::Input(data.slice_ref(chunk)).encode(&mut frames));
             }
         }
         (process_io::Type::Data, ..) => return Err("Expecting 'data' to be of type STDIN"),
@@ -262,11 +263,11 @@ fn frames(said: &ProcessIo) -> Result<BytesMut, &'static str> {
     Ok(frames)
 }
 
-/// Waits until a shim hangs up, which says nothing to those who do not watch.
-async fn ended(container: Option<&UnixStream>) {
+/// Waits until the shim closes the connection. It sends nothing on an input connection.
+async fn closed(container: Option<&UnixStream>) {
     match container {
         Some(container) => {
-            // An error is an end, too.
+            // An error also ends the wait.
             while container.readable().await.is_ok()
                 && matches!(container.try_read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock)
             {
@@ -286,17 +287,16 @@ mod tests {
         ProcessIo { r#type: Some(process_io::Type::Data.into()), data: Some(data), control: None }
     }
 
-    fn check(said: &ProcessIo, expected: Option<&[Frame]>) {
-        let mut encoded = frames(said).ok();
+    fn check(input: &ProcessIo, expected: Option<&[Frame]>) {
+        let mut encoded = frames(input).ok();
         let found = encoded.as_mut().map(|encoded| {
             std::iter::from_fn(|| Frame::decode(encoded).expect("good frames")).collect::<Vec<_>>()
         });
         assert_eq!(found.as_deref(), expected);
     }
 
-    /// semantics 283
     #[tokio::test]
-    async fn who_watches_a_silent_container_hears_that_it_lives() {
+    async fn idle_output_stream_sends_heartbeats() {
         let (stream, _container) = UnixStream::pair().expect("a connection");
         let heartbeat = tokio::time::interval(Duration::from_millis(1));
         let (received, record_as) = (BytesMut::new(), ContentType::Json);
@@ -306,16 +306,15 @@ mod tests {
         }
     }
 
-    /// semantics 278
     #[test]
-    fn what_clients_say_becomes_frames() {
+    fn process_io_is_converted_to_frames() {
         check(&stdin(b"ls\n"), Some(&[Frame::Input(Bytes::from("ls\n"))]));
         check(&stdin(b""), Some(&[Frame::Input(Bytes::new())]));
         let long = vec![7; FRAME_BYTES_MAX + 1];
-        let pieces = [Bytes::from(long[1..].to_vec()), Bytes::from(vec![7])].map(Frame::Input);
-        check(&stdin(&long), Some(&pieces));
+        let chunks = [Bytes::from(long[1..].to_vec()), Bytes::from(vec![7])].map(Frame::Input);
+        check(&stdin(&long), Some(&chunks));
         check(&heartbeat(), Some(&[]));
-        check(&written(data::Type::Stdout, &Bytes::from("x")), None);
+        check(&output_record(data::Type::Stdout, &Bytes::from("x")), None);
         check(&ProcessIo::default(), None);
     }
 }

@@ -17,63 +17,63 @@ use tokio_util::sync::CancellationToken;
 
 use super::reply::Reply;
 
-/// What all of them may take together, in bytes.
-const ALL_BYTES_MAX: usize = 128 << 20;
-/// Answers up to this size are not counted, and larger ones are written in pieces of it.
-const PIECE_BYTES: usize = 64 << 10;
-/// What has just come counts as if it had been there for so long.
-const MOMENT: Duration = Duration::from_millis(10);
+/// The budget for all bodies in flight, in bytes.
+const BUDGET_BYTES: usize = 128 << 20;
+/// Responses up to this size are not counted. Larger ones are written in chunks of this size.
+const CHUNK_BYTES: usize = 64 << 10;
+/// The minimum age with which a body is weighted.
+const MIN_AGE: Duration = Duration::from_millis(10);
 
 static MEMORY: Mutex<Memory> = Mutex::new(Memory { parts: BTreeMap::new(), all: 0 });
 
 struct Memory {
-    parts: BTreeMap<u64, Taken>,
+    parts: BTreeMap<u64, Usage>,
     all: usize,
 }
 
-/// What one body takes.
-struct Taken {
+/// The memory of one body.
+struct Usage {
     bytes: usize,
-    /// When it had nothing, or gave some back, for the last time.
+    /// When it was last empty or released memory.
     since: Instant,
     /// Closes its connection.
-    leave: CancellationToken,
+    eviction: CancellationToken,
 }
 
 impl Memory {
-    /// Has connections closed until the rest fits.
-    fn make_room(&self, now: Instant) {
+    /// Closes connections until the remaining bodies fit the budget.
+    fn evict(&self, now: Instant) {
         let mut all = self.all;
-        if all <= ALL_BYTES_MAX {
+        if all <= BUDGET_BYTES {
             return;
         }
         let mut parts: Vec<_> = self.parts.values().collect();
         parts.sort_by_key(|part| {
-            Reverse(part.bytes as u128 * (now.duration_since(part.since) + MOMENT).as_millis())
+            Reverse(part.bytes as u128 * (now.duration_since(part.since) + MIN_AGE).as_millis())
         });
         for part in parts {
-            if all <= ALL_BYTES_MAX {
+            if all <= BUDGET_BYTES {
                 return;
             }
             all -= part.bytes;
-            part.leave.cancel();
+            part.eviction.cancel();
         }
     }
 }
 
-/// The part of one body, until it is dropped.
+/// One body's share of the budget, which is released on drop.
 #[derive(Debug)]
-pub(super) struct Part(u64);
+pub(super) struct BodyBudget(u64);
 
-impl Part {
-    pub(super) fn new(leave: CancellationToken) -> Self {
+impl BodyBudget {
+    pub(super) fn new(eviction: CancellationToken) -> Self {
         let mut memory = lock();
         let number = memory.parts.last_key_value().map_or(0, |(last, _)| last + 1);
-        memory.parts.insert(number, Taken { bytes: 0, since: Instant::now(), leave });
+        memory.parts.insert(number, Usage { bytes: 0, since: Instant::now(), eviction });
         Self(number)
     }
 
-    /// It takes so many bytes now.
+    /// Sets the body's current size.
     pub(super) fn set(&self, bytes: usize) {
         let (mut memory, now) = (lock(), Instant::now());
         let Some(own) = memory.parts.get_mut(&self.0) else { return };
@@ -82,11 +82,11 @@ impl Part {
             own.since = now;
         }
         memory.all = memory.all + bytes - before;
-        memory.make_room(now);
+        memory.evict(now);
     }
 }
 
-impl Drop for Part {
+impl Drop for BodyBudget {
     fn drop(&mut self) {
         let mut memory = lock();
         let own = memory.parts.remove(&self.0);
@@ -98,45 +98,45 @@ fn lock() -> MutexGuard<'static, Memory> {
     MEMORY.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Counts a large answer for as long as its client has not read it.
-pub(super) fn count(reply: Reply, leave: CancellationToken) -> Reply {
+/// Charges a large response to the budget until the client has read it.
+pub(super) fn count(reply: Reply, eviction: CancellationToken) -> Reply {
     let size = reply.body().size_hint().exact().unwrap_or(0) as usize;
-    if size <= PIECE_BYTES {
+    if size <= CHUNK_BYTES {
         return reply;
     }
     let (head, body) = reply.into_parts();
-    let whole = body.collect().now_or_never().and_then(Result::ok);
-    let whole = whole.map(http_body_util::Collected::to_bytes).unwrap_or_default();
-    let part = Part::new(leave);
-    part.set(whole.len());
-    let pieces = unfold((whole, part), |(mut rest, part): (Bytes, Part)| async move {
-        let piece = rest.split_to(rest.len().min(PIECE_BYTES));
-        (!piece.is_empty()).then(|| (Ok(Frame::data(piece)), (rest, part)))
+    let bytes = body.collect().now_or_never().and_then(Result::ok);
+    let bytes = bytes.map(http_body_util::Collected::to_bytes).unwrap_or_default();
+    let part = BodyBudget::new(eviction);
+    part.set(bytes.len());
+    let chunks = unfold((bytes, part), |(mut rest, part): (Bytes, BodyBudget)| async move {
+        let chunk = rest.split_to(rest.len().min(CHUNK_BYTES));
+        (!chunk.is_empty()).then(|| (Ok(Frame::data(chunk)), (rest, part)))
     });
-    Response::from_parts(head, UnsyncBoxBody::new(StreamBody::new(pieces)))
+    Response::from_parts(head, UnsyncBoxBody::new(StreamBody::new(chunks)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Bodies have so many megabytes since so many seconds.
+    /// Checks which bodies are evicted, given their sizes in megabytes and ages in seconds.
     fn check(bodies: [(usize, u64); 3], expected: [bool; 3]) {
         let now = Instant::now() + Duration::from_secs(60);
-        let taken = bodies.map(|(megabytes, seconds)| Taken {
+        let usages = bodies.map(|(megabytes, seconds)| Usage {
             bytes: megabytes << 20,
-            since: now.checked_sub(Duration::from_secs(seconds)).expect("a moment"),
-            leave: CancellationToken::new(),
+            since: now.checked_sub(Duration::from_secs(seconds)).expect("an instant"),
+            eviction: CancellationToken::new(),
         });
-        let all = taken.iter().map(|it| it.bytes).sum();
-        let memory = Memory { parts: (0..).zip(taken).collect(), all };
-        memory.make_room(now);
-        let gone: Vec<_> = memory.parts.values().map(|it| it.leave.is_cancelled()).collect();
-        assert_eq!(gone, expected);
+        let all = usages.iter().map(|it| it.bytes).sum();
+        let memory = Memory { parts: (0..).zip(usages).collect(), all };
+        memory.evict(now);
+        let evicted: Vec<_> = memory.parts.values().map(|it| it.eviction.is_cancelled()).collect();
+        assert_eq!(evicted, expected);
     }
 
     #[test]
-    fn who_has_taken_most_for_longest_gives_way() {
+    fn largest_and_oldest_body_is_evicted() {
         check([(16, 0), (64, 0), (32, 0)], [false, false, false]);
         check([(16, 0), (64, 0), (60, 0)], [false, true, false]);
         check([(16, 9), (64, 0), (60, 0)], [true, false, false]);

@@ -33,32 +33,32 @@ fn flags_value(api: &Api) -> Value {
     Value::Object(flags.map(|(name, value)| (name.to_owned(), json!(value))).collect())
 }
 
-/// A v1 message as a JSON value.
+/// Converts a v1 message to a JSON value.
 fn wire<M: serde::Serialize>(message: &M) -> Value {
-    // The messages' names are strings, so that this does not fail.
+    // All map keys are strings, so this cannot fail.
     serde_json::to_value(message).unwrap_or_default()
 }
 
-pub(super) fn state(api: &Api, asker: &Caller) -> Result<Value, Box<Reply>> {
-    let known = asker.look(api)?;
-    let sees_flags = asker.rights()?.may(Action::ViewFlags, None);
-    let flags = if sees_flags { flags_value(api) } else { json!({}) };
+pub(super) fn state(api: &Api, caller: &Caller) -> Result<Value, Box<Reply>> {
+    let data = caller.visible_state(api)?;
+    let can_view_flags = caller.rights()?.may(Action::ViewFlags, None);
+    let flags = if can_view_flags { flags_value(api) } else { json!({}) };
     let logs = ["log_dir", "external_log_file"];
     let logs = logs.map(|name| (name.to_owned(), flags.get(name).cloned()));
-    let info = known.state.info.as_ref().map(|info| info.0.clone()).unwrap_or_default();
-    let total = total(&known, &info);
-    let used = used(&known);
-    let frameworks = known.state.frameworks.iter();
+    let info = data.state.info.as_ref().map(|info| info.0.clone()).unwrap_or_default();
+    let total = total(&data, &info);
+    let used = used(&data);
+    let frameworks = data.state.frameworks.iter();
     let frameworks: Vec<Value> =
-        frameworks.map(|(id, framework)| self::framework(api, &known, id, framework)).collect();
-    let completed = views::completed_frameworks(&known).map(|framework| {
+        frameworks.map(|(id, framework)| self::framework(api, &data, id, framework)).collect();
+    let completed = views::completed_frameworks(&data).map(|framework| {
         let id = framework.id.as_ref().map_or("", |id| &id.value);
-        self::framework(api, &known, id, framework)
+        self::framework(api, &data, id, framework)
     });
     let capabilities = CAPABILITIES.iter().map(v1::agent_info::capability::Type::as_str_name);
     let mut state = json!({
         "start_time": api.start_time,
-        "id": known.state.agent_id(),
+        "id": data.state.agent_id(),
         "pid": format!("slave(1)@{}", api.address),
         "hostname": info.hostname,
         "capabilities": capabilities.collect::<Vec<_>>(),
@@ -76,29 +76,29 @@ pub(super) fn state(api: &Api, asker: &Caller) -> Result<Value, Box<Reply>> {
     if let Some(domain) = &info.domain {
         state["domain"] = wire(domain);
     }
-    if let Draining { config: Some(config), started: Some(started) } = &known.live.draining {
+    if let Draining { config: Some(config), started: Some(started) } = &data.live.draining {
         state["drain_config"] = wire(config);
         state["estimated_drain_start_time_seconds"] = json!(started.nanoseconds as f64 / 1e9);
     }
-    if let Some(hostname) = &known.live.master_hostname {
+    if let Some(hostname) = &data.live.master_hostname {
         state["master_hostname"] = json!(hostname);
     }
     Ok(state)
 }
 
-/// The agent's total: what it brought, with reservations and volumes as the master has them.
-fn total(known: &AgentData, info: &v1::AgentInfo) -> Vec<v1::Resource> {
-    if known.state.total.is_empty() {
+/// Returns the agent's total resources, with the reservations and volumes that the master sent.
+fn total(data: &AgentData, info: &v1::AgentInfo) -> Vec<v1::Resource> {
+    if data.state.total.is_empty() {
         return info.resources.clone();
     }
-    known.state.total.iter().map(|resource| resource.0.clone()).collect()
+    data.state.total.iter().map(|resource| resource.0.clone()).collect()
 }
 
-/// What executors and unfinished tasks use; what they share, once.
-pub(super) fn used(known: &AgentData) -> Vec<v1::Resource> {
-    let executors = known.state.executors.values().filter(|executor| !executor.has_ended);
+/// Returns the resources of executors and non-terminal tasks. A shared volume counts once.
+pub(super) fn used(data: &AgentData) -> Vec<v1::Resource> {
+    let executors = data.state.executors.values().filter(|executor| !executor.has_ended);
     let of_executors = executors.flat_map(|executor| executor.info.resources.iter());
-    let tasks = known.state.tasks.values().filter(|task| !task.is_terminal());
+    let tasks = data.state.tasks.values().filter(|task| !task.is_terminal());
     let of_tasks = tasks.filter_map(|task| task.info.as_ref()).flat_map(|info| &info.resources);
     let mut shared = BTreeSet::new();
     let is_first = |it: &&v1::Resource| it.shared.is_none() || shared.insert(Volume::of(it));
@@ -153,29 +153,29 @@ fn attributes(info: &v1::AgentInfo) -> Value {
     Value::Object(attributes.map(|attribute| (attribute.name.clone(), value(attribute))).collect())
 }
 
-fn framework(api: &Api, known: &AgentData, id: &str, framework: &v1::FrameworkInfo) -> Value {
-    let running = known.state.executors_of(id).map(|(key, running)| {
+fn framework(api: &Api, data: &AgentData, id: &str, framework: &v1::FrameworkInfo) -> Value {
+    let running = data.state.executors_of(id).map(|(key, running)| {
         let tasks = running.tasks.iter().filter_map(|task_id| {
             let key = TaskKey { framework_id: id.to_owned(), task_id: task_id.clone() };
-            known.state.tasks.get(&key).map(|task| (key, task))
+            data.state.tasks.get(&key).map(|task| (key, task))
         });
         let tasks: Vec<(TaskKey, &Task)> = tasks.collect();
-        let ended: Vec<_> = known.history.tasks_of(key).collect();
-        executor(api, known, key, running, &tasks, &ended)
+        let ended: Vec<_> = data.history.tasks_of(key).collect();
+        executor(api, data, key, running, &tasks, &ended)
     });
     let executors: Vec<Value> = running.collect();
-    let ended = known.history.executors.iter().filter(|ended| ended.key.framework_id == id);
+    let ended = data.history.executors.iter().filter(|ended| ended.key.framework_id == id);
     let completed = ended.map(|ended| {
         executor(
             api,
-            known,
+            data,
             &ended.key,
             &ended.executor,
             &[],
             &ended.tasks.iter().collect::<Vec<_>>(),
         )
     });
-    let mut shown = json!({
+    let mut rendered = json!({
         "id": id,
         "name": framework.name,
         "user": framework.user,
@@ -186,30 +186,30 @@ fn framework(api: &Api, known: &AgentData, id: &str, framework: &v1::FrameworkIn
         "completed_executors": completed.collect::<Vec<_>>(),
     });
     if let Some(principal) = &framework.principal {
-        shown["principal"] = json!(principal);
+        rendered["principal"] = json!(principal);
     }
     if framework
         .capabilities
         .iter()
         .any(|it| it.r#type() == v1::framework_info::capability::Type::MultiRole)
     {
-        shown["roles"] = json!(framework.roles);
+        rendered["roles"] = json!(framework.roles);
     } else {
         let role = framework.role();
-        shown["role"] = json!(role);
+        rendered["role"] = json!(role);
     }
-    shown
+    rendered
 }
 
 fn executor(
     api: &Api,
-    known: &AgentData,
+    data: &AgentData,
     key: &ExecutorKey,
     executor: &Executor,
     tasks: &[(TaskKey, &Task)],
     ended: &[&(TaskKey, Task)],
 ) -> Value {
-    let agent_id = known.state.agent_id();
+    let agent_id = data.state.agent_id();
     let directory =
         sandbox_layout::path(&api.config.work_dir, agent_id, key, &executor.container_id);
     let unfinished = tasks.iter().filter(|(_, task)| !task.is_terminal());
@@ -224,12 +224,12 @@ fn executor(
     });
     let show = |(key, task): &(TaskKey, &Task)| self::task(key, task, agent_id);
     let at = |stage: Stage| {
-        tasks.iter().filter(move |(key, task)| views::stage(known, key, task) == stage)
+        tasks.iter().filter(move |(key, task)| views::stage(data, key, task) == stage)
     };
     let completed = ended.iter().map(|(key, task)| self::task(key, task, agent_id));
-    // ended tasks whose end is not acknowledged are listed with them
+    // Terminal tasks with unacknowledged updates are listed as completed.
     let completed = completed.chain(at(Stage::Terminated).map(show));
-    let mut shown = json!({
+    let mut rendered = json!({
         "id": key.executor_id,
         "name": executor.info.name(),
         "source": views::source(&executor.info),
@@ -241,22 +241,22 @@ fn executor(
         "completed_tasks": completed.collect::<Vec<_>>(),
     });
     if let Some(role) = role {
-        shown["role"] = json!(role);
+        rendered["role"] = json!(role);
     }
     if let Some(labels) = &executor.info.labels {
-        shown["labels"] = wire(&labels.labels);
+        rendered["labels"] = wire(&labels.labels);
     }
     if let Some(kind) = executor.info.r#type {
-        shown["type"] =
+        rendered["type"] =
             json!(v1::executor_info::Type::try_from(kind).unwrap_or_default().as_str_name());
     }
-    shown
+    rendered
 }
 
 fn task(key: &TaskKey, task: &Task, agent_id: &str) -> Value {
     let info = task.info.as_ref().map(|info| info.0.clone()).unwrap_or_default();
     let executor_id = task.executor_id.as_deref().filter(|_| !task.is_command);
-    let mut shown = json!({
+    let mut rendered = json!({
         "id": key.task_id,
         "name": info.name,
         "framework_id": key.framework_id,
@@ -267,14 +267,14 @@ fn task(key: &TaskKey, task: &Task, agent_id: &str) -> Value {
         "statuses": task.statuses.iter().map(|status| self::status(status)).collect::<Vec<_>>(),
     });
     if let Some(role) = allocation_role(&info.resources) {
-        shown["role"] = json!(role);
+        rendered["role"] = json!(role);
     }
     if let Some(labels) = &info.labels {
-        shown["labels"] = wire(&labels.labels);
+        rendered["labels"] = wire(&labels.labels);
     }
     for (name, limit) in &info.limits {
-        // JSON has no number for it.
-        shown["limits"][name] =
+        // JSON cannot represent infinity.
+        rendered["limits"][name] =
             if limit.value.is_finite() { json!(limit.value) } else { json!("Infinity") };
     }
     let described = [
@@ -285,38 +285,38 @@ fn task(key: &TaskKey, task: &Task, agent_id: &str) -> Value {
     ];
     for (name, value) in described {
         if let Some(value) = value {
-            shown[name] = value;
+            rendered[name] = value;
         }
     }
-    shown
+    rendered
 }
 
 fn status(status: &v1::TaskStatus) -> Value {
-    let mut shown =
+    let mut rendered =
         json!({ "state": status.state().as_str_name(), "timestamp": status.timestamp() });
     if let Some(labels) = &status.labels {
-        shown["labels"] = wire(&labels.labels);
+        rendered["labels"] = wire(&labels.labels);
     }
     if let Some(container) = &status.container_status {
         // The classic endpoint leaves the pid out.
         let container = v1::ContainerStatus { executor_pid: None, ..container.clone() };
-        shown["container_status"] = wire(&container);
+        rendered["container_status"] = wire(&container);
     }
     if let Some(healthy) = status.healthy {
-        shown["healthy"] = json!(healthy);
+        rendered["healthy"] = json!(healthy);
     }
-    shown
+    rendered
 }
 
-pub(super) async fn statistics(api: &Api, asker: &Caller) -> Value {
-    let running = views::running(&api.known.read(), asker);
+pub(super) async fn statistics(api: &Api, caller: &Caller) -> Value {
+    let running = views::running(&api.data.read(), caller);
     let mut all = Vec::with_capacity(running.len());
     for container in running {
-        let mut shown = described(&container);
+        let mut rendered = described(&container);
         if let Some(usage) = views::usage(api, &container).await {
-            shown["statistics"] = wire(&usage);
+            rendered["statistics"] = wire(&usage);
         }
-        all.push(shown);
+        all.push(rendered);
     }
     Value::Array(all)
 }
@@ -330,35 +330,35 @@ fn described(container: &RunningContainer) -> Value {
     })
 }
 
-/// By container, by framework, or by executor of a framework (semantics 286).
+/// Lists containers, optionally filtered by container, by framework, or by a framework's executor.
 pub(super) async fn containers(
     api: &Api,
-    asker: &Caller,
+    caller: &Caller,
     query: &Query,
 ) -> Result<Value, Box<Reply>> {
-    let wanted = (query.get("container_id"), query.get("framework_id"), query.get("executor_id"));
-    if matches!(wanted, (Some(_), Some(_), _) | (Some(_), _, Some(_)) | (None, None, Some(_))) {
+    let filters = (query.get("container_id"), query.get("framework_id"), query.get("executor_id"));
+    if matches!(filters, (Some(_), Some(_), _) | (Some(_), _, Some(_)) | (None, None, Some(_))) {
         return Err(Box::new(reply::bad_request(
             "Expecting 'container_id' alone, 'framework_id' alone, \
              or 'executor_id' with 'framework_id'",
         )));
     }
-    let (container_id, framework_id, executor_id) = wanted;
+    let (container_id, framework_id, executor_id) = filters;
     let matches = |container: &RunningContainer| {
         container_id.is_none_or(|id| id == container.container_id)
             && framework_id.is_none_or(|id| id == container.key.framework_id)
             && executor_id.is_none_or(|id| id == container.key.executor_id)
     };
-    let running = views::running(&api.known.read(), asker);
+    let running = views::running(&api.data.read(), caller);
     let mut all = Vec::new();
     for container in running.into_iter().filter(matches) {
-        let mut shown = described(&container);
-        shown["container_id"] = json!(container.container_id);
-        shown["status"] = wire(&views::status(api, &container).await);
+        let mut rendered = described(&container);
+        rendered["container_id"] = json!(container.container_id);
+        rendered["status"] = wire(&views::status(api, &container).await);
         if let Some(usage) = views::usage(api, &container).await {
-            shown["statistics"] = wire(&usage);
+            rendered["statistics"] = wire(&usage);
         }
-        all.push(shown);
+        all.push(rendered);
     }
     Ok(Value::Array(all))
 }

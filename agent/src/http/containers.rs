@@ -13,82 +13,82 @@ use protocol::v1;
 use protocol::v1::agent::call::{LaunchContainer, Type};
 use protocol::v1::agent::{Call, Response, response};
 
-use super::access::{Caller, Use};
+use super::access::{Caller, ContainerAction};
 use super::reply::{self, Reply};
 use super::request::PostedCall;
 use super::{Api, attach};
 
-/// Largest description of a container, in bytes: it is kept as long as the container is.
+/// Maximum size of a container definition, which is stored for the container's lifetime.
 const LAUNCH_BYTES_MAX: usize = 1 << 20;
 
-/// What a client can want of a container.
+/// An operation that a client requests on a container.
 #[derive(Debug)]
-enum Wanted {
+enum Operation {
     Launch(Box<LaunchContainer>),
-    /// The same, with all that it writes in the answer.
+    /// A launch whose response streams the container's output.
     Session(Box<LaunchContainer>),
     Wait,
     Kill(Option<i32>),
     Remove,
-    /// To see what it writes.
+    /// Attach to the container's output.
     Watch,
 }
 
-impl Wanted {
-    fn as_use(&self) -> Use<'_> {
+impl Operation {
+    fn as_use(&self) -> ContainerAction<'_> {
         match self {
-            Self::Launch(launch) => Use::Launch(launch.command.as_ref()),
-            Self::Session(launch) => Use::Session(launch.command.as_ref()),
-            Self::Wait => Use::Wait,
-            Self::Kill(_) => Use::Kill,
-            Self::Remove => Use::Remove,
-            Self::Watch => Use::Output,
+            Self::Launch(launch) => ContainerAction::Launch(launch.command.as_ref()),
+            Self::Session(launch) => ContainerAction::Session(launch.command.as_ref()),
+            Self::Wait => ContainerAction::Wait,
+            Self::Kill(_) => ContainerAction::Kill,
+            Self::Remove => ContainerAction::Remove,
+            Self::Watch => ContainerAction::Output,
         }
     }
 }
 
-/// Answers a call if it is one of these.
+/// Handles a container call. Returns `None` for other calls.
 pub(super) async fn handle(
     api: &Api,
-    asker: &Caller,
+    caller: &Caller,
     kind: Type,
     posted: &mut PostedCall<Call>,
 ) -> Option<Reply> {
-    let checked = wanted(kind, &posted.call)?.and_then(|(id, wanted)| {
+    let checked = operation(kind, &posted.call)?.and_then(|(id, operation)| {
         let id = container_id::from_wire(&id)?;
-        check(&id, kind, &wanted).map(|()| (id, wanted))
+        check(&id, kind, &operation).map(|()| (id, operation))
     });
-    // Who waits may do so for long, and what came with the call may be large.
+    // A wait may last long, and the call may be large.
     posted.call = Call::default();
-    let (id, wanted) = match checked {
+    let (id, operation) = match checked {
         Ok(checked) => checked,
         Err(problem) => {
             let message = format!("Failed to validate agent::Call: {problem}");
             return Some(reply::bad_request(message));
         }
     };
-    if let Err(refusal) = asker.check_use(api, &id, wanted.as_use()) {
-        return Some(*refusal);
+    if let Err(rejection) = caller.check_use(api, &id, operation.as_use()) {
+        return Some(*rejection);
     }
-    if let Wanted::Launch(launch) | Wanted::Session(launch) = &wanted
-        && let Err(refusal) = asker.check_secrets(api, launch)
+    if let Operation::Launch(launch) | Operation::Session(launch) = &operation
+        && let Err(rejection) = caller.check_secrets(api, launch)
     {
-        return Some(*refusal);
+        return Some(*rejection);
     }
-    let call = match wanted {
-        Wanted::Session(launch) => return Some(session(api, id, launch, posted).await),
-        Wanted::Watch => return Some(attach::output(api, &id, posted).await),
-        Wanted::Launch(launch) => ContainerCall::Launch { launch, owner: None },
-        Wanted::Wait => ContainerCall::Wait,
-        Wanted::Kill(signal) => ContainerCall::Kill { signal: signal.unwrap_or(libc::SIGKILL) },
-        Wanted::Remove => ContainerCall::Remove,
+    let call = match operation {
+        Operation::Session(launch) => return Some(session(api, id, launch, posted).await),
+        Operation::Watch => return Some(attach::output(api, &id, posted).await),
+        Operation::Launch(launch) => ContainerCall::Launch { launch, owner: None },
+        Operation::Wait => ContainerCall::Wait,
+        Operation::Kill(signal) => ContainerCall::Kill { signal: signal.unwrap_or(libc::SIGKILL) },
+        Operation::Remove => ContainerCall::Remove,
     };
-    let answer = ask(api, id.clone(), call).await;
-    Some(respond(&id, answer, kind, posted))
+    let outcome = submit(api, id.clone(), call).await;
+    Some(respond(&id, outcome, kind, posted))
 }
 
-/// Nothing for a call of another kind.
-fn wanted(kind: Type, call: &Call) -> Option<Result<(v1::ContainerId, Wanted), String>> {
+/// Extracts the container id and the operation. Returns `None` for other calls.
+fn operation(kind: Type, call: &Call) -> Option<Result<(v1::ContainerId, Operation), String>> {
     let nested = |container_id: &v1::ContainerId, command: &Option<_>, container: &Option<_>| {
         let (command, container) = (command.clone(), container.clone());
         let container_id = container_id.clone();
@@ -98,59 +98,60 @@ fn wanted(kind: Type, call: &Call) -> Option<Result<(v1::ContainerId, Wanted), S
         Type::LaunchContainer => call
             .launch_container
             .as_ref()
-            .map(|it| (it.container_id.clone(), Wanted::Launch(Box::new(it.clone())))),
+            .map(|it| (it.container_id.clone(), Operation::Launch(Box::new(it.clone())))),
         Type::LaunchNestedContainer => call.launch_nested_container.as_ref().map(|it| {
             let launch = nested(&it.container_id, &it.command, &it.container);
-            (it.container_id.clone(), Wanted::Launch(launch))
+            (it.container_id.clone(), Operation::Launch(launch))
         }),
         Type::LaunchNestedContainerSession => {
             call.launch_nested_container_session.as_ref().map(|it| {
                 let launch = nested(&it.container_id, &it.command, &it.container);
-                (it.container_id.clone(), Wanted::Session(launch))
+                (it.container_id.clone(), Operation::Session(launch))
             })
         }
         Type::WaitContainer => {
-            call.wait_container.as_ref().map(|it| (it.container_id.clone(), Wanted::Wait))
+            call.wait_container.as_ref().map(|it| (it.container_id.clone(), Operation::Wait))
         }
         Type::WaitNestedContainer => {
-            call.wait_nested_container.as_ref().map(|it| (it.container_id.clone(), Wanted::Wait))
+            call.wait_nested_container.as_ref().map(|it| (it.container_id.clone(), Operation::Wait))
         }
         Type::KillContainer => call
             .kill_container
             .as_ref()
-            .map(|it| (it.container_id.clone(), Wanted::Kill(it.signal))),
+            .map(|it| (it.container_id.clone(), Operation::Kill(it.signal))),
         Type::KillNestedContainer => call
             .kill_nested_container
             .as_ref()
-            .map(|it| (it.container_id.clone(), Wanted::Kill(it.signal))),
+            .map(|it| (it.container_id.clone(), Operation::Kill(it.signal))),
         Type::RemoveContainer => {
-            call.remove_container.as_ref().map(|it| (it.container_id.clone(), Wanted::Remove))
+            call.remove_container.as_ref().map(|it| (it.container_id.clone(), Operation::Remove))
         }
         Type::RemoveNestedContainer => call
             .remove_nested_container
             .as_ref()
-            .map(|it| (it.container_id.clone(), Wanted::Remove)),
-        Type::AttachContainerOutput => {
-            call.attach_container_output.as_ref().map(|it| (it.container_id.clone(), Wanted::Watch))
-        }
+            .map(|it| (it.container_id.clone(), Operation::Remove)),
+        Type::AttachContainerOutput => call
+            .attach_container_output
+            .as_ref()
+            .map(|it| (it.container_id.clone(), Operation::Watch)),
         _ => return None,
     };
     let field = kind.as_str_name().to_lowercase();
     Some(found.ok_or_else(|| format!("Expecting '{field}' to be present")))
 }
 
-/// What makes no sense for a container in another one, or for one that is not (semantics 279, 280).
-fn check(id: &str, kind: Type, wanted: &Wanted) -> Result<(), String> {
+/// Validates an operation against the rules for nested and standalone containers.
+fn check(id: &str, kind: Type, operation: &Operation) -> Result<(), String> {
     let is_nested = container_id::parent(id).is_some();
     if !is_nested && kind.as_str_name().contains("NESTED") {
         return Err("Expecting 'container_id.parent' to be present".to_owned());
     }
-    if let Wanted::Kill(Some(signal)) = wanted
+    if let Operation::Kill(Some(signal)) = operation
         && !(1..=libc::SIGRTMAX()).contains(signal)
     {
         return Err(format!("Invalid signal {signal}"));
     }
-    let (Wanted::Launch(launch) | Wanted::Session(launch)) = wanted else { return Ok(()) };
+    let (Operation::Launch(launch) | Operation::Session(launch)) = operation else { return Ok(()) };
     if launch.encoded_len() > LAUNCH_BYTES_MAX {
         return Err(format!("A container definition must not exceed {LAUNCH_BYTES_MAX} bytes"));
     }
@@ -165,11 +166,11 @@ fn check(id: &str, kind: Type, wanted: &Wanted) -> Result<(), String> {
         );
     }
     if is_nested && shares == Some(false) {
-        if is_deep || matches!(wanted, Wanted::Session(_)) {
+        if is_deep || matches!(operation, Operation::Session(_)) {
             return Err("'share_cgroups' must not be false for a session or a container nested more than one level deep"
                 .to_owned());
         }
-        // Mesos fails to launch it (its isolators say that no memory is given).
+        // Mesos fails such a launch, because its isolators find no memory resource.
         let is_named = |name| launch.resources.iter().any(|resource| resource.name == name);
         if !is_named("cpus") || !is_named("mem") {
             return Err("A container with its own cgroups requires 'cpus' and 'mem' in 'resources'; use LAUNCH_CONTAINER"
@@ -189,7 +190,7 @@ fn check(id: &str, kind: Type, wanted: &Wanted) -> Result<(), String> {
     Ok(())
 }
 
-/// As for tasks (semantics 153).
+/// Validates limits by the same rules as for tasks.
 fn check_limits(launch: &LaunchContainer) -> Result<(), String> {
     for (name, limit) in &launch.limits {
         let (limit, requested) = (limit.value, scalar(&launch.resources, name));
@@ -208,24 +209,24 @@ fn check_limits(launch: &LaunchContainer) -> Result<(), String> {
     Ok(())
 }
 
-/// Nothing if the agent is ending.
-async fn ask(api: &Api, container_id: String, call: ContainerCall) -> Option<ContainerResponse> {
-    let (reply, answer) = oneshot::channel();
-    api.inputs.send(Input::Guest { container_id, call, reply }).await.ok()?;
-    answer.await.ok()
+/// Submits a call to the state machine. Returns `None` if the agent is shutting down.
+async fn submit(api: &Api, container_id: String, call: ContainerCall) -> Option<ContainerResponse> {
+    let (reply, outcome) = oneshot::channel();
+    api.inputs.send(Input::ClientCall { container_id, call, reply }).await.ok()?;
+    outcome.await.ok()
 }
 
 fn respond(
     id: &str,
-    answer: Option<ContainerResponse>,
+    outcome: Option<ContainerResponse>,
     kind: Type,
     posted: &PostedCall<Call>,
 ) -> Reply {
-    match answer {
+    match outcome {
         Some(ContainerResponse::Done) => reply::empty(),
         Some(ContainerResponse::IsInUse) => reply::accepted(),
         Some(ContainerResponse::IsUnknown) => {
-            // Clients know both of these by their words (semantics 281, 282).
+            // Clients match on both of these messages.
             let message = if matches!(kind, Type::KillContainer | Type::KillNestedContainer) {
                 format!("Container '{id}' cannot be found (or is already killed)")
             } else {
@@ -237,10 +238,10 @@ fn respond(
             let message = format!("Container '{id}' has not terminated");
             reply::text(StatusCode::INTERNAL_SERVER_ERROR, message)
         }
-        Some(ContainerResponse::Refused(why)) => reply::bad_request(why),
+        Some(ContainerResponse::Refused(reason)) => reply::bad_request(reason),
         Some(ContainerResponse::Ended(end)) => {
             let response = ended(*end, kind == Type::WaitNestedContainer);
-            reply::message(posted.answer_as, posted.answer_as.encode(&response))
+            reply::message(posted.response_type, posted.response_type.encode(&response))
         }
         None => reply::text(StatusCode::SERVICE_UNAVAILABLE, "The agent is shutting down"),
     }
@@ -264,7 +265,8 @@ fn ended(end: response::WaitContainer, by_old_name: bool) -> Response {
     response
 }
 
-/// The connection to the container's shim is there before the container: whoever goes away takes it along.
+/// Launches a session. Its connection to the shim is created first, so the container is killed whenever the client
+/// disconnects.
 async fn session(
     api: &Api,
     id: String,
@@ -279,9 +281,9 @@ async fn session(
         }
     };
     let call = ContainerCall::Launch { launch, owner: Some(theirs.into()) };
-    match ask(api, id.clone(), call).await {
+    match submit(api, id.clone(), call).await {
         Some(ContainerResponse::Done) => attach::records(ours, posted),
-        answer => respond(&id, answer, Type::LaunchNestedContainerSession, posted),
+        outcome => respond(&id, outcome, Type::LaunchNestedContainerSession, posted),
     }
 }
 
@@ -292,7 +294,7 @@ mod tests {
     fn check_launch(id: &str, kind: Type, change: impl FnOnce(&mut LaunchContainer)) -> bool {
         let mut launch = LaunchContainer::default();
         change(&mut launch);
-        check(id, kind, &Wanted::Launch(Box::new(launch))).is_ok()
+        check(id, kind, &Operation::Launch(Box::new(launch))).is_ok()
     }
 
     fn sharing(share_cgroups: bool) -> impl FnOnce(&mut LaunchContainer) {
@@ -302,9 +304,8 @@ mod tests {
         |launch| launch.container = Some(info)
     }
 
-    /// semantics 279, 280
     #[test]
-    fn containers_ask_for_what_their_place_allows() {
+    fn launch_is_validated_by_nesting_level() {
         let cpus = || v1::Resource::scalar("cpus", 1.0);
         let new = Type::LaunchContainer;
         assert!(check_launch("a", new, |_| {}) && check_launch("a.b", new, |_| {}));
@@ -317,23 +318,23 @@ mod tests {
         assert!(!check_launch("a", new, |launch| launch.resources = vec![reserved]));
         assert!(check_launch("a", new, sharing(false)) && !check_launch("a", new, sharing(true)));
         assert!(check_launch("a.b", new, sharing(true)));
-        let apart = |launch: &mut LaunchContainer| {
+        let separate = |launch: &mut LaunchContainer| {
             sharing(false)(launch);
             launch.resources = vec![cpus(), v1::Resource::scalar("mem", 64.0)];
         };
-        assert!(check_launch("a.b", new, apart) && !check_launch("a.b.c", new, apart));
-        assert!(!check_launch("a.b", new, sharing(false)), "nothing says how much it may have");
+        assert!(check_launch("a.b", new, separate) && !check_launch("a.b.c", new, separate));
+        assert!(!check_launch("a.b", new, sharing(false)), "it has no resources");
     }
 
     #[test]
-    fn resources_and_limits_make_sense() {
+    fn resources_and_limits_are_validated() {
         let check = |mem: f64, (name, limit): (&str, f64), expected: &str| {
             let launch = LaunchContainer {
                 resources: vec![v1::Resource::scalar("mem", mem)],
                 limits: [(name.to_owned(), v1::value::Scalar { value: limit })].into(),
                 ..Default::default()
             };
-            let checked = check("a", Type::LaunchContainer, &Wanted::Launch(Box::new(launch)));
+            let checked = check("a", Type::LaunchContainer, &Operation::Launch(Box::new(launch)));
             let problem = checked.err().unwrap_or_default();
             assert!(problem.contains(expected) && problem.is_empty() == expected.is_empty());
         };
@@ -348,11 +349,11 @@ mod tests {
     }
 
     #[test]
-    fn every_call_needs_its_part() {
+    fn container_calls_require_their_message() {
         for kind in [Type::LaunchContainer, Type::WaitNestedContainer, Type::AttachContainerOutput]
         {
-            assert!(matches!(wanted(kind, &Call::default()), Some(Err(_))), "{kind:?}");
+            assert!(matches!(operation(kind, &Call::default()), Some(Err(_))), "{kind:?}");
         }
-        assert!(wanted(Type::GetHealth, &Call::default()).is_none());
+        assert!(operation(Type::GetHealth, &Call::default()).is_none());
     }
 }

@@ -35,31 +35,31 @@ use crate::runtime::channels::{self, OutletReceiver};
 
 /// Events that an executor may leave unread before its stream is closed.
 const STREAM_LIMIT: usize = 65_536;
-/// How often a silent stream shows that it lives.
+/// Interval between heartbeats on an event stream.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30 * 60);
-/// Largest status of a task, and what it may hold beside its message and data, in bytes: the masters' journal keeps it.
+/// Maximum size of a task status, and of its fields other than message and data. The masters' journal stores it.
 const STATUS_BYTES_MAX: usize = 1 << 20;
-const FACTS_BYTES_MAX: usize = 8 << 10;
-/// Labels, addresses and the like of one status. Each may be no more than a few bytes here, and many in memory.
+const METADATA_BYTES_MAX: usize = 8 << 10;
+/// Maximum number of labels and addresses in a status. Each is small on the wire but large in memory.
 const PARTS_MAX: usize = 100;
-/// Updates that an executor may bring with it when it subscribes: all are taken in one turn.
+/// Maximum number of updates in a SUBSCRIBE call, all of which are processed in one transition.
 const UPDATES_MAX: usize = 20_000;
-/// They subscribe one after the other: each may bring much, and is told of all its tasks.
+/// Serializes subscriptions, since each may be large and receives all of its tasks.
 pub(super) static SUBSCRIPTIONS: Semaphore = Semaphore::const_new(1);
-/// How long an executor may take to read the rest of a stream that is over.
-const LAST_WORDS: Duration = Duration::from_secs(5);
+/// How long an executor may take to read the rest of a closed stream.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Largest message to a framework, in bytes.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
-/// Marks the answer that is an executor's stream of events.
+/// Marks the response that is an executor's event stream.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Subscribed;
 
-pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>) -> Reply {
-    let leave = request::closing(&request);
+pub(super) async fn handle(api: &Api, caller: &Caller, request: Request<Incoming>) -> Reply {
+    let eviction = request::eviction_token(&request);
     let posted = match request::read_call::<Call>(request, Streams::None).await {
         Ok(posted) => posted,
-        Err(refusal) => return *refusal,
+        Err(rejection) => return *rejection,
     };
     if posted.call.r#type == Some(call::Type::Heartbeat.into()) {
         return reply::accepted();
@@ -72,13 +72,13 @@ pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>
         }
     };
     let executor = call.executor.clone();
-    if matches!(asker, Caller::Executor(claims) if !is_its_own(api, &executor, claims)) {
+    if matches!(caller, Caller::Executor(claims) if !claims_match(api, &executor, claims)) {
         return reply::text(StatusCode::FORBIDDEN, "The token belongs to another executor");
     }
     let subscribes = events.is_some();
-    let _turn = OptionFuture::from(subscribes.then(|| SUBSCRIPTIONS.acquire())).await;
+    let _permit = OptionFuture::from(subscribes.then(|| SUBSCRIPTIONS.acquire())).await;
     match submit(api, call).await.await {
-        Ok(answer) => respond(api, executor, answer, events, posted.answer_as, leave),
+        Ok(response) => respond(api, executor, response, events, posted.response_type, eviction),
         _ => reply::text(StatusCode::SERVICE_UNAVAILABLE, "The agent is shutting down"),
     }
 }
@@ -88,39 +88,39 @@ pub(super) async fn submit(
     api: &Api,
     mut call: ExecutorCall,
 ) -> oneshot::Receiver<ExecutorResponse> {
-    if let ExecutorRequest::Update(status) = &mut call.ask
-        && let Some(said) = &mut status.container_status
+    if let ExecutorRequest::Update(status) = &mut call.request
+        && let Some(reported) = &mut status.container_status
     {
-        locate(api, &call.executor, said).await;
+        locate(api, &call.executor, reported).await;
     }
     let (reply, response) = oneshot::channel();
     let _ = api.inputs.send(Input::Call { call: Box::new(call), reply }).await;
     response
 }
 
-/// Adds where a container is that an executor has launched in its own and says that a task runs in (semantics 199).
-async fn locate(api: &Api, key: &ExecutorKey, said: &mut v1::ContainerStatus) {
-    let Some(Ok(id)) = said.container_id.as_ref().map(container_id::from_wire) else { return };
+/// Adds the pid and networks of the nested container that an executor's status update names.
+async fn locate(api: &Api, key: &ExecutorKey, reported: &mut v1::ContainerStatus) {
+    let Some(Ok(id)) = reported.container_id.as_ref().map(container_id::from_wire) else { return };
     let pid = {
-        let known = api.known.read();
-        let own = known.state.executors.get(key).map(|executor| &executor.container_id);
+        let data = api.data.read();
+        let own = data.state.executors.get(key).map(|executor| &executor.container_id);
         own.filter(|own| **own != id && container_id::belongs(&id, own))
-            .and_then(|_| views::pid(&known, &id))
+            .and_then(|_| views::pid(&data, &id))
     };
     if pid.is_some() {
         let container = RunningContainer { container_id: id, pid, ..RunningContainer::default() };
         let found = views::status(api, &container).await;
-        said.executor_pid = said.executor_pid.or(pid);
-        if said.network_infos.is_empty() {
-            said.network_infos = found.network_infos;
+        reported.executor_pid = reported.executor_pid.or(pid);
+        if reported.network_infos.is_empty() {
+            reported.network_infos = found.network_infos;
         }
     }
 }
 
-/// Whether claims are those of an executor's present container (semantics 253). An unknown one gets another answer.
-fn is_its_own(api: &Api, key: &ExecutorKey, claims: &Claims) -> bool {
-    let known = api.known.read();
-    let container_id = known.state.executors.get(key).map(|executor| &executor.container_id);
+/// Returns whether the claims belong to the executor's current container. An unknown executor is rejected later.
+fn claims_match(api: &Api, key: &ExecutorKey, claims: &Claims) -> bool {
+    let data = api.data.read();
+    let container_id = data.state.executors.get(key).map(|executor| &executor.container_id);
     key.framework_id == claims.framework
         && key.executor_id == claims.executor
         && container_id.is_none_or(|container_id| *container_id == claims.container)
@@ -129,12 +129,12 @@ fn is_its_own(api: &Api, key: &ExecutorKey, claims: &Claims) -> bool {
 fn respond(
     api: &Api,
     executor: ExecutorKey,
-    answer: ExecutorResponse,
+    response: ExecutorResponse,
     events: Option<OutletReceiver<Event>>,
     content_type: ContentType,
-    leave: CancellationToken,
+    eviction: CancellationToken,
 ) -> Reply {
-    match answer {
+    match response {
         ExecutorResponse::Accepted => reply::accepted(),
         ExecutorResponse::Invalid(message) => reply::bad_request(message),
         ExecutorResponse::Forbidden(message) => reply::text(StatusCode::FORBIDDEN, message),
@@ -145,12 +145,12 @@ fn respond(
             };
             let newer = replaced.clone();
             tokio::spawn(async move {
-                // Who does not read it would keep it in memory.
+                // An unread stream would stay in memory.
                 tokio::select! {
                     () = newer.cancelled() => {}
-                    () = async { closed.cancelled().await; sleep(LAST_WORDS).await } => {}
+                    () = async { closed.cancelled().await; sleep(DRAIN_TIMEOUT).await } => {}
                 }
-                leave.cancel();
+                eviction.cancel();
             });
             let first = tokio::time::Instant::now() + HEARTBEAT_INTERVAL;
             let mut heartbeat = interval_at(first, HEARTBEAT_INTERVAL);
@@ -160,7 +160,7 @@ fn respond(
                 Records { events, replaced, heartbeat, content_type, executor, number, inputs };
             let records = UnsyncBoxBody::new(StreamBody::new(records));
             let mut reply = reply::stream(content_type.as_str(), records);
-            // No other call is to come by a connection that ends with the stream.
+            // The connection ends with the stream, so it must not be reused for calls.
             reply.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             reply.extensions_mut().insert(Subscribed);
             reply
@@ -171,14 +171,14 @@ fn respond(
 /// A valid call and, for SUBSCRIBE, the receiving end of its event stream.
 pub(super) type ValidCall = (ExecutorCall, Option<OutletReceiver<Event>>);
 
-/// Checks the shape of a call (semantics 158); nothing for a type that no agent serves.
+/// Validates a call's fields. Returns `None` for an unsupported type.
 pub(super) fn validate(call: Call) -> Result<Option<ValidCall>, String> {
     let executor =
         ExecutorKey { framework_id: call.framework_id.value, executor_id: call.executor_id.value };
     let missing = |name: &str| format!("Expecting '{name}' to be present");
     let kind = call.r#type.ok_or_else(|| missing("type"))?;
     let kind = call::Type::try_from(kind).map_err(|_| missing("type"))?;
-    let ask = match kind {
+    let request = match kind {
         call::Type::Subscribe => {
             let subscribe = call.subscribe.ok_or_else(|| missing("subscribe"))?;
             if subscribe.unacknowledged_updates.len() > UPDATES_MAX {
@@ -188,8 +188,8 @@ pub(super) fn validate(call: Call) -> Result<Option<ValidCall>, String> {
                 validate_status(&update.status, &executor)?;
             }
             let (outlet, events) = channels::outlet(STREAM_LIMIT);
-            let ask = ExecutorRequest::Subscribe(subscribe, outlet);
-            return Ok(Some((ExecutorCall { executor, ask }, Some(events))));
+            let request = ExecutorRequest::Subscribe(subscribe, outlet);
+            return Ok(Some((ExecutorCall { executor, request }, Some(events))));
         }
         call::Type::Update => {
             let update = call.update.ok_or_else(|| missing("update"))?;
@@ -205,7 +205,7 @@ pub(super) fn validate(call: Call) -> Result<Option<ValidCall>, String> {
         }
         call::Type::Unknown | call::Type::Heartbeat => return Ok(None),
     };
-    Ok(Some((ExecutorCall { executor, ask }, None)))
+    Ok(Some((ExecutorCall { executor, request }, None)))
 }
 
 pub(super) fn validate_status(
@@ -220,9 +220,9 @@ pub(super) fn validate_status(
     if size > STATUS_BYTES_MAX {
         return Err(format!("A status must not exceed {STATUS_BYTES_MAX} bytes, got {size}"));
     }
-    if size > FACTS_BYTES_MAX + status.message().len() + status.data().len() {
+    if size > METADATA_BYTES_MAX + status.message().len() + status.data().len() {
         return Err(format!(
-            "A status must not exceed {FACTS_BYTES_MAX} bytes, excluding its message and data"
+            "A status must not exceed {METADATA_BYTES_MAX} bytes, excluding its message and data"
         ));
     }
     if count_parts(status) > PARTS_MAX {
@@ -230,14 +230,14 @@ pub(super) fn validate_status(
     }
     let uuid = status.uuid.as_deref().ok_or("Expecting 'uuid' to be present")?;
     let uuid = uuid::Uuid::from_slice(uuid).map_err(|_| "'uuid' must be 16 bytes long")?;
-    // The version nibble tells a real uuid from any other 16 bytes.
+    // The version nibble distinguishes a UUID from arbitrary bytes.
     if !(1..=8).contains(&uuid.get_version_num()) {
         return Err("'uuid' has no valid version".to_owned());
     }
     if status.source != Some(Source::Executor.into()) {
         return Err("Expecting 'source' to be SOURCE_EXECUTOR".to_owned());
     }
-    // The master gives back what a task has that it cannot reach.
+    // Only the master may set these states: it releases the resources of an unreachable task.
     if matches!(status.state(), TaskStaging | TaskUnreachable | TaskUnknown | TaskGoneByOperator) {
         let state = status.state().as_str_name();
         return Err(format!("An executor may not report {state}"));
@@ -276,7 +276,7 @@ fn count_parts(status: &v1::TaskStatus) -> usize {
 /// An executor's stream: one record per chunk (clients depend on it).
 struct Records {
     events: mpsc::Receiver<Event>,
-    /// Cancelled by a newer stream, which has all that is in this one.
+    /// Cancelled by a newer stream, which resends the pending events.
     replaced: CancellationToken,
     heartbeat: Interval,
     content_type: ContentType,
@@ -308,8 +308,7 @@ impl Stream for Records {
 }
 
 impl Drop for Records {
-    /// The connection is gone: the executor is no longer told anything. Should the loop be too busy
-    /// to hear of it, it notices when it next tells the executor something.
+    /// Reports the closed stream. If the input queue is full, the event loop notices on its next send to the executor.
     fn drop(&mut self) {
         let (executor, stream) = (self.executor.clone(), self.number);
         let _ = self.inputs.try_send(Input::Unsubscribed { executor, stream });
@@ -338,9 +337,8 @@ mod tests {
         assert_eq!(result.is_ok(), is_valid, "{result:?}");
     }
 
-    /// semantics 158
     #[test]
-    fn updates_are_held_to_their_shape() {
+    fn status_updates_are_validated() {
         check(|_| {}, true);
         check(|status| status.executor_id = Some("e".into()), true);
         check(|status| status.executor_id = Some("other".into()), false);
@@ -358,15 +356,15 @@ mod tests {
                 command,
                 ..Default::default()
             };
-            let whole = kind == v1::check_info::Type::Command;
+            let is_complete = kind == v1::check_info::Type::Command;
             check(|status| status.check_status = Some(of(None)), false);
             let command = v1::check_status_info::Command::default();
-            check(|status| status.check_status = Some(of(Some(command))), whole);
+            check(|status| status.check_status = Some(of(Some(command))), is_complete);
         }
     }
 
     #[test]
-    fn calls_need_what_their_type_names() {
+    fn calls_require_the_field_of_their_type() {
         for kind in [call::Type::Subscribe, call::Type::Update, call::Type::Message] {
             let call = Call { r#type: Some(kind.into()), ..Call::default() };
             assert!(validate(call).is_err(), "{kind:?}");

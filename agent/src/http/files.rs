@@ -34,46 +34,47 @@ use super::access::Caller;
 use super::reply::{self, Reply};
 use super::request::Query;
 
-/// The name of the agent's own log, if there is a file of it.
+/// The virtual path of the agent's log file.
 const LOG: &str = "/slave/log";
 
-/// How many links of one directory are followed when it is listed.
+/// Maximum number of symlinks that are followed when a directory is listed.
 const LINKS_MAX: usize = 256;
 
-/// What is shown, and how many names further begins what belongs to one user: the container of an executor, a standalone
-/// one, a volume.
-const SHOWN: [(&str, usize); 3] = [("slaves", 7), (STANDALONE, 1), (ROLES, 2)];
+/// The served roots, each with the depth at which a single user's directory begins: an executor's sandbox, a standalone
+/// container's sandbox or a volume.
+const SERVED_ROOTS: [(&str, usize); 3] = [("slaves", 7), (STANDALONE, 1), (ROLES, 2)];
 
-/// Opens what a path leads to, by its [`place`]: a real one below the work directory's sandboxes, or a virtual one for an executor's newest
-/// sandbox. Links are followed, but not out of the sandboxes and volumes, nor any that comes meanwhile.
+/// Opens a path, given its [`host_path`]. Symlinks are followed, but never out of the sandboxes and volumes, and not if
+/// they appear after the check.
 fn resolve(
     api: &Api,
-    asker: &Caller,
+    caller: &Caller,
     path: &str,
-    place: Option<&Path>,
+    host_path: Option<&Path>,
 ) -> Result<OwnedFd, FileError> {
     let open = |path: &Path| file::open(path).map_err(|_| FileError::NotFound);
     if let Some(log) = api.config.logs.shown_log().filter(|_| path == LOG) {
-        asker.permit(Action::AccessMesosLogs, None)?;
+        caller.permit(Action::AccessMesosLogs, None)?;
         return open(&log.canonicalize()?);
     }
-    let real = follow(place.ok_or(FileError::NotFound)?)?;
-    // directories of executors whose tasks have their own are the agent's, and what is written there is not
+    let real = follow(host_path.ok_or(FileError::NotFound)?)?;
+    // A default executor's directory belongs to the agent, but its output files belong to the user.
     let owned = |own: &PathBuf| own.join("stdout").symlink_metadata().or(own.symlink_metadata());
-    let own = own_part(api, &real)?;
+    let own = user_directory(api, &real)?;
     let user = own.as_ref().map(owned).transpose()?.map(|metadata| owner(&metadata).0);
-    asker.permit(Action::AccessSandboxes, user.as_deref())?;
+    caller.permit(Action::AccessSandboxes, user.as_deref())?;
     let opened = open(&real)?;
     let found = proc_fd_path(&opened).metadata()?;
     let below = own.and_then(|own| Some(real.strip_prefix(own).ok()?.components().count()));
-    // whose it is, wherever somebody has moved it; directories of root's may be the agent's, which anybody may read
+    // Also authorize by the file's owner, in case it was moved. Root-owned directories may be the agent's, which are
+    // public.
     if !found.is_dir() || found.uid() != 0 || is_closed(&opened, below.unwrap_or_default())? {
-        asker.permit(Action::AccessSandboxes, Some(&owner(&found).0))?;
+        caller.permit(Action::AccessSandboxes, Some(&owner(&found).0))?;
     }
     Ok(opened)
 }
 
-/// Where a path leads. The kernel follows links much faster than a program that asks for each part of them.
+/// Resolves a path. The kernel follows symlinks much faster than a lookup of each component.
 fn follow(path: &Path) -> io::Result<PathBuf> {
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
@@ -81,31 +82,33 @@ fn follow(path: &Path) -> io::Result<PathBuf> {
     proc_fd_path(&openat2(AT_FDCWD, path, how)?).read_link()
 }
 
-/// Whether root keeps others from a directory, or from one of those that it is in: `depth` are looked at in all.
+/// Returns whether the directory or an ancestor, `depth` in all, is root-owned and closed to other users.
 fn is_closed(directory: &OwnedFd, depth: usize) -> io::Result<bool> {
-    let mut place = proc_fd_path(directory);
+    let mut host_path = proc_fd_path(directory);
     for _ in 0..depth {
-        let metadata = place.metadata()?;
+        let metadata = host_path.metadata()?;
         if metadata.uid() == 0 && metadata.mode() & 0o005 != 0o005 {
             return Ok(true);
         }
-        // not by its path: others may have moved it meanwhile, but not what root keeps out of it
-        place.push("..");
+        // Go through the descriptor, not the path: the directory may have been moved, but not out of one that root has
+        // closed.
+        host_path.push("..");
     }
     Ok(false)
 }
 
-/// The directory that a path leads to or into and that is one user's, innermost; none if it is above all of these. What
-/// leads elsewhere is not found.
-fn own_part(api: &Api, real: &Path) -> Result<Option<PathBuf>, FileError> {
+/// Returns the innermost per-user directory that contains a path, or `None` for a path above all of them. A path
+/// outside the served roots is not found.
+fn user_directory(api: &Api, real: &Path) -> Result<Option<PathBuf>, FileError> {
     let work_dir = &api.config.work_dir;
-    let shown = SHOWN.map(|(name, depth)| Some((work_dir.join(name).canonicalize().ok()?, depth)));
-    // Nothing is asked of the volumes' disks: one may not answer.
+    let served =
+        SERVED_ROOTS.map(|(name, depth)| Some((work_dir.join(name).canonicalize().ok()?, depth)));
+    // Volume paths are not canonicalized, since their disks may be unresponsive.
     let volumes = volumes(api).into_iter().map(|volume| (volume, 0));
-    for (root, mut depth) in volumes.chain(shown.into_iter().flatten()) {
+    for (root, mut depth) in volumes.chain(served.into_iter().flatten()) {
         let Ok(inside) = real.strip_prefix(&root) else { continue };
         let inside: Vec<_> = inside.iter().collect();
-        // tasks of a group have theirs in their executor's
+        // The sandboxes of a group's tasks are inside their executor's.
         while depth > 0 && inside.len() >= depth + 2 && inside[depth] == "containers" {
             depth += 2;
         }
@@ -115,7 +118,7 @@ fn own_part(api: &Api, real: &Path) -> Result<Option<PathBuf>, FileError> {
     Err(FileError::NotFound)
 }
 
-fn place(work_dir: &Path, agent_id: &str, path: &str) -> Option<PathBuf> {
+fn host_path(work_dir: &Path, agent_id: &str, path: &str) -> Option<PathBuf> {
     let real = Path::new(path);
     if real.starts_with(work_dir) {
         return Some(real.to_owned());
@@ -133,94 +136,94 @@ fn place(work_dir: &Path, agent_id: &str, path: &str) -> Option<PathBuf> {
     Some(agent.join("frameworks").join(framework).join("executors").join(executor).join(rest))
 }
 
-/// Does something with what a path leads to. Whoever else uses this thread goes on in another.
+/// Runs blocking `work` on the resolved path, while other async tasks move to another thread.
 async fn with<T>(
     api: &Api,
-    asker: &Caller,
+    caller: &Caller,
     path: &str,
     work: impl FnOnce(&Path) -> Result<T, FileError>,
 ) -> Result<T, FileError> {
     let work_dir = &api.config.work_dir;
-    let place = place(work_dir, api.known.read().state.agent_id(), path);
+    let host_path = host_path(work_dir, api.names.read().state.agent_id(), path);
     let disk = {
-        let _turn = Queue::Files(work_dir.clone()).turns().acquire_owned().await;
-        block_in_place(|| disk_on_the_way(place.as_ref().unwrap_or(work_dir), work_dir))
+        let _permit = Queue::Files(work_dir.clone()).turns().acquire_owned().await;
+        block_in_place(|| disk_on_the_way(host_path.as_ref().unwrap_or(work_dir), work_dir))
     };
-    let _turn = Queue::Files(disk).turns().acquire_owned().await;
-    block_in_place(|| work(&proc_fd_path(&resolve(api, asker, path, place.as_deref())?)))
+    let _permit = Queue::Files(disk).turns().acquire_owned().await;
+    block_in_place(|| work(&proc_fd_path(&resolve(api, caller, path, host_path.as_deref())?)))
 }
 
-/// What is in a directory, by name; the paths shown begin with the one asked for.
+/// Lists a directory by name. The returned paths start with the requested one.
 pub(super) async fn list(
     api: &Api,
-    asker: &Caller,
+    caller: &Caller,
     path: &str,
 ) -> Result<Vec<v1::FileInfo>, FileError> {
     let list = |real: &Path| {
-        let known = RefCell::new(HashMap::new());
+        let names = RefCell::new(HashMap::new());
         let owner = |file: &Metadata| {
-            let mut known = known.borrow_mut();
-            known.entry((file.uid(), file.gid())).or_insert_with(|| owner(file)).clone()
+            let mut names = names.borrow_mut();
+            names.entry((file.uid(), file.gid())).or_insert_with(|| owner(file)).clone()
         };
         let mut all = files::list(real, path.trim_end_matches('/'), owner)?;
         let links = all.iter_mut().filter(|file| file.mode() & libc::S_IFMT == libc::S_IFLNK);
         for link in links.take(LINKS_MAX) {
-            look_behind(api, asker, link, owner);
+            describe_target(api, caller, link, owner);
         }
         Ok(all)
     };
-    with(api, asker, path, list).await
+    with(api, caller, path, list).await
 }
 
-/// Has a link be listed as what it leads to, if he may be led there: clients go into nothing but directories, and volumes and the
-/// sandboxes of a group's tasks are links.
-fn look_behind(
+/// Lists a symlink as its target if the caller may access that. Clients descend only into directories, and volumes and
+/// the sandboxes of grouped tasks are symlinks.
+fn describe_target(
     api: &Api,
-    asker: &Caller,
+    caller: &Caller,
     link: &mut v1::FileInfo,
     owner: impl Fn(&Metadata) -> (String, String),
 ) -> Option<()> {
     let work_dir = &api.config.work_dir;
-    let place = place(work_dir, api.known.read().state.agent_id(), &link.path)?;
-    if disk_on_the_way(&place, work_dir) == disk_on_the_way(place.parent()?, work_dir) {
-        let found = resolve(api, asker, &link.path, Some(&place)).ok()?;
+    let host_path = host_path(work_dir, api.names.read().state.agent_id(), &link.path)?;
+    if disk_on_the_way(&host_path, work_dir) == disk_on_the_way(host_path.parent()?, work_dir) {
+        let found = resolve(api, caller, &link.path, Some(&host_path)).ok()?;
         let found = proc_fd_path(&found).metadata().ok()?;
         *link = files::describe(link.path.clone(), &found, owner(&found));
-    } else if volumes(api).contains(&place.read_link().ok()?) {
-        // Its disk may not answer.
+    } else if volumes(api).contains(&host_path.read_link().ok()?) {
+        // Its disk may be unresponsive.
         link.mode = Some(libc::S_IFDIR | 0o755);
     }
     Some(())
 }
 
-/// The directories of all persistent volumes.
+/// Returns the directories of all persistent volumes.
 fn volumes(api: &Api) -> Vec<PathBuf> {
-    let known = api.known.read();
-    let volumes = known.state.total.iter().filter_map(|resource| Volume::of(resource));
+    let names = api.names.read();
+    let volumes = names.state.total.iter().filter_map(|resource| Volume::of(resource));
     volumes.map(|volume| volume.directory(&api.config.work_dir)).collect()
 }
 
-/// The names of a file's user and group, or their numbers if they have none.
+/// Returns the names of a file's user and group, or their ids if they have no names.
 fn owner(metadata: &Metadata) -> (String, String) {
     let (user, group) = files::numbers(metadata);
-    let known_user = User::from_uid(Uid::from_raw(metadata.uid())).ok().flatten();
-    let known_group = Group::from_gid(Gid::from_raw(metadata.gid())).ok().flatten();
-    (known_user.map_or(user, |it| it.name), known_group.map_or(group, |it| it.name))
+    let named_user = User::from_uid(Uid::from_raw(metadata.uid())).ok().flatten();
+    let named_group = Group::from_gid(Gid::from_raw(metadata.gid())).ok().flatten();
+    (named_user.map_or(user, |it| it.name), named_group.map_or(group, |it| it.name))
 }
 
 pub(super) async fn read_part(
     api: &Api,
-    asker: &Caller,
+    caller: &Caller,
     path: &str,
     offset: u64,
     length: Option<u64>,
 ) -> Result<Part, FileError> {
-    with(api, asker, path, |real| files::read(real, offset, length)).await
+    with(api, caller, path, |real| files::read(real, offset, length)).await
 }
 
-pub(super) fn refuse(error: &FileError) -> Reply {
+pub(super) fn error_reply(error: &FileError) -> Reply {
     match error {
-        FileError::Forbidden(why) => reply::text(StatusCode::FORBIDDEN, why.as_str()),
+        FileError::Forbidden(message) => reply::text(StatusCode::FORBIDDEN, message.as_str()),
         FileError::NotFound => reply::text(StatusCode::NOT_FOUND, ""),
         FileError::Directory => reply::bad_request(error.to_string()),
         FileError::Io(_) => reply::text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
@@ -233,7 +236,7 @@ pub(super) fn debug(api: &Api, caller: &Caller) -> Result<Value, Box<Reply>> {
     let roots = ["slaves", STANDALONE, ROLES].map(|name| work_dir.join(name));
     let roots = roots.map(|root| (root.display().to_string(), root)).into_iter();
     let log = api.config.logs.shown_log().map(|log| (LOG.to_owned(), log));
-    let visible = caller.look(api)?;
+    let visible = caller.visible_state(api)?;
     // Oldest first, so that `latest` ends up at an executor's newest run.
     let completed = visible.history.executors.iter().map(|it| (&it.key, &it.executor));
     let sandboxes = completed.chain(&visible.state.executors).flat_map(|(key, executor)| {
@@ -245,50 +248,50 @@ pub(super) fn debug(api: &Api, caller: &Caller) -> Result<Value, Box<Reply>> {
             .map(|name| (name, sandbox.clone()))
     });
     let sandboxes = sandboxes.filter(|(_, sandbox)| sandbox.is_dir());
-    let shown = roots
+    let served = roots
         .chain(log)
         .chain(sandboxes)
         .map(|(name, real)| (name, real.display().to_string().into()));
-    Ok(Value::Object(shown.collect()))
+    Ok(Value::Object(served.collect()))
 }
 
-pub(super) async fn browse(api: &Api, asker: &Caller, query: &Query) -> Reply {
+pub(super) async fn browse(api: &Api, caller: &Caller, query: &Query) -> Reply {
     let path = match files::path_of(query.get("path")) {
         Ok(path) => path,
-        Err(refusal) => return reply::bad_request(refusal),
+        Err(rejection) => return reply::bad_request(rejection),
     };
-    match list(api, asker, path).await {
+    match list(api, caller, path).await {
         Ok(found) => reply::view(&found.iter().map(files::classic).collect(), query),
-        Err(error) => refuse(&error),
+        Err(error) => error_reply(&error),
     }
 }
 
-pub(super) async fn read(api: &Api, asker: &Caller, query: &Query) -> Reply {
+pub(super) async fn read(api: &Api, caller: &Caller, query: &Query) -> Reply {
     let parsed = Wanted::parse(query.get("path"), query.get("offset"), query.get("length"));
-    let wanted = match parsed {
-        Ok(wanted) => wanted,
-        Err(refusal) => return reply::bad_request(refusal),
+    let request = match parsed {
+        Ok(request) => request,
+        Err(rejection) => return reply::bad_request(rejection),
     };
-    match with(api, asker, wanted.path(), |real| wanted.read(real)).await {
-        Ok(shown) => reply::view(&shown, query),
-        Err(error) => refuse(&error),
+    match with(api, caller, request.path(), |real| request.read(real)).await {
+        Ok(served) => reply::view(&served, query),
+        Err(error) => error_reply(&error),
     }
 }
 
-pub(super) async fn download(api: &Api, asker: &Caller, query: &Query) -> Reply {
+pub(super) async fn download(api: &Api, caller: &Caller, query: &Query) -> Reply {
     let path = match files::path_of(query.get("path")) {
         Ok(path) => path,
-        Err(refusal) => return reply::bad_request(refusal),
+        Err(rejection) => return reply::bad_request(rejection),
     };
-    match with(api, asker, path, files::open).await {
+    match with(api, caller, path, files::open).await {
         Ok((file, size)) => stream(path, file, size),
-        Err(error) => refuse(&error),
+        Err(error) => error_reply(&error),
     }
 }
 
 fn stream(path: &str, file: File, size: u64) -> Reply {
     use tokio::io::AsyncReadExt;
-    // A log that grows meanwhile must not make the body longer than its length says.
+    // A growing log must not make the body exceed its `Content-Length`.
     let content = tokio::fs::File::from_std(file).take(size);
     let frames = FramedRead::new(content, BytesCodec::new())
         .map(|bytes| bytes.map(|bytes| Frame::data(Bytes::from(bytes))));
@@ -306,10 +309,9 @@ mod tests {
     use super::*;
 
     fn check(path: &str, expected: Option<&str>) {
-        assert_eq!(place(Path::new("/w"), "a", path), expected.map(PathBuf::from), "{path}");
+        assert_eq!(host_path(Path::new("/w"), "a", path), expected.map(PathBuf::from), "{path}");
     }
 
-    /// semantics 268
     #[test]
     fn virtual_paths_lead_to_sandboxes() {
         check("/w/slaves/a/x", Some("/w/slaves/a/x"));

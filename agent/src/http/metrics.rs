@@ -15,15 +15,15 @@ use super::reply::{self, Reply};
 use crate::runtime::event_loop::AgentData;
 use crate::runtime::gc;
 
-/// Every metric, by name.
+/// Collects all metrics.
 pub(super) fn all(api: &Api) -> Metrics {
     let mut metrics = Metrics::default();
     {
-        let known = api.known.read();
-        resources(&known, &mut metrics);
-        tasks(&known, &mut metrics);
-        executors(&known, &mut metrics);
-        counts(&known, &mut metrics);
+        let data = api.data.read();
+        resources(&data, &mut metrics);
+        tasks(&data, &mut metrics);
+        executors(&data, &mut metrics);
+        counts(&data, &mut metrics);
     }
     let usage = gc::disk_usage(&api.config.work_dir);
     let age = gc::allowed_age(api.config.gc.gc_delay, api.config.gc.gc_disk_headroom, usage);
@@ -60,14 +60,14 @@ fn containerizer(counts: &ContainerizerCounters, metrics: &mut Metrics) {
     }
 }
 
-fn resources(known: &AgentData, metrics: &mut Metrics) {
-    let total = known.state.info.as_ref().map(|info| info.resources.clone()).unwrap_or_default();
-    let used = used(known);
-    let (revocable, firm): (Vec<v1::Resource>, Vec<v1::Resource>) =
+fn resources(data: &AgentData, metrics: &mut Metrics) {
+    let total = data.state.info.as_ref().map(|info| info.resources.clone()).unwrap_or_default();
+    let used = used(data);
+    let (revocable, non_revocable): (Vec<v1::Resource>, Vec<v1::Resource>) =
         used.into_iter().partition(|resource| resource.revocable.is_some());
     for name in ["cpus", "gpus", "mem", "disk"] {
         for (infix, total, used) in
-            [("", &total, &firm), ("_revocable", &known.live.estimate, &revocable)]
+            [("", &total, &non_revocable), ("_revocable", &data.live.estimate, &revocable)]
         {
             let (all, used) = (scalar(total, name), scalar(used, name));
             let share = if all > 0.0 { used / all } else { 0.0 };
@@ -78,7 +78,7 @@ fn resources(known: &AgentData, metrics: &mut Metrics) {
     }
 }
 
-fn tasks(known: &AgentData, metrics: &mut Metrics) {
+fn tasks(data: &AgentData, metrics: &mut Metrics) {
     let now = [
         ("staging", TaskState::TaskStaging),
         ("starting", TaskState::TaskStarting),
@@ -86,28 +86,28 @@ fn tasks(known: &AgentData, metrics: &mut Metrics) {
         ("killing", TaskState::TaskKilling),
     ];
     for (name, state) in now {
-        let count = known.state.tasks.values().filter(|task| task.state() == state).count();
+        let count = data.state.tasks.values().filter(|task| task.state() == state).count();
         metrics.gauge(format!("slave/tasks_{name}"), count as f64);
     }
-    let ever = [
+    let terminal = [
         ("finished", TaskState::TaskFinished),
         ("failed", TaskState::TaskFailed),
         ("killed", TaskState::TaskKilled),
         ("lost", TaskState::TaskLost),
         ("gone", TaskState::TaskGone),
     ];
-    for (name, state) in ever {
-        let count = known.live.counts.ended.get(&state).copied().unwrap_or(0);
+    for (name, state) in terminal {
+        let count = data.live.counts.ended.get(&state).copied().unwrap_or(0);
         metrics.counter(format!("slave/tasks_{name}"), count as f64);
     }
 }
 
-fn executors(known: &AgentData, metrics: &mut Metrics) {
+fn executors(data: &AgentData, metrics: &mut Metrics) {
     let mut count = BTreeMap::from([("registering", 0), ("running", 0), ("terminating", 0)]);
-    for (key, executor) in known.state.executors.iter().filter(|(_, known)| !known.has_ended) {
-        let has_subscribed = known.live.executors.get(key).is_some_and(|live| live.has_subscribed);
+    for (key, executor) in data.state.executors.iter().filter(|(_, data)| !data.has_ended) {
+        let has_subscribed = data.live.executors.get(key).is_some_and(|live| live.has_subscribed);
         let runs = |container_id: &String| {
-            let live = known.live.containers.get(container_id);
+            let live = data.live.containers.get(container_id);
             live.is_some_and(|live| live.process.is_some())
         };
         let is_own = !executor.is_custom();
@@ -122,11 +122,11 @@ fn executors(known: &AgentData, metrics: &mut Metrics) {
     for (phase, count) in count {
         metrics.gauge(format!("slave/executors_{phase}"), f64::from(count));
     }
-    metrics.gauge("slave/frameworks_active", known.state.frameworks.len() as f64);
+    metrics.gauge("slave/frameworks_active", data.state.frameworks.len() as f64);
 }
 
-fn counts(known: &AgentData, metrics: &mut Metrics) {
-    let counts = &known.live.counts;
+fn counts(data: &AgentData, metrics: &mut Metrics) {
+    let counts = &data.live.counts;
     let totals = [
         ("slave/executors_terminated", counts.executors_terminated),
         ("slave/executors_preempted", counts.executors_preempted),
@@ -137,7 +137,7 @@ fn counts(known: &AgentData, metrics: &mut Metrics) {
         ("slave/container_launch_errors", counts.container_launch_errors),
         ("slave/recovery_errors", counts.recovery_errors),
     ];
-    metrics.gauge("slave/registered", f64::from(u8::from(known.live.is_connected)));
+    metrics.gauge("slave/registered", f64::from(u8::from(data.live.is_connected)));
     for (name, value) in totals {
         metrics.counter(name, value as f64);
     }
@@ -147,7 +147,7 @@ pub(super) fn snapshot(api: &Api) -> Value {
     json!(all(api).values().collect::<BTreeMap<_, _>>())
 }
 
-/// Prometheus's text format: `slave/tasks_running` is `mesolith_agent_tasks_running`.
+/// Renders the Prometheus text format, in which `slave/tasks_running` is `mesolith_agent_tasks_running`.
 pub(super) fn prometheus(api: &Api) -> Reply {
     reply::metrics(all(api).prometheus())
 }

@@ -59,29 +59,27 @@ use self::request::Query;
 use crate::runtime::event_loop::SharedData;
 use crate::runtime::gc;
 
-/// Connections at the same time. Each executor holds one, and opens a second for its calls. Beyond that, those go that have
-/// asked for nothing for longest.
+/// Maximum number of connections. Each executor holds one and opens a second for its calls. Beyond the limit, the
+/// connections that have been idle longest are evicted.
 const CONNECTIONS: usize = 16_384;
-/// Largest head of a request, and what is read of a connection at a time.
+/// Maximum size of a request head, and of one read from a connection.
 const HEAD_BYTES_MAX: usize = 32 << 10;
-/// How long a connection may take to say its last words when others need its place. Short: one after the other is asked
-/// meanwhile.
-const GOODBYE: Duration = Duration::from_millis(50);
-/// How long a client may leave unread what there is for it: it may hold a file that was removed long ago. Who has stopped a
-/// terminal comes back some time.
+/// How long an evicted connection may take to finish its response. Short, because evictions are sequential.
+const EVICTION_GRACE: Duration = Duration::from_millis(50);
+/// How long a client may leave a response unread, which may pin a deleted file. Long enough for a paused terminal.
 const UNREAD_LIMIT: Duration = Duration::from_secs(3600);
-/// Views are made one after the other: each may need much memory and time.
+/// Serializes the rendering of views, each of which may need much memory and time.
 static VIEWS: Semaphore = Semaphore::const_new(1);
-/// Pause after the machine refused to give us a connection, as when it is out of descriptors.
+/// Pause after `accept` fails, as when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// What the handlers work with.
+/// The state that the handlers share.
 #[derive(Debug)]
 pub(crate) struct Api {
     config: Config,
-    /// ip:port under which the agent is reached.
+    /// The advertised address.
     address: SocketAddr,
-    known: SharedData,
+    data: SharedData,
     containerizer: Arc<dyn Containerizer>,
     inputs: mpsc::Sender<Input>,
     /// Seconds since the epoch.
@@ -95,14 +93,14 @@ impl Api {
     pub(crate) fn new(
         config: Config,
         address: SocketAddr,
-        known: SharedData,
+        data: SharedData,
         containerizer: Arc<dyn Containerizer>,
         inputs: mpsc::Sender<Input>,
     ) -> Self {
         Self {
             config,
             address,
-            known,
+            data,
             containerizer,
             inputs,
             start_time: now(),
@@ -112,28 +110,28 @@ impl Api {
         }
     }
 
-    /// Has those who ask prove who they are, and gives them what they may have.
+    /// Sets the authenticators and the authorizer.
     pub(crate) fn guarded_by(self, access: Access) -> Self {
         Self { access, ..self }
     }
 
-    /// Whom the collector of old sandboxes tells what it does.
+    /// Returns the counters that sandbox garbage collection updates.
     pub(crate) fn sandboxes(&self) -> Arc<gc::Counts> {
         Arc::clone(&self.sandboxes)
     }
 
-    /// How long the agent took to find its containers again.
+    /// Sets the duration of the agent's recovery.
     pub(crate) fn recovered_in(self, recovery_time: Duration) -> Self {
         Self { recovery_time, ..self }
     }
 }
 
-/// Seconds since the epoch.
+/// Returns the seconds since the epoch.
 fn now() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }
 
-/// Serves connections until the agent ends: those to its port, and those of executors to their socket.
+/// Serves the TCP port and the executor socket until the agent stops.
 pub(crate) async fn serve(
     port: TcpListener,
     socket: Option<UnixListener>,
@@ -202,7 +200,7 @@ async fn serve_tcp(
     Ok(())
 }
 
-/// Speaks TLS if there is any, unless others need the place meanwhile.
+/// Performs the TLS handshake if TLS is enabled, unless the connection is evicted first.
 async fn accept_tls(
     tls: Option<&Tls>,
     stream: TcpStream,
@@ -227,7 +225,7 @@ async fn accept(
     tokio::select! {
         accepted = port.accept() => {
             let (stream, _) = accepted?;
-            // Small records must not wait for one another.
+            // Small records must not be delayed.
             let _ = stream.set_nodelay(true);
             let _ = setsockopt(&stream, TcpUserTimeout, &(UNREAD_LIMIT.as_millis() as u32));
             Ok(Either::Left(stream))
@@ -258,12 +256,12 @@ async fn serve_connection(
             if reply.extensions().get::<executor::Subscribed>().is_some() {
                 running.protect();
             }
-            // The bodies below no longer say it.
+            // The wrapped bodies below have no exact size hint.
             if let Some(size) = reply.body().size_hint().exact().filter(|size| *size > 0) {
                 reply.headers_mut().insert(CONTENT_LENGTH, size.into());
             }
             let reply = bodies::count(reply, running.eviction());
-            // it runs until the last of the answer is written
+            // The request counts as running until its response is written.
             Ok::<_, Infallible>(reply.map(|body| {
                 body.map_frame(move |frame| {
                     let _running = &running;
@@ -281,7 +279,7 @@ async fn serve_connection(
         served = connection.as_mut() => served,
         () = slot.evicted() => {
             connection.as_mut().graceful_shutdown();
-            timeout(GOODBYE, connection).await.unwrap_or(Ok(()))
+            timeout(EVICTION_GRACE, connection).await.unwrap_or(Ok(()))
         }
     };
     if let Err(error) = served {
@@ -289,8 +287,8 @@ async fn serve_connection(
     }
 }
 
-/// Finds the handler by the longest known path that is a prefix of the request's, segment by
-/// segment. Everything is also below `/slave(1)`. By their socket executors find what is theirs.
+/// Routes a request by the longest matching path prefix, on segment boundaries. Every path is also served below
+/// `/slave(1)`. The executor socket serves only the v1 APIs.
 async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply {
     let accepts_gzip = gzip::is_accepted(request.headers());
     let path = query::decode(request.uri().path());
@@ -315,57 +313,58 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         () if is("/version") => return reply::view(&classic::version(), &query),
         () => Realm::ReadOnly,
     };
-    let asker = match api.access.authenticate(realm, request.headers()).await {
-        Ok(asker) => asker,
-        Err(refusal) => return *refusal,
+    let caller = match api.access.authenticate(realm, request.headers()).await {
+        Ok(caller) => caller,
+        Err(rejection) => return *rejection,
     };
     let reply = match () {
-        () if is("/api/v1/executor") => return executor::handle(api, &asker, request).await,
+        () if is("/api/v1/executor") => return executor::handle(api, &caller, request).await,
         () if is("/api/v1/resource_provider") && request.method() != Method::POST => {
             reply::only_post(request.method())
         }
         () if is("/api/v1/resource_provider") => reply::not_implemented(),
-        () if is("/api/v1") => operator::handle(api, &asker, request).await,
+        () if is("/api/v1") => operator::handle(api, &caller, request).await,
         () if is("/logging/toggle") => {
-            toggle_logging(&asker, request.uri()).unwrap_or_else(|error| *error)
+            toggle_logging(&caller, request.uri()).unwrap_or_else(|error| *error)
         }
-        () if is("/files/download") => return files::download(api, &asker, &query).await,
-        () if is("/files/browse") => files::browse(api, &asker, &query).await,
-        () if is("/files/read") => files::read(api, &asker, &query).await,
+        () if is("/files/download") => return files::download(api, &caller, &query).await,
+        () if is("/files/browse") => files::browse(api, &caller, &query).await,
+        () if is("/files/read") => files::read(api, &caller, &query).await,
         () => {
-            let _turn = VIEWS.acquire().await;
-            let reply = read(api, &asker, &is, &query).await.unwrap_or_else(|refusal| *refusal);
+            let _permit = VIEWS.acquire().await;
+            let reply =
+                read(api, &caller, &is, &query).await.unwrap_or_else(|rejection| *rejection);
             return reply::compress(reply, accepts_gzip);
         }
     };
     reply::compress(reply, accepts_gzip)
 }
 
-/// The endpoints that only read.
+/// Serves the read-only endpoints.
 async fn read(
     api: &Api,
-    asker: &Caller,
+    caller: &Caller,
     is: &impl Fn(&str) -> bool,
     query: &Query,
 ) -> Result<Reply, Box<Reply>> {
     let endpoints =
         ["/containers", "/monitor/statistics", "/metrics/snapshot", "/metrics", "/files/debug"];
     if let Some(endpoint) = endpoints.into_iter().find(|endpoint| is(endpoint)) {
-        asker.check(Action::GetEndpoints, Some(endpoint))?;
+        caller.check(Action::GetEndpoints, Some(endpoint))?;
     }
     Ok(match () {
         () if is("/state") => block_in_place(|| {
-            Ok::<_, Box<Reply>>(reply::view(&masked(classic::state(api, asker)?), query))
+            Ok::<_, Box<Reply>>(reply::view(&masked(classic::state(api, caller)?), query))
         })?,
         () if is("/flags") => {
-            asker.check(Action::ViewFlags, None)?;
+            caller.check(Action::ViewFlags, None)?;
             reply::view(&masked(classic::flags(api)), query)
         }
         () if is("/monitor/statistics") => {
-            reply::view(&masked(classic::statistics(api, asker).await), query)
+            reply::view(&masked(classic::statistics(api, caller).await), query)
         }
         () if is("/containers") => {
-            reply::view(&masked(classic::containers(api, asker, query).await?), query)
+            reply::view(&masked(classic::containers(api, caller, query).await?), query)
         }
         () if is("/metrics/snapshot") => reply::view(&metrics::snapshot(api), query),
         () if is("/metrics/prometheus") => reply::metrics(metrics::all(api).exposition()),
@@ -374,7 +373,7 @@ async fn read(
             reply::view(&serde_json::json!(host::statistics()), query)
         }
         () if is("/files/debug") => {
-            reply::view(&block_in_place(|| files::debug(api, asker))?, query)
+            reply::view(&block_in_place(|| files::debug(api, caller))?, query)
         }
         () => reply::not_found(),
     })

@@ -19,18 +19,18 @@ use tokio::task::block_in_place;
 use super::access::Caller;
 use super::reply::{self, Reply};
 use super::request::{self, Streams};
-use super::views::{self, Shown};
+use super::views::{self, ContainerFilter};
 use super::{Api, VIEWS, attach, containers, files, metrics};
 
-pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>) -> Reply {
+pub(super) async fn handle(api: &Api, caller: &Caller, request: Request<Incoming>) -> Reply {
     match request::record_type(&request) {
-        Some(Ok(record_as)) => return attach::input(api, asker, request, record_as).await,
-        Some(Err(refusal)) => return *refusal,
+        Some(Ok(record_as)) => return attach::input(api, caller, request, record_as).await,
+        Some(Err(rejection)) => return *rejection,
         None => {}
     }
     let mut posted = match request::read_call::<Call>(request, Streams::Some).await {
         Ok(posted) => posted,
-        Err(refusal) => return *refusal,
+        Err(rejection) => return *rejection,
     };
     let kind = match validate(&posted.call) {
         Ok(kind) => kind,
@@ -39,14 +39,14 @@ pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>
             return reply::bad_request(message);
         }
     };
-    if let Some(reply) = containers::handle(api, asker, kind, &mut posted).await {
+    if let Some(reply) = containers::handle(api, caller, kind, &mut posted).await {
         return reply;
     }
     if posted.records_as.is_some() {
         let message = "This call does not support a streaming response";
         return reply::text(StatusCode::NOT_ACCEPTABLE, message);
     }
-    // What else it holds is not to be kept while this has to wait for others.
+    // Drop the other fields, since the request may have to wait.
     posted.call = Call {
         get_containers: posted.call.get_containers,
         list_files: posted.call.list_files,
@@ -56,13 +56,13 @@ pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>
         ..Call::default()
     };
     let checked = match kind {
-        call::Type::PruneImages => asker.check(Action::PruneImages, None),
-        call::Type::GetFlags => asker.check(Action::ViewFlags, None),
-        call::Type::SetLoggingLevel => asker.check(Action::SetLogLevel, None),
-        _ => asker.rights().map(|_| ()),
+        call::Type::PruneImages => caller.check(Action::PruneImages, None),
+        call::Type::GetFlags => caller.check(Action::ViewFlags, None),
+        call::Type::SetLoggingLevel => caller.check(Action::SetLogLevel, None),
+        _ => caller.rights().map(|_| ()),
     };
-    if let Err(refusal) = checked {
-        return *refusal;
+    if let Err(rejection) = checked {
+        return *rejection;
     }
     if let (call::Type::SetLoggingLevel, Some(set)) = (kind, posted.call.set_logging_level) {
         let result = logging::set_level(set.level, set.duration.nanoseconds);
@@ -72,19 +72,19 @@ pub(super) async fn handle(api: &Api, asker: &Caller, request: Request<Incoming>
         return prune_images(api, &posted.call).await;
     }
     if let (call::Type::ReadFile, Some(read)) = (kind, &posted.call.read_file) {
-        return read_file(api, asker, read, posted.answer_as).await;
+        return read_file(api, caller, read, posted.response_type).await;
     }
-    let _turn = OptionFuture::from(is_view(kind).then(|| VIEWS.acquire())).await;
-    match answer(api, asker, kind, &posted.call).await {
+    let _permit = OptionFuture::from(is_view(kind).then(|| VIEWS.acquire())).await;
+    match build_response(api, caller, kind, &posted.call).await {
         Ok(response) => {
-            let encoded = block_in_place(|| posted.answer_as.encode(&redacted(response)));
-            reply::message(posted.answer_as, encoded)
+            let encoded = block_in_place(|| posted.response_type.encode(&redacted(response)));
+            reply::message(posted.response_type, encoded)
         }
-        Err(refusal) => *refusal,
+        Err(rejection) => *rejection,
     }
 }
 
-/// The type, once what it needs is there (semantics 308).
+/// Returns the call's type if the call has the field that the type requires.
 fn validate(call: &Call) -> Result<call::Type, String> {
     use call::Type as T;
     let missing = |name: &str| Err(format!("Expecting '{name}' to be present"));
@@ -100,7 +100,7 @@ fn validate(call: &Call) -> Result<call::Type, String> {
     }
 }
 
-/// Whether the answer may be as large as all that the agent knows, or is made from that.
+/// Returns whether the response is built from the agent's entire state.
 fn is_view(kind: call::Type) -> bool {
     use call::Type as T;
     matches!(
@@ -114,18 +114,18 @@ fn is_view(kind: call::Type) -> bool {
     )
 }
 
-async fn answer(
+async fn build_response(
     api: &Api,
-    asker: &Caller,
+    caller: &Caller,
     kind: call::Type,
     call: &Call,
 ) -> Result<Response, Box<Reply>> {
     use call::Type as T;
     use response::Type as R;
-    let mut answer = Response::default();
-    let answered = match kind {
+    let mut response = Response::default();
+    let response_type = match kind {
         T::GetHealth => {
-            answer.get_health = Some(response::GetHealth { healthy: true });
+            response.get_health = Some(response::GetHealth { healthy: true });
             R::GetHealth
         }
         T::GetFlags => {
@@ -134,11 +134,12 @@ async fn answer(
                 name: name.to_owned(),
                 value: Some(redacted(value)),
             });
-            answer.get_flags = Some(response::GetFlags { flags: flags.collect() });
+            response.get_flags = Some(response::GetFlags { flags: flags.collect() });
             R::GetFlags
         }
         T::GetVersion => {
-            answer.get_version = Some(response::GetVersion { version_info: build_info::version() });
+            response.get_version =
+                Some(response::GetVersion { version_info: build_info::version() });
             R::GetVersion
         }
         T::GetMetrics => {
@@ -146,35 +147,36 @@ async fn answer(
             let metrics = metrics
                 .values()
                 .map(|(name, value)| v1::Metric { name: name.to_owned(), value: Some(value) });
-            answer.get_metrics = Some(response::GetMetrics { metrics: metrics.collect() });
+            response.get_metrics = Some(response::GetMetrics { metrics: metrics.collect() });
             R::GetMetrics
         }
         T::GetLoggingLevel => {
             let level = logging::level();
-            answer.get_logging_level = Some(response::GetLoggingLevel { level });
+            response.get_logging_level = Some(response::GetLoggingLevel { level });
             R::GetLoggingLevel
         }
         T::ListFiles => {
             let path = call.list_files.as_ref().map_or("", |call| &call.path);
-            let file_infos = files::list(api, asker, path)
+            let file_infos = files::list(api, caller, path)
                 .await
-                .map_err(|error| Box::new(files::refuse(&error)))?;
-            answer.list_files = Some(response::ListFiles { file_infos });
+                .map_err(|error| Box::new(files::error_reply(&error)))?;
+            response.list_files = Some(response::ListFiles { file_infos });
             R::ListFiles
         }
         T::GetContainers => {
-            answer.get_containers = views::get_containers(api, asker, shown(call)).await;
+            response.get_containers =
+                views::get_containers(api, caller, container_filter(call)).await;
             R::GetContainers
         }
         T::GetState | T::GetTasks | T::GetExecutors | T::GetFrameworks | T::GetAgent => {
-            return block_in_place(|| known(api, asker, kind));
+            return block_in_place(|| state_response(api, caller, kind));
         }
         T::GetOperations => {
-            answer.get_operations = Some(response::GetOperations::default());
+            response.get_operations = Some(response::GetOperations::default());
             R::GetOperations
         }
         T::GetResourceProviders => {
-            answer.get_resource_providers = Some(response::GetResourceProviders::default());
+            response.get_resource_providers = Some(response::GetResourceProviders::default());
             R::GetResourceProviders
         }
         T::AttachContainerInput => {
@@ -184,54 +186,55 @@ async fn answer(
         }
         _ => return Err(Box::new(reply::not_implemented())),
     };
-    answer.r#type = Some(answered.into());
-    Ok(answer)
+    response.r#type = Some(response_type.into());
+    Ok(response)
 }
 
 async fn prune_images(api: &Api, call: &Call) -> Reply {
-    let kept = call.prune_images.iter().flat_map(|prune| &prune.excluded_images);
-    let kept = kept.filter_map(|image| image.docker.as_ref()).map(|docker| docker.name.clone());
-    match api.containerizer.prune_images(kept.collect()).await {
+    let excluded = call.prune_images.iter().flat_map(|prune| &prune.excluded_images);
+    let excluded =
+        excluded.filter_map(|image| image.docker.as_ref()).map(|docker| docker.name.clone());
+    match api.containerizer.prune_images(excluded.collect()).await {
         Ok(()) => reply::empty(),
         Err(error) => reply::text(StatusCode::INTERNAL_SERVER_ERROR, error_chain(&error)),
     }
 }
 
-fn shown(call: &Call) -> Shown {
-    let wanted = call.get_containers.as_ref();
-    Shown {
-        nested: wanted.is_some_and(GetContainers::show_nested),
-        standalone: wanted.is_some_and(GetContainers::show_standalone),
+fn container_filter(call: &Call) -> ContainerFilter {
+    let options = call.get_containers.as_ref();
+    ContainerFilter {
+        nested: options.is_some_and(GetContainers::show_nested),
+        standalone: options.is_some_and(GetContainers::show_standalone),
     }
 }
 
-/// Answers made from what the agent knows.
-fn known(api: &Api, asker: &Caller, kind: call::Type) -> Result<Response, Box<Reply>> {
+/// Builds the responses that come from the agent's state.
+fn state_response(api: &Api, caller: &Caller, kind: call::Type) -> Result<Response, Box<Reply>> {
     use call::Type as T;
     use response::Type as R;
-    let known = asker.look(api)?;
-    let tasks = || Some(views::get_tasks(&known));
-    let executors = || Some(views::get_executors(&known));
-    let frameworks = || Some(views::get_frameworks(&known));
-    let mut answer = Response::default();
-    let answered = match kind {
+    let data = caller.visible_state(api)?;
+    let tasks = || Some(views::get_tasks(&data));
+    let executors = || Some(views::get_executors(&data));
+    let frameworks = || Some(views::get_frameworks(&data));
+    let mut response = Response::default();
+    let response_type = match kind {
         T::GetTasks => {
-            answer.get_tasks = tasks();
+            response.get_tasks = tasks();
             R::GetTasks
         }
         T::GetExecutors => {
-            answer.get_executors = executors();
+            response.get_executors = executors();
             R::GetExecutors
         }
         T::GetFrameworks => {
-            answer.get_frameworks = frameworks();
+            response.get_frameworks = frameworks();
             R::GetFrameworks
         }
         T::GetAgent => {
-            let mut info = known.state.info.as_ref().map(|info| info.0.clone()).unwrap_or_default();
-            info.id = known.state.identity.as_ref().map(|known| known.agent_id.as_str().into());
-            let Draining { config: drain_config, started } = known.live.draining;
-            answer.get_agent = Some(response::GetAgent {
+            let mut info = data.state.info.as_ref().map(|info| info.0.clone()).unwrap_or_default();
+            info.id = data.state.identity.as_ref().map(|data| data.agent_id.as_str().into());
+            let Draining { config: drain_config, started } = data.live.draining;
+            response.get_agent = Some(response::GetAgent {
                 agent_info: Some(info),
                 drain_config,
                 estimated_drain_start_time: started,
@@ -239,7 +242,7 @@ fn known(api: &Api, asker: &Caller, kind: call::Type) -> Result<Response, Box<Re
             R::GetAgent
         }
         _ => {
-            answer.get_state = Some(response::GetState {
+            response.get_state = Some(response::GetState {
                 get_tasks: tasks(),
                 get_executors: executors(),
                 get_frameworks: frameworks(),
@@ -247,26 +250,26 @@ fn known(api: &Api, asker: &Caller, kind: call::Type) -> Result<Response, Box<Re
             R::GetState
         }
     };
-    answer.r#type = Some(answered.into());
-    Ok(answer)
+    response.r#type = Some(response_type.into());
+    Ok(response)
 }
 
 async fn read_file(
     api: &Api,
-    asker: &Caller,
+    caller: &Caller,
     read: &call::ReadFile,
-    answer_as: ContentType,
+    response_type: ContentType,
 ) -> Reply {
-    let part = match files::read_part(api, asker, &read.path, read.offset, read.length).await {
+    let part = match files::read_part(api, caller, &read.path, read.offset, read.length).await {
         Ok(part) => part,
-        Err(error) => return files::refuse(&error),
+        Err(error) => return files::error_reply(&error),
     };
-    let answer = Response {
+    let response = Response {
         r#type: Some(response::Type::ReadFile.into()),
         read_file: Some(response::ReadFile { size: part.size, data: part.data }),
         ..Response::default()
     };
-    let mut reply = reply::message(answer_as, answer_as.encode(&answer));
+    let mut reply = reply::message(response_type, response_type.encode(&response));
     if let Ok(file) = HeaderValue::from_str(&part.file) {
         reply.headers_mut().insert(FILE, file);
     }
@@ -281,7 +284,7 @@ mod tests {
 
     #[test]
     fn empty_arrays_are_shown_where_mesos_shows_them() {
-        let answer = Response {
+        let response = Response {
             r#type: Some(response::Type::GetState.into()),
             get_state: Some(response::GetState {
                 get_tasks: Some(response::GetTasks::default()),
@@ -290,15 +293,14 @@ mod tests {
             }),
             ..Default::default()
         };
-        let text = ContentType::Json.encode(&answer);
+        let text = ContentType::Json.encode(&response);
         let shown: Value = serde_json::from_slice(&text).expect("JSON");
         let golden = include_str!("../../tests/golden/idle-GET_STATE.body");
         assert_eq!(shown, serde_json::from_str::<Value>(golden).expect("JSON"));
     }
 
-    /// semantics 308
     #[test]
-    fn calls_need_what_their_type_names() {
+    fn calls_require_the_field_of_their_type() {
         let call = |kind: call::Type| Call { r#type: Some(kind.into()), ..Call::default() };
         assert!(validate(&call(call::Type::GetMetrics)).is_err());
         assert!(validate(&call(call::Type::ReadFile)).is_err());

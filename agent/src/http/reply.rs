@@ -11,14 +11,13 @@ use protocol_server::http::gzip;
 
 use super::request::{MESSAGE_CONTENT_TYPE, PostedCall, Query};
 
-/// A body that is whole or comes bit by bit.
+/// A buffered or streaming body.
 pub(super) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
-/// An answer.
 pub(super) type Reply = Response<Body>;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
-fn whole(status: StatusCode, content_type: Option<&str>, body: Vec<u8>) -> Reply {
+fn buffered(status: StatusCode, content_type: Option<&str>, body: Vec<u8>) -> Reply {
     let mut reply = Response::new(UnsyncBoxBody::new(
         Full::new(Bytes::from(body)).map_err(|never| match never {}),
     ));
@@ -29,24 +28,24 @@ fn whole(status: StatusCode, content_type: Option<&str>, body: Vec<u8>) -> Reply
     reply
 }
 
-/// 200 without a word.
+/// Returns an empty 200 response.
 pub(super) fn empty() -> Reply {
-    whole(StatusCode::OK, None, Vec::new())
+    buffered(StatusCode::OK, None, Vec::new())
 }
 
 pub(super) fn accepted() -> Reply {
-    whole(StatusCode::ACCEPTED, None, Vec::new())
+    buffered(StatusCode::ACCEPTED, None, Vec::new())
 }
 
 pub(super) fn text(status: StatusCode, text: impl Into<String>) -> Reply {
-    whole(status, Some(TEXT), text.into().into_bytes())
+    buffered(status, Some(TEXT), text.into().into_bytes())
 }
 
 pub(super) fn bad_request(message: impl Into<String>) -> Reply {
     text(StatusCode::BAD_REQUEST, message)
 }
 
-/// Whoever calls has to say who he is, in this way.
+/// Returns a 401 response with this challenge.
 pub(super) fn unauthorized(challenge: &str) -> Reply {
     let mut reply = plain(StatusCode::UNAUTHORIZED);
     if let Ok(challenge) = HeaderValue::from_str(challenge) {
@@ -55,7 +54,7 @@ pub(super) fn unauthorized(challenge: &str) -> Reply {
     reply
 }
 
-/// The status as text.
+/// Returns a response whose body is the status line.
 pub(super) fn plain(status: StatusCode) -> Reply {
     let reason = status.canonical_reason().unwrap_or_default();
     text(status, format!("{} {reason}.", status.as_u16()))
@@ -69,7 +68,7 @@ pub(super) fn not_implemented() -> Reply {
     plain(StatusCode::NOT_IMPLEMENTED)
 }
 
-/// Only POST is answered here.
+/// Returns a 405 response for an endpoint that accepts only POST.
 pub(super) fn only_post(method: &Method) -> Reply {
     let message =
         format!("405 Method Not Allowed. Expecting one of {{ 'POST' }}, but received '{method}'.");
@@ -78,28 +77,28 @@ pub(super) fn only_post(method: &Method) -> Reply {
     reply
 }
 
-/// A classic endpoint's answer: JSON, or a script that hands it on, if the query asks for that.
+/// Returns a classic endpoint's JSON, or JSONP if the query requests it.
 pub(super) fn view(value: &serde_json::Value, query: &Query) -> Reply {
     let json = value.to_string().into_bytes();
     let Some(function) = query.get(jsonp::PARAMETER) else {
-        return whole(StatusCode::OK, Some(ContentType::Json.as_str()), json);
+        return buffered(StatusCode::OK, Some(ContentType::Json.as_str()), json);
     };
     match jsonp::wrap(function, &json) {
-        Ok(script) => whole(StatusCode::OK, Some(jsonp::MEDIA_TYPE), script),
+        Ok(script) => buffered(StatusCode::OK, Some(jsonp::MEDIA_TYPE), script),
         Err(error) => bad_request(error.to_string()),
     }
 }
 
-/// A message that was encoded already.
+/// Returns an encoded message.
 pub(super) fn message(content_type: ContentType, body: Vec<u8>) -> Reply {
-    whole(StatusCode::OK, Some(content_type.as_str()), body)
+    buffered(StatusCode::OK, Some(content_type.as_str()), body)
 }
 
 pub(super) fn metrics(body: String) -> Reply {
-    whole(StatusCode::OK, Some("text/plain; version=0.0.4"), body.into_bytes())
+    buffered(StatusCode::OK, Some("text/plain; version=0.0.4"), body.into_bytes())
 }
 
-/// A body that is never whole.
+/// Returns a streaming response.
 pub(super) fn stream(content_type: &str, body: Body) -> Reply {
     let mut reply = Response::new(body);
     if let Ok(content_type) = HeaderValue::from_str(content_type) {
@@ -108,10 +107,10 @@ pub(super) fn stream(content_type: &str, body: Body) -> Reply {
     reply
 }
 
-/// A body of records, in the type that the client asked for.
+/// Returns a stream of records in the media type that the client accepts.
 pub(super) fn records<M>(posted: &PostedCall<M>, body: Body) -> Reply {
     let Some(record_as) = posted.records_as else {
-        return stream(posted.answer_as.as_str(), body);
+        return stream(posted.response_type.as_str(), body);
     };
     let mut reply = stream(RECORDIO, body);
     let record_as = HeaderValue::from_static(record_as.as_str());
@@ -119,7 +118,7 @@ pub(super) fn records<M>(posted: &PostedCall<M>, body: Body) -> Reply {
     reply
 }
 
-/// Compresses a whole answer if that is allowed and worth it.
+/// Compresses a buffered response if the client accepts that and it is large enough.
 pub(super) fn compress(reply: Reply, is_allowed: bool) -> Reply {
     use http_body_util::combinators::UnsyncBoxBody as Boxed;
     use hyper::body::Body as _;
@@ -130,8 +129,11 @@ pub(super) fn compress(reply: Reply, is_allowed: bool) -> Reply {
     let (mut head, body) = reply.into_parts();
     head.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     let body = futures::FutureExt::now_or_never(body.collect());
-    let whole =
+    let buffered =
         body.and_then(Result::ok).map(http_body_util::Collected::to_bytes).unwrap_or_default();
-    let packed = gzip::compress(&whole);
-    Response::from_parts(head, Boxed::new(Full::new(packed.into()).map_err(|never| match never {})))
+    let compressed = gzip::compress(&buffered);
+    Response::from_parts(
+        head,
+        Boxed::new(Full::new(compressed.into()).map_err(|never| match never {})),
+    )
 }

@@ -16,22 +16,22 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::bodies::Part;
+use super::bodies::BodyBudget;
 use super::reply::{self, Reply};
 
-/// Largest body, and that of executors: one that subscribes again sends all its unacknowledged updates in one.
+/// Maximum body sizes. An executor's is larger, since it resubscribes with all unacknowledged updates in one call.
 const BODY_LIMIT_BYTES: usize = 16 << 20;
 const EXECUTOR_BODY_LIMIT_BYTES: usize = 64 << 20;
-/// Larger ones are read one after the other, and so are packed ones: what they stand for takes many times their size.
+/// Larger bodies, and compressed ones, are decoded one at a time, since decoding multiplies their size.
 const SMALL_BYTES: usize = 16 << 10;
 static LARGE: Semaphore = Semaphore::const_new(1);
-static PACKED: Semaphore = Semaphore::const_new(1);
-/// How long a body may pause.
+static COMPRESSED: Semaphore = Semaphore::const_new(1);
+/// Maximum pause between two chunks of a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Parameters of one query.
+/// Maximum number of query parameters.
 const QUERY_LIMIT: usize = 64;
 
-/// How the records of a stream are written, and how those of the answer are to be (semantics 277).
+/// The media types of the records in a streaming request and response.
 pub(super) const MESSAGE_CONTENT_TYPE: HeaderName = HeaderName::from_static("message-content-type");
 const MESSAGE_ACCEPT: HeaderName = HeaderName::from_static("message-accept");
 
@@ -49,36 +49,36 @@ impl Query {
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+        self.0.iter().find(|(data, _)| data == name).map(|(_, value)| value.as_str())
     }
 }
 
 fn header<'a, B>(request: &'a Request<B>, name: &HeaderName) -> Option<&'a str> {
-    // A value that is not text is none that we know.
+    // A value that is not text matches no supported value.
     request.headers().get(name).map(|value| value.to_str().unwrap_or("?"))
 }
 
-/// A call as it came, and how it is to be answered.
+/// A decoded call and the format of its response.
 #[derive(Debug)]
 pub(super) struct PostedCall<M> {
     pub(super) call: M,
-    pub(super) answer_as: ContentType,
-    /// Set if the client takes nothing but a stream of such records.
+    pub(super) response_type: ContentType,
+    /// Set if the client accepts only a stream of such records.
     pub(super) records_as: Option<ContentType>,
-    /// What the call takes in memory, for as long as it is kept.
-    _part: Part,
+    /// The call's share of the memory budget, held until it is dropped.
+    _part: BodyBudget,
 }
 
-/// Which media types an endpoint names when it refuses another.
+/// Whether an endpoint supports streaming, which determines the media types in its errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Streams {
-    /// It knows messages only.
+    /// It accepts only single messages.
     None,
-    /// Some of its calls are streams (semantics 276).
+    /// Some of its calls are streams.
     Some,
 }
 
-/// Reads a call: method, content type, body, accepted answer, in the order of Mesos's own checks.
+/// Reads a call. Checks the method, content type, body and `Accept` header, in the order of Mesos.
 pub(super) async fn read_call<M>(
     request: Request<Incoming>,
     streams: Streams,
@@ -92,59 +92,59 @@ where
     let content_type = content_type(&request, streams)?;
     let accept = header(&request, &ACCEPT).map(str::to_owned);
     let record_accept = header(&request, &MESSAGE_ACCEPT).map(str::to_owned);
-    let packed = header(&request, &CONTENT_ENCODING) == Some("gzip");
-    let (leave, coming) = (closing(&request), coming(&request));
-    let part = Part::new(leave.clone());
+    let compressed = header(&request, &CONTENT_ENCODING) == Some("gzip");
+    let (evicted, pending_body) = (eviction_token(&request), pending_body(&request));
+    let part = BodyBudget::new(evicted.clone());
     let limit = match streams {
         Streams::None => EXECUTOR_BODY_LIMIT_BYTES,
         Streams::Some => BODY_LIMIT_BYTES,
     };
     let body = tokio::select! {
         body = read_body(request.into_body(), limit, &part) => body?,
-        // others need the memory at once
-        () = leave.cancelled() => {
+        // The connection was evicted to free memory or a slot.
+        () = evicted.cancelled() => {
             let message = "The agent is low on memory or connections; retry later";
             return Err(Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, message)));
         }
     };
-    coming.received();
+    pending_body.received();
     let decode =
         move |body: &[u8]| content_type.decode(body).map_err(|error| Box::new(undecodable(&error)));
-    let (call, part) = if body.len() <= SMALL_BYTES && !packed {
+    let (call, part) = if body.len() <= SMALL_BYTES && !compressed {
         (decode(&body)?, part)
     } else {
-        let turn = if packed { PACKED.acquire().await } else { LARGE.acquire().await };
+        let permit = if compressed { COMPRESSED.acquire().await } else { LARGE.acquire().await };
         let read = move || {
-            let _turn = turn;
-            let body = if packed { unpack(&body, limit)? } else { body };
+            let _permit = permit;
+            let body = if compressed { gunzip(&body, limit)? } else { body };
             part.set(body.len());
             Ok::<_, Box<Reply>>((decode(&body)?, part))
         };
         let read = tokio::task::spawn_blocking(read).await;
         read.map_err(|_| Box::new(reply::bad_request("Cannot read the request body")))??
     };
-    let answer_as = ContentType::accepted_by(accept.as_deref());
+    let response_type = ContentType::accepted_by(accept.as_deref());
     let is_stream = streams == Streams::Some
-        && answer_as.is_none()
+        && response_type.is_none()
         && media::accepts(accept.as_deref(), RECORDIO);
     if is_stream {
         let records_as = ContentType::accepted_by(record_accept.as_deref());
-        let answer_as = records_as.ok_or_else(|| {
+        let response_type = records_as.ok_or_else(|| {
             let message =
                 "Expecting 'Message-Accept' to allow application/json or application/x-protobuf";
             Box::new(reply::text(StatusCode::NOT_ACCEPTABLE, message))
         })?;
-        return Ok(PostedCall { call, answer_as, records_as, _part: part });
+        return Ok(PostedCall { call, response_type, records_as, _part: part });
     }
-    let answer_as = answer_as.ok_or_else(|| Box::new(unacceptable(streams)))?;
+    let response_type = response_type.ok_or_else(|| Box::new(unacceptable(streams)))?;
     if streams == Streams::Some && record_accept.is_some() {
         let message = "Expecting 'Message-Accept' to be not set for non-streaming responses";
         return Err(Box::new(reply::text(StatusCode::NOT_ACCEPTABLE, message)));
     }
-    Ok(PostedCall { call, answer_as, records_as: None, _part: part })
+    Ok(PostedCall { call, response_type, records_as: None, _part: part })
 }
 
-/// How the records of a request are written that is a stream of them; nothing if it is none.
+/// Returns the record type of a streaming request, or `None` for other requests.
 pub(super) fn record_type<B>(request: &Request<B>) -> Option<Result<ContentType, Box<Reply>>> {
     if request.method() != Method::POST || header(request, &CONTENT_TYPE) != Some(RECORDIO) {
         return None;
@@ -163,26 +163,26 @@ pub(super) fn record_type<B>(request: &Request<B>) -> Option<Result<ContentType,
 }
 
 fn content_type<B>(request: &Request<B>, streams: Streams) -> Result<ContentType, Box<Reply>> {
-    let refuse = |status, message: &str| Box::new(reply::text(status, message));
+    let reject = |status, message: &str| Box::new(reply::text(status, message));
     let Some(name) = header(request, &CONTENT_TYPE) else {
-        return Err(refuse(StatusCode::BAD_REQUEST, "Expecting 'Content-Type' to be present"));
+        return Err(reject(StatusCode::BAD_REQUEST, "Expecting 'Content-Type' to be present"));
     };
     let unsupported = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-    if let Some(known) = ContentType::from_header(name) {
+    if let Some(data) = ContentType::from_header(name) {
         if streams == Streams::Some && request.headers().contains_key(&MESSAGE_CONTENT_TYPE) {
             let message =
                 "Expecting 'Message-Content-Type' to be not set for non-streaming requests";
-            return Err(refuse(unsupported, message));
+            return Err(reject(unsupported, message));
         }
-        return Ok(known);
+        return Ok(data);
     }
     match streams {
-        Streams::Some => Err(refuse(
+        Streams::Some => Err(reject(
             unsupported,
             "Expecting 'Content-Type' of application/json or application/x-protobuf \
              or application/recordio",
         )),
-        Streams::None => Err(refuse(
+        Streams::None => Err(reject(
             unsupported,
             "Expecting 'Content-Type' of application/json or application/x-protobuf",
         )),
@@ -202,24 +202,28 @@ fn unacceptable(streams: Streams) -> Reply {
     reply::text(StatusCode::NOT_ACCEPTABLE, message)
 }
 
-/// Tells the others who need a place that a request is here.
-pub(super) fn coming<B>(request: &Request<B>) -> PendingBody {
+/// Returns the handle that marks the body as received, which protects the connection from eviction.
+pub(super) fn pending_body<B>(request: &Request<B>) -> PendingBody {
     request.extensions().get::<PendingBody>().cloned().unwrap_or_default()
 }
 
-/// Has the connection of a request closed.
-pub(super) fn closing<B>(request: &Request<B>) -> CancellationToken {
+/// Returns the token that evicts the request's connection.
+pub(super) fn eviction_token<B>(request: &Request<B>) -> CancellationToken {
     request.extensions().get::<CancellationToken>().cloned().unwrap_or_default()
 }
 
-async fn read_body(mut body: Incoming, limit: usize, part: &Part) -> Result<Bytes, Box<Reply>> {
-    let mut whole = BytesMut::new();
-    // one that says so beforehand is not waited for
+async fn read_body(
+    mut body: Incoming,
+    limit: usize,
+    part: &BodyBudget,
+) -> Result<Bytes, Box<Reply>> {
+    let mut buffer = BytesMut::new();
+    // A declared length above the limit is rejected without reading.
     let mut is_too_large = body.size_hint().lower() > limit as u64;
     while !is_too_large {
         let frame = match timeout(BODY_TIMEOUT, body.frame()).await {
             Ok(Some(Ok(frame))) => frame,
-            Ok(None) => return Ok(whole.freeze()),
+            Ok(None) => return Ok(buffer.freeze()),
             Ok(Some(Err(error))) => {
                 return Err(Box::new(reply::bad_request(format!(
                     "The request body was interrupted: {error}"
@@ -231,38 +235,37 @@ async fn read_body(mut body: Incoming, limit: usize, part: &Part) -> Result<Byte
             }
         };
         let Ok(data) = frame.into_data() else { continue };
-        whole.extend_from_slice(&data);
-        part.set(whole.len());
-        is_too_large = whole.len() > limit;
+        buffer.extend_from_slice(&data);
+        part.set(buffer.len());
+        is_too_large = buffer.len() > limit;
     }
     Err(Box::new(too_large(body, limit)))
 }
 
-/// Undoes gzip, and stops once there is more than a body may have: a few bytes can hold gigabytes.
-fn unpack(body: &[u8], limit: usize) -> Result<Bytes, Box<Reply>> {
+/// Decompresses a gzip body up to the limit, since a few bytes can expand to gigabytes.
+fn gunzip(body: &[u8], limit: usize) -> Result<Bytes, Box<Reply>> {
     gzip::decompress(body, limit).map(Bytes::from).map_err(|error| {
         Box::new(match error {
-            DecompressError::TooLarge => larger(limit),
+            DecompressError::TooLarge => limit_exceeded(limit),
             DecompressError::Invalid(_) => reply::bad_request(error.to_string()),
         })
     })
 }
 
-/// Throws away what still comes: a connection that is closed with bytes unread is reset, and the client
-/// that still writes never sees the answer.
+/// Returns 413 and discards the rest of the body. Closing with unread data would reset the connection before the client
+/// sees the response.
 fn too_large(mut body: Incoming, limit: usize) -> Reply {
     let rest = async move { while let Some(Ok(_)) = body.frame().await {} };
     tokio::spawn(timeout(BODY_TIMEOUT, rest));
-    larger(limit)
+    limit_exceeded(limit)
 }
 
-fn larger(limit: usize) -> Reply {
+fn limit_exceeded(limit: usize) -> Reply {
     let message = format!("The body is larger than {limit} bytes");
     reply::text(StatusCode::PAYLOAD_TOO_LARGE, message)
 }
 
-/// What is wrong with a body, in the words of Mesos; an agent puts none before what does not
-/// convert.
+/// Describes a decoding error as Mesos does. Its agent adds no prefix to conversion errors.
 fn undecodable(error: &DecodeError) -> Reply {
     reply::bad_request(match error {
         DecodeError::Json(JsonError::Parse(text)) => {
@@ -289,25 +292,26 @@ mod tests {
         assert_eq!(query.get("absent"), None);
     }
 
-    fn check_unpacked(packed: &[u8], expected: Result<usize, StatusCode>) {
-        let unpacked =
-            unpack(packed, BODY_LIMIT_BYTES).map(|body| body.len()).map_err(|reply| reply.status());
-        assert_eq!(unpacked, expected);
+    fn check_decompressed(compressed: &[u8], expected: Result<usize, StatusCode>) {
+        let decompressed = gunzip(compressed, BODY_LIMIT_BYTES)
+            .map(|body| body.len())
+            .map_err(|reply| reply.status());
+        assert_eq!(decompressed, expected);
     }
 
-    fn packed_zeros(bytes: usize) -> Vec<u8> {
+    fn compressed_zeros(bytes: usize) -> Vec<u8> {
         gzip::compress(&vec![0; bytes])
     }
 
     #[test]
-    fn a_packed_body_may_be_as_large_as_another() {
-        check_unpacked(&packed_zeros(1000), Ok(1000));
-        check_unpacked(&packed_zeros(BODY_LIMIT_BYTES), Ok(BODY_LIMIT_BYTES));
-        let bomb = packed_zeros(BODY_LIMIT_BYTES + 1);
+    fn body_limit_applies_after_decompression() {
+        check_decompressed(&compressed_zeros(1000), Ok(1000));
+        check_decompressed(&compressed_zeros(BODY_LIMIT_BYTES), Ok(BODY_LIMIT_BYTES));
+        let bomb = compressed_zeros(BODY_LIMIT_BYTES + 1);
         assert!(bomb.len() < BODY_LIMIT_BYTES / 100, "a bomb is small");
-        check_unpacked(&bomb, Err(StatusCode::PAYLOAD_TOO_LARGE));
-        check_unpacked(b"no gzip at all", Err(StatusCode::BAD_REQUEST));
-        let half = packed_zeros(1000);
-        check_unpacked(&half[..half.len() / 2], Err(StatusCode::BAD_REQUEST));
+        check_decompressed(&bomb, Err(StatusCode::PAYLOAD_TOO_LARGE));
+        check_decompressed(b"no gzip at all", Err(StatusCode::BAD_REQUEST));
+        let half = compressed_zeros(1000);
+        check_decompressed(&half[..half.len() / 2], Err(StatusCode::BAD_REQUEST));
     }
 }

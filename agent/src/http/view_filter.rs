@@ -12,56 +12,57 @@ use super::reply::Reply;
 use crate::runtime::event_loop::AgentData;
 
 impl Caller {
-    /// A copy of what he may see: the agent goes on while a view is made of it.
-    pub(super) fn look(&self, api: &Api) -> Result<AgentData, Box<Reply>> {
-        let (known, rights) = (api.known.read(), self.rights()?);
-        let mut seen = AgentData {
-            state: known.state.clone(),
-            history: known.history.clone(),
+    /// Copies the state that the caller may view, so that rendering does not block the event loop.
+    pub(super) fn visible_state(&self, api: &Api) -> Result<AgentData, Box<Reply>> {
+        let (data, rights) = (api.data.read(), self.rights()?);
+        let mut visible = AgentData {
+            state: data.state.clone(),
+            history: data.history.clone(),
             ..AgentData::default()
         };
-        seen.live.master_hostname.clone_from(&known.live.master_hostname);
-        seen.live.draining.clone_from(&known.live.draining);
-        for (key, live) in &known.live.executors {
-            seen.live
+        visible.live.master_hostname.clone_from(&data.live.master_hostname);
+        visible.live.draining.clone_from(&data.live.draining);
+        for (key, live) in &data.live.executors {
+            visible
+                .live
                 .executors
                 .entry(key.clone())
                 .or_default()
                 .delivered
                 .clone_from(&live.delivered);
         }
-        let sights =
+        let view_actions =
             [Action::ViewFrameworks, Action::ViewExecutors, Action::ViewTasks, Action::ViewRoles];
-        if !sights.into_iter().all(|action| rights.may_all(action)) {
-            redact(&mut seen, &known, rights);
+        if !view_actions.into_iter().all(|action| rights.may_all(action)) {
+            redact(&mut visible, &data, rights);
         }
-        Ok(seen)
+        Ok(visible)
     }
 }
 
-/// Takes away what somebody with these rights may not see.
-fn redact(seen: &mut AgentData, known: &AgentData, rights: &Rights) {
-    let sees_framework = |id: &str| {
-        rights.may(Action::ViewFrameworks, Some(runs_as(None, user_of_framework(known, id))))
+/// Removes the objects that these permissions do not cover.
+fn redact(visible: &mut AgentData, data: &AgentData, rights: &Rights) {
+    let can_view_framework = |id: &str| {
+        rights.may(Action::ViewFrameworks, Some(runs_as(None, user_of_framework(data, id))))
     };
-    let sees_executor = |key: &ExecutorKey| {
-        let user = user_of_executor(known, key);
-        sees_framework(&key.framework_id) && rights.may(Action::ViewExecutors, Some(&user))
+    let can_view_executor = |key: &ExecutorKey| {
+        let user = user_of_executor(data, key);
+        can_view_framework(&key.framework_id) && rights.may(Action::ViewExecutors, Some(&user))
     };
-    let sees_task = |key: &TaskKey, task: &Task| {
-        let user = user_of_task(known, key, task);
-        sees_framework(&key.framework_id) && rights.may(Action::ViewTasks, Some(&user))
+    let can_view_task = |key: &TaskKey, task: &Task| {
+        let user = user_of_task(data, key, task);
+        can_view_framework(&key.framework_id) && rights.may(Action::ViewTasks, Some(&user))
     };
-    seen.state.frameworks.retain(|id, _| sees_framework(id));
-    seen.state.executors.retain(|key, _| sees_executor(key));
-    seen.state.tasks.retain(|key, task| sees_task(key, task));
-    let sees_over = |framework: &FrameworkInfo| sees_framework(id_of(framework));
-    seen.history.retain(sees_over, sees_executor, sees_task);
-    let sees_resource = |resource: &Resource| {
+    visible.state.frameworks.retain(|id, _| can_view_framework(id));
+    visible.state.executors.retain(|key, _| can_view_executor(key));
+    visible.state.tasks.retain(|key, task| can_view_task(key, task));
+    let can_view_completed = |framework: &FrameworkInfo| can_view_framework(id_of(framework));
+    visible.history.retain(can_view_completed, can_view_executor, can_view_task);
+    let can_view_resource = |resource: &Resource| {
         reservation(resource).is_none_or(|role| rights.may(Action::ViewRoles, Some(role)))
     };
-    seen.state.total.retain(|resource| sees_resource(resource));
-    if let Some(info) = &mut seen.state.info {
-        info.0.resources.retain(sees_resource);
+    visible.state.total.retain(|resource| can_view_resource(resource));
+    if let Some(info) = &mut visible.state.info {
+        info.0.resources.retain(can_view_resource);
     }
 }

@@ -13,94 +13,96 @@ use tokio::net::{TcpListener, UnixListener};
 
 use super::RunError;
 
-/// How long a port may be held by what a killed agent left.
-const HELD: Duration = Duration::from_secs(2);
-/// Longest path that a socket's address can hold: it ends with a zero.
+/// How long a child of a killed agent may still hold the port.
+const BIND_RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum length of a Unix socket path, excluding the terminating NUL.
 const PATH_BYTES_MAX: usize = 107;
 
-/// Takes the port, and says which one it is and what others are told of it.
+/// Binds the port. Returns the listener, the bound port and the advertised address.
 pub(crate) async fn port(config: &Config) -> Result<(TcpListener, u16, SocketAddr), RunError> {
     let address = SocketAddr::new(config.ip, config.port);
     let failed = |source| RunError::Listen { address, source };
-    let listener = take(async || TcpListener::bind(address).await).await.map_err(failed)?;
+    let listener =
+        bind_with_retries(async || TcpListener::bind(address).await).await.map_err(failed)?;
     let port = listener.local_addr().map_err(failed)?.port();
-    let told = SocketAddr::new(advertised_ip(config), config.advertise_port.unwrap_or(port));
-    Ok((listener, port, told))
+    let advertised = SocketAddr::new(advertised_ip(config), config.advertise_port.unwrap_or(port));
+    Ok((listener, port, advertised))
 }
 
-/// Makes the socket for executors if there is to be one, and says where it is.
+/// Binds the executor socket if it is enabled, and returns it with its path.
 pub(crate) async fn socket(config: &Config) -> Result<Option<(UnixListener, PathBuf)>, RunError> {
     let Some(path) = config.executors.socket(&config.work_dir) else { return Ok(None) };
     if config.tls.requires_client_cert() {
-        let why = "client certificates are not supported on a Unix socket: remove \
+        let message = "client certificates are not supported on a Unix socket: remove \
          --http-executor-domain-sockets or --ssl-require-client-cert";
-        let source = io::Error::new(io::ErrorKind::InvalidInput, why);
+        let source = io::Error::new(io::ErrorKind::InvalidInput, message);
         return Err(RunError::File { path, source });
     }
-    let mut filled = vec![config.work_dir.clone(), config.runtime_dir()];
-    filled.extend(config.fetcher.fetcher_cache_dir.clone());
-    let bound = take(async || make_socket(&path, &filled)).await;
+    let mut agent_dirs = vec![config.work_dir.clone(), config.runtime_dir()];
+    agent_dirs.extend(config.fetcher.fetcher_cache_dir.clone());
+    let bound = bind_with_retries(async || make_socket(&path, &agent_dirs)).await;
     bound.map(Some).map_err(|source| RunError::File { path, source })
 }
 
-/// Takes what only one agent has. A killed one may have left a shim that it had just forked, which holds it until it
-/// becomes a program of its own.
-async fn take<T>(bind: impl AsyncFn() -> io::Result<T>) -> io::Result<T> {
+/// Binds an address, with retries: a shim that a killed agent had just forked holds the socket until it calls `exec`.
+async fn bind_with_retries<T>(bind: impl AsyncFn() -> io::Result<T>) -> io::Result<T> {
     let tried = Instant::now();
     loop {
         match bind().await {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse && tried.elapsed() < HELD => {
-                tokio::time::sleep(HELD / 100).await;
+            Err(error)
+                if error.kind() == io::ErrorKind::AddrInUse
+                    && tried.elapsed() < BIND_RETRY_TIMEOUT =>
+            {
+                tokio::time::sleep(BIND_RETRY_TIMEOUT / 100).await;
             }
             bound => return bound,
         }
     }
 }
 
-/// The address told to others. An agent that listens on all addresses tells the one that leads to
-/// its master.
+/// Returns the advertised address. An agent that listens on all addresses uses the one on the route to its master.
 fn advertised_ip(config: &Config) -> IpAddr {
-    let given = config.advertise_ip.or(Some(config.ip).filter(|ip| !ip.is_unspecified()));
-    given.or_else(|| outgoing_ip(config)).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
+    let configured = config.advertise_ip.or(Some(config.ip).filter(|ip| !ip.is_unspecified()));
+    configured.or_else(|| outgoing_ip(config)).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
 fn outgoing_ip(config: &Config) -> Option<IpAddr> {
     let socket = UdpSocket::bind(SocketAddr::new(config.ip, 0)).ok()?;
-    // Nothing is sent: connecting a datagram socket only chooses the way.
+    // Connecting a datagram socket only selects the route and sends nothing.
     socket.connect(config.master.first_peer()?).ok()?;
     socket.local_addr().ok().map(|address| address.ip())
 }
 
-/// Makes the socket, for everybody on the machine. What an agent has left there that does not run any more gives way.
+/// Creates the world-writable socket, replacing a stale one.
 ///
-/// Containers find the whole directory, and so the sockets of later agents, too: nothing else may be in it, nor
-/// will be, as in those that are to be `filled`.
-fn make_socket(location: &Path, filled: &[PathBuf]) -> io::Result<(UnixListener, PathBuf)> {
-    let refuse = |why: String| Err(io::Error::new(io::ErrorKind::InvalidInput, why));
+/// The whole directory is mounted into containers, so that they see the socket of a restarted agent. It must therefore
+/// be otherwise empty, and not one of the `agent_dirs`.
+fn make_socket(location: &Path, agent_dirs: &[PathBuf]) -> io::Result<(UnixListener, PathBuf)> {
+    let reject = |message: String| Err(io::Error::new(io::ErrorKind::InvalidInput, message));
     let (true, Some(directory), Some(name)) =
         (location.is_absolute(), location.parent(), location.file_name())
     else {
-        return refuse("the socket path must be absolute and end in a file name".to_owned());
+        return reject("the socket path must be absolute and end in a file name".to_owned());
     };
     fs::create_dir_all(directory)?;
     let directory = directory.canonicalize()?;
     let path = directory.join(name);
     let length = path.as_os_str().len();
     if length > PATH_BYTES_MAX {
-        return refuse(format!(
+        return reject(format!(
             "the socket path is {length} bytes long, but the maximum is {PATH_BYTES_MAX}; set --domain-socket-location"
         ));
     }
-    if filled.contains(&directory) {
-        let why = "the socket's directory is visible to executors, so it cannot be one of the agent's; use \
+    if agent_dirs.contains(&directory) {
+        let message = "the socket's directory is visible to executors, so it cannot be one of the agent's; use \
          a dedicated directory";
-        return refuse(why.to_owned());
+        return reject(message.to_owned());
     }
     for entry in fs::read_dir(&directory)? {
         let other = entry?.file_name();
         if other != name {
             let other = other.to_string_lossy();
-            return refuse(format!(
+            return reject(format!(
                 "the socket's directory is visible to executors and must be otherwise empty, but it contains {other}"
             ));
         }
@@ -130,35 +132,37 @@ mod tests {
         let found = make_socket(path, &[]).map(drop).map_err(|error| error.to_string());
         match expected {
             Ok(()) => assert_eq!(found, Ok(()), "{}", path.display()),
-            Err(why) => assert!(found.is_err_and(|it| it.contains(why)), "{}", path.display()),
+            Err(message) => {
+                assert!(found.is_err_and(|it| it.contains(message)), "{}", path.display())
+            }
         }
     }
 
     #[tokio::test]
-    async fn certificates_are_for_ports() {
+    async fn executor_socket_is_rejected_with_client_certificates() {
         let flags =
             "--master a:1 --work_dir /w --http_executor_domain_sockets --ssl_require_client_cert";
-        let error = socket(&parse(flags).expect("valid flags")).await.expect_err("refused");
+        let error = socket(&parse(flags).expect("valid flags")).await.expect_err("rejected");
         assert!(error_chain(&error).contains("certificates are not supported"), "{error}");
     }
 
-    /// Where Mesos has it. Executors would find what all containers were given.
+    /// Mesos puts the socket there, but executors could then read the specs of all containers.
     #[tokio::test]
-    async fn the_runtime_directory_is_no_place_for_a_socket() {
+    async fn socket_in_the_runtime_directory_is_rejected() {
         let run = tempfile::tempdir().expect("a temporary directory");
         let run = run.path().canonicalize().expect("a directory").display().to_string();
         let flags = format!(
             "--master a:1 --work_dir /w --http_executor_domain_sockets --runtime_dir {run} --domain_socket_location {run}/s"
         );
-        let error = socket(&parse(&flags).expect("valid flags")).await.expect_err("refused");
+        let error = socket(&parse(&flags).expect("valid flags")).await.expect_err("rejected");
         assert!(error_chain(&error).contains("one of the agent's"), "{error}");
     }
 
     #[tokio::test]
-    async fn a_socket_takes_the_place_of_one_that_nobody_serves() {
+    async fn stale_socket_is_replaced() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let path = work.path().join("own/agent.sock");
-        let served = make_socket(&path, &[]).expect("made");
+        let served = make_socket(&path, &[]).expect("created");
         check(&path, Err("another agent"));
         drop(served);
         assert!(path.exists(), "it is left");

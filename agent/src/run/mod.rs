@@ -64,51 +64,51 @@ use crate::runtime::modules::AgentModules;
 use crate::runtime::oversubscribe::{Oversubscription, OversubscriptionError};
 use crate::runtime::session::Session;
 
-/// Why an agent cannot start, or had to end.
+/// The reason why an agent cannot start or had to stop.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The address cannot be listened on.
+    /// The port cannot be bound.
     #[error("cannot listen on {address}")]
     Listen {
-        /// What was tried.
+        /// The address.
         address: SocketAddr,
-        /// Why not.
+        /// The cause.
         source: io::Error,
     },
     /// A directory of the agent cannot be used.
     #[error("cannot use the directory {path}")]
     Directory {
-        /// Which one.
+        /// The directory.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: io::Error,
     },
     /// A file that a flag names cannot be used.
     #[error("cannot use the file {path}")]
     File {
-        /// Which one.
+        /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: io::Error,
     },
-    /// A directory that holds something, and nothing of an agent's.
+    /// The work directory is not empty and does not belong to an agent.
     #[error("{path} is neither empty nor an agent work directory: it contains {name}")]
     Foreign {
         /// The directory.
         path: PathBuf,
-        /// What is there, for example.
+        /// One of the unexpected entries.
         name: String,
     },
-    /// The program that is to run as shim is not known.
+    /// The executable that runs as the shim cannot be located.
     #[error("cannot locate the agent executable")]
     Executable(#[source] io::Error),
-    /// The machine does not say which boot this is.
+    /// The host's boot id cannot be read.
     #[error("cannot read the host's boot ID")]
     BootId(#[source] io::Error),
-    /// The system does not let the agent take a signal.
+    /// The signal handler cannot be installed.
     #[error("cannot install the SIGUSR1 handler")]
     Signal(#[source] io::Error),
-    /// What the agent is to offer makes no sense.
+    /// The resources or attributes are invalid.
     #[error(transparent)]
     Info(#[from] InfoError),
     /// The configuration changed without a reboot.
@@ -119,42 +119,41 @@ pub enum RunError {
         /// The old and new values.
         changes: String,
     },
-    /// What the agent is to lend out makes no sense.
+    /// The oversubscription flags are invalid.
     #[error(transparent)]
     Oversubscription(#[from] OversubscriptionError),
     /// A module cannot be loaded.
     #[error(transparent)]
     Module(#[from] modules::LoadError),
-    /// Nobody can prove who he is.
+    /// A credentials file is invalid.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// No executor could prove who it is, and all are to.
+    /// Executor authentication is required, but there is no signing key.
     #[error("--authenticate-http-executors requires --jwt-secret-key")]
     NoKey,
-    /// TLS cannot be spoken as the flags say.
+    /// The TLS configuration is invalid.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// Containers cannot be held to what the flags say.
+    /// The requested isolation is unavailable.
     #[error(transparent)]
     Isolation(#[from] IsolationError),
-    /// What the agent must remember cannot be read or written.
+    /// The checkpoint cannot be read or written.
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
-    /// The master wants this agent to end.
+    /// The master shut down this agent.
     #[error("the master shut down this agent: {0}")]
     Removed(String),
-    /// The agent of this work directory was marked gone, and stays it.
+    /// The agent of this work directory was marked gone.
     #[error("this agent was marked gone: clear {0} to register this host as a new agent")]
     Gone(PathBuf),
 }
 
-/// Runs an agent until `shutdown` comes. Its tasks run on: an agent with the same work directory
-/// takes them up.
+/// Runs an agent until `shutdown` completes. Its tasks keep running, and an agent with the same work directory recovers
+/// them.
 ///
-/// SIGUSR1 ends it for good: it unregisters, kills its tasks and returns; the next
-/// run is a new agent.
+/// On SIGUSR1 the agent unregisters, kills its tasks and returns. The next run is a new agent.
 ///
-/// Ends with an error if it cannot start, if its checkpoint fails, or if the master wants it gone.
+/// Returns an error if the agent cannot start, if its checkpoint fails, or if the master shuts it down.
 pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
     run_until(shutdown, |stop| boxed(config, stop)).await
 }
@@ -166,8 +165,8 @@ fn boxed(config: Config, stop: CancellationToken) -> LocalBoxFuture<'static, Res
 
 #[expect(clippy::too_many_lines, reason = "the startup sequence, in its required order")]
 async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), RunError> {
-    let goodbyes = signal(SignalKind::user_defined1()).map_err(RunError::Signal)?;
-    keep_apart();
+    let unregister_signal = signal(SignalKind::user_defined1()).map_err(RunError::Signal)?;
+    reset_inherited_state();
     let security = Arc::new(Security::load::<RunError>(security_sources(&config))?);
     let (tls, reloads) = (security.connect_options().tls, Arc::clone(&security).watch());
     let (listener, port, address) = listen::port(&config).await?;
@@ -183,7 +182,7 @@ async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), Ru
         history_file::restore(&config.work_dir, &state, std::mem::take(&mut log.replayed));
     let (inputs, received) = mpsc::channel(INPUT_LIMIT);
     let cgroups = cgroups(&config);
-    let _held = hold(&config, cgroups.as_deref().ok())?;
+    let _held = lock_directories(&config, cgroups.as_deref().ok())?;
     config.images.image_provisioner_backend = Some(backend(&config)?);
     let (socket, socket_path) = listen::socket(&config).await?.unzip();
     let volumes = volume_directories(&config, &state);
@@ -191,8 +190,8 @@ async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), Ru
     let containerizer = Arc::new(containerizer(&config, address, isolation, &modules)?);
     let oversubscription =
         oversubscription.with_modules(&config.oversubscription, &modules, containerizer.clone())?;
-    let mut turns = EventLoop {
-        known: SharedData::with_history(state, history),
+    let mut event_loop = EventLoop {
+        data: SharedData::with_history(state, history),
         settings: Settings {
             tokens: tokens.clone(),
             speaks_tls: tls.is_some(),
@@ -207,28 +206,35 @@ async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), Ru
         parked: VecDeque::new(),
     };
     let began = Instant::now();
-    take_up(&mut turns, &info, &config.runtime_dir(), cgroups.as_deref().ok(), &containerizer)?;
-    let estimate = oversubscription.estimate(&turns.known);
-    turns.decide(|turn| turn.estimated(estimate))?;
+    recover_containers(
+        &mut event_loop,
+        &info,
+        &config.runtime_dir(),
+        cgroups.as_deref().ok(),
+        &containerizer,
+    )?;
+    let estimate = oversubscription.estimate(&event_loop.data);
+    event_loop.decide(|transition| transition.estimated(estimate))?;
     let pruned = gc::prune_images(&config, containerizer.clone());
-    let api = Api::new(config.clone(), address, turns.known.clone(), containerizer, inputs.clone())
-        .recovered_in(began.elapsed())
-        .guarded_by(access);
-    let collected = gc::run(&config, turns.known.clone(), api.sandboxes());
-    let saved = history_file::run(config.work_dir.clone(), turns.known.clone());
-    let lent = oversubscription.run(turns.known.clone(), inputs.clone());
+    let api =
+        Api::new(config.clone(), address, event_loop.data.clone(), containerizer, inputs.clone())
+            .recovered_in(began.elapsed())
+            .guarded_by(access);
+    let collected = gc::run(&config, event_loop.data.clone(), api.sandboxes());
+    let saved = history_file::run(config.work_dir.clone(), event_loop.data.clone());
+    let estimates = oversubscription.run(event_loop.data.clone(), inputs.clone());
     tracing::info!(%address, work_dir = %config.work_dir.display(), "agent started");
-    let goodbyes = unregister_on(goodbyes, inputs.clone());
+    let unregister_signal = unregister_on(unregister_signal, inputs.clone());
     let masters = (config.master.0.clone(), security.connect_options());
     let session = Session::new(inputs, masters, config.registration_backoff_factor, modules)
         .with_zookeeper(config.master.zookeeper());
     let ended = tokio::select! {
-        ended = turns.run() => match ended? {
+        ended = event_loop.run() => match ended? {
             StopReason::Left => Ok(()),
             StopReason::Removed(reason) => Err(RunError::Removed(reason)),
             StopReason::Gone => Err(RunError::Gone(config.work_dir)),
         },
-        () = goodbyes => Ok(()),
+        () = unregister_signal => Ok(()),
         () = reloads => Ok(()),
         () = protect_memory(cgroups.as_deref().ok()) => Ok(()),
         () = http::serve(listener, socket, tls, Arc::new(api)) => Ok(()),
@@ -236,7 +242,7 @@ async fn run_agent(mut config: Config, stop: CancellationToken) -> Result<(), Ru
         () = collected => Ok(()),
         () = pruned => Ok(()),
         () = saved => Ok(()),
-        () = lent => Ok(()),
+        () = estimates => Ok(()),
         () = stop.cancelled() => Ok(()),
     };
     if let Ok(cgroups) = cgroups {
@@ -277,20 +283,20 @@ async fn protect_memory(cgroups: Option<&Cgroups>) {
     std::future::pending::<()>().await;
 }
 
-/// Has programs that this process runs take nothing after it that somebody has given it alone.
-fn keep_apart() {
+/// Keeps inherited file descriptors and the inherited umask from affecting containers.
+fn reset_inherited_state() {
     if let Err(error) = kernel::keep_files_to_ourselves() {
         tracing::debug!(%error, "cannot set close-on-exec on inherited file descriptors; they may leak into containers");
     }
-    // Other users than the agent's have to find their way to their files, whatever its own are to be closed to.
+    // Task users must be able to reach their files, even if the agent was started with a stricter umask.
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
 }
 
-/// What earlier runs of the agent have left, if it may go on from there.
+/// Opens the checkpoint and checks that the agent may resume from it.
 fn open_checkpoint(config: &Config, info: &v1::AgentInfo) -> Result<(Log, State), RunError> {
     let path = config.work_dir.join(layout::CHECKPOINT);
     let directory = path.parent().unwrap_or(&path);
-    // It holds what tasks were given, secrets too.
+    // It holds the task definitions, including secrets.
     fs::create_dir_all(directory)
         .and_then(|()| fs::set_permissions(directory, Permissions::from_mode(0o700)))
         .map_err(|source| RunError::Directory { path: directory.to_owned(), source })?;
@@ -302,12 +308,13 @@ fn open_checkpoint(config: &Config, info: &v1::AgentInfo) -> Result<(Log, State)
     Ok((log, state))
 }
 
-/// Passes the operator's wish on, until nobody is left to hear it.
-async fn unregister_on(mut goodbyes: Signal, inputs: mpsc::Sender<Input>) {
-    while goodbyes.recv().await.is_some() && inputs.send(Input::Unregister).await.is_ok() {}
+/// Requests unregistration on each signal, until the event loop stops.
+async fn unregister_on(mut unregister_signal: Signal, inputs: mpsc::Sender<Input>) {
+    while unregister_signal.recv().await.is_some() && inputs.send(Input::Unregister).await.is_ok() {
+    }
 }
 
-/// Makes the agent's directories, and has the flags name them as they are.
+/// Creates the agent's directories and replaces their flags with canonical paths.
 fn make_directories(config: &mut Config) -> Result<(), RunError> {
     config.work_dir = make_directory(&config.work_dir)?;
     work_dir::check_own(&config.work_dir, &work_dir::configured_paths(config))?;
@@ -316,14 +323,14 @@ fn make_directories(config: &mut Config) -> Result<(), RunError> {
     Ok(())
 }
 
-/// Makes a directory; its whole path, since containers work elsewhere.
+/// Creates a directory and returns its absolute path, since containers have other working directories.
 fn make_directory(path: &Path) -> Result<PathBuf, RunError> {
     fs::create_dir_all(path)
         .and_then(|()| path.canonicalize())
         .map_err(|source| RunError::Directory { path: path.to_owned(), source })
 }
 
-/// What executors prove by who they are, if there is a key for it.
+/// Loads the key that signs executor tokens, if one is configured.
 fn tokens(config: &Config) -> Result<Option<Tokens>, RunError> {
     let Some(path) = &config.secrets.jwt_secret_key else {
         return if config.secrets.authenticate_http_executors {
@@ -338,7 +345,7 @@ fn tokens(config: &Config) -> Result<Option<Tokens>, RunError> {
     Tokens::new(&key).map(Some).ok_or_else(empty)
 }
 
-/// The fetcher's own directory: agents that are given the same one must not clear away each other's files.
+/// Returns this agent's own cache directory, so that agents with the same flag do not evict each other's files.
 fn fetcher_cache_dir(config: &Config) -> Result<PathBuf, RunError> {
     let Some(shared) = &config.fetcher.fetcher_cache_dir else {
         return Ok(config.work_dir.join(layout::FETCHED));
@@ -376,17 +383,18 @@ fn backend(config: &Config) -> Result<Backend, IsolationError> {
     backend::choose(config).map_err(|why| IsolationError { what, why })
 }
 
-/// The machine's cgroups, or why they cannot be used.
+/// Returns the host's cgroups, or the reason why they cannot be used.
 fn cgroups(config: &Config) -> Result<Arc<Cgroups>, String> {
     let flags = &config.isolation;
     Cgroups::find(&flags.cgroups_hierarchy, &flags.cgroups_root, &config.work_dir).map(Arc::new)
 }
 
-/// Shows other agents that this one runs, for as long as these files are open.
-fn hold(config: &Config, cgroups: Option<&Cgroups>) -> Result<Vec<File>, RunError> {
+/// Takes the locks that show other agents that this one is running.
+fn lock_directories(config: &Config, cgroups: Option<&Cgroups>) -> Result<Vec<File>, RunError> {
     let path = config.runtime_dir();
-    let held = orphans::hold(&path).map_err(|source| RunError::Directory { path, source })?;
-    // Who may make no cgroups has none to lose.
+    let held =
+        orphans::hold(&path).map_err(|source| RunError::Directory { path, source })?;
+    // An agent that cannot create cgroups has none to protect.
     Ok(cgroups.and_then(|it| it.hold().ok()).into_iter().chain([held]).collect())
 }
 
@@ -438,19 +446,21 @@ fn secrets(
         .map_err(|source| RunError::File { path: path.unwrap_or_default(), source })
 }
 
-/// Names the machine's boot and the runtime directory as it was made: of what ran with others nothing can be known.
+/// Identifies the host's boot and the runtime directory's creation. If either changes, earlier containers are lost.
 fn boot_id(runtime_dir: &Path) -> Result<String, RunError> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").map_err(RunError::BootId)?;
-    let made = fs::metadata(runtime_dir).and_then(|directory| directory.created());
-    // few file systems do not know
-    let made = made.ok().and_then(|made| made.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
-    Ok(format!("{}/{}", boot.trim(), made.as_nanos()))
+    let created = fs::metadata(runtime_dir).and_then(|directory| directory.created());
+    // A few filesystems record no creation time.
+    let created = created
+        .ok()
+        .and_then(|created| created.duration_since(UNIX_EPOCH).ok())
+        .unwrap_or_default();
+    Ok(format!("{}/{}", boot.trim(), created.as_nanos()))
 }
 
-/// Takes up what an earlier run of the agent left: its containers are adopted, or their ends are
-/// told.
-fn take_up(
-    turns: &mut EventLoop,
+/// Recovers the containers of the previous run: adopts the running ones and reports the terminated ones.
+fn recover_containers(
+    event_loop: &mut EventLoop,
     info: &v1::AgentInfo,
     runtime_dir: &Path,
     cgroups: Option<&Cgroups>,
@@ -458,18 +468,18 @@ fn take_up(
 ) -> Result<(), RunError> {
     let failed = |source| RunError::Directory { path: runtime_dir.to_owned(), source };
     let boot_id = boot_id(runtime_dir)?;
-    turns.decide(|turn| turn.forget_identity_if_renamed(info))?;
-    let (containers, guests, is_same_boot) = {
-        let known = turns.known.read();
-        let guests: Vec<String> = known.state.guests.keys().cloned().collect();
-        // older agents know the machine's alone
-        let is_same = !known.state.boot_id.is_empty() && boot_id.starts_with(&known.state.boot_id);
-        (known.state.containers(), guests, is_same)
+    event_loop.decide(|transition| transition.forget_identity_if_renamed(info))?;
+    let (containers, client_containers, is_same_boot) = {
+        let data = event_loop.data.read();
+        let client_containers: Vec<String> = data.state.client_containers.keys().cloned().collect();
+        // Older checkpoints hold only the host's boot id.
+        let is_same = !data.state.boot_id.is_empty() && boot_id.starts_with(&data.state.boot_id);
+        (data.state.containers(), client_containers, is_same)
     };
-    let ids = containers.iter().map(|(_, id)| id).chain(&guests);
+    let ids = containers.iter().map(|(_, id)| id).chain(&client_containers);
     let ids: BTreeSet<String> = ids.cloned().collect();
     let alive = if is_same_boot { ids.clone() } else { BTreeSet::new() };
-    orphans::end(&turns.settings.address, runtime_dir, &alive);
+    orphans::end(&event_loop.settings.address, runtime_dir, &alive);
     remove_unknown(runtime_dir, &ids).map_err(failed)?;
     let remove_cgroups = |cgroups: &Cgroups| {
         cgroups.remove_unknown(&alive)?;
@@ -481,32 +491,33 @@ fn take_up(
     containerizer.recover(runtime_dir, &ids);
     let own = DiskSource::Shared(PathBuf::new());
     for disk in info.resources.iter().filter_map(DiskSource::of).chain([own]) {
-        clear_trash(turns.settings.work_dir.clone(), disk);
+        clear_trash(event_loop.settings.work_dir.clone(), disk);
     }
-    let look = |id: &str| recover(&RuntimeDirectory(runtime_dir.join(id)), is_same_boot);
-    let look_at = |(executor, id): (_, String)| {
-        let found = look(&id)?;
+    let inspect = |id: &str| recover(&RuntimeDirectory(runtime_dir.join(id)), is_same_boot);
+    let inspect_executor = |(executor, id): (_, String)| {
+        let found = inspect(&id)?;
         if let RecoveredContainer::Adopted { process: Some(process) } = &found {
             containerizer.isolate(&id, *process);
         }
         let networks = containerizer.networks(&id);
         Ok((executor, id, found, networks))
     };
-    let containers = containers.into_iter().map(look_at).collect::<io::Result<Vec<_>>>();
-    let guests = guests.into_iter().map(|id| look(&id).map(|found| (id, found)));
-    let (containers, guests) = containers
-        .and_then(|it| Ok((it, guests.collect::<io::Result<Vec<_>>>()?)))
+    let containers = containers.into_iter().map(inspect_executor).collect::<io::Result<Vec<_>>>();
+    let client_containers =
+        client_containers.into_iter().map(|id| inspect(&id).map(|found| (id, found)));
+    let (containers, client_containers) = containers
+        .and_then(|it| Ok((it, client_containers.collect::<io::Result<Vec<_>>>()?)))
         .map_err(failed)?;
-    let errors = u64::from(turns.log.is_salvaged);
-    // All at once: an agent that is killed meanwhile has taken up none.
-    Ok(turns.decide(|turn| {
-        turn.live.counts.recovery_errors = errors;
-        turn.start(&boot_id, info);
+    let errors = u64::from(event_loop.log.is_salvaged);
+    // One transition, so that an agent that is killed during recovery has checkpointed none of it.
+    Ok(event_loop.decide(|transition| {
+        transition.live.counts.recovery_errors = errors;
+        transition.start(&boot_id, info);
         for (executor, id, found, networks) in containers {
-            turn.take_up(&executor, &id, found, networks);
+            transition.recover_container(&executor, &id, found, networks);
         }
-        for (id, found) in guests {
-            turn.take_up_guest(&id, found);
+        for (id, found) in client_containers {
+            transition.recover_client_container(&id, found);
         }
     })?)
 }
@@ -526,7 +537,7 @@ mod tests {
     use crate::testing::parse;
 
     #[test]
-    fn executors_prove_nothing_without_a_key() {
+    fn executor_authentication_requires_a_key() {
         let config = parse("--master a:1 --work_dir /w --authenticate_http_executors");
         assert!(matches!(tokens(&config.expect("valid flags")), Err(RunError::NoKey)));
     }

@@ -20,10 +20,10 @@ pub(crate) fn configured_paths(config: &Config) -> Vec<PathBuf> {
     paths.filter_map(|path| path.canonicalize().ok()).collect()
 }
 
-/// Refuses a directory without a checkpoint that holds anything else than what an agent keeps in it.
+/// Rejects a directory that has no checkpoint but contains entries that an agent does not create.
 pub(crate) fn check_own(dir: &Path, configured: &[PathBuf]) -> Result<(), RunError> {
     let failed = |source| RunError::Directory { path: dir.to_owned(), source };
-    // No container could start: the way to its sandbox must have no link in it.
+    // No container could start, because a sandbox path must not contain symlinks.
     if let Some(path) =
         ["slaves", STANDALONE].map(|it| dir.join(it)).into_iter().find(|it| it.is_symlink())
     {
@@ -57,27 +57,27 @@ mod tests {
     fn check(names: &[&str], expected: Option<&str>) {
         let dir = tempfile::tempdir().expect("a temporary directory");
         for name in names {
-            fs::create_dir(dir.path().join(name)).expect("made");
+            fs::create_dir(dir.path().join(name)).expect("created");
         }
-        let refused = check_own(dir.path(), &[dir.path().join("log/agent.log")])
+        let rejection = check_own(dir.path(), &[dir.path().join("log/agent.log")])
             .err()
             .map(|error| error.to_string());
         let expected = expected.map(|name| {
             let dir = dir.path().display();
             format!("{dir} is neither empty nor an agent work directory: it contains {name}")
         });
-        assert_eq!(refused, expected, "{names:?}");
+        assert_eq!(rejection, expected, "{names:?}");
     }
 
     #[test]
-    fn sandboxes_are_behind_no_link() {
+    fn symlinked_sandbox_root_is_rejected() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         std::os::unix::fs::symlink("/tmp", dir.path().join("slaves")).expect("a link");
-        assert!(check_own(dir.path(), &[]).expect_err("refused").to_string().ends_with("/slaves"));
+        assert!(check_own(dir.path(), &[]).expect_err("rejected").to_string().ends_with("/slaves"));
     }
 
     #[test]
-    fn only_an_agent_is_found_in_its_directory() {
+    fn foreign_entries_in_the_work_directory_are_rejected() {
         check(&[], None);
         check(&["lost+found", "journal", "log"], None);
         check(&["meta", "run", "slaves", "volumes"], None);

@@ -13,27 +13,27 @@ use protocol::v1;
 
 use crate::checkpoint::log::{Log, TASK_BYTES};
 
-/// Who has a share of the checkpoint.
+/// The owner of a share of the checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Holder<'a> {
     Framework(&'a str),
-    /// All who launch containers at the agent, together.
+    /// All client containers together.
     Clients,
 }
 
-/// What one input would have remembered.
+/// The checkpoint space that one input needs.
 #[derive(Debug, Default)]
 struct Demand<'a> {
-    /// Unset for what is the agent's own.
+    /// Unset for the agent's own data.
     holder: Option<Holder<'a>>,
     bytes: usize,
-    /// New ones, whose ends will have to be told.
+    /// New tasks, whose terminal updates need reserved space.
     tasks: usize,
 }
 
-/// Takes room for the inputs of one turn, and says for which there is none.
+/// Reserves space for a batch of inputs, and returns the shortage for each input that does not fit.
 pub(crate) fn admit(inputs: &[Input], state: &State, log: &mut Log) -> Vec<Option<Shortage>> {
-    log.keep_room(0, 0);
+    log.reserve_space(0, 0);
     let mut held = BTreeMap::new();
     let admit = |input| {
         let Demand { holder, bytes, tasks } = demand(input, state)?;
@@ -46,7 +46,7 @@ pub(crate) fn admit(inputs: &[Input], state: &State, log: &mut Log) -> Vec<Optio
             }
             *held += more;
         }
-        (!log.keep_room(bytes, tasks)).then_some(Shortage::Disk)
+        (!log.reserve_space(bytes, tasks)).then_some(Shortage::Disk)
     };
     inputs.iter().map(admit).collect()
 }
@@ -54,11 +54,11 @@ pub(crate) fn admit(inputs: &[Input], state: &State, log: &mut Log) -> Vec<Optio
 fn demand<'a>(input: &'a Input, state: &State) -> Option<Demand<'a>> {
     match input {
         Input::Directive(message) => of_master(message, state),
-        Input::Guest { call: ContainerCall::Launch { launch, .. }, .. } => {
+        Input::ClientCall { call: ContainerCall::Launch { launch, .. }, .. } => {
             Some(Demand { holder: Some(Holder::Clients), bytes: launch.encoded_len(), tasks: 0 })
         }
         Input::Call { call, .. } => {
-            let bytes = match &call.ask {
+            let bytes = match &call.request {
                 ExecutorRequest::Update(status) => status.encoded_len(),
                 ExecutorRequest::Subscribe(subscribe, _) => {
                     subscribe.unacknowledged_updates.iter().map(Message::encoded_len).sum()
@@ -77,15 +77,15 @@ fn of_master<'a>(message: &'a to_agent::Message, state: &State) -> Option<Demand
     let id = |framework: &'a Option<v1::FrameworkInfo>| framework.as_ref().map_or("", framework_id);
     let (framework_id, bytes, tasks) = match message {
         M::Launch(launch) => {
-            // The executor that a command task has in name says most of it once more.
+            // A command task's nominal executor duplicates most of the task.
             let command = launch.task.as_ref().filter(|task| task.executor.is_none());
             let again = command.map_or(0, Message::encoded_len);
             (id(&launch.framework), launch.encoded_len() + again, 1)
         }
         M::LaunchGroup(launch) => (id(&launch.framework), launch.encoded_len(), launch.tasks.len()),
         M::FrameworkInfoChanged(changed) => (id(&changed.framework), changed.encoded_len(), 0),
-        // These two are answered with the ends of tasks that the agent does not have.
-        M::Reconcile(asked) => (asked.framework_id.as_str(), 0, asked.tasks.len()),
+        // These two produce terminal updates for tasks that the agent does not have.
+        M::Reconcile(reconcile) => (reconcile.framework_id.as_str(), 0, reconcile.tasks.len()),
         M::Kill(kill) => {
             let (framework_id, task_id) = (kill.framework_id.clone(), kill.task_id.clone());
             if state.tasks.contains_key(&TaskKey { framework_id, task_id }) {
@@ -101,10 +101,14 @@ fn of_master<'a>(message: &'a to_agent::Message, state: &State) -> Option<Demand
     Some(Demand { holder: Some(Holder::Framework(framework_id)), bytes, tasks })
 }
 
-/// What is remembered for somebody, in bytes.
+/// Returns the checkpoint bytes that a holder uses.
 fn held_by(holder: Holder<'_>, state: &State) -> u64 {
     let Holder::Framework(id) = holder else {
-        return state.guests.values().map(|guest| guest.launch.encoded_len() as u64).sum();
+        return state
+            .client_containers
+            .values()
+            .map(|client| client.launch.encoded_len() as u64)
+            .sum();
     };
     let executors = state.executors_of(id).map(|(_, executor)| executor.info.encoded_len());
     let tasks = state.tasks_of(id).map(|(_, task)| {

@@ -26,33 +26,31 @@ use tokio::time::{Instant, sleep_until};
 
 use super::confirmations::Confirmations;
 
-/// Containers that are removed at the same time. More threads would only be in each other's way, but some may have to wait for
-/// the plugins of networks.
+/// Maximum number of concurrent container removals. More threads would only contend, but some wait for network plugins.
 const REMOVALS: usize = 32;
 
-/// Messages between frameworks and executors that may wait for whom they are for; beyond, they are lost, as they may be
-/// (semantics 208).
+/// Maximum number of queued framework messages. Further ones are dropped, since their delivery is best-effort.
 const MESSAGES_MAX: usize = 64;
 
-/// While more launches than these are under way, those that have ended are told together, each [`BEAT`]. Each alone would take a
-/// turn, a write to the disk and a message to the master, and the processors that the others wait for.
-const RUSH: usize = 64;
-const BEAT: Duration = Duration::from_millis(25);
+/// While more launches than this are in progress, completions are reported together, every [`BATCH_INTERVAL`]. Each
+/// alone would cost a transition, a commit and a message, and CPU time that the other launches need.
+const BURST_LAUNCHES: usize = 64;
+const BATCH_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Carries out effects.
+/// Executes effects.
 #[derive(Debug)]
 pub(crate) struct Effects {
     containerizer: Arc<dyn Containerizer>,
     inputs: mpsc::Sender<Input>,
     work_dir: PathBuf,
     removals: Arc<Semaphore>,
-    /// From when beats count. Each launch that is under way holds it, too.
-    first_beat: Arc<Instant>,
+    /// The origin of the batch intervals. Its reference count is the number of launches in progress.
+    batch_origin: Arc<Instant>,
     volumes: Arc<VolumeDirectories>,
     confirmations: Confirmations,
     /// The stream to the leader.
     outbound: Option<Arc<dyn Outlet<FromAgent>>>,
-    /// Why the agent is to end, once it is.
+    /// Set once the agent must stop.
     pub(crate) stopped: Option<StopReason>,
 }
 
@@ -64,13 +62,13 @@ impl Effects {
         volumes: Arc<VolumeDirectories>,
     ) -> Self {
         let removals = Arc::new(Semaphore::new(REMOVALS));
-        let (work_dir, first_beat) = (work_dir.to_owned(), Arc::new(Instant::now()));
+        let (work_dir, batch_origin) = (work_dir.to_owned(), Arc::new(Instant::now()));
         Self {
             containerizer,
             inputs,
             work_dir,
             removals,
-            first_beat,
+            batch_origin,
             volumes,
             confirmations: Confirmations::default(),
             outbound: None,
@@ -78,17 +76,17 @@ impl Effects {
         }
     }
 
-    /// Does one thing, without waiting for it.
-    pub(crate) fn carry_out(&mut self, effect: Effect) {
+    /// Starts one effect without waiting for it.
+    pub(crate) fn execute(&mut self, effect: Effect) {
         match effect {
             Effect::Send(message) => self.send(*message),
             Effect::Attach(outbound) => self.outbound = Some(outbound),
             Effect::Detach => self.outbound = None,
-            // Whoever asked may be gone: nobody misses the answer.
+            // The requester may have disconnected.
             Effect::Greet(reply, hello) => drop(reply.send(hello)),
             Effect::ConfirmWelcome(reply, is_ours) => drop(reply.send(is_ours)),
-            Effect::Answer(reply, answer) => drop(reply.send(answer)),
-            Effect::ConfirmCheck(reply, goes_on) => drop(reply.send(goes_on)),
+            Effect::RespondToExecutor(reply, response) => drop(reply.send(response)),
+            Effect::ConfirmCheck(reply, continues) => drop(reply.send(continues)),
             Effect::Check(executor, container, checks) => {
                 self.check(&executor, &(*container).into(), checks);
             }
@@ -100,27 +98,30 @@ impl Effects {
                 let started = self.containerizer.wait_for_start(&container_id, true);
                 self.start(executor, container_id, started);
             }
-            Effect::LaunchGuest(guest) => {
-                let container_id = guest.id.clone();
-                self.start_guest(container_id, self.containerizer.launch_guest(*guest));
+            Effect::LaunchNested(client) => {
+                let container_id = client.id.clone();
+                self.start_client_container(container_id, self.containerizer.launch_guest(*client));
             }
             Effect::LaunchExecutorChild(container, owner) => {
                 let container_id = container.id.clone();
                 let started = self.containerizer.launch_executor_child((*container).into(), owner);
-                self.start_guest(container_id, started);
+                self.start_client_container(container_id, started);
             }
             Effect::LaunchStandalone(container) => {
                 let container_id = container.id.clone();
-                self.start_guest(container_id, self.containerizer.launch((*container).into()));
+                self.start_client_container(
+                    container_id,
+                    self.containerizer.launch((*container).into()),
+                );
             }
-            Effect::AwaitGuestStart { container_id, has_limits } => {
+            Effect::AwaitClientStart { container_id, has_limits } => {
                 let started = self.containerizer.wait_for_start(&container_id, has_limits);
-                self.start_guest(container_id, started);
+                self.start_client_container(container_id, started);
             }
-            Effect::AwaitGuest { container_id, has_limits } => {
+            Effect::AwaitClient { container_id, has_limits } => {
                 self.wait_for_guest(container_id, has_limits);
             }
-            Effect::AnswerGuest(reply, answer) => drop(reply.send(answer)),
+            Effect::RespondToClient(reply, response) => drop(reply.send(response)),
             Effect::Discard { container_id, with_sandbox, executor_sandbox } => {
                 self.discard(container_id, with_sandbox, executor_sandbox);
             }
@@ -139,25 +140,27 @@ impl Effects {
             Effect::Adopt(container) => self.containerizer.adopt(&(*container).into()),
             Effect::ChangeVolumes { executor, container_id, staying, new } => {
                 let changed = self.containerizer.change_volumes(&container_id, staying, new);
-                self.hear(async {
+                self.submit(async {
                     Input::VolumesChanged { executor, container_id, outcomes: changed.await }
                 });
             }
-            Effect::Tell { executor, stream, event } => self.tell(executor, &stream, *event),
+            Effect::SendToExecutor { executor, stream, event } => {
+                self.send_to_executor(executor, &stream, *event)
+            }
             Effect::Supersede(stream) => stream.outlet.supersede(),
-            Effect::Again(message) => drop(self.inputs.try_send(Input::Directive(message))),
-            Effect::Volumes(wanted) => self.set_volumes(wanted),
+            Effect::Reprocess(message) => drop(self.inputs.try_send(Input::Directive(message))),
+            Effect::Volumes(volumes) => self.set_volumes(volumes),
             Effect::Stop(end) => self.stopped = Some(end),
         }
     }
 
-    /// Hands in what comes of something. The loop is gone only when the agent ends; the next one finds out for itself.
-    fn hear(&self, input: impl Future<Output = Input> + Send + 'static) {
+    /// Submits the result of a future as an input. If the event loop has stopped, recovery finds the result instead.
+    fn submit(&self, input: impl Future<Output = Input> + Send + 'static) {
         let inputs = self.inputs.clone();
         tokio::spawn(async move { drop(inputs.send(input.await).await) });
     }
 
-    /// A stream that does not keep up is closed: the next one begins with all that is owed.
+    /// Sends a message to the leader. A full stream is closed, and the next one resends all pending messages.
     fn send(&mut self, message: from_agent::Message) {
         let Some(outbound) = &self.outbound else { return };
         if let from_agent::Message::Confirm(confirm) = &message
@@ -165,31 +168,34 @@ impl Effects {
         {
             return;
         }
-        let is_owed = !matches!(message, from_agent::Message::ExecutorMessage(_));
+        let is_reliable = !matches!(message, from_agent::Message::ExecutorMessage(_));
         let waiting = outbound.queued();
-        if !is_owed && waiting > MESSAGES_MAX {
+        if !is_reliable && waiting > MESSAGES_MAX {
             return;
         }
         let sent = outbound.try_send(FromAgent { message: Some(message) });
-        if !sent && is_owed {
+        if !sent && is_reliable {
             self.outbound = None;
         }
     }
 
-    /// An executor that does not read loses its stream, and may subscribe again.
-    fn tell(&self, executor: ExecutorKey, stream: &Stream, event: executor::Event) {
+    /// Sends an event to an executor. One that does not read loses its stream and may resubscribe.
+    fn send_to_executor(&self, executor: ExecutorKey, stream: &Stream, event: executor::Event) {
         let waiting = stream.outlet.queued();
         if event.message.is_some() && waiting > MESSAGES_MAX {
             return;
         }
         if !stream.outlet.try_send(event) {
-            self.hear(std::future::ready(Input::Unsubscribed { executor, stream: stream.number }));
+            self.submit(std::future::ready(Input::Unsubscribed {
+                executor,
+                stream: stream.number,
+            }));
         }
     }
 
-    fn set_volumes(&mut self, wanted: VolumeGenerations) {
+    fn set_volumes(&mut self, volumes: VolumeGenerations) {
         self.confirmations.volumes_changed();
-        self.volumes.want(wanted);
+        self.volumes.want(volumes);
     }
 
     fn start(
@@ -199,8 +205,8 @@ impl Effects {
         started: BoxFuture<'static, Result<Process, LaunchError>>,
     ) {
         let containerizer = Arc::clone(&self.containerizer);
-        let first_beat = Arc::clone(&self.first_beat);
-        self.hear(async move {
+        let batch_origin = Arc::clone(&self.batch_origin);
+        self.submit(async move {
             let input = match started.await {
                 Ok(process) => {
                     let networks = containerizer.networks(&container_id);
@@ -208,20 +214,20 @@ impl Effects {
                 }
                 Err(error) => Input::NotLaunched { executor, container_id, error: error.into() },
             };
-            if Arc::strong_count(&first_beat) > RUSH {
-                let beats = first_beat.elapsed().div_duration_f64(BEAT).ceil();
-                sleep_until(*first_beat + BEAT.mul_f64(beats)).await;
+            if Arc::strong_count(&batch_origin) > BURST_LAUNCHES {
+                let intervals = batch_origin.elapsed().div_duration_f64(BATCH_INTERVAL).ceil();
+                sleep_until(*batch_origin + BATCH_INTERVAL.mul_f64(intervals)).await;
             }
             input
         });
     }
 
-    fn start_guest(
+    fn start_client_container(
         &self,
         container_id: String,
         started: BoxFuture<'static, Result<Process, LaunchError>>,
     ) {
-        self.hear(started.map(|started| Input::GuestStarted {
+        self.submit(started.map(|started| Input::ClientStarted {
             container_id,
             started: started.map_err(LaunchFailure::from),
         }));
@@ -233,22 +239,22 @@ impl Effects {
         } else {
             self.containerizer.wait_for_guest(&container_id)
         };
-        self.hear(ended.map(|exit| Input::GuestExited { container_id, exit }));
+        self.submit(ended.map(|exit| Input::ClientExited { container_id, exit }));
     }
 
     fn discard(&self, container_id: String, with_sandbox: bool, executor_sandbox: Option<PathBuf>) {
         let removed = self.remove(container_id.clone(), with_sandbox, executor_sandbox);
-        self.hear(removed.map(|()| Input::Discarded { container_id }));
+        self.submit(removed.map(|()| Input::Discarded { container_id }));
     }
 
-    /// Removes what a container has left.
+    /// Removes a terminated container.
     fn remove(
         &self,
         container_id: String,
         with_sandbox: bool,
         executor_sandbox: Option<PathBuf>,
     ) -> impl Future<Output = ()> + use<> {
-        // Now, since the masters hear of its end in this very turn.
+        // Release now, since the master learns of the termination in this transition.
         self.containerizer.release(&container_id);
         let (containerizer, removals) = (self.containerizer.clone(), self.removals.clone());
         let work_dir = self.work_dir.clone();
@@ -264,7 +270,7 @@ impl Effects {
                 }
                 containerizer.remove(&container_id);
             });
-            // One that broke is made up for when the agent starts again.
+            // After a panic, the next agent start completes the removal.
             let _ = removed.await;
         }
     }
@@ -272,27 +278,27 @@ impl Effects {
     fn check(&self, executor: &ExecutorKey, container: &Container, checks: Vec<Check>) {
         let Some(context) = self.containerizer.context(container) else { return };
         for check in checks {
-            let tell = {
+            let report = {
                 let (inputs, executor) = (self.inputs.clone(), executor.clone());
                 let container_id = container.id.clone();
                 move |kind, found| {
                     let (inputs, executor) = (inputs.clone(), executor.clone());
                     let container_id = container_id.clone();
                     async move {
-                        let (reply, goes_on) = oneshot::channel();
+                        let (reply, continues) = oneshot::channel();
                         let result = (kind, found);
                         let input = Input::Checked { executor, container_id, result, reply };
-                        inputs.send(input).await.is_ok() && goes_on.await.unwrap_or(false)
+                        inputs.send(input).await.is_ok() && continues.await.unwrap_or(false)
                     }
                 }
             };
-            tokio::spawn(checks::run(check, context.clone(), tell));
+            tokio::spawn(checks::run(check, context.clone(), report));
         }
     }
 
     fn wait(&self, executor: ExecutorKey, container_id: String) {
         let ended = self.containerizer.wait(&container_id);
-        self.hear(ended.map(|exit| Input::Exited { executor, container_id, exit }));
+        self.submit(ended.map(|exit| Input::Exited { executor, container_id, exit }));
     }
 }
 

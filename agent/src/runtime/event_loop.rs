@@ -17,13 +17,12 @@ use super::effects::Effects;
 use super::modules::AgentModules;
 use crate::checkpoint::log::{CheckpointError, Log};
 
-/// Inputs that may wait for the loop; whoever has more waits with them.
+/// Capacity of the input queue. Senders wait when it is full.
 pub(crate) const INPUT_LIMIT: usize = 4_096;
-/// Inputs that are decided in one turn, and written together.
-const TURN_LIMIT: usize = 512;
+/// Maximum number of inputs that are processed in one transition and committed together.
+const BATCH_LIMIT: usize = 512;
 
-/// Everything the agent knows, for those who only look. Views may be ahead of the disk by the turn
-/// under way.
+/// The agent's state, for readers. It may be ahead of the checkpoint by the uncommitted transitions.
 #[derive(Debug, Default)]
 pub(crate) struct AgentData {
     pub(crate) state: State,
@@ -40,9 +39,9 @@ impl SharedData {
         Self(Arc::new(RwLock::new(AgentData { state, history, ..AgentData::default() })))
     }
 
-    /// A look at everything. Not to be held across a wait.
+    /// Locks the state for reading. The guard must not be held across an await.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, AgentData> {
-        // A panic in a turn ends the loop, and the agent with it.
+        // A panic in a transition stops the event loop and the agent.
         self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -51,10 +50,10 @@ impl SharedData {
     }
 }
 
-/// The loop.
+/// The event loop and the resources that it owns.
 #[derive(Debug)]
 pub(crate) struct EventLoop {
-    pub(crate) known: SharedData,
+    pub(crate) data: SharedData,
     pub(crate) settings: Settings,
     /// The source of `settings.acls`, which SIGHUP can replace.
     pub(crate) security: Arc<Security>,
@@ -62,78 +61,80 @@ pub(crate) struct EventLoop {
     pub(crate) log: Log,
     pub(crate) inputs: mpsc::Receiver<Input>,
     pub(crate) effects: Effects,
-    /// Effects that wait for the disk, in order, each group with the number of its batch.
+    /// Effects that wait for a commit, in order, each group with its batch number.
     pub(crate) parked: VecDeque<(u64, Vec<Effect>)>,
 }
 
 impl EventLoop {
-    /// Runs until the agent is to end, and says why.
+    /// Runs until the agent must stop, and returns the reason.
     pub(crate) async fn run(mut self) -> Result<StopReason, CheckpointError> {
         loop {
             self.release();
             if let Some(end) = self.effects.stopped.take() {
                 return Ok(end);
             }
-            let next = self.known.read().live.timers.next();
-            let has_room = self.log.has_room();
+            let next = self.data.read().live.timers.next();
+            let can_append = self.log.can_append();
             tokio::select! {
                 written = self.log.wait() => written?,
-                input = self.inputs.recv(), if has_room => {
-                    // Nobody is left to ask.
+                input = self.inputs.recv(), if can_append => {
+                    // All senders are gone.
                     let Some(input) = input else { return Ok(StopReason::Left) };
                     let waiting = std::iter::from_fn(|| self.inputs.try_recv().ok());
-                    let inputs = std::iter::once(input).chain(waiting.take(TURN_LIMIT)).collect();
-                    self.turn(inputs)?;
+                    let inputs = std::iter::once(input).chain(waiting.take(BATCH_LIMIT)).collect();
+                    self.transition(inputs)?;
                 }
-                () = sleep_until_any(next), if has_room => self.turn(Vec::new())?,
+                () = sleep_until_any(next), if can_append => self.transition(Vec::new())?,
             }
         }
     }
 
-    /// Decides what has come and what is due, and hands the events to the disk.
-    fn turn(&mut self, inputs: Vec<Input>) -> Result<(), CheckpointError> {
-        let shortages = admit(&inputs, &self.known.read().state, &mut self.log);
+    /// Processes the inputs and the expired timers, and submits their events to the checkpoint.
+    fn transition(&mut self, inputs: Vec<Input>) -> Result<(), CheckpointError> {
+        let shortages = admit(&inputs, &self.data.read().state, &mut self.log);
         let modules = Arc::clone(&self.modules);
-        self.decide(|turn| {
+        self.decide(|transition| {
             for (input, shortage) in inputs.into_iter().zip(shortages) {
-                turn.live.shortage = shortage;
-                turn.live.launch_acls = modules.launch_acls(&input);
-                turn.take(input);
+                transition.live.shortage = shortage;
+                transition.live.launch_acls = modules.launch_acls(&input);
+                transition.take(input);
             }
-            while let Some(timer) = turn.live.timers.take_due(turn.now) {
-                turn.take(Input::Due(timer));
+            while let Some(timer) = transition.live.timers.take_due(transition.now) {
+                transition.take(Input::Due(timer));
             }
-            turn.resize();
+            transition.resize();
         })
     }
 
-    /// Runs one decision, whatever it is made of.
+    /// Runs one transition.
     pub(crate) fn decide(
         &mut self,
         decision: impl FnOnce(&mut Transition<'_>),
     ) -> Result<(), CheckpointError> {
         self.settings.acls = self.security.acls();
-        let known = self.known.clone();
-        let mut known = known.write();
-        let AgentData { state, live, history } = &mut *known;
+        let data = self.data.clone();
+        let mut data = data.write();
+        let AgentData { state, live, history } = &mut *data;
         let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let mut turn =
+        let mut transition =
             Transition::new(state, live, &self.settings, Instant::now(), clock.as_secs_f64());
-        decision(&mut turn);
-        let (events, mut effects, forgotten) = (turn.events, turn.effects, turn.forgotten);
-        for forgotten in forgotten {
-            for (key, executor) in &forgotten.executors {
+        decision(&mut transition);
+        let (events, mut effects, pruned) =
+            (transition.events, transition.effects, transition.pruned);
+        for pruned in pruned {
+            for (key, executor) in &pruned.executors {
                 self.modules.executor_removed(key, executor);
             }
-            history.keep(forgotten);
+            history.keep(pruned);
         }
         let has_events = !events.is_empty();
         let number = self.log.append(events, state)?;
         // Messages record no events. Their responses keep waiting, which limits how many are parked.
         if has_events && self.log.holds_updates() {
-            let is_accepted =
-                |it: &mut Effect| matches!(it, Effect::Answer(_, ExecutorResponse::Accepted));
-            effects.extract_if(.., is_accepted).for_each(|effect| self.effects.carry_out(effect));
+            let is_accepted = |it: &mut Effect| {
+                matches!(it, Effect::RespondToExecutor(_, ExecutorResponse::Accepted))
+            };
+            effects.extract_if(.., is_accepted).for_each(|effect| self.effects.execute(effect));
         }
         self.parked.push_back((number, effects));
         Ok(())
@@ -145,15 +146,15 @@ impl EventLoop {
         {
             let effects = self.parked.pop_front().map(|(_, effects)| effects);
             for effect in effects.into_iter().flatten() {
-                self.effects.carry_out(effect);
+                self.effects.execute(effect);
             }
         }
     }
 }
 
-async fn sleep_until_any(moment: Option<Instant>) {
-    match moment {
-        Some(moment) => sleep_until(moment.into()).await,
+async fn sleep_until_any(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline.into()).await,
         None => std::future::pending().await,
     }
 }

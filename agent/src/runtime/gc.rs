@@ -25,36 +25,36 @@ use tokio::time::sleep;
 
 use super::event_loop::SharedData;
 
-/// How long one sandbox may keep others waiting. The next look goes on with it.
+/// Time limit for removing one sandbox. The next scan continues the removal.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(10);
 
-/// What became of sandboxes, for metrics.
+/// Counters for the `gc/` metrics.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
-    /// Those of ended containers that are not old enough to go.
+    /// Sandboxes of terminated containers that are not old enough to remove.
     pub(crate) pending: AtomicU64,
     pub(crate) succeeded: AtomicU64,
     pub(crate) failed: AtomicU64,
 }
 
-/// Looks at the disk from time to time, for as long as the agent runs.
-pub(crate) async fn run(config: &Config, known: SharedData, counts: Arc<Counts>) {
+/// Scans for old sandboxes periodically. Never returns.
+pub(crate) async fn run(config: &Config, data: SharedData, counts: Arc<Counts>) {
     let with_clients = config.gc.gc_non_executor_container_sandboxes;
     loop {
         sleep(config.gc.disk_watch_interval).await;
         let usage = disk_usage(&config.work_dir);
         let age = allowed_age(config.gc.gc_delay, config.gc.gc_disk_headroom, usage);
         let (work_dir, runtime_dir) = (config.work_dir.clone(), config.runtime_dir());
-        let (counts, known) = (Arc::clone(&counts), known.clone());
-        let look = move || {
-            let nested = if with_clients { nested(&known) } else { Vec::new() };
+        let (counts, data) = (Arc::clone(&counts), data.clone());
+        let scan = move || {
+            let nested = if with_clients { nested(&data) } else { Vec::new() };
             let mut count = collect_nested(&runtime_dir, nested, age, &counts);
             if with_clients {
-                count += collect_of_groups(&work_dir, &known, age, &counts);
+                count += collect_of_groups(&work_dir, &data, age, &counts);
             }
-            Ok(count + collect(&work_dir, || used(&known, with_clients), age, &counts)?)
+            Ok(count + collect(&work_dir, || used(&data, with_clients), age, &counts)?)
         };
-        match tokio::task::spawn_blocking(look).await {
+        match tokio::task::spawn_blocking(scan).await {
             Ok(Ok(0)) => {}
             Ok(Ok(count)) => tracing::info!(count, "removed old sandboxes"),
             Ok(Err(error)) => {
@@ -66,7 +66,7 @@ pub(crate) async fn run(config: &Config, known: SharedData, counts: Arc<Counts>)
     }
 }
 
-/// Removes the images that no container needs, each time that too little of the disk is free, if the flags ask for it.
+/// Removes unused images whenever too little of the disk is free, if `--image-gc-config` is set.
 pub(crate) async fn prune_images(config: &Config, containerizer: Arc<dyn Containerizer>) {
     let Some(gc) = &config.images.image_gc_config else { return std::future::pending().await };
     loop {
@@ -83,12 +83,12 @@ pub(crate) async fn prune_images(config: &Config, containerizer: Arc<dyn Contain
     }
 }
 
-/// How old the sandbox of an ended container may grow.
+/// Returns the maximum age of a terminated container's sandbox.
 pub(crate) fn allowed_age(delay: Duration, headroom: f64, usage: f64) -> Duration {
     delay.mul_f64((1.0 - headroom - usage).max(0.0))
 }
 
-/// Share of the disk that is used, of its bytes or of the files that it can hold; none if the disk does not say.
+/// Returns the used fraction of the disk's bytes or inodes, whichever is higher, or 0 if it is unknown.
 pub(crate) fn disk_usage(directory: &Path) -> f64 {
     let Ok(disk) = statvfs(directory) else { return 0.0 };
     let used = |free: u64, all: u64| if all > 0 { 1.0 - free as f64 / all as f64 } else { 0.0 };
@@ -96,27 +96,29 @@ pub(crate) fn disk_usage(directory: &Path) -> f64 {
     bytes.max(used(disk.files_available(), disk.files()))
 }
 
-/// The containers of executors that have not ended, even if nothing of them runs yet, and those that clients have not
-/// removed, unless they go `with_clients` that forget them.
-fn used(known: &SharedData, with_clients: bool) -> BTreeSet<String> {
-    let known = known.read();
-    let executors = known.state.executors.values().filter(|executor| !executor.has_ended);
+/// Returns the containers whose sandboxes are in use: active executors, even before they start, and client containers
+/// that have not been removed. With `with_clients`, terminated client containers do not count.
+fn used(data: &SharedData, with_clients: bool) -> BTreeSet<String> {
+    let data = data.read();
+    let executors = data.state.executors.values().filter(|executor| !executor.has_ended);
     let executors = executors.map(|executor| &executor.container_id);
-    let guests = known.state.guests.iter();
-    let guests = guests.filter(|(_, guest)| !with_clients || guest.end.is_none());
-    executors.chain(guests.map(|(id, _)| id)).cloned().collect()
+    let client_containers = data.state.client_containers.iter();
+    let client_containers =
+        client_containers.filter(|(_, client)| !with_clients || client.end.is_none());
+    executors.chain(client_containers.map(|(id, _)| id)).cloned().collect()
 }
 
-/// The containers with sandboxes that clients launched in others, and whether each has ended.
-fn nested(known: &SharedData) -> Vec<(String, bool)> {
-    let known = known.read();
-    let guests = known.state.guests.iter().filter(|(_, guest)| !guest.is_session);
-    let guests = guests.filter(|(id, _)| container_id::parent(id).is_some());
-    guests.map(|(id, guest)| (id.clone(), guest.end.is_some())).collect()
+/// Returns the nested client containers that have sandboxes, and whether each has terminated.
+fn nested(data: &SharedData) -> Vec<(String, bool)> {
+    let data = data.read();
+    let client_containers =
+        data.state.client_containers.iter().filter(|(_, client)| !client.is_session);
+    let client_containers = client_containers.filter(|(id, _)| container_id::parent(id).is_some());
+    client_containers.map(|(id, client)| (id.clone(), client.end.is_some())).collect()
 }
 
-/// Removes the old ones of sandboxes that lie in others' and of which the container has ended; how many. Who lives there
-/// may have put links in their place: none is followed.
+/// Removes the old sandboxes of terminated nested containers and returns their number. The parent container may have
+/// replaced them with symlinks, which are not followed.
 fn collect_nested(
     runtime_dir: &Path,
     nested: Vec<(String, bool)>,
@@ -126,8 +128,8 @@ fn collect_nested(
     let mut count = 0;
     let spec_of = |id: &str| RuntimeDirectory(runtime_dir.join(id)).read_spec().ok();
     for (id, has_ended) in nested {
-        let host = container_id::parent(&id).and_then(spec_of);
-        let inside = host.map(|host| sandbox_layout::nested(&host.directory, &id));
+        let parent = container_id::parent(&id).and_then(spec_of);
+        let inside = parent.map(|parent| sandbox_layout::nested(&parent.directory, &id));
         let own = nested_isolated::place(&id, spec_of).filter(|own| own.is_dir());
         let Some(sandbox) = own.or(inside) else { continue };
         let Ok(opened) = file::open(&sandbox) else { continue };
@@ -148,10 +150,10 @@ fn collect_nested(
     count
 }
 
-/// The same for those of tasks that have ended while their default executor goes on, with the links to them.
-fn collect_of_groups(work_dir: &Path, known: &SharedData, age: Duration, counts: &Counts) -> u64 {
+/// Removes the old sandboxes of terminated tasks under a running default executor, and the symlinks to them.
+fn collect_of_groups(work_dir: &Path, data: &SharedData, age: Duration, counts: &Counts) -> u64 {
     let executors: Vec<_> = {
-        let state = &known.read().state;
+        let state = &data.read().state;
         let running = state.executors.iter().filter(|(_, it)| it.is_default() && !it.has_ended);
         let place = |key, id| sandbox_layout::path(work_dir, state.agent_id(), key, id);
         running
@@ -159,16 +161,16 @@ fn collect_of_groups(work_dir: &Path, known: &SharedData, age: Duration, counts:
             .collect()
     };
     let mut count = 0;
-    for (key, id, whole) in executors {
-        let open = |name| file::open(&whole.join(name));
+    for (key, id, executor_sandbox) in executors {
+        let open = |name| file::open(&executor_sandbox.join(name));
         let (Ok(containers), Ok(tasks)) = (open("containers"), open("tasks")) else { continue };
         let sandboxes = entries(&file::proc_fd_path(&containers)).unwrap_or_default();
-        // Asked last: a container is known before it has a sandbox.
-        let running = known.read().state.executors.get(&key).map(Executor::running_containers);
+        // Read after the listing, since a container is in the state before it has a sandbox.
+        let running = data.read().state.executors.get(&key).map(Executor::running_containers);
         let running: BTreeSet<_> = running.into_iter().flatten().collect();
         let runs = |id: String| {
             running.contains(&id)
-                || known.read().state.guests.get(&id).is_some_and(|it| it.end.is_none())
+                || data.read().state.client_containers.get(&id).is_some_and(|it| it.end.is_none())
         };
         for sandbox in sandboxes {
             let name = sandbox.file_name().unwrap_or_default().to_string_lossy();
@@ -187,7 +189,7 @@ fn collect_of_groups(work_dir: &Path, known: &SharedData, age: Duration, counts:
     count
 }
 
-/// The age of one that has none begins now.
+/// Returns whether a sandbox has reached the age. One without a valid timestamp starts aging now.
 fn is_old(sandbox: &Path, age: Duration) -> bool {
     let old = age_of(sandbox);
     if old.is_none() {
@@ -196,7 +198,7 @@ fn is_old(sandbox: &Path, age: Duration) -> bool {
     old.is_some_and(|old| old >= age)
 }
 
-/// Whether all of it is gone. What is left is as old as before.
+/// Removes a sandbox and returns whether that succeeded. A remainder stays old.
 fn remove_old(sandbox: &Path, counts: &Counts) -> bool {
     let Err(error) = remove_within(sandbox, REMOVAL_LIMIT) else { return true };
     set_modified(sandbox, UNIX_EPOCH);
@@ -205,8 +207,8 @@ fn remove_old(sandbox: &Path, counts: &Counts) -> bool {
     false
 }
 
-/// Removes sandboxes older than `age` that are not `used`; how many. One that cannot be removed is tried again at the
-/// next look.
+/// Removes the sandboxes that are older than `age` and not `used`, and returns their number. A failed removal is
+/// retried in the next scan.
 fn collect(
     work_dir: &Path,
     used: impl Fn() -> BTreeSet<String>,
@@ -220,12 +222,12 @@ fn collect(
     found.push(work_dir.join(STANDALONE));
     let found = found.into_iter().map(|runs| Ok((entries(&runs)?, runs)));
     let found = found.collect::<io::Result<Vec<_>>>()?;
-    // Asked last: a container is known before it has a sandbox.
+    // Read after the listing, since a container is in the state before it has a sandbox.
     let at_first = used();
     for (sandboxes, runs) in found {
-        // Only clients use an id twice, or choose it.
+        // Only clients choose and reuse ids.
         let is_clients = runs.ends_with(STANDALONE);
-        let is_back = |id: &str| is_clients && used().contains(id);
+        let is_relaunched = |id: &str| is_clients && used().contains(id);
         for sandbox in sandboxes {
             let name = sandbox.file_name().unwrap_or_default().to_string_lossy();
             if name == LATEST && !is_clients {
@@ -235,7 +237,7 @@ fn collect(
                 touch(&sandbox);
             } else if !is_old(&sandbox, age) {
                 pending += 1;
-            } else if !is_back(&name) {
+            } else if !is_relaunched(&name) {
                 count += u64::from(remove_old(&sandbox, counts));
             }
         }
@@ -246,7 +248,7 @@ fn collect(
     Ok(count)
 }
 
-/// Directories below `root` along a path in which `*` stands for every name.
+/// Expands a path below `root` in which `*` matches every name.
 fn descend(root: &Path, path: &[&str]) -> io::Result<Vec<PathBuf>> {
     let mut level = vec![root.to_owned()];
     for part in path {
@@ -266,27 +268,26 @@ fn descend(root: &Path, path: &[&str]) -> io::Result<Vec<PathBuf>> {
 fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     match fs::read_dir(directory) {
         Ok(entries) => entries.map(|entry| entry.map(|entry| entry.path())).collect(),
-        // Somebody may have left a file there.
+        // The path may be a stray file.
         Err(error) if [NotFound, NotADirectory].contains(&error.kind()) => Ok(Vec::new()),
         Err(error) => Err(error),
     }
 }
 
-/// The age of a sandbox begins when its container ends, however long that has been silent. What cannot be touched only goes
+/// Refreshes a running container's sandbox, so that its age counts from the termination. On failure it is only removed
 /// sooner.
 fn touch(sandbox: &Path) {
     set_modified(sandbox, SystemTime::now());
 }
 
-/// Nothing is opened but a directory: a pipe would be waited for.
+/// Sets a directory's modification time. Other file types are not opened, since a FIFO would block.
 fn set_modified(sandbox: &Path, time: SystemTime) {
     let opened =
         File::options().read(true).custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW).open(sandbox);
     let _ = opened.and_then(|it| it.set_modified(time));
 }
 
-/// Age of the last change in a sandbox's own directory or of its output. What a task has dated later than today does not
-/// count.
+/// Returns the time since the last change to a sandbox directory or its output files. Future timestamps are ignored.
 fn age_of(sandbox: &Path) -> Option<Duration> {
     let files = [sandbox.to_owned(), sandbox.join("stdout"), sandbox.join("stderr")];
     let changed = files.iter().filter_map(|file| file.symlink_metadata().ok()?.modified().ok());
@@ -294,8 +295,8 @@ fn age_of(sandbox: &Path) -> Option<Duration> {
     changed.filter_map(|changed| now.duration_since(changed).ok()).min()
 }
 
-/// An executor without any sandbox left needs no directories. One that gets a sandbox just now
-/// keeps them, since only empty ones can be removed.
+/// Removes the directories of an executor that has no sandbox left. This cannot race with a launch, since only empty
+/// directories can be removed.
 fn remove_if_empty(runs: &Path) {
     let latest = runs.join(LATEST);
     if entries(runs).is_ok_and(|left| left == [latest.clone()]) {
@@ -310,7 +311,6 @@ mod tests {
 
     use super::*;
 
-    /// semantics 275
     #[test]
     fn a_full_disk_shortens_the_age() {
         let week = Duration::from_secs(7 * 86_400);
@@ -320,35 +320,34 @@ mod tests {
     }
 
     #[test]
-    fn a_standalone_container_that_is_launched_again_meanwhile_keeps_its_sandbox() {
+    fn relaunched_standalone_container_keeps_its_sandbox() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let own = sandbox_layout::standalone(work.path(), "again");
-        fs::create_dir_all(&own).expect("made");
+        fs::create_dir_all(&own).expect("created");
         set_modified(&own, UNIX_EPOCH);
-        let is_back = std::cell::Cell::new(false);
-        let used = || is_back.replace(true).then(|| "again".to_owned()).into_iter().collect();
+        let is_relaunched = std::cell::Cell::new(false);
+        let used = || is_relaunched.replace(true).then(|| "again".to_owned()).into_iter().collect();
         collect(work.path(), used, Duration::ZERO, &Counts::default()).expect("collected");
         assert!(own.exists());
     }
 
-    /// gaps 73
     #[test]
-    fn sandboxes_in_others_go_when_their_containers_are_over() {
+    fn nested_sandboxes_are_removed_after_termination() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let work = work.path().canonicalize().expect("a path");
         let hour = Duration::from_secs(3600);
         let outside = work.join("outside");
-        fs::create_dir(&outside).expect("made");
+        fs::create_dir(&outside).expect("created");
         for own in ["ended", "runs", "moved"] {
             let directory = work.join("host/containers").join(own);
-            fs::create_dir_all(&directory).expect("made");
+            fs::create_dir_all(&directory).expect("created");
             File::open(&directory)
                 .expect("opened")
                 .set_modified(SystemTime::now() - hour)
                 .expect("aged");
         }
-        // Nothing else is known of those that have ended.
-        fs::create_dir_all(work.join("run/host")).expect("made");
+        // Terminated nested containers have no spec of their own.
+        fs::create_dir_all(work.join("run/host")).expect("created");
         let spec = Spec { directory: work.join("host"), ..Spec::default() };
         RuntimeDirectory(work.join("run/host")).write_spec(&spec).expect("written");
         let left = || entries(&work.join("host/containers")).expect("listed").len();
@@ -367,13 +366,13 @@ mod tests {
     }
 
     #[test]
-    fn only_old_sandboxes_of_ended_containers_go() {
+    fn only_old_sandboxes_of_terminated_containers_are_removed() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let runs = work.path().join("slaves/a/frameworks/f/executors/e/runs");
         let hour = Duration::from_secs(3600);
         let standalone = work.path().join(STANDALONE).join(LATEST);
         for sandbox in [runs.join("ended"), runs.join("silent"), standalone.clone()] {
-            fs::create_dir_all(&sandbox).expect("made");
+            fs::create_dir_all(&sandbox).expect("created");
             let sandbox = File::open(sandbox).expect("opened");
             sandbox.set_modified(SystemTime::now() - 2 * hour).expect("aged");
         }
@@ -385,7 +384,7 @@ mod tests {
             let count = collect(work.path(), used, age, &counts).expect("collected");
             (count, counts.pending.load(Ordering::Relaxed))
         };
-        assert_eq!(collect(&["silent"], 3 * hour), (0, 2), "two are over, and too young to go");
+        assert_eq!(collect(&["silent"], 3 * hour), (0, 2), "two are terminated but too young");
         assert_eq!(collect(&["silent"], hour), (2, 0));
         assert!(!standalone.exists());
         assert_eq!(collect(&[], hour), (0, 1), "it has only just ended");

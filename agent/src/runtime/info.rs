@@ -15,46 +15,46 @@ use protocol::resource::{self, TextError};
 use protocol::v1::{AgentInfo, Resource};
 
 const MEBIBYTE: u64 = 1 << 20;
-/// Memory that is left to the machine, if it has twice as much.
+/// Memory that is not offered, if the host has at least twice as much.
 const SPARE_MEMORY_MB: u64 = 1024;
-/// Disk that is left to the machine, if it has twice as much.
+/// Disk space that is not offered, if the host has at least twice as much.
 const SPARE_DISK_MB: u64 = 5 * 1024;
 /// Ports offered when the flag names none.
 const PORTS: &str = "ports:[31000-32000]";
 
-/// Why the agent cannot describe itself.
+/// The reason why the `AgentInfo` cannot be built or has changed illegally.
 #[derive(Debug, thiserror::Error)]
 pub enum InfoError {
-    /// The flag cannot be read.
+    /// `--resources` is invalid.
     #[error("invalid --resources")]
     Resources(#[from] TextError),
-    /// The flag cannot be read.
+    /// `--attributes` is invalid.
     #[error("invalid --attributes")]
     Attributes(#[from] AttributeError),
-    /// There are not the GPUs that were named.
+    /// The configured GPUs are not available.
     #[error("{0}")]
     Gpus(String),
-    /// The machine does not say what it has.
+    /// A host resource cannot be detected.
     #[error("cannot detect the amount of {0}; set it in --resources")]
     Detect(&'static str),
-    /// Masters take what has another name for another machine (semantics 227).
+    /// The hostname changed. The masters tie an agent id to its hostname.
     #[error(
         "the agent's hostname changed from {before} to {now}: the masters would reject it and its \
          tasks would be killed; pass --hostname={before}, or use an empty --work-dir once its \
          tasks have terminated"
     )]
     Renamed {
-        /// Its name when it last ran.
+        /// The previous hostname.
         before: String,
-        /// Its name at present.
+        /// The current hostname.
         now: String,
     },
-    /// The agent is not what it was, and the policy does not allow that.
+    /// The configuration changed in a way that the policy does not allow.
     #[error(
         "the agent's {what} changed since it last ran, which --reconfiguration-policy={policy} does not allow"
     )]
     Changed {
-        /// What changed.
+        /// The changed field.
         what: &'static str,
         /// The policy in force.
         policy: &'static str,
@@ -78,15 +78,15 @@ pub(crate) fn describe(config: &Config, ip: IpAddr, port: u16) -> Result<AgentIn
     })
 }
 
-/// A loopback agent is named by its address: its machine's name may lead elsewhere.
+/// Returns the hostname. An agent on a loopback address uses that address, since the host's name may resolve elsewhere.
 fn hostname(ip: IpAddr) -> String {
     let own = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
     own.filter(|_| !ip.is_loopback()).unwrap_or_else(|| ip.to_string())
 }
 
 fn resources(config: &Config) -> Result<Vec<Resource>, InfoError> {
-    let given = resource::parse(&config.resources, &config.default_role)?;
-    let is_named = |name: &str| given.iter().any(|resource| resource.name == name);
+    let configured = resource::parse(&config.resources, &config.default_role)?;
+    let is_named = |name: &str| configured.iter().any(|resource| resource.name == name);
     let mut detected = String::new();
     if !is_named("cpus") {
         let cpus = std::thread::available_parallelism().map_err(|_| InfoError::Detect("cpus"))?;
@@ -98,12 +98,12 @@ fn resources(config: &Config) -> Result<Vec<Resource>, InfoError> {
     if !is_named("disk") {
         write_scalar(&mut detected, "disk", spare(disk_mb(&config.work_dir)?, SPARE_DISK_MB));
     }
-    let has_gpus = config.isolation.wanted().contains(&IsolatorKind::Gpus);
+    let has_gpus = config.isolation.headroom().contains(&IsolatorKind::Gpus);
     let gpus = if has_gpus { nvidia::found(config).map_err(InfoError::Gpus)?.len() } else { 0 };
-    let named = scalar(&given, "gpus") as usize;
+    let named = scalar(&configured, "gpus") as usize;
     if has_gpus && named > gpus {
-        let why = format!("--resources specifies {named} gpus, but {gpus} are available");
-        return Err(InfoError::Gpus(why));
+        let message = format!("--resources specifies {named} gpus, but {gpus} are available");
+        return Err(InfoError::Gpus(message));
     }
     if gpus > 0 && !is_named("gpus") {
         write_scalar(&mut detected, "gpus", gpus as u64);
@@ -115,7 +115,7 @@ fn resources(config: &Config) -> Result<Vec<Resource>, InfoError> {
     let maps_ports = config.isolation.is_named(IsolatorKind::PortMapping);
     let is_offered =
         |it: &Resource| !maps_ports || it.name != agent_config::network::EPHEMERAL_PORTS;
-    Ok(given.into_iter().filter(is_offered).chain(detected).collect())
+    Ok(configured.into_iter().filter(is_offered).chain(detected).collect())
 }
 
 fn write_scalar(text: &mut String, name: &str, value: u64) {
@@ -123,8 +123,8 @@ fn write_scalar(text: &mut String, name: &str, value: u64) {
     let _ = write!(text, "{name}:{value};");
 }
 
-fn spare(total: u64, wanted: u64) -> u64 {
-    if total > 2 * wanted { total - wanted } else { total / 2 }
+fn spare(total: u64, headroom: u64) -> u64 {
+    if total > 2 * headroom { total - headroom } else { total / 2 }
 }
 
 fn memory_mb() -> Result<u64, InfoError> {
@@ -139,7 +139,7 @@ fn disk_mb(directory: &Path) -> Result<u64, InfoError> {
     Ok(disk.blocks() * disk.fragment_size() / MEBIBYTE)
 }
 
-/// Checks what changed since the agent last ran (semantics 272).
+/// Checks the changes since the agent's last run against the policy.
 pub(crate) fn check_change(
     before: &AgentInfo,
     now: &AgentInfo,
@@ -168,18 +168,18 @@ pub(crate) fn check_change(
         }
         ReconfigurationPolicy::Additive if !grew(before, now) => changed("resources", "additive"),
         ReconfigurationPolicy::Additive => {
-            let is_kept = before.attributes.iter().all(|known| now.attributes.contains(known));
+            let is_kept = before.attributes.iter().all(|data| now.attributes.contains(data));
             if is_kept { Ok(()) } else { changed("attributes", "additive") }
         }
     }
 }
 
-/// Whether everything that was offered before still is.
+/// Returns whether all previous resources are still offered.
 fn grew(before: &AgentInfo, now: &AgentInfo) -> bool {
-    before.resources.iter().all(|old| now.resources.iter().any(|new| holds(new, old)))
+    before.resources.iter().all(|old| now.resources.iter().any(|new| contains(new, old)))
 }
 
-fn holds(new: &Resource, old: &Resource) -> bool {
+fn contains(new: &Resource, old: &Resource) -> bool {
     let described = |resource: &Resource| Resource {
         scalar: None,
         ranges: None,
@@ -223,9 +223,8 @@ mod tests {
         }
     }
 
-    /// semantics 272
     #[test]
-    fn each_policy_allows_what_it_says() {
+    fn reconfiguration_policies_allow_their_changes() {
         check(&info("cpus:4;ports:[10-20]", "rack:a"), &[Equal, Additive, Any]);
         check(&info("cpus:8;ports:[5-30];mem:10", "rack:a;level:1"), &[Additive, Any]);
         check(&info("cpus:2;ports:[10-20]", "rack:a"), &[Any]);
@@ -239,11 +238,11 @@ mod tests {
         let placed = AgentInfo { domain, ..info("cpus:4;ports:[10-20]", "rack:a") };
         check(&placed, &[Additive, Any]);
         let moved = check_change(&placed, &info("cpus:4;ports:[10-20]", "rack:a"), Additive);
-        assert!(moved.is_err(), "it was somewhere before");
+        assert!(moved.is_err(), "a domain cannot be removed");
     }
 
     #[test]
-    fn the_machine_has_memory_and_disk() {
+    fn host_memory_and_disk_are_detected() {
         assert!(memory_mb().is_ok_and(|memory| memory > 0));
         assert!(disk_mb(Path::new("/")).is_ok_and(|disk| disk > 0));
     }

@@ -21,48 +21,46 @@ use super::channels::{self, OutletReceiver};
 use super::failure_log::{FailureLog, cause};
 use super::modules::AgentModules;
 
-/// Messages that may wait for the leader to read them; beyond, the stream is given up and a new one
-/// begun.
+/// Capacity of the queue to the leader. When it is full, the stream is closed and reopened.
 const OUTBOUND_LIMIT: usize = 65_536;
-/// How long a master may take to answer a Hello.
+/// How long a master may take to respond to a Hello.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
-/// Shortest ping timeout that is believed; a master that says 0 would be left at once.
+/// Minimum ping timeout. With a timeout of 0, the agent would disconnect at once.
 const PING_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-/// First pause after all masters were tried in vain; it doubles up to the flag's.
+/// Initial backoff after all masters have failed. It doubles up to `--registration-backoff-factor`.
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
-/// Masters that are remembered as worth a try.
+/// Maximum number of candidate masters.
 const CANDIDATES: usize = 32;
 
-/// Why one try to reach a leader ended.
+/// The outcome of one attempt to register.
 #[derive(Debug)]
-enum End {
+enum Outcome {
     /// This master is not the leader; another may be.
     NotLeader { leader: Option<String>, masters: Vec<String> },
     /// The master must adopt this agent, and needs its inventory.
     InventoryRequested,
     /// The connection or the registration failed, for this reason.
     Failed(String),
-    /// The stream did its work and broke.
-    Held { masters: Vec<String> },
-    /// The agent ends.
+    /// The agent was registered, and the stream then broke.
+    StreamEnded { masters: Vec<String> },
+    /// The agent is stopping.
     Stopped,
 }
 
-/// Holds a stream to the leader, whichever master that is, for as long as the agent runs.
+/// Maintains a stream to the current leader for as long as the agent runs.
 #[derive(Debug)]
 pub(crate) struct Session {
     inputs: mpsc::Sender<Input>,
     configured: Vec<String>,
     detector: Option<zookeeper::Detector>,
-    way: ConnectOptions,
-    /// Masters in the order in which they are to be tried.
+    options: ConnectOptions,
+    /// Masters in the order in which they are tried.
     candidates: VecDeque<String>,
     backoff: Backoff,
     modules: Arc<AgentModules>,
 }
 
-/// How long to pause after all masters were tried in vain: up to a limit that doubles each time, and
-/// has a limit itself.
+/// Capped exponential backoff between rounds of attempts.
 #[derive(Debug)]
 struct Backoff {
     limit: Duration,
@@ -74,26 +72,25 @@ impl Backoff {
         Self { limit: BACKOFF_FIRST, max: max.max(BACKOFF_FIRST) }
     }
 
-    /// The next pause: a share of the limit, drawn at random so that agents do not come in step
-    /// (semantics 220).
-    fn next(&mut self, share: f64) -> Duration {
-        let pause = self.limit.mul_f64(share);
+    /// Returns the next pause, a random fraction of the current limit, so that agents do not retry in lockstep.
+    fn next(&mut self, fraction: f64) -> Duration {
+        let pause = self.limit.mul_f64(fraction);
         self.limit = (self.limit * 2).min(self.max);
         pause
     }
 
-    /// A stream was held: the next one is not to blame for what was before.
+    /// Resets the limit after a successful registration.
     fn reset(&mut self) {
         self.limit = BACKOFF_FIRST;
     }
 }
 
 impl Session {
-    /// `masters` are the addresses to begin with; `backoff_max` is the longest pause between two
+    /// Creates a session that starts with the addresses in `masters`. `backoff_max` is the longest pause between
     /// rounds.
     pub(crate) fn new(
         inputs: mpsc::Sender<Input>,
-        (masters, way): (Vec<String>, ConnectOptions),
+        (masters, options): (Vec<String>, ConnectOptions),
         backoff_max: Duration,
         modules: Arc<AgentModules>,
     ) -> Self {
@@ -102,7 +99,7 @@ impl Session {
             candidates: masters.iter().cloned().collect(),
             configured: masters,
             detector: None,
-            way,
+            options,
             backoff: Backoff::new(backoff_max),
             modules,
         }
@@ -134,22 +131,23 @@ impl Session {
         }
     }
 
-    /// Runs until the agent's loop is gone.
+    /// Runs until the event loop stops.
     pub(crate) async fn run(mut self) {
         let mut tries = 0;
-        let mut complained = false;
+        let mut has_warned = false;
         let mut failures = FailureLog::default();
         // Stays set until registration: at feature level 1, only the first leader after a restore detects it.
         let mut is_ahead = false;
         loop {
             self.detect().await;
             let Some(master) = self.candidates.pop_front() else {
-                self.learn(self.configured.clone());
+                self.add_candidates(self.configured.clone());
                 continue;
             };
             tries += 1;
-            let (Ok(mut end) | Err(mut end)) = Box::pin(self.try_master(&master, is_ahead)).await;
-            if matches!(end, End::InventoryRequested) {
+            let (Ok(mut outcome) | Err(mut outcome)) =
+                Box::pin(self.try_master(&master, is_ahead)).await;
+            if matches!(outcome, Outcome::InventoryRequested) {
                 is_ahead = true;
                 if failures.is_due(&master, "inventory") {
                     tracing::warn!(
@@ -157,45 +155,47 @@ impl Session {
                         "this agent is ahead of the masters' journal; sending its inventory"
                     );
                 }
-                end = Box::pin(self.try_master(&master, true)).await.unwrap_or_else(|end| end);
+                outcome = Box::pin(self.try_master(&master, true))
+                    .await
+                    .unwrap_or_else(|outcome| outcome);
             }
-            match end {
-                End::Stopped => return,
-                End::Held { masters } => {
+            match outcome {
+                Outcome::Stopped => return,
+                Outcome::StreamEnded { masters } => {
                     tracing::info!(master, "disconnected from the leader");
                     self.backoff.reset();
                     failures = FailureLog::default();
-                    (tries, complained, is_ahead) = (0, false, false);
-                    self.learn(masters);
+                    (tries, has_warned, is_ahead) = (0, false, false);
+                    self.add_candidates(masters);
                 }
-                End::NotLeader { leader, masters } => {
-                    self.learn(masters);
-                    if leader.is_none() && complained {
+                Outcome::NotLeader { leader, masters } => {
+                    self.add_candidates(masters);
+                    if leader.is_none() && has_warned {
                         failures.log(&master, "no leader is elected");
                     }
                     self.prefer(leader);
                 }
-                End::InventoryRequested => {
+                Outcome::InventoryRequested => {
                     failures.log(&master, "the master ignored the inventory");
                 }
-                End::Failed(cause) => failures.log(&master, &cause),
+                Outcome::Failed(cause) => failures.log(&master, &cause),
             }
-            self.learn(vec![master]);
+            self.add_candidates(vec![master]);
             if tries >= self.candidates.len() {
                 tries = 0;
-                // once, until the agent was registered again
-                if !std::mem::replace(&mut complained, true) {
+                // Logged once until the next registration.
+                if !std::mem::replace(&mut has_warned, true) {
                     let masters = &self.candidates;
                     tracing::warn!(?masters, "not registered with any master yet; retrying");
                 }
-                let share = rand::rng().random_range(0.0..1.0);
-                sleep(self.backoff.next(share)).await;
+                let fraction = rand::rng().random_range(0.0..1.0);
+                sleep(self.backoff.next(fraction)).await;
             }
         }
     }
 
-    /// Puts masters at the end of the queue, unless they are in it.
-    fn learn(&mut self, masters: Vec<String>) {
+    /// Appends the masters that are not candidates yet.
+    fn add_candidates(&mut self, masters: Vec<String>) {
         for master in masters {
             if !self.candidates.contains(&master) && self.candidates.len() < CANDIDATES {
                 self.candidates.push_back(master);
@@ -205,19 +205,19 @@ impl Session {
 
     fn prefer(&mut self, leader: Option<String>) {
         if let Some(leader) = leader {
-            self.candidates.retain(|known| *known != leader);
+            self.candidates.retain(|data| *data != leader);
             self.candidates.push_front(leader);
         }
     }
 
-    /// One try, from Hello to its end; what cut it short comes as an error.
-    async fn try_master(&self, master: &str, with_inventory: bool) -> Result<End, End> {
-        let channel = rpc::session_channel(master, &self.way)
-            .map_err(|error| End::Failed(error_chain(&error)))?;
+    /// Registers with one master and serves the stream until it ends. An early end is returned as the error.
+    async fn try_master(&self, master: &str, with_inventory: bool) -> Result<Outcome, Outcome> {
+        let channel = rpc::session_channel(master, &self.options)
+            .map_err(|error| Outcome::Failed(error_chain(&error)))?;
         let (outbound, OutletReceiver { messages: received, .. }) =
             channels::outlet(OUTBOUND_LIMIT);
         let hello = self
-            .ask(|reply| {
+            .request(|reply| {
                 if with_inventory {
                     Input::InventoryRequested { reply }
                 } else {
@@ -227,53 +227,53 @@ impl Session {
             .await?;
         let hello = FromAgent { message: Some(from_agent::Message::Hello(*hello)) };
         if !outbound.try_send(hello) {
-            return Err(End::Failed("cannot queue the registration".to_owned()));
+            return Err(Outcome::Failed("cannot queue the registration".to_owned()));
         }
         let modules = Arc::clone(&self.modules);
         let messages =
             ReceiverStream::new(received).then(move |it| Arc::clone(&modules).before_send(it));
         let mut client = rpc::agents_client(channel);
         let opened = client.session(rpc::session_request(messages));
-        let timed_out = |_| End::Failed(format!("no response within {GREETING_TIMEOUT:?}"));
+        let timed_out = |_| Outcome::Failed(format!("no response within {GREETING_TIMEOUT:?}"));
         let opened = timeout(GREETING_TIMEOUT, opened).await.map_err(timed_out)?;
-        let response = opened.map_err(|status| End::Failed(cause(&status)))?;
+        let response = opened.map_err(|status| Outcome::Failed(cause(&status)))?;
         let has_heartbeats = response.metadata().contains_key(rpc::HEARTBEAT_HEADER);
         let silence_max = if has_heartbeats { 2 * rpc::KEEPALIVE_INTERVAL } else { Duration::MAX };
         let mut inbound = Inbound { messages: response.into_inner(), silence_max };
         let first = timeout(GREETING_TIMEOUT, next(&mut inbound)).await.map_err(timed_out)?;
         match first {
             Some(to_agent::Message::Welcome(welcome)) => {
-                self.hold(master, welcome, outbound, inbound).await
+                self.serve(master, welcome, outbound, inbound).await
             }
-            Some(to_agent::Message::NotLeader(answer)) => {
-                let leader = Some(answer.leader).filter(|leader| !leader.is_empty());
-                Ok(End::NotLeader { leader, masters: answer.masters })
+            Some(to_agent::Message::NotLeader(redirect)) => {
+                let leader = Some(redirect.leader).filter(|leader| !leader.is_empty());
+                Ok(Outcome::NotLeader { leader, masters: redirect.masters })
             }
             Some(to_agent::Message::Refused(refused)) => {
                 let cause = format!("rejected by the master: {}", refused.reason);
                 let refused = to_agent::Message::Refused(refused);
-                self.tell(Input::Directive(Box::new(refused))).await?;
-                Ok(End::Failed(cause))
+                self.submit(Input::Directive(Box::new(refused))).await?;
+                Ok(Outcome::Failed(cause))
             }
-            Some(to_agent::Message::InventoryRequest(_)) => Ok(End::InventoryRequested),
-            _ => Err(End::Failed("the master closed the connection".to_owned())),
+            Some(to_agent::Message::InventoryRequest(_)) => Ok(Outcome::InventoryRequested),
+            _ => Err(Outcome::Failed("the master closed the connection".to_owned())),
         }
     }
 
-    async fn hold(
+    async fn serve(
         &self,
         master: &str,
         welcome: Welcome,
         outbound: Arc<dyn Outlet<FromAgent>>,
         mut inbound: Inbound,
-    ) -> Result<End, End> {
+    ) -> Result<Outcome, Outcome> {
         let masters = welcome.masters.clone();
         let ping_timeout = Duration::from_millis(welcome.ping_timeout_ms).max(PING_TIMEOUT_MIN);
         let term = welcome.term;
-        // The loop alone keeps the sending end: when it lets go, the stream ends.
-        let is_ours = self.ask(|reply| Input::Welcomed { welcome, outbound, reply }).await?;
+        // The event loop holds the only sender, so the stream ends when it drops it.
+        let is_ours = self.request(|reply| Input::Welcomed { welcome, outbound, reply }).await?;
         if !is_ours {
-            return Err(End::Failed(format!(
+            return Err(Outcome::Failed(format!(
                 "the master's term {term} is older than this agent's, or its cluster ID differs; if the \
                  masters were restored from a backup, upgrade them so that they can adopt this agent"
             )));
@@ -281,20 +281,23 @@ impl Session {
         tracing::info!(master, term, "registered with the leader");
         while let Ok(Some(mut message)) = timeout(ping_timeout, next(&mut inbound)).await {
             self.modules.before_directive(&mut message).await;
-            self.tell(Input::Directive(Box::new(message))).await?;
+            self.submit(Input::Directive(Box::new(message))).await?;
         }
-        self.tell(Input::Disconnected).await?;
-        Ok(End::Held { masters })
+        self.submit(Input::Disconnected).await?;
+        Ok(Outcome::StreamEnded { masters })
     }
 
-    async fn tell(&self, input: Input) -> Result<(), End> {
-        self.inputs.send(input).await.map_err(|_| End::Stopped)
+    async fn submit(&self, input: Input) -> Result<(), Outcome> {
+        self.inputs.send(input).await.map_err(|_| Outcome::Stopped)
     }
 
-    async fn ask<T>(&self, input: impl FnOnce(oneshot::Sender<T>) -> Input) -> Result<T, End> {
-        let (reply, answer) = oneshot::channel();
-        self.tell(input(reply)).await?;
-        answer.await.map_err(|_| End::Stopped)
+    async fn request<T>(
+        &self,
+        input: impl FnOnce(oneshot::Sender<T>) -> Input,
+    ) -> Result<T, Outcome> {
+        let (reply, redirect) = oneshot::channel();
+        self.submit(input(reply)).await?;
+        redirect.await.map_err(|_| Outcome::Stopped)
     }
 }
 
@@ -305,7 +308,7 @@ struct Inbound {
     silence_max: Duration,
 }
 
-/// The next message; nothing when the stream is over, however it ended.
+/// Returns the next message, or `None` once the stream has ended for any reason.
 async fn next(inbound: &mut Inbound) -> Option<to_agent::Message> {
     loop {
         match timeout(inbound.silence_max, inbound.messages.message()).await.ok()? {
@@ -325,18 +328,17 @@ async fn next(inbound: &mut Inbound) -> Option<to_agent::Message> {
 mod tests {
     use super::*;
 
-    fn check(max_ms: u64, shares: &[f64], expected_ms: &[u64]) {
+    fn check(max_ms: u64, fractions: &[f64], expected_ms: &[u64]) {
         let mut backoff = Backoff::new(Duration::from_millis(max_ms));
-        let pauses: Vec<_> = shares.iter().map(|share| backoff.next(*share)).collect();
+        let pauses: Vec<_> = fractions.iter().map(|fraction| backoff.next(*fraction)).collect();
         let expected: Vec<_> = expected_ms.iter().copied().map(Duration::from_millis).collect();
         assert_eq!(pauses, expected);
         backoff.reset();
         assert_eq!(backoff.next(1.0), BACKOFF_FIRST);
     }
 
-    /// semantics 220
     #[test]
-    fn pauses_are_drawn_from_an_interval_that_doubles() {
+    fn backoff_is_random_and_exponential() {
         check(1_000, &[1.0; 7], &[50, 100, 200, 400, 800, 1_000, 1_000]);
         check(1_000, &[0.0, 0.5, 0.5], &[0, 50, 100]);
         check(0, &[1.0; 3], &[50; 3]);

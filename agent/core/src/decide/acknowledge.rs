@@ -8,12 +8,12 @@ use super::live::UPDATE_RETRY_FIRST;
 use crate::state::event::Event;
 
 impl Transition<'_> {
-    /// An acknowledgement of anything but the oldest update is late or false, and changes nothing.
+    /// Applies an acknowledgement. One for any update but the oldest is stale or invalid, and is ignored.
     pub(super) fn acknowledge(&mut self, acknowledge: Acknowledge) {
         let Acknowledge { framework_id, task_id, uuid } = acknowledge;
         let key = TaskKey { framework_id, task_id };
         let oldest = self.state.tasks.get(&key).and_then(|task| task.unacknowledged.first());
-        let is_end = oldest.is_some_and(|status| status.state().is_terminal());
+        let is_terminal = oldest.is_some_and(|status| status.state().is_terminal());
         if oldest.and_then(|status| status.uuid.as_deref()) != Some(uuid.as_ref()) {
             return;
         }
@@ -32,10 +32,10 @@ impl Transition<'_> {
             let TaskKey { framework_id, task_id } = key;
             let executor = executor_id.map(|executor_id| ExecutorKey { framework_id, executor_id });
             let Some(executor) = executor else { return };
-            if let Some(live) = self.live.executors.get_mut(&executor).filter(|_| is_end) {
+            if let Some(live) = self.live.executors.get_mut(&executor).filter(|_| is_terminal) {
                 live.forget(&task_id);
             }
-            self.task_forgotten(&executor);
+            self.task_pruned(&executor);
         }
     }
 }

@@ -12,23 +12,23 @@ use super::live::Stream;
 use super::{Effect, Transition};
 use crate::outlet::Outlet;
 
-/// A call whose shape is right: each kind has what it needs.
+/// An executor call that has all fields that its type requires.
 #[derive(Debug)]
 pub struct ExecutorCall {
     pub executor: ExecutorKey,
-    pub ask: ExecutorRequest,
+    pub request: ExecutorRequest,
 }
 
 /// See [`ExecutorCall`].
 #[derive(Debug)]
 pub enum ExecutorRequest {
-    /// The call, and the stream for the events of this subscription.
+    /// The call, and the event stream of this subscription.
     Subscribe(executor::call::Subscribe, Arc<dyn Outlet<executor::Event>>),
     Update(Box<v1::TaskStatus>),
     Message(Vec<u8>),
 }
 
-/// What an executor is answered.
+/// The response to an executor call.
 #[derive(Debug, Clone, Copy)]
 pub enum ExecutorResponse {
     /// 202.
@@ -44,35 +44,35 @@ pub enum ExecutorResponse {
 }
 
 impl Transition<'_> {
-    /// Answers an executor, in the order of checks of semantics 253.
+    /// Handles an executor call. Checks the framework, then the executor, then its subscription, as Mesos does.
     pub(super) fn call(&mut self, call: ExecutorCall, reply: oneshot::Sender<ExecutorResponse>) {
-        let ExecutorCall { executor, ask } = call;
-        let is_update = matches!(ask, ExecutorRequest::Update(_));
-        let answer = self.answer(&executor, ask);
+        let ExecutorCall { executor, request } = call;
+        let is_update = matches!(request, ExecutorRequest::Update(_));
+        let response = self.response(&executor, request);
         if is_update
-            && matches!(answer, ExecutorResponse::Invalid(_) | ExecutorResponse::Forbidden(_))
+            && matches!(response, ExecutorResponse::Invalid(_) | ExecutorResponse::Forbidden(_))
         {
             self.live.counts.invalid_status_updates += 1;
         }
-        self.effect(Effect::Answer(reply, answer));
+        self.effect(Effect::RespondToExecutor(reply, response));
     }
 
-    fn answer(&mut self, key: &ExecutorKey, ask: ExecutorRequest) -> ExecutorResponse {
+    fn response(&mut self, key: &ExecutorKey, request: ExecutorRequest) -> ExecutorResponse {
         if !self.state.frameworks.contains_key(&key.framework_id) {
             return ExecutorResponse::Invalid("Framework cannot be found");
         }
-        let known = self.state.executors.get(key);
-        if known.is_none_or(|executor| executor.has_ended || !executor.is_custom()) {
+        let registered = self.state.executors.get(key);
+        if registered.is_none_or(|executor| executor.has_ended || !executor.is_custom()) {
             return ExecutorResponse::Invalid("Executor cannot be found");
         }
-        // One that has left its stream may still have last words.
+        // An executor whose stream has closed may still send final updates.
         let has_subscribed = self.live.executors.get(key).is_some_and(|live| live.has_subscribed);
-        match ask {
+        match request {
             ExecutorRequest::Subscribe(subscribe, outlet) => self.subscribe(key, subscribe, outlet),
             _ if !has_subscribed => ExecutorResponse::Forbidden("Executor is not subscribed"),
             ExecutorRequest::Update(status) => {
-                let refused = self.refuse_update(key, &status);
-                refused.unwrap_or_else(|| {
+                let rejection = self.validate_update(key, &status);
+                rejection.unwrap_or_else(|| {
                     self.executor_update(key, *status);
                     ExecutorResponse::Accepted
                 })
@@ -89,7 +89,7 @@ impl Transition<'_> {
         }
     }
 
-    /// A framework's message to an executor; dropped if it does not listen (semantics 208).
+    /// Forwards a framework message, or drops it if the executor is not subscribed.
     pub(super) fn framework_message(&mut self, message: FrameworkMessage) {
         let FrameworkMessage { framework_id, executor_id, data } = message;
         let key = ExecutorKey { framework_id, executor_id };
@@ -100,7 +100,7 @@ impl Transition<'_> {
         };
         self.live.counts.valid_framework_messages += 1;
         let message = event::Message { data: data.to_vec() };
-        self.tell(
+        self.send_to_executor(
             &key,
             &stream,
             executor::Event {
@@ -111,12 +111,17 @@ impl Transition<'_> {
         );
     }
 
-    pub(super) fn tell(&mut self, key: &ExecutorKey, stream: &Stream, event: executor::Event) {
+    pub(super) fn send_to_executor(
+        &mut self,
+        key: &ExecutorKey,
+        stream: &Stream,
+        event: executor::Event,
+    ) {
         let (executor, stream) = (key.clone(), stream.clone());
-        self.effect(Effect::Tell { executor, stream, event: Box::new(event) });
+        self.effect(Effect::SendToExecutor { executor, stream, event: Box::new(event) });
     }
 
-    /// An executor's stream is closed, unless a newer one has taken its place.
+    /// Clears an executor's closed stream, unless a newer one has replaced it.
     pub(super) fn unsubscribed(&mut self, key: &ExecutorKey, number: u64) {
         if let Some(live) = self.live.executors.get_mut(key)
             && live.stream.as_ref().is_some_and(|stream| stream.number == number)

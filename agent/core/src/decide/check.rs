@@ -14,19 +14,19 @@ use super::status::StatusReport;
 use super::{Effect, Transition};
 use crate::state::Task;
 
-/// What checks have found of a task so far.
+/// The check results of a task so far.
 #[derive(Debug, Default)]
 pub struct CheckState {
     /// Unset before the first result that counts.
     pub(super) healthy: Option<bool>,
     pub(super) check_status: Option<v1::CheckStatusInfo>,
-    began: Option<Instant>,
+    started_at: Option<Instant>,
 }
 
 impl CheckState {
-    /// As far as a task's updates say it, which an earlier run of the agent may have made. `clock` is `now` in seconds since the
-    /// epoch.
-    fn told_of(task: &Task, now: Instant, clock: f64) -> Self {
+    /// Restores the state from the task's status updates, which may predate an agent restart. `clock` is `now` in
+    /// seconds since the epoch.
+    fn from_statuses(task: &Task, now: Instant, clock: f64) -> Self {
         let newest = task.statuses.last();
         let running = task.statuses.iter().find(|it| it.state() == v1::TaskState::TaskRunning);
         let age = running.map(|running| seconds(clock - running.timestamp()));
@@ -34,12 +34,12 @@ impl CheckState {
         Self {
             healthy,
             check_status: newest.and_then(|status| status.check_status),
-            began: now.checked_sub(age.unwrap_or_default()),
+            started_at: now.checked_sub(age.unwrap_or_default()),
         }
     }
 }
 
-/// What is checked.
+/// The task being checked.
 #[derive(Debug, Clone, Copy)]
 struct Subject<'a> {
     key: &'a ExecutorKey,
@@ -48,54 +48,54 @@ struct Subject<'a> {
 }
 
 impl Transition<'_> {
-    /// Begins the checks of a task that the agent runs itself, if it asks for any.
+    /// Starts the checks of a task whose executor the agent emulates.
     pub(super) fn begin_checks(&mut self, key: &ExecutorKey, task: &TaskKey, container_id: &str) {
         let Some(known) = self.state.tasks.get(task) else { return };
         let Some(info) = &known.info else { return };
-        // One that this agent cannot make was refused at the launch.
+        // A task with an unsupported check was rejected at launch.
         let checks = Check::all_of(info).unwrap_or_default();
         let general =
             info.check.as_ref().map(|check| status_of(check.r#type(), CheckResult::Nothing));
         if checks.is_empty() {
             return;
         }
-        let mut checked = CheckState::told_of(known, self.now, self.clock);
+        let mut checked = CheckState::from_statuses(known, self.now, self.clock);
         checked.check_status = checked.check_status.or(general);
-        let is_lost = is_lost(known);
+        let exceeded_failures = exceeded_failures(known);
         self.live.containers.entry(container_id.to_owned()).or_default().checked = checked;
-        if is_lost {
-            // The agent before this one may not have got to it.
-            return self.kill_own(task, key, None);
+        if exceeded_failures {
+            // The agent may have restarted before it could kill the task.
+            return self.kill_emulated(task, key, None);
         }
         if let Some(container) = self.container(key, container_id) {
             self.effect(Effect::Check(key.clone(), Box::new(container), checks));
         }
     }
 
-    /// Takes one result, and answers whether there is need for more.
+    /// Applies a check result, and replies whether checking continues.
     pub(super) fn checked(
         &mut self,
         key: &ExecutorKey,
         container_id: &str,
-        (kind, found): (CheckKind, CheckResult),
+        (kind, result): (CheckKind, CheckResult),
         reply: oneshot::Sender<bool>,
     ) {
         let task = self.state.task_in(key, container_id);
         let known = task.as_ref().and_then(|task| self.state.tasks.get(task));
-        let goes_on =
-            known.is_some_and(|it| it.state() == v1::TaskState::TaskRunning && !is_lost(it));
-        if let Some(task) = task.filter(|_| goes_on) {
+        let continues = known
+            .is_some_and(|it| it.state() == v1::TaskState::TaskRunning && !exceeded_failures(it));
+        if let Some(task) = task.filter(|_| continues) {
             let subject = Subject { key, task: &task, container_id };
             match kind {
-                CheckKind::Health => self.health_found(subject, found.is_healthy()),
-                CheckKind::General => self.general_found(subject, found),
+                CheckKind::Health => self.apply_health_result(subject, result.is_healthy()),
+                CheckKind::General => self.apply_general_result(subject, result),
             }
         }
-        self.effect(Effect::ConfirmCheck(reply, goes_on));
+        self.effect(Effect::ConfirmCheck(reply, continues));
     }
 
-    /// Failures before the first success do not count during the grace period (semantics 265).
-    fn health_found(&mut self, subject: Subject<'_>, is_healthy: bool) {
+    /// Applies a health check result. Failures before the first success are ignored during the grace period.
+    fn apply_health_result(&mut self, subject: Subject<'_>, is_healthy: bool) {
         let Subject { key, task, container_id } = subject;
         let info = self.state.tasks.get(task).and_then(|task| task.info.as_ref());
         let Some(info) = info.cloned() else { return };
@@ -103,9 +103,9 @@ impl Transition<'_> {
         let now = self.now;
         let live = self.live.containers.entry(container_id.to_owned()).or_default();
         let checked = &mut live.checked;
-        let age = checked.began.map(|began| now.saturating_duration_since(began));
-        let is_young = age.is_some_and(|age| age < seconds(health.grace_period_seconds()));
-        if !is_healthy && is_young && checked.healthy.is_none() {
+        let age = checked.started_at.map(|started_at| now.saturating_duration_since(started_at));
+        let in_grace_period = age.is_some_and(|age| age < seconds(health.grace_period_seconds()));
+        if !is_healthy && in_grace_period && checked.healthy.is_none() {
             return;
         }
         let has_changed = checked.healthy != Some(is_healthy);
@@ -113,17 +113,17 @@ impl Transition<'_> {
         if has_changed || !is_healthy {
             self.report_check(key, task, Reason::TaskHealthCheckStatusUpdated);
         }
-        if self.state.tasks.get(task).is_some_and(is_lost) {
-            self.kill_own(task, key, None);
+        if self.state.tasks.get(task).is_some_and(exceeded_failures) {
+            self.kill_emulated(task, key, None);
         }
     }
 
-    /// Told once per change (semantics 266).
-    fn general_found(&mut self, subject: Subject<'_>, found: CheckResult) {
+    /// Applies a general check result, which is reported only when it changes.
+    fn apply_general_result(&mut self, subject: Subject<'_>, result: CheckResult) {
         let Subject { key, task, container_id } = subject;
         let info = self.state.tasks.get(task).and_then(|task| task.info.as_ref());
         let Some(check) = info.and_then(|info| info.check.as_ref()) else { return };
-        let status = Some(status_of(check.r#type(), found));
+        let status = Some(status_of(check.r#type(), result));
         let live = self.live.containers.entry(container_id.to_owned()).or_default();
         if live.checked.check_status != status {
             live.checked.check_status = status;
@@ -132,21 +132,21 @@ impl Transition<'_> {
     }
 
     fn report_check(&mut self, key: &ExecutorKey, task: &TaskKey, reason: Reason) {
-        let news = StatusReport::of_command(v1::TaskState::TaskRunning);
-        self.report(task, Some(&key.executor_id), StatusReport { reason: Some(reason), ..news });
+        let update = StatusReport::of_command(v1::TaskState::TaskRunning);
+        self.report(task, Some(&key.executor_id), StatusReport { reason: Some(reason), ..update });
     }
 }
 
-/// Whether its health check has failed often enough for it to be killed: nothing more is to be found out.
-fn is_lost(task: &Task) -> bool {
+/// Returns whether the task has failed enough consecutive health checks to be killed.
+fn exceeded_failures(task: &Task) -> bool {
     let health = task.info.as_ref().and_then(|info| info.health_check.as_ref());
     health.is_some_and(|health| task.failures >= health.consecutive_failures().max(1))
 }
 
-/// A result on the wire; nothing found is an empty one.
-fn status_of(kind: Type, found: CheckResult) -> v1::CheckStatusInfo {
+/// Converts a result to its wire format. A missing result is an empty status.
+fn status_of(kind: Type, result: CheckResult) -> v1::CheckStatusInfo {
     let mut status = v1::CheckStatusInfo { r#type: Some(kind.into()), ..Default::default() };
-    match (kind, found) {
+    match (kind, result) {
         (Type::Command, CheckResult::Exit(code)) => {
             status.command = Some(Command { exit_code: Some(code) });
         }

@@ -17,16 +17,16 @@ use protocol::v1::agent::response::WaitContainer;
 
 use super::discard::Relaunch;
 use super::live::LiveClientContainer;
-use super::termination::{executor_ended, overstepped};
+use super::termination::{executor_ended, limit_exceeded};
 use super::{Effect, Timer, Transition};
 use crate::state::ClientContainer;
 use crate::state::event::{ClientContainerChange, Event};
 use crate::state::wire::Wire;
 
-/// How long the end of a session can be asked for.
-const SESSION_MEMORY: Duration = Duration::from_secs(60);
+/// How long the exit status of a session stays available.
+const SESSION_RETENTION: Duration = Duration::from_secs(60);
 
-/// What a client wants of a container that it names.
+/// A client's call about one container.
 #[derive(Debug)]
 pub enum ContainerCall {
     /// `owner` is set for a session, which ends with that connection.
@@ -34,7 +34,7 @@ pub enum ContainerCall {
         launch: Box<LaunchContainer>,
         owner: Option<OwnedFd>,
     },
-    /// The answer comes with its end.
+    /// Responds when the container terminates.
     Wait,
     Kill {
         signal: i32,
@@ -42,17 +42,17 @@ pub enum ContainerCall {
     Remove,
 }
 
-/// What becomes of a [`ContainerCall`].
+/// The result of a [`ContainerCall`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum ContainerResponse {
     Done,
-    /// There is a container of this id.
+    /// A container with this id exists.
     IsInUse,
-    /// There is none, or it has ended before it could be killed.
+    /// The container does not exist, or terminated before it could be killed.
     IsUnknown,
-    /// It has not ended, and so it cannot be removed.
+    /// The container is still running, so it cannot be removed.
     IsRunning,
-    /// It could not be launched, for this reason.
+    /// The launch failed for this reason.
     Refused(String),
     Ended(Box<WaitContainer>),
 }
@@ -60,30 +60,35 @@ pub enum ContainerResponse {
 pub(super) type Reply = oneshot::Sender<ContainerResponse>;
 
 impl Transition<'_> {
-    pub(super) fn guest_call(&mut self, id: String, call: ContainerCall, reply: Reply) {
-        let guest = self.state.guests.get(&id);
-        let has_ended = guest.is_some_and(|guest| guest.end.is_some());
-        let answer = match (call, guest) {
+    pub(super) fn client_container_call(&mut self, id: String, call: ContainerCall, reply: Reply) {
+        let client = self.state.client_containers.get(&id);
+        let has_ended = client.is_some_and(|client| client.end.is_some());
+        let response = match (call, client) {
             (ContainerCall::Launch { launch, owner }, _) => {
-                // Who keeps a daemon running launches and waits in turn, and removes nothing.
-                if has_ended && container_id::parent(&id).is_none() && !self.is_going(&id) {
+                // A client that supervises a daemon alternates launch and wait, and never removes the container.
+                if has_ended && container_id::parent(&id).is_none() && !self.is_being_removed(&id) {
                     self.discard(id.clone(), true, None);
                 }
-                return self.launch_guest(&id, *launch, owner, reply);
+                return self.launch_client_container(&id, *launch, owner, reply);
             }
             (call, None) if self.is_of_group(&id) => return self.group_call(id, &call, reply),
-            // Who did not hear that it was removed says so again.
-            (ContainerCall::Remove, None) if self.has_host(&id) => ContainerResponse::Done,
+            // Removal is idempotent, because a client that missed the response retries.
+            (ContainerCall::Remove, None) if self.has_known_ancestor(&id) => {
+                ContainerResponse::Done
+            }
             (_, None) => ContainerResponse::IsUnknown,
             (ContainerCall::Wait, Some(ClientContainer { end: Some(end), .. })) => {
                 ContainerResponse::Ended(Box::new(end.0.clone()))
             }
             (ContainerCall::Wait, Some(_)) => {
-                return add_waiting(&mut self.live.guests.entry(id).or_default().waiting, reply);
+                return add_waiting(
+                    &mut self.live.client_containers.entry(id).or_default().waiting,
+                    reply,
+                );
             }
             (ContainerCall::Kill { .. }, _) if has_ended => ContainerResponse::IsUnknown,
             (ContainerCall::Kill { signal }, _) => {
-                self.kill_guest(&id, signal);
+                self.kill_client_container(&id, signal);
                 ContainerResponse::Done
             }
             (ContainerCall::Remove, _) if has_ended => {
@@ -91,58 +96,58 @@ impl Transition<'_> {
             }
             (ContainerCall::Remove, _) => ContainerResponse::IsRunning,
         };
-        self.effect(Effect::AnswerGuest(reply, answer));
+        self.effect(Effect::RespondToClient(reply, response));
     }
 
-    pub(super) fn launch_guest(
+    pub(super) fn launch_client_container(
         &mut self,
         id: &str,
         launch: LaunchContainer,
         owner: Option<OwnedFd>,
         reply: Reply,
     ) {
-        if self.is_going(id) {
+        if self.is_being_removed(id) {
             let waiting = self.live.relaunches.entry(id.to_owned()).or_default();
             if waiting.is_empty() {
                 return waiting.push(Relaunch { launch, owner, reply });
             }
-            return self.effect(Effect::AnswerGuest(reply, ContainerResponse::IsInUse));
+            return self.effect(Effect::RespondToClient(reply, ContainerResponse::IsInUse));
         }
-        let host = container_id::parent(id);
-        let refused = if self.is_container(id) || self.is_of_group(id) {
+        let parent = container_id::parent(id);
+        let rejection = if self.is_container(id) || self.is_of_group(id) {
             Some(ContainerResponse::IsInUse)
         } else if self.live.leaving.is_some() {
             Some(ContainerResponse::Refused("this agent is leaving its cluster".to_owned()))
         } else if self.live.shortage.is_some() && owner.is_none() {
-            // By a session somebody may make room.
+            // Sessions stay allowed, so that an operator can free disk space.
             Some(ContainerResponse::Refused(
                 "not enough disk space to checkpoint the container".to_owned(),
             ))
         } else {
-            host.and_then(|host| self.refuse_host(host, owner.is_some()))
+            parent.and_then(|parent| self.validate_parent(parent, owner.is_some()))
         };
-        if let Some(answer) = refused {
-            return self.effect(Effect::AnswerGuest(reply, answer));
+        if let Some(response) = rejection {
+            return self.effect(Effect::RespondToClient(reply, response));
         }
         let is_session = owner.is_some();
         let effect = if let Some(container) = self.executor_child(id, &launch) {
             Effect::LaunchExecutorChild(Box::new(container), owner)
-        } else if host.is_some() {
+        } else if parent.is_some() {
             let share = own_allocation(id, &launch);
             let (id, info) = (id.to_owned(), launch.container.clone());
             let command = launch.command.clone().unwrap_or_default();
-            Effect::LaunchGuest(Box::new(NestedLaunch { id, command, info, share, owner }))
+            Effect::LaunchNested(Box::new(NestedLaunch { id, command, info, share, owner }))
         } else {
             Effect::LaunchStandalone(Box::new(self.standalone(id, &launch)))
         };
         let live = LiveClientContainer { launching: Some(reply), ..LiveClientContainer::default() };
-        self.live.guests.insert(id.to_owned(), live);
+        self.live.client_containers.insert(id.to_owned(), live);
         let launch = Box::new(Wire(launch));
-        self.change_guest(id, ClientContainerChange::Launched { launch, is_session });
+        self.change_client_container(id, ClientContainerChange::Launched { launch, is_session });
         self.effect(effect);
     }
 
-    pub(super) fn change_guest(&mut self, id: &str, change: ClientContainerChange) {
+    pub(super) fn change_client_container(&mut self, id: &str, change: ClientContainerChange) {
         self.record(Event::Guest { container_id: id.to_owned(), change });
     }
 
@@ -151,39 +156,42 @@ impl Transition<'_> {
             let mut executors = self.state.executors.values();
             executors.any(|executor| executor.container_id == id)
         };
-        self.state.guests.contains_key(id) || is_of_executor()
+        self.state.client_containers.contains_key(id) || is_of_executor()
     }
 
-    /// Whether a container would live in one that is known.
-    fn has_host(&self, id: &str) -> bool {
+    /// Returns whether the container is nested under a known top-level container.
+    fn has_known_ancestor(&self, id: &str) -> bool {
         let outermost = container_id::outermost(id);
         outermost != id && self.is_container(outermost)
     }
 
-    /// Why nothing, or no session, can live in a container, if that is so.
-    fn refuse_host(&self, host: &str, is_session: bool) -> Option<ContainerResponse> {
-        if !is_session && self.state.guests.get(host).is_some_and(|guest| guest.is_session) {
-            let why =
-                format!("{host} is a session and has no sandbox; use its parent container instead");
-            return Some(ContainerResponse::Refused(why));
+    /// Returns the rejection if the parent cannot host a nested container or session.
+    fn validate_parent(&self, parent: &str, is_session: bool) -> Option<ContainerResponse> {
+        if !is_session
+            && self.state.client_containers.get(parent).is_some_and(|client| client.is_session)
+        {
+            let message = format!(
+                "{parent} is a session and has no sandbox; use its parent container instead"
+            );
+            return Some(ContainerResponse::Refused(message));
         }
-        if let Some((_, executor)) = self.default_executor(host) {
+        if let Some((_, executor)) = self.default_executor(parent) {
             let is_terminating = executor.is_shut_down || executor.containers.is_empty();
             return is_terminating
-                .then(|| ContainerResponse::Refused(format!("container {host} is terminating")));
+                .then(|| ContainerResponse::Refused(format!("container {parent} is terminating")));
         }
-        let of_task = self.live.containers.get(host).map(|live| live.process);
-        let of_guest = self.live.guests.get(host).map(|live| live.process);
-        match of_task.or(of_guest) {
+        let of_task = self.live.containers.get(parent).map(|live| live.process);
+        let of_client = self.live.client_containers.get(parent).map(|live| live.process);
+        match of_task.or(of_client) {
             Some(Some(_)) => None,
             Some(None) => {
-                Some(ContainerResponse::Refused(format!("container {host} is not running yet")))
+                Some(ContainerResponse::Refused(format!("container {parent} is not running yet")))
             }
-            None if self.state.guests.contains_key(host) => {
-                Some(ContainerResponse::Refused(format!("container {host} has terminated")))
+            None if self.state.client_containers.contains_key(parent) => {
+                Some(ContainerResponse::Refused(format!("container {parent} has terminated")))
             }
-            None if self.is_container(host) => {
-                Some(ContainerResponse::Refused(format!("container {host} is not running")))
+            None if self.is_container(parent) => {
+                Some(ContainerResponse::Refused(format!("container {parent} is not running")))
             }
             None => Some(ContainerResponse::IsUnknown),
         }
@@ -206,10 +214,10 @@ impl Transition<'_> {
         }
     }
 
-    pub(super) fn kill_guest(&mut self, id: &str, signal: i32) {
+    pub(super) fn kill_client_container(&mut self, id: &str, signal: i32) {
         let container_id = id.to_owned();
-        let live = self.live.guests.entry(container_id.clone()).or_default();
-        // One that does not run yet is not started, whatever the signal.
+        let live = self.live.client_containers.entry(container_id.clone()).or_default();
+        // A container that has not started yet is cancelled, whatever the signal.
         live.is_killed |= live.process.is_none();
         let effect = if live.is_killed || signal == libc::SIGKILL {
             Effect::Kill { container_id, grace: Duration::ZERO }
@@ -219,169 +227,187 @@ impl Transition<'_> {
         self.effect(effect);
     }
 
-    pub(super) fn guest_started(&mut self, id: String, started: Result<Process, LaunchFailure>) {
-        let live = self.live.guests.entry(id.clone()).or_default();
+    pub(super) fn client_container_started(
+        &mut self,
+        id: String,
+        started: Result<Process, LaunchFailure>,
+    ) {
+        let live = self.live.client_containers.entry(id.clone()).or_default();
         let reply = live.launching.take();
         match started {
             Ok(process) => {
                 live.process = Some(process);
                 let is_killed = live.is_killed;
                 if let Some(reply) = reply {
-                    self.effect(Effect::AnswerGuest(reply, ContainerResponse::Done));
+                    self.effect(Effect::RespondToClient(reply, ContainerResponse::Done));
                 }
                 if is_killed {
-                    self.kill_guest(&id, libc::SIGKILL);
+                    self.kill_client_container(&id, libc::SIGKILL);
                 }
-                self.await_guest(id);
+                self.await_client_container(id);
             }
             Err(error) => {
                 let has_failed = !matches!(error, LaunchFailure::Cancelled);
                 self.live.counts.container_launch_errors += u64::from(has_failed);
-                let answer = ContainerResponse::Refused(error_chain(&error));
-                self.answer_waiting(&id, &ContainerResponse::IsUnknown);
+                let response = ContainerResponse::Refused(error_chain(&error));
+                self.respond_to_waiters(&id, &ContainerResponse::IsUnknown);
                 let with_sandbox = error != LaunchFailure::SandboxExists;
-                self.discard(id, with_sandbox, reply.map(|reply| (reply, answer)));
+                self.discard(id, with_sandbox, reply.map(|reply| (reply, response)));
             }
         }
     }
 
-    fn await_guest(&mut self, container_id: String) {
-        let guest = self.state.guests.get(&container_id);
-        let has_limits = guest.is_some_and(|guest| has_limits(&container_id, &guest.launch));
-        self.effect(Effect::AwaitGuest { container_id, has_limits });
+    fn await_client_container(&mut self, container_id: String) {
+        let client = self.state.client_containers.get(&container_id);
+        let has_limits = client.is_some_and(|client| has_limits(&container_id, &client.launch));
+        self.effect(Effect::AwaitClient { container_id, has_limits });
     }
 
-    pub(super) fn guest_exited(&mut self, id: &str, exit: &Exit) {
-        let Some(guest) = self.state.guests.get(id).filter(|guest| guest.end.is_none()) else {
+    pub(super) fn client_container_exited(&mut self, id: &str, exit: &Exit) {
+        let Some(client) =
+            self.state.client_containers.get(id).filter(|client| client.end.is_none())
+        else {
             return;
         };
-        let is_session = guest.is_session;
+        let is_session = client.is_session;
         let end = end_of(exit);
-        self.answer_waiting(id, &ContainerResponse::Ended(Box::new(end.clone())));
-        if self.is_alone(id) {
+        self.respond_to_waiters(id, &ContainerResponse::Ended(Box::new(end.clone())));
+        if self.is_orphaned(id) {
             self.discard(id.to_owned(), false, None);
         } else {
             if is_session {
-                let timer = Timer::Forget { container_id: id.to_owned() };
-                self.live.timers.set(self.now + SESSION_MEMORY, timer);
+                let timer = Timer::ExpireSession { container_id: id.to_owned() };
+                self.live.timers.set(self.now + SESSION_RETENTION, timer);
             }
-            self.change_guest(id, ClientContainerChange::Ended(Wire(end)));
+            self.change_client_container(id, ClientContainerChange::Ended(Wire(end)));
             self.clean_up(id.to_owned());
         }
-        self.end_guests_in(id);
+        self.kill_nested_in(id);
         self.executor_child_stopped(id);
         self.leave_when_empty();
     }
 
-    /// Whether the container that it lived in is gone.
-    fn is_alone(&self, id: &str) -> bool {
-        let runs = |host: &str| {
-            let guest = self.state.guests.get(host);
-            let is_guest = guest.is_some_and(|guest| guest.end.is_none());
-            is_guest
-                || self.live.containers.contains_key(host)
-                || self.default_executor(host).is_some()
+    /// Returns whether the container's parent has terminated.
+    fn is_orphaned(&self, id: &str) -> bool {
+        let runs = |parent: &str| {
+            let client = self.state.client_containers.get(parent);
+            let is_client = client.is_some_and(|client| client.end.is_none());
+            is_client
+                || self.live.containers.contains_key(parent)
+                || self.default_executor(parent).is_some()
         };
-        container_id::parent(id).is_some_and(|host| !runs(host))
+        container_id::parent(id).is_some_and(|parent| !runs(parent))
     }
 
-    /// A container has ended, and all that live in it with it: nobody can ask for them any more.
-    pub(super) fn end_guests_in(&mut self, host: &str) {
-        let guests = self.state.guests.iter();
-        let guests = guests.filter(|(id, _)| *id != host && container_id::belongs(id, host));
-        let guests: Vec<_> = guests.map(|(id, guest)| (id.clone(), guest.end.is_some())).collect();
-        for (id, has_ended) in guests {
+    /// Kills and discards the containers nested in a terminated one, since clients can no longer address them.
+    pub(super) fn kill_nested_in(&mut self, parent: &str) {
+        let client_containers = self.state.client_containers.iter();
+        let client_containers =
+            client_containers.filter(|(id, _)| *id != parent && container_id::belongs(id, parent));
+        let client_containers: Vec<_> =
+            client_containers.map(|(id, client)| (id.clone(), client.end.is_some())).collect();
+        for (id, has_ended) in client_containers {
             if has_ended {
                 self.discard(id, false, None);
             } else {
-                self.kill_guest(&id, libc::SIGKILL);
+                self.kill_client_container(&id, libc::SIGKILL);
             }
         }
     }
 
-    /// What a container has has changed. Those in it that have limits of their own may have got less than they are to
-    /// have, while there was less to be had (cgroups v1).
-    pub(super) fn resize_guests_in(&mut self, host: &str) {
-        let guests = self.state.guests.iter().filter(|(id, guest)| {
-            let is_in_it = *id != host && container_id::belongs(id, host);
-            is_in_it && self.live.guests.contains_key(*id) && has_limits(id, &guest.launch)
+    /// Reapplies the limits of nested containers after their parent was resized. Under cgroups v1 they may have been
+    /// capped by the parent's earlier, lower limits.
+    pub(super) fn resize_nested_in(&mut self, parent: &str) {
+        let client_containers = self.state.client_containers.iter().filter(|(id, client)| {
+            let is_in_it = *id != parent && container_id::belongs(id, parent);
+            is_in_it
+                && self.live.client_containers.contains_key(*id)
+                && has_limits(id, &client.launch)
         });
-        let update = |(id, guest): (&String, &ClientContainer)| Effect::Update {
+        let update = |(id, client): (&String, &ClientContainer)| Effect::Update {
             container_id: id.clone(),
-            share: share(&guest.launch),
+            share: share(&client.launch),
         };
-        self.effects.extend(guests.map(update));
+        self.effects.extend(client_containers.map(update));
     }
 
-    /// Standalone containers end with an agent that leaves.
+    /// Kills the standalone containers of an agent that is unregistering.
     pub(super) fn end_standalone(&mut self) {
         let is_standalone = |id: &&String| container_id::parent(id).is_none();
-        let running: Vec<_> = self.running_guests().filter(is_standalone).cloned().collect();
+        let running: Vec<_> =
+            self.running_client_containers().filter(is_standalone).cloned().collect();
         for id in running {
-            self.kill_guest(&id, libc::SIGKILL);
+            self.kill_client_container(&id, libc::SIGKILL);
         }
     }
 
-    pub(super) fn running_guests(&self) -> impl Iterator<Item = &String> {
-        let guests = self.state.guests.iter().filter(|(_, guest)| guest.end.is_none());
-        guests.map(|(id, _)| id)
+    pub(super) fn running_client_containers(&self) -> impl Iterator<Item = &String> {
+        let client_containers =
+            self.state.client_containers.iter().filter(|(_, client)| client.end.is_none());
+        client_containers.map(|(id, _)| id)
     }
 
-    /// The end of a session was there to be asked for long enough.
-    pub(super) fn forget_guest(&mut self, id: String) {
-        if self.state.guests.get(&id).is_some_and(|guest| guest.is_session && guest.end.is_some()) {
+    /// Discards a session whose exit status has expired.
+    pub(super) fn expire_session(&mut self, id: String) {
+        if self
+            .state
+            .client_containers
+            .get(&id)
+            .is_some_and(|client| client.is_session && client.end.is_some())
+        {
             self.discard(id, true, None);
         }
     }
 
-    pub(super) fn answer_waiting(&mut self, id: &str, answer: &ContainerResponse) {
-        let live = self.live.guests.remove(id);
+    pub(super) fn respond_to_waiters(&mut self, id: &str, response: &ContainerResponse) {
+        let live = self.live.client_containers.remove(id);
         for reply in live.into_iter().flat_map(|live| live.waiting) {
-            self.effect(Effect::AnswerGuest(reply, answer.clone()));
+            self.effect(Effect::RespondToClient(reply, response.clone()));
         }
     }
 
-    /// Takes up what an earlier run of the agent launched, after it was looked at.
-    pub fn take_up_guest(&mut self, id: &str, found: RecoveredContainer) {
-        let Some(guest) = self.state.guests.get(id) else { return };
+    /// Resumes a client container that recovery has inspected.
+    pub fn recover_client_container(&mut self, id: &str, found: RecoveredContainer) {
+        let Some(client) = self.state.client_containers.get(id) else { return };
         let container_id = id.to_owned();
         match found {
-            _ if guest.end.is_some() => {
-                if guest.is_session || self.is_alone(id) {
-                    self.discard(container_id, guest.is_session, None);
+            _ if client.end.is_some() => {
+                if client.is_session || self.is_orphaned(id) {
+                    self.discard(container_id, client.is_session, None);
                 } else {
                     self.clean_up(container_id);
                 }
             }
-            // Somebody may have emptied the runtime directory: what a standalone one has written stays for a while.
+            // The runtime directory may have been wiped, so a standalone container's sandbox is kept for garbage
+            // collection.
             RecoveredContainer::NeverRan => {
                 let is_nested = container_id::parent(id).is_some();
                 // Under a default executor, the directory may be the sandbox of a completed task.
                 let with_sandbox = is_nested && self.executor_sandbox_above(id).is_none();
                 self.discard(container_id, with_sandbox, None);
             }
-            RecoveredContainer::Gone(exit) => self.guest_exited(id, &exit),
+            RecoveredContainer::Gone(exit) => self.client_container_exited(id, &exit),
             RecoveredContainer::Adopted { process } => {
-                let has_limits = has_limits(id, &guest.launch);
+                let has_limits = has_limits(id, &client.launch);
                 if has_limits {
-                    let (container_id, share) = (container_id.clone(), share(&guest.launch));
+                    let (container_id, share) = (container_id.clone(), share(&client.launch));
                     self.effect(Effect::Update { container_id, share });
                 }
                 let is_killed = self.live.awaited_children.contains_key(id);
                 let live =
                     LiveClientContainer { process, is_killed, ..LiveClientContainer::default() };
-                self.live.guests.insert(container_id.clone(), live);
+                self.live.client_containers.insert(container_id.clone(), live);
                 if process.is_some() {
-                    self.await_guest(container_id);
+                    self.await_client_container(container_id);
                 } else {
-                    self.effect(Effect::AwaitGuestStart { container_id, has_limits });
+                    self.effect(Effect::AwaitClientStart { container_id, has_limits });
                 }
             }
         }
     }
 }
 
-/// Adds a client to those who wait for an end, and now and then forgets those who have left.
+/// Adds a client that waits for termination, and periodically prunes disconnected clients.
 pub(super) fn add_waiting(waiting: &mut Vec<Reply>, reply: Reply) {
     if waiting.len().is_power_of_two() {
         waiting.retain(|client| !client.is_canceled());
@@ -389,7 +415,7 @@ pub(super) fn add_waiting(waiting: &mut Vec<Reply>, reply: Reply) {
     waiting.push(reply);
 }
 
-/// Whether a container is held to what it asked for, and not only to what that has in which it lives.
+/// Returns whether a container has its own limits in addition to its parent's.
 fn has_limits(id: &str, launch: &LaunchContainer) -> bool {
     let linux = launch.container.as_ref().and_then(|info| info.linux_info.as_ref());
     container_id::parent(id).is_none() || linux.is_some_and(|linux| !linux.share_cgroups())
@@ -406,19 +432,19 @@ fn share(launch: &LaunchContainer) -> Allocation {
     Allocation { resources: launch.resources.clone(), limits }
 }
 
-/// How a container ended, as clients see it: what is not its program's doing has words.
+/// Builds the `WAIT_CONTAINER` response. A termination that the program did not cause gets a reason and a message.
 pub(super) fn end_of(exit: &Exit) -> WaitContainer {
     let is_lost = exit.status.is_none();
-    let verdict =
-        overstepped(exit, TaskState::TaskFailed).or_else(|| is_lost.then(|| executor_ended(exit)));
+    let termination = limit_exceeded(exit, TaskState::TaskFailed)
+        .or_else(|| is_lost.then(|| executor_ended(exit)));
     let end = WaitContainer { exit_status: exit.status, ..WaitContainer::default() };
-    match verdict {
+    match termination {
         None => end,
-        Some(verdict) => WaitContainer {
-            state: Some(verdict.state.into()),
-            reason: Some(verdict.reason.into()),
-            message: Some(verdict.message),
-            limitation: verdict.limitation,
+        Some(termination) => WaitContainer {
+            state: Some(termination.state.into()),
+            reason: Some(termination.reason.into()),
+            message: Some(termination.message),
+            limitation: termination.limitation,
             ..end
         },
     }

@@ -18,20 +18,20 @@ use super::client_container::end_of;
 use super::leave::LEAVING_GRACE_MAX;
 use super::live::{LiveContainer, Termination};
 use super::status::StatusReport;
-use super::termination::{command_ended, executor_ended, not_launched, overstepped};
+use super::termination::{command_ended, executor_ended, limit_exceeded, not_launched};
 use super::volumes::LiveVolumes;
 use super::{Effect, Timer, Transition};
 use crate::state::apply::framework_id;
 use crate::state::event::Event;
 use crate::state::{Executor, Task};
 
-/// Grace of a kill for which nobody named one (semantics 262).
+/// Kill grace period of a task without a kill policy.
 pub(super) const DEFAULT_KILL_GRACE: Duration = Duration::from_secs(3);
-/// Raw wait status of an executor of which nobody knows how it ended.
+/// Raw wait status of an executor whose exit status is unknown.
 pub(super) const UNKNOWN_STATUS: i32 = -1;
 
 impl Transition<'_> {
-    /// Has one of an executor's containers made.
+    /// Launches one of an executor's containers.
     pub(super) fn launch_container(&mut self, key: &ExecutorKey, container_id: &str) {
         if let Some(container) = self.container(key, container_id) {
             self.live.containers.insert(container.id.clone(), LiveContainer::default());
@@ -41,7 +41,7 @@ impl Transition<'_> {
             let waits = container.needs_provisioning();
             self.effect(Effect::Launch(key.clone(), Box::new(container)));
             if let Some(task) = self.state.task_in(key, container_id).filter(|_| !waits) {
-                // Its framework acknowledges this one while the program is being started, and so hears sooner that it runs.
+                // The framework acknowledges this update while the program starts, so TASK_RUNNING reaches it sooner.
                 self.advance(&task, v1::TaskState::TaskStarting);
             }
         }
@@ -67,7 +67,7 @@ impl Transition<'_> {
             ),
         };
         let command = command.unwrap_or_default();
-        let (sandbox, parent) = self.place(key, container_id)?;
+        let (sandbox, parent) = self.sandbox_of(key, container_id)?;
         let share = self.state.share_in(key, container_id);
         let resources = &share.resources;
         let role =
@@ -114,7 +114,7 @@ impl Transition<'_> {
         })
     }
 
-    /// The variable by which an executor proves who it is.
+    /// Returns the environment variable with the executor's authentication token.
     fn token(&self, key: &ExecutorKey, container_id: &str) -> Option<(String, String)> {
         let token = self.settings.tokens.as_ref()?.sign(&Claims {
             framework: key.framework_id.clone(),
@@ -124,8 +124,8 @@ impl Transition<'_> {
         Some((tokens::VARIABLE.to_owned(), token))
     }
 
-    /// The sandbox of a container, and what it lives in if that is its executor's.
-    pub(super) fn place(
+    /// Returns a container's sandbox, and its parent if that is a default executor.
+    pub(super) fn sandbox_of(
         &self,
         key: &ExecutorKey,
         container_id: &str,
@@ -133,14 +133,14 @@ impl Transition<'_> {
         let executor = self.state.executors.get(key)?;
         let framework = self.state.frameworks.get(&key.framework_id)?;
         let work_dir = &self.settings.work_dir;
-        let whole =
+        let executor_sandbox =
             sandbox_layout::path(work_dir, self.state.agent_id(), key, &executor.container_id);
         if !executor.is_default() {
-            return Some((whole, None));
+            return Some((executor_sandbox, None));
         }
-        let own = sandbox_layout::nested(&whole, container_id);
+        let own = sandbox_layout::nested(&executor_sandbox, container_id);
         let parent = ParentExecutor {
-            sandbox: whole,
+            sandbox: executor_sandbox,
             user: framework.user.clone(),
             resources: executor.info.resources.clone(),
             info: executor.info.container.clone(),
@@ -156,7 +156,7 @@ impl Transition<'_> {
         task?.info.as_deref()
     }
 
-    /// The executor's tasks in the order of their launch.
+    /// Returns the executor's tasks in launch order.
     pub(super) fn tasks_of(&self, key: &ExecutorKey) -> Vec<(TaskKey, &Task)> {
         let Some(executor) = self.state.executors.get(key) else { return Vec::new() };
         let framework_id = &key.framework_id;
@@ -202,13 +202,13 @@ impl Transition<'_> {
         }
     }
 
-    /// The two first updates of a task that the agent runs itself, as far as they have not been made.
+    /// Sends TASK_STARTING and TASK_RUNNING for a task whose executor the agent emulates, unless already sent.
     pub(super) fn report_running(&mut self, task: &TaskKey) {
         self.advance(task, v1::TaskState::TaskStarting);
         self.advance(task, v1::TaskState::TaskRunning);
     }
 
-    /// Reports one of these two if it is the next.
+    /// Sends TASK_STARTING or TASK_RUNNING if it is the task's next state.
     fn advance(&mut self, task: &TaskKey, next: v1::TaskState) {
         let before = match next {
             v1::TaskState::TaskStarting => v1::TaskState::TaskStaging,
@@ -219,7 +219,7 @@ impl Transition<'_> {
         self.report(task, Some(&executor_id), StatusReport::of_command(next));
     }
 
-    /// The executor, if this is a container that it has now.
+    /// Returns the executor if this container is one of its running containers.
     pub(super) fn current(&self, key: &ExecutorKey, container_id: &str) -> Option<&Executor> {
         let executor = self.state.executors.get(key)?;
         executor.running_containers().iter().any(|known| known == container_id).then_some(executor)
@@ -247,17 +247,17 @@ impl Transition<'_> {
             let (executor_id, error) = (&key.executor_id, error_chain(error));
             tracing::warn!(executor_id, error, "cannot launch container");
         }
-        let given_up = Exit::default();
-        let preemption = self.preemption(key, container_id, &given_up).filter(|_| is_cancelled);
-        let verdict = preemption.unwrap_or_else(|| not_launched(error));
+        let no_exit = Exit::default();
+        let preemption = self.preemption(key, container_id, &no_exit).filter(|_| is_cancelled);
+        let termination = preemption.unwrap_or_else(|| not_launched(error));
         match self.state.task_in(key, container_id) {
-            Some(task) => self.end_task(key, &task, &verdict),
-            None => self.end_tasks(key, &verdict),
+            Some(task) => self.end_task(key, &task, &termination),
+            None => self.end_tasks(key, &termination),
         }
         self.container_ended(
             key,
             container_id,
-            &Exit { failure: Some(verdict.message), ..given_up },
+            &Exit { failure: Some(termination.message), ..no_exit },
         );
     }
 
@@ -266,29 +266,30 @@ impl Transition<'_> {
             return;
         }
         let preemption = self.preemption(key, container_id, exit);
-        let overstepped = overstepped(exit, self.gone_state(&key.framework_id));
+        let limit_exceeded = limit_exceeded(exit, self.gone_state(&key.framework_id));
         if let Some(task) = self.state.task_in(key, container_id) {
             self.report_running(&task);
-            if let Some(verdict) = overstepped.or(preemption) {
-                self.end_task(key, &task, &verdict);
+            if let Some(termination) = limit_exceeded.or(preemption) {
+                self.end_task(key, &task, &termination);
             } else if self.state.tasks.get(&task).is_some_and(|known| !known.is_terminal()) {
                 self.report(&task, Some(&key.executor_id), command_ended(exit));
             }
         } else {
             let live = self.live.executors.get(key);
-            let given =
-                overstepped.or(preemption).or_else(|| live.and_then(|live| live.verdict.clone()));
-            let verdict = given.unwrap_or_else(|| executor_ended(exit));
-            self.end_tasks(key, &verdict);
+            let explicit = limit_exceeded
+                .or(preemption)
+                .or_else(|| live.and_then(|live| live.termination.clone()));
+            let termination = explicit.unwrap_or_else(|| executor_ended(exit));
+            self.end_tasks(key, &termination);
         }
         self.container_ended(key, container_id, exit);
     }
 
-    /// A container is gone, and with it its executor, unless that has others.
+    /// Handles a terminated container, and terminates its executor unless that has other containers.
     fn container_ended(&mut self, key: &ExecutorKey, container_id: &str, exit: &Exit) {
-        self.tell_end(key, container_id, end_of(exit));
+        self.notify_waiters(key, container_id, end_of(exit));
         self.live.containers.remove(container_id);
-        self.end_guests_in(container_id);
+        self.kill_nested_in(container_id);
         self.clean_up(container_id.to_owned());
         if self.state.executors.get(key).is_some_and(Executor::is_default) {
             self.task_container_ended(key, container_id);
@@ -302,17 +303,23 @@ impl Transition<'_> {
         tasks.filter(|(_, task)| !task.is_terminal()).map(|(task, _)| task).collect()
     }
 
-    fn end_tasks(&mut self, key: &ExecutorKey, verdict: &Termination) {
+    fn end_tasks(&mut self, key: &ExecutorKey, termination: &Termination) {
         for task in self.unfinished(key) {
-            self.end_task(key, &task, verdict);
+            self.end_task(key, &task, termination);
         }
     }
 
-    pub(super) fn end_task(&mut self, key: &ExecutorKey, task: &TaskKey, verdict: &Termination) {
+    pub(super) fn end_task(
+        &mut self,
+        key: &ExecutorKey,
+        task: &TaskKey,
+        termination: &Termination,
+    ) {
         if self.state.tasks.get(task).is_some_and(|known| !known.is_terminal()) {
-            let mut news = StatusReport::of_agent(verdict.state, verdict.reason, &verdict.message);
-            news.limitation.clone_from(&verdict.limitation);
-            self.report(task, Some(&key.executor_id), news);
+            let mut update =
+                StatusReport::of_agent(termination.state, termination.reason, &termination.message);
+            update.limitation.clone_from(&termination.limitation);
+            self.report(task, Some(&key.executor_id), update);
         }
     }
 
@@ -328,7 +335,7 @@ impl Transition<'_> {
         }
         self.live.executors.remove(key);
         self.record(Event::ExecutorEnded { executor: key.clone() });
-        self.tell_stopped(&key.framework_id);
+        self.report_stopped(&key.framework_id);
         self.leave_when_empty();
     }
 
@@ -345,19 +352,18 @@ impl Transition<'_> {
         }));
     }
 
-    /// Grace between a SHUTDOWN event and the end of the container. An operator who wants the agent empty need not wait for
-    /// longer than he has said.
+    /// Returns the grace period between SHUTDOWN and the kill. It is capped while the agent drains or unregisters.
     pub(super) fn shutdown_grace(&self, executor: &Executor) -> Duration {
         let own = executor.info.shutdown_grace_period.as_ref();
         let own = own.copied().map_or(self.settings.shutdown_grace, duration);
         let drain = self.live.draining.config.as_ref();
-        let most = drain.and_then(|config| config.max_grace_period).map(duration);
-        let most = most.or(self.live.leaving.is_some().then_some(LEAVING_GRACE_MAX));
-        most.map_or(own, |most| own.min(most))
+        let max = drain.and_then(|config| config.max_grace_period).map(duration);
+        let max = max.or(self.live.leaving.is_some().then_some(LEAVING_GRACE_MAX));
+        max.map_or(own, |max| own.min(max))
     }
 
     pub(super) fn framework_changed(&mut self, changed: protocol::agents::FrameworkInfoChanged) {
-        // On a full disk, what was known before has to do.
+        // On a full disk, the previous `FrameworkInfo` stays in use.
         let Some(framework) = changed.framework.filter(|_| self.live.shortage.is_none()) else {
             return;
         };
@@ -367,12 +373,12 @@ impl Transition<'_> {
     }
 }
 
-/// A duration on the wire; a negative one, which the master refuses, is none at all.
+/// Converts a wire duration. A negative one, which the master rejects, becomes zero.
 pub(super) fn duration(info: v1::DurationInfo) -> Duration {
     Duration::from_nanos(u64::try_from(info.nanoseconds).unwrap_or(0))
 }
 
-/// A task's own grace, or the default.
+/// Returns the grace period of the task's kill policy, or the default.
 pub(super) fn kill_grace(task: &v1::TaskInfo, docker_default: Duration) -> Duration {
     let policy = task.kill_policy.as_ref().and_then(|policy| policy.grace_period.as_ref());
     let is_docker =

@@ -9,15 +9,15 @@ use super::client_container::Reply;
 use super::{ContainerResponse, Effect, Transition};
 use crate::state::event::ClientContainerChange;
 
-/// A container that has ended is to be forgotten.
+/// A pending removal of a terminated container.
 #[derive(Debug)]
 pub(super) struct Removal {
     with_sandbox: bool,
-    /// Who is to hear what once nothing is left of it.
+    /// The response to send once the removal is complete.
     then: Option<(Reply, ContainerResponse)>,
 }
 
-/// A container is to be launched once an earlier one of its id is gone.
+/// A launch that waits for the removal of an earlier container with the same id.
 #[derive(Debug)]
 pub(super) struct Relaunch {
     pub(super) launch: LaunchContainer,
@@ -26,22 +26,23 @@ pub(super) struct Relaunch {
 }
 
 impl Transition<'_> {
-    /// Whether there still is something of an earlier container of this id, or in it, that is on its way out.
-    pub(super) fn is_going(&self, id: &str) -> bool {
+    /// Returns whether an earlier container with this id, or one nested in it, is still being removed.
+    pub(super) fn is_being_removed(&self, id: &str) -> bool {
         let removals = self.live.cleaning.get(id);
-        let mut inside = self.state.guests.keys().filter(|it| container_id::belongs(it, id));
-        self.live.leftovers.contains_key(id)
+        let mut inside =
+            self.state.client_containers.keys().filter(|it| container_id::belongs(it, id));
+        self.live.removing.contains_key(id)
             || removals.is_some_and(|it| !it.is_empty())
             || !self.is_container(id) && inside.next().is_some()
     }
 
-    /// Has all removed that a container has left but its sandbox. How it ended can still be asked for.
+    /// Removes everything of a container except its sandbox. Its exit status stays available.
     pub(super) fn clean_up(&mut self, container_id: String) {
         self.live.cleaning.insert(container_id.clone(), Vec::new());
         self.effect(Effect::Discard { container_id, with_sandbox: false, executor_sandbox: None });
     }
 
-    /// Has all removed that a container has left, once, and then says `then`. Its id is in use until that is done.
+    /// Removes a container once, and then sends `then`. Its id stays in use until the removal is complete.
     pub(super) fn discard(
         &mut self,
         id: String,
@@ -51,12 +52,13 @@ impl Transition<'_> {
         if let Some(later) = self.live.cleaning.get_mut(&id) {
             return later.push(Removal { with_sandbox, then });
         }
-        let is_first = !self.live.leftovers.contains_key(&id);
-        self.live.leftovers.entry(id.clone()).or_default().extend(then);
+        let is_first = !self.live.removing.contains_key(&id);
+        self.live.removing.entry(id.clone()).or_default().extend(then);
         if is_first {
             // A session uses its parent's sandbox, unless the parent is a default executor.
             let executor_sandbox = self.executor_sandbox_above(&id);
-            let is_session = self.state.guests.get(&id).is_some_and(|guest| guest.is_session);
+            let is_session =
+                self.state.client_containers.get(&id).is_some_and(|client| client.is_session);
             let with_sandbox = with_sandbox && (!is_session || executor_sandbox.is_some());
             self.effect(Effect::Discard { container_id: id, with_sandbox, executor_sandbox });
         }
@@ -69,18 +71,18 @@ impl Transition<'_> {
             }
             return self.leave_when_empty();
         }
-        self.change_guest(id, ClientContainerChange::Removed);
-        for (reply, answer) in self.live.leftovers.remove(id).unwrap_or_default() {
-            self.effect(Effect::AnswerGuest(reply, answer));
+        self.change_client_container(id, ClientContainerChange::Removed);
+        for (reply, response) in self.live.removing.remove(id).unwrap_or_default() {
+            self.effect(Effect::RespondToClient(reply, response));
         }
-        self.answer_waiting(id, &ContainerResponse::IsUnknown);
-        self.end_guests_in(id);
+        self.respond_to_waiters(id, &ContainerResponse::IsUnknown);
+        self.kill_nested_in(id);
         self.executor_child_stopped(id);
         let waiting = self.live.relaunches.keys();
-        let free = waiting.filter(|it| container_id::belongs(id, it) && !self.is_going(it));
+        let free = waiting.filter(|it| container_id::belongs(id, it) && !self.is_being_removed(it));
         for id in free.cloned().collect::<Vec<_>>() {
             for again in self.live.relaunches.remove(&id).unwrap_or_default() {
-                self.launch_guest(&id, again.launch, again.owner, again.reply);
+                self.launch_client_container(&id, again.launch, again.owner, again.reply);
             }
         }
         self.leave_when_empty();

@@ -18,50 +18,50 @@ use super::live::Stream;
 use super::{ContainerResponse, ExecutorResponse, client_container};
 use crate::outlet::Outlet;
 
-/// Why an agent ends by itself.
+/// The reason for which an agent exits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StopReason {
-    /// Its operator wanted it to leave.
+    /// The operator unregistered it.
     Left,
-    /// The master wants it to end, for this reason. It may come back under another id.
+    /// The master shut it down for this reason. It may register again under a new id.
     Removed(String),
-    /// It was marked gone, and may not come back.
+    /// It was marked gone and may not register again.
     Gone,
 }
 
-/// Something to be done, once everything decided so far is on disk.
+/// An action that is executed once all earlier events are durable.
 #[derive(Debug)]
 pub enum Effect {
-    /// To the leader; dropped if there is no stream.
+    /// Send to the leader. Dropped while disconnected.
     Send(Box<from_agent::Message>),
-    /// From now on, this is the stream to the leader.
+    /// Use this stream to the leader from now on.
     Attach(Arc<dyn Outlet<FromAgent>>),
-    /// There is no stream to the leader.
+    /// Drop the stream to the leader.
     Detach,
     Greet(oneshot::Sender<Box<protocol::agents::Hello>>, Box<protocol::agents::Hello>),
     ConfirmWelcome(oneshot::Sender<bool>, bool),
     Launch(ExecutorKey, Box<ContainerLaunch>),
-    /// Make these checks of a container's task.
+    /// Run these checks for a container's task.
     Check(ExecutorKey, Box<ContainerLaunch>, Vec<Check>),
     ConfirmCheck(oneshot::Sender<bool>, bool),
-    /// Make a client's container in another one.
-    LaunchGuest(Box<NestedLaunch>),
+    /// Launch a nested client container.
+    LaunchNested(Box<NestedLaunch>),
     /// Launch a client container next to a default executor's tasks. A session carries the connection to its client.
     LaunchExecutorChild(Box<ContainerLaunch>, Option<OwnedFd>),
     LaunchStandalone(Box<ContainerLaunch>),
-    /// An earlier run of the agent was starting this one: tell when it runs.
-    AwaitGuestStart {
+    /// Wait for a client container that was starting when the agent restarted.
+    AwaitClientStart {
         container_id: String,
         /// Whether it has limits of its own.
         has_limits: bool,
     },
-    AwaitGuest {
+    AwaitClient {
         container_id: String,
         /// Whether it has limits of its own.
         has_limits: bool,
     },
-    AnswerGuest(client_container::Reply, ContainerResponse),
-    /// Remove all that a container has left, but for its sandbox unless it is `with_sandbox`.
+    RespondToClient(client_container::Reply, ContainerResponse),
+    /// Remove a container's remains, including its sandbox if `with_sandbox` is set.
     Discard {
         container_id: String,
         with_sandbox: bool,
@@ -75,9 +75,9 @@ pub enum Effect {
         container_id: String,
         number: i32,
     },
-    /// An earlier run of the agent was starting this one: tell when it runs.
+    /// Wait for a container that was starting when the agent restarted.
     AwaitStart(ExecutorKey, String),
-    /// A container runs already: wait for its end.
+    /// Wait for a running container to terminate.
     Await(ExecutorKey, String),
     Kill {
         container_id: String,
@@ -88,33 +88,33 @@ pub enum Effect {
         container_id: String,
         share: Allocation,
     },
-    /// An earlier run of the agent has launched this one, which has persistent volumes.
+    /// Adopt a recovered container that has persistent volumes.
     Adopt(Box<ContainerLaunch>),
-    /// A custom executor that runs is to lose all persistent volumes but those `staying`, and then to get `new` ones.
+    /// Detach all persistent volumes except `staying` from a running custom executor, and then attach `new`.
     ChangeVolumes {
         executor: ExecutorKey,
         container_id: String,
         staying: Vec<v1::Resource>,
         new: Vec<v1::Resource>,
     },
-    /// This container, which has no process of its own, is to have this for those in it.
+    /// Set the limits of a container that has no process of its own and only holds nested containers.
     Share {
         container_id: String,
         share: Allocation,
     },
-    /// To an executor's stream; one that is full is closed.
-    Tell {
+    /// Send to an executor's stream. A full stream is closed.
+    SendToExecutor {
         executor: ExecutorKey,
         stream: Stream,
         event: Box<executor::Event>,
     },
     /// Close an executor stream that a newer subscription has replaced.
     Supersede(Stream),
-    Answer(oneshot::Sender<ExecutorResponse>, ExecutorResponse),
-    /// Hear this of the leader once more.
-    Again(Box<to_agent::Message>),
-    /// These volumes there are to be, and no others.
+    RespondToExecutor(oneshot::Sender<ExecutorResponse>, ExecutorResponse),
+    /// Process this message from the leader again.
+    Reprocess(Box<to_agent::Message>),
+    /// Create these persistent volumes and remove all others.
     Volumes(VolumeGenerations),
-    /// The agent is to end.
+    /// Stop the agent.
     Stop(StopReason),
 }

@@ -64,8 +64,9 @@ impl Transition<'_> {
     pub(super) fn stop_executor_children(&mut self, key: &ExecutorKey) -> bool {
         let Some(executor) = self.state.executors.get(key) else { return true };
         let is_child = |id: &&String| container_id::parent(id) == Some(&executor.container_id);
-        let children: Vec<_> = self.state.guests.keys().filter(is_child).cloned().collect();
-        let running: Vec<_> = self.running_guests().filter(is_child).cloned().collect();
+        let children: Vec<_> =
+            self.state.client_containers.keys().filter(is_child).cloned().collect();
+        let running: Vec<_> = self.running_client_containers().filter(is_child).cloned().collect();
         if running.is_empty() {
             for id in children {
                 self.discard(id, false, None);
@@ -73,7 +74,7 @@ impl Transition<'_> {
             return true;
         }
         for id in running {
-            self.kill_guest(&id, libc::SIGKILL);
+            self.kill_client_container(&id, libc::SIGKILL);
             self.live.awaited_children.insert(id, key.clone());
         }
         false

@@ -14,14 +14,14 @@ use crate::state::Executor;
 use crate::state::event::{Event, GroupLaunched, GroupedTask};
 use crate::state::wire::Wire;
 
-/// Raw wait status of a default executor, which ends when it has nothing left to do.
+/// Raw wait status of a default executor that exits because it is idle.
 const DONE: i32 = 0;
 /// How long a default executor without containers waits for acknowledgements.
 const LINGER: Duration = Duration::from_secs(1);
 
 impl Transition<'_> {
-    /// The master wants tasks to run together. A default executor's run at once, each in a container of
-    /// its own; a custom one is given them as one.
+    /// Launches a task group. Under a default executor each task starts at once in its own container. A custom executor
+    /// receives the group in one event.
     pub(super) fn launch_group(&mut self, launch: LaunchGroup) {
         let LaunchGroup { index, framework, executor, tasks, starts_executor } = launch;
         let (Some(framework), Some(executor)) = (framework, executor) else { return };
@@ -29,7 +29,7 @@ impl Transition<'_> {
         let key = executor_key(&framework, &executor);
         if !tasks.iter().any(|task| self.was_launched(index, &task_key(&key, task))) {
             let is_default = executor.r#type() == v1::executor_info::Type::Default;
-            let order = LaunchRequest {
+            let request = LaunchRequest {
                 framework: &framework,
                 executor: &executor,
                 key,
@@ -37,12 +37,12 @@ impl Transition<'_> {
                 tasks: tasks.iter().collect(),
                 starts_executor: Some(starts_executor),
             };
-            match self.refusal(&order) {
-                Some((Reason::TaskUnauthorized, why)) => {
-                    let refusal = (Reason::TaskGroupUnauthorized, why);
-                    self.refuse(index, &framework, &order, refusal);
+            match self.rejection(&request) {
+                Some((Reason::TaskUnauthorized, message)) => {
+                    let rejection = (Reason::TaskGroupUnauthorized, message);
+                    self.reject(index, &framework, &request, rejection);
                 }
-                Some(refusal) => self.refuse(index, &framework, &order, refusal),
+                Some(rejection) => self.reject(index, &framework, &request, rejection),
                 None => self.accept_group(index, framework, executor, tasks),
             }
         }
@@ -89,8 +89,8 @@ impl Transition<'_> {
         }
     }
 
-    /// A container of a default executor is gone. Its task may take its group with it, and the executor
-    /// ends with its last container.
+    /// Handles a terminated task container of a default executor. A failed task kills its group, and the executor
+    /// terminates with its last container.
     pub(super) fn task_container_ended(&mut self, key: &ExecutorKey, container_id: &str) {
         let Some(task) = self.state.task_in(key, container_id) else { return };
         let task_id = task.task_id.clone();
@@ -98,13 +98,12 @@ impl Transition<'_> {
         self.live.resized.insert(key.clone());
         let state = self.state.tasks.get(&task).map(crate::state::Task::state);
         if state.is_some_and(|state| state != v1::TaskState::TaskFinished) {
-            self.doom_group(key, &task);
+            self.kill_group(key, &task);
         }
         self.linger(key);
     }
 
-    /// A default executor without containers ends once its tasks' ends are acknowledged, so that its
-    /// framework hears of them first; but it does not wait for long.
+    /// Delays the exit of an idle default executor briefly, so that the framework receives the terminal updates first.
     fn linger(&mut self, key: &ExecutorKey) {
         let Some(executor) = self.state.executors.get(key) else { return };
         if executor.is_shut_down || executor.tasks.is_empty() {
@@ -115,7 +114,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Ends a default executor that has no container.
+    /// Terminates a default executor that has no container.
     pub(super) fn end_if_idle(&mut self, key: &ExecutorKey) {
         let executor = self.state.executors.get(key);
         let is_idle = |executor: &Executor| {
@@ -126,16 +125,16 @@ impl Transition<'_> {
         }
     }
 
-    /// The end of a task was acknowledged: it may have been the last that its executor waited for.
-    pub(super) fn task_forgotten(&mut self, key: &ExecutorKey) {
+    /// Terminates an idle default executor once its last terminal update is acknowledged.
+    pub(super) fn task_pruned(&mut self, key: &ExecutorKey) {
         if self.state.executors.get(key).is_some_and(|executor| executor.tasks.is_empty()) {
             self.end_if_idle(key);
         }
     }
 
-    /// The others of a group are killed. That this is to be is recorded: who failed may be forgotten
-    /// before they are dead.
-    fn doom_group(&mut self, key: &ExecutorKey, task: &TaskKey) {
+    /// Kills the other tasks of a group. The decision is checkpointed, because the failed task may be pruned before
+    /// they terminate.
+    fn kill_group(&mut self, key: &ExecutorKey, task: &TaskKey) {
         let others: Vec<TaskKey> = self
             .unfinished_of_group(key, task)
             .into_iter()
@@ -145,11 +144,11 @@ impl Transition<'_> {
         let (Some(group), false) = (group, others.is_empty()) else { return };
         self.record(Event::GroupDoomed { executor: key.clone(), group });
         for other in others {
-            self.kill_own(&other, key, None);
+            self.kill_emulated(&other, key, None);
         }
     }
 
-    /// The other tasks of a task's group that are not over.
+    /// Returns the other non-terminal tasks of a task's group.
     pub(super) fn unfinished_of_group(&self, key: &ExecutorKey, task: &TaskKey) -> Vec<TaskKey> {
         let group_of = |task: &TaskKey| self.state.tasks.get(task).and_then(|known| known.group);
         let Some(group) = group_of(task) else { return Vec::new() };

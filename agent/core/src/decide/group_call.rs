@@ -8,11 +8,11 @@ use protocol::v1::agent::response::WaitContainer;
 use super::client_container::{Reply, add_waiting};
 use super::{ContainerCall, ContainerResponse, Effect, Transition};
 
-/// Ends that are kept of one executor's tasks, for who asks a moment too late.
+/// Exit statuses retained per executor, for clients that wait just after the termination.
 const ENDS_MAX: usize = 64;
 
 impl Transition<'_> {
-    /// Whether this is such a container, which runs, is being made, or has just ended.
+    /// Returns whether this is a task container that is starting, running or recently terminated.
     pub(super) fn is_of_group(&self, id: &str) -> bool {
         container_id::parent(id).is_some()
             && (self.live.containers.contains_key(id) || self.end_in_group(id).is_some())
@@ -21,7 +21,7 @@ impl Transition<'_> {
     pub(super) fn group_call(&mut self, id: String, call: &ContainerCall, reply: Reply) {
         let end =
             self.end_in_group(&id).cloned().map(|end| ContainerResponse::Ended(Box::new(end)));
-        let answer = match (call, self.live.containers.get_mut(&id)) {
+        let response = match (call, self.live.containers.get_mut(&id)) {
             (ContainerCall::Wait, Some(live)) => return add_waiting(&mut live.waiting, reply),
             (ContainerCall::Wait, None) => end.unwrap_or(ContainerResponse::IsUnknown),
             (ContainerCall::Kill { signal }, Some(live)) if live.process.is_some() => {
@@ -34,14 +34,14 @@ impl Transition<'_> {
                 ContainerResponse::IsUnknown
             }
         };
-        self.effect(Effect::AnswerGuest(reply, answer));
+        self.effect(Effect::RespondToClient(reply, response));
     }
 
-    /// Tells those who wait for a container how it has ended.
-    pub(super) fn tell_end(&mut self, key: &ExecutorKey, id: &str, end: WaitContainer) {
+    /// Sends a container's exit status to the clients that wait for it.
+    pub(super) fn notify_waiters(&mut self, key: &ExecutorKey, id: &str, end: WaitContainer) {
         let waiting = self.live.containers.get_mut(id).map(|it| std::mem::take(&mut it.waiting));
         for reply in waiting.into_iter().flatten() {
-            self.effect(Effect::AnswerGuest(
+            self.effect(Effect::RespondToClient(
                 reply,
                 ContainerResponse::Ended(Box::new(end.clone())),
             ));

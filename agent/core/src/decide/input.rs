@@ -13,10 +13,10 @@ use protocol::v1;
 use super::{ContainerCall, ExecutorCall, ExecutorResponse, Timer, client_container};
 use crate::outlet::Outlet;
 
-/// Something that happened.
+/// An input of the state machine.
 #[derive(Debug)]
 pub enum Input {
-    /// A stream to a master is open, and its first message is due.
+    /// A stream to a master is open and needs its Hello.
     Greeting {
         reply: oneshot::Sender<Box<protocol::agents::Hello>>,
     },
@@ -24,22 +24,22 @@ pub enum Input {
     InventoryRequested {
         reply: oneshot::Sender<Box<protocol::agents::Hello>>,
     },
-    /// A leader has taken the agent in; what is owed to it goes to `outbound`.
+    /// The leader has admitted the agent. Pending messages go to `outbound`.
     Welcomed {
         welcome: protocol::agents::Welcome,
         outbound: Arc<dyn Outlet<FromAgent>>,
         reply: oneshot::Sender<bool>,
     },
-    /// The stream to the leader is gone.
+    /// The stream to the leader has closed.
     Disconnected,
-    /// The leader says something.
+    /// A message from the leader.
     Directive(Box<to_agent::Message>),
-    /// A container's first process runs.
+    /// A container's init process has started.
     Started {
         executor: ExecutorKey,
         container_id: String,
         process: Process,
-        /// Those that it has joined.
+        /// The networks that it has joined.
         networks: Vec<v1::NetworkInfo>,
     },
     /// A container could not be launched.
@@ -48,14 +48,14 @@ pub enum Input {
         container_id: String,
         error: LaunchFailure,
     },
-    /// A check of a task has a result; the answer is whether it is to be made again.
+    /// A check has a result. The reply is whether checking continues.
     Checked {
         executor: ExecutorKey,
         container_id: String,
         result: (CheckKind, CheckResult),
         reply: oneshot::Sender<bool>,
     },
-    /// A container has ended.
+    /// A container has terminated.
     Exited {
         executor: ExecutorKey,
         container_id: String,
@@ -67,27 +67,27 @@ pub enum Input {
         container_id: String,
         outcomes: Vec<VolumeOutcome>,
     },
-    /// An executor says something.
+    /// A call from an executor.
     Call {
         call: Box<ExecutorCall>,
         reply: oneshot::Sender<ExecutorResponse>,
     },
-    /// A client wants something of a container that it has, or is to have.
-    Guest {
+    /// A client's call about a nested or standalone container.
+    ClientCall {
         container_id: String,
         call: ContainerCall,
         reply: client_container::Reply,
     },
-    /// A client's container runs, or could not be launched.
-    GuestStarted {
+    /// A client container has started or failed to launch.
+    ClientStarted {
         container_id: String,
         started: Result<Process, LaunchFailure>,
     },
-    GuestExited {
+    ClientExited {
         container_id: String,
         exit: Exit,
     },
-    /// What was to be removed of a container is gone.
+    /// A container's removal is complete.
     Discarded {
         container_id: String,
     },
@@ -96,26 +96,26 @@ pub enum Input {
         executor: ExecutorKey,
         stream: u64,
     },
-    /// The agent would lend out this, revocably.
+    /// A new estimate of the revocable resources.
     Estimated(Vec<v1::Resource>),
-    /// These containers have to go for what was lent out.
+    /// The QoS controller preempts these containers.
     Corrected(Vec<Correction>),
-    /// The operator wants the agent to leave its cluster.
+    /// The operator has requested that the agent unregister.
     Unregister,
-    /// A moment that was waited for has come.
+    /// A timer has expired.
     Due(Timer),
 }
 
-/// Why no more is to be remembered.
+/// The reason for which nothing more can be checkpointed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shortage {
-    /// The disk has no room.
+    /// The disk is full.
     Disk,
-    /// What room is left is for those who have less of it.
+    /// The remaining space is reserved for frameworks that use less of it.
     Share,
 }
 
-/// A container that has to go, so that others get what they were promised.
+/// A container to preempt in favor of non-revocable workloads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Correction {
     pub executor: ExecutorKey,

@@ -18,9 +18,9 @@ impl Transition<'_> {
         let key = TaskKey { framework_id, task_id };
         let Some(task) = self.state.tasks.get(&key) else {
             let state = self.lost_state(&key.framework_id);
-            let news =
+            let update =
                 StatusReport::of_agent(state, Reason::ExecutorTerminated, "Cannot find executor");
-            self.report(&key, None, news);
+            self.report(&key, None, update);
             return;
         };
         let (Some(executor_id), false) = (task.executor_id.clone(), task.is_terminal()) else {
@@ -30,12 +30,12 @@ impl Transition<'_> {
         if self.state.executors.get(&executor).is_some_and(Executor::is_custom) {
             self.kill_in_executor(&key, &executor, kill_policy);
         } else {
-            self.kill_own(&key, &executor, kill_policy.as_ref());
+            self.kill_emulated(&key, &executor, kill_policy.as_ref());
         }
     }
 
-    /// Kills a task that the agent runs itself.
-    pub(super) fn kill_own(
+    /// Kills a task whose executor the agent emulates.
+    pub(super) fn kill_emulated(
         &mut self,
         key: &TaskKey,
         executor: &ExecutorKey,
@@ -44,21 +44,20 @@ impl Transition<'_> {
         let Some(task) = self.state.tasks.get(key) else { return };
         let own =
             task.info.as_ref().map(|info| kill_grace(info, self.settings.docker_stop_timeout));
-        let given = policy.and_then(|policy| policy.grace_period).map(duration);
-        let grace = given.or(own).unwrap_or(super::container::DEFAULT_KILL_GRACE);
+        let requested = policy.and_then(|policy| policy.grace_period).map(duration);
+        let grace = requested.or(own).unwrap_or(super::container::DEFAULT_KILL_GRACE);
         let is_running = task.state() == v1::TaskState::TaskRunning;
         let known = self.state.executors.get(executor);
         let container_id = known.and_then(|known| known.container_of(&key.task_id));
         let Some(container_id) = container_id.map(str::to_owned) else { return };
         let live = self.live.containers.entry(container_id.clone()).or_default();
         if live.process.is_none() {
-            // Should the container run before the order reaches it, it is killed as soon as it
-            // does.
+            // If the container starts before the kill reaches it, it is killed right after the start.
             live.kill_at_start = Some(live.kill_at_start.map_or(grace, |first| first.min(grace)));
         } else if is_running && self.state.has_capability(&key.framework_id, Type::TaskKillingState)
         {
-            let news = StatusReport::of_command(v1::TaskState::TaskKilling);
-            self.report(key, Some(&executor.executor_id), news);
+            let update = StatusReport::of_command(v1::TaskState::TaskKilling);
+            self.report(key, Some(&executor.executor_id), update);
         }
         self.effect(Effect::Kill { container_id, grace });
     }
@@ -69,35 +68,34 @@ impl Transition<'_> {
         executor: &ExecutorKey,
         policy: Option<v1::KillPolicy>,
     ) {
-        // What it has spoken of it has, though an earlier run of the agent gave it.
+        // A task with a status update was delivered, possibly before an agent restart.
         let known = self.state.tasks.get(key);
-        let was_told_of = known.is_some_and(|task| !task.statuses.is_empty());
+        let has_status = known.is_some_and(|task| !task.statuses.is_empty());
         let Some(live) = self.live.executors.get_mut(executor) else { return };
-        // What an earlier run gave it nobody knows until it is back.
+        // Until a recovered executor resubscribes, it is unknown which tasks it received.
         let is_awaited = live.is_adopted && !live.has_subscribed;
-        let is_delivered = was_told_of || is_awaited || live.delivered.contains(&key.task_id);
+        let is_delivered = has_status || is_awaited || live.delivered.contains(&key.task_id);
         if let (true, Some(stream)) = (is_delivered, live.stream.clone()) {
-            self.tell(executor, &stream, kill_event(&key.task_id, policy));
+            self.send_to_executor(executor, &stream, kill_event(&key.task_id, policy));
         } else if is_delivered {
-            // The executor may have the task, and will hear of the kill when it is back.
+            // The executor may have the task, and receives the kill when it resubscribes.
             live.kills.insert(key.task_id.clone(), policy);
         } else {
             self.kill_undelivered(key, executor);
         }
     }
 
-    /// The executor never heard of the task, and now never will (semantics 206, 256); nor of those that
-    /// were to reach it with this one.
+    /// Kills a task that has not reached its executor, with the rest of its group. They are never delivered.
     fn kill_undelivered(&mut self, key: &TaskKey, executor: &ExecutorKey) {
         let mut together = self.unfinished_of_group(executor, key);
         together.push(key.clone());
         for task in together {
-            let news = StatusReport::of_agent(
+            let update = StatusReport::of_agent(
                 v1::TaskState::TaskKilled,
                 Reason::TaskKilledDuringLaunch,
                 "Task killed before it reached its executor",
             );
-            self.report(&task, Some(&executor.executor_id), news);
+            self.report(&task, Some(&executor.executor_id), update);
         }
         self.shut_down_if_idle(executor);
     }

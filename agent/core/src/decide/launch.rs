@@ -18,24 +18,24 @@ use crate::state::apply::framework_id;
 use crate::state::event::{Event, TaskLaunched};
 use crate::state::wire::Wire;
 
-/// Longest text of a command in an executor's name; a longer one is cut.
-const SHOWN_COMMAND: usize = 15;
+/// Maximum length of the command in an executor's name. A longer one is truncated.
+const COMMAND_CHARS_MAX: usize = 15;
 
-/// What the container of a command task has beyond what the task asked for. In Mesos it is for the task's executor, and
-/// tasks that just fit there count on it. It is not taken from what the agent offers.
+/// Extra resources for a command task's container. Mesos adds them for the executor, and tightly sized tasks rely on
+/// that. They are not subtracted from the agent's offers.
 const ALLOWANCE: [(&str, f64); 2] = [("cpus", 0.1), ("mem", 32.0)];
 
-/// What is said, for the reason that Mesos gives, of a limit that nothing here would hold a task to (semantics 153).
+/// The message for a resource limit that no isolator would enforce. The status reason is the one that Mesos uses.
 const NO_LIMITS: &str = "Limits of cpus and mem can only be set on agents with the isolators cgroups/cpu and cgroups/mem";
 
-const NO_ROOM: &str = "The agent has no disk space to checkpoint the task";
+const NO_DISK_SPACE: &str = "The agent has no disk space to checkpoint the task";
 const NO_SHARE: &str = "The framework has used up its share of the agent's checkpoint; wait for tasks to \
  terminate and acknowledge their updates";
 
-/// Why a task is not launched (semantics 259).
+/// The reason and message of a rejected launch.
 pub(super) type Rejection = (Reason, &'static str);
 
-/// What is to be launched.
+/// The tasks and executor of one launch.
 #[derive(Debug)]
 pub(super) struct LaunchRequest<'a> {
     pub(super) framework: &'a v1::FrameworkInfo,
@@ -46,7 +46,7 @@ pub(super) struct LaunchRequest<'a> {
     pub(super) starts_executor: Option<bool>,
 }
 
-/// What kind of executor runs a task.
+/// The kind of executor that runs a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Command,
@@ -79,7 +79,7 @@ impl Transition<'_> {
         };
         if !self.was_launched(index, &task_key) {
             let launched = describe(index, framework, task, self.new_container_id());
-            let order = LaunchRequest {
+            let request = LaunchRequest {
                 framework: &launched.framework,
                 executor: &launched.executor,
                 key: executor_key(&launched.framework, &launched.executor),
@@ -88,17 +88,18 @@ impl Transition<'_> {
                 starts_executor,
             };
             let is_default = launched.executor.r#type() == v1::executor_info::Type::Default;
-            let alone = (Reason::TaskInvalid, "The default executor accepts only task groups");
-            let refusal = self.refusal(&order).or(is_default.then_some(alone));
-            match refusal {
+            let needs_group =
+                (Reason::TaskInvalid, "The default executor accepts only task groups");
+            let rejection = self.rejection(&request).or(is_default.then_some(needs_group));
+            match rejection {
                 None => self.accept(launched),
-                Some(refusal) => self.refuse(index, &launched.framework, &order, refusal),
+                Some(rejection) => self.reject(index, &launched.framework, &request, rejection),
             }
         }
         self.confirm(index);
     }
 
-    /// Whether this launch is a repetition: nothing ever runs twice.
+    /// Returns whether this launch is a duplicate, which must not run again.
     pub(super) fn was_launched(&self, index: u64, task: &TaskKey) -> bool {
         let is_old = index < self.state.last_launch_index;
         let is_last = index == self.state.last_launch_index;
@@ -107,10 +108,10 @@ impl Transition<'_> {
             || self.state.tasks.contains_key(task)
     }
 
-    /// Why nothing of this can be launched, if it cannot (semantics 259).
-    pub(super) fn refusal(&self, order: &LaunchRequest<'_>) -> Option<Rejection> {
-        let key = &order.key;
-        let task_ids = order.tasks.iter().map(|task| &task.task_id.value);
+    /// Returns the rejection if the launch cannot proceed.
+    pub(super) fn rejection(&self, request: &LaunchRequest<'_>) -> Option<Rejection> {
+        let key = &request.key;
+        let task_ids = request.tasks.iter().map(|task| &task.task_id.value);
         let mut ids = [&key.framework_id, &key.executor_id].into_iter().chain(task_ids);
         if !ids.all(|id| is_name(id)) {
             return Some((
@@ -118,53 +119,54 @@ impl Transition<'_> {
                 "The task, executor or framework ID is not a valid path component",
             ));
         }
-        let principal = order.framework.principal.as_deref().map(Into::into);
+        let principal = request.framework.principal.as_deref().map(Into::into);
         let acls = self.live.launch_acls.as_ref().or(self.settings.acls.as_ref());
         let rights = Rights::new(acls.cloned(), principal);
-        let user = &order.framework.user;
-        let program = order.executor.command.as_ref();
+        let user = &request.framework.user;
+        let program = request.executor.command.as_ref();
         let executor = program.map_or(Ok(()), |it| rights.check_command(user, Some(it)));
-        if executor.is_err() || order.tasks.iter().any(|it| rights.check_task(user, it).is_err()) {
+        if executor.is_err() || request.tasks.iter().any(|it| rights.check_task(user, it).is_err())
+        {
             return Some((Reason::TaskUnauthorized, "Not authorized on this agent: 'run_tasks'"));
         }
         if self.live.leaving.is_some() {
             return Some((Reason::AgentRemovedByOperator, "The agent is shutting down"));
         }
         match self.live.shortage {
-            Some(Shortage::Disk) => return Some((Reason::GcError, NO_ROOM)),
+            Some(Shortage::Disk) => return Some((Reason::GcError, NO_DISK_SPACE)),
             Some(Shortage::Share) => return Some((Reason::GcError, NO_SHARE)),
             None => {}
         }
-        let of_tasks = order.tasks.iter().flat_map(|task| &task.resources);
-        if self.awaits_volume(of_tasks.chain(&order.executor.resources)) {
+        let of_tasks = request.tasks.iter().flat_map(|task| &task.resources);
+        if self.awaits_volume(of_tasks.chain(&request.executor.resources)) {
             return Some((
                 Reason::GcError,
                 "The agent has no disk space to checkpoint the task's volume",
             ));
         }
-        if order.kind != Kind::Custom
-            && let Some(problem) = order.tasks.iter().find_map(|task| Check::all_of(task).err())
+        if request.kind != Kind::Custom
+            && let Some(problem) = request.tasks.iter().find_map(|task| Check::all_of(task).err())
         {
             return Some((Reason::TaskInvalid, problem));
         }
-        let mut limits = order.tasks.iter().flat_map(|task| task.limits.keys());
+        let mut limits = request.tasks.iter().flat_map(|task| task.limits.keys());
         if limits.any(|name| !self.settings.limited.contains(&name.as_str())) {
             return Some((Reason::GcError, NO_LIMITS));
         }
         let Some(known) = self.running(key) else {
-            // It ended while the task was on its way: started anew, it would run without the
-            // master's knowledge.
-            let is_missing = order.starts_executor == Some(false);
+            // The executor terminated while the launch was in flight. A new one would run without the master's
+            // knowledge.
+            let is_missing = request.starts_executor == Some(false);
             return is_missing
                 .then_some((Reason::ExecutorTerminated, "The executor has terminated"));
         };
-        if order.kind == Kind::Command || order.kind != Kind::of(known) {
+        if request.kind == Kind::Command || request.kind != Kind::of(known) {
             return Some((
                 Reason::TaskInvalid,
                 "The executor ID is in use by a different executor",
             ));
         }
-        if order.starts_executor == Some(true) {
+        if request.starts_executor == Some(true) {
             return Some((Reason::ExecutorTerminated, "The executor is already running"));
         }
         known
@@ -176,15 +178,15 @@ impl Transition<'_> {
         self.state.executors.get(key).filter(|executor| !executor.has_ended)
     }
 
-    pub(super) fn refuse(
+    pub(super) fn reject(
         &mut self,
         index: u64,
         framework: &Wire<v1::FrameworkInfo>,
-        order: &LaunchRequest<'_>,
+        request: &LaunchRequest<'_>,
         (reason, message): Rejection,
     ) {
-        let key = &order.key;
-        // What is needed to tell it. All else is not to be written for each of thousands of tasks.
+        let key = &request.key;
+        // Only the fields that the update needs are stored, since thousands of tasks may be rejected at once.
         let framework = Wire(v1::FrameworkInfo {
             id: framework.id.clone(),
             user: framework.user.clone(),
@@ -193,10 +195,10 @@ impl Transition<'_> {
             checkpoint: framework.checkpoint,
             ..v1::FrameworkInfo::default()
         });
-        for task in &order.tasks {
+        for task in &request.tasks {
             let task = task_key(key, task);
             if self.live.shortage.is_some() {
-                // A group is known by any of its tasks.
+                // Any one task identifies the group's launch.
                 self.record(Event::LaunchPassed { index, task });
                 break;
             }
@@ -206,20 +208,21 @@ impl Transition<'_> {
             matches!(reason, Reason::TaskUnauthorized | Reason::TaskGroupUnauthorized);
         let lost = lost_state(Some(&framework));
         let state = if is_forbidden { v1::TaskState::TaskError } else { lost };
-        for task in &order.tasks {
-            let news = StatusReport::of_agent(state, reason, message);
-            self.report(&task_key(key, task), Some(&key.executor_id), news);
+        for task in &request.tasks {
+            let update = StatusReport::of_agent(state, reason, message);
+            self.report(&task_key(key, task), Some(&key.executor_id), update);
         }
         // The master holds resources for an executor that never starts.
-        if order.kind != Kind::Command
-            && order.starts_executor == Some(true)
+        if request.kind != Kind::Command
+            && request.starts_executor == Some(true)
             && self.running(key).is_none()
         {
             self.send_exited(key, UNKNOWN_STATUS);
         }
     }
 
-    /// How a task that the agent gave up is called: as the framework is ready to hear it.
+    /// Returns the state of a task that the agent terminated: TASK_GONE for a partition-aware framework, else
+    /// TASK_LOST.
     pub(super) fn gone_state(&self, framework_id: &str) -> v1::TaskState {
         use v1::framework_info::capability::Type;
         if self.state.has_capability(framework_id, Type::PartitionAware) {
@@ -249,7 +252,7 @@ impl Transition<'_> {
         self.deliver(&key, &[task_id]);
     }
 
-    /// Has made what the containers of a default executor share; they are launched after.
+    /// Creates the cgroup that a default executor's containers share, before they are launched.
     pub(super) fn share(&mut self, key: &ExecutorKey) {
         let Some(executor) = self.state.executors.get(key) else { return };
         let container_id = executor.container_id.clone();
@@ -257,30 +260,30 @@ impl Transition<'_> {
         self.effect(Effect::Share { container_id, share });
     }
 
-    /// Tells each container that got or lost tasks in this turn what it has now. Once for all of them:
-    /// thousands of tasks for one executor come together. Executors hear of their tasks
-    /// when there is room for them (semantics 255).
+    /// Updates the limits of each container that gained or lost tasks in this transition, once per container, since
+    /// thousands of tasks may arrive together. Executors receive their tasks only after the resize.
     pub fn resize(&mut self) {
         let resized = std::mem::take(&mut self.live.resized);
         if resized.is_empty() {
             return;
         }
-        let is_told = |effect: &mut Effect| matches!(effect, Effect::Tell { .. });
-        let told: Vec<Effect> = self.effects.extract_if(.., is_told).collect();
+        let is_executor_event =
+            |effect: &mut Effect| matches!(effect, Effect::SendToExecutor { .. });
+        let executor_events: Vec<Effect> = self.effects.extract_if(.., is_executor_event).collect();
         for key in resized {
             let share = self.allocation(&key);
             if let Some(executor) = self.running(&key) {
                 let container_id = executor.container_id.clone();
                 self.effect(Effect::Update { container_id: container_id.clone(), share });
-                self.resize_guests_in(&container_id);
+                self.resize_nested_in(&container_id);
                 self.change_volumes(&key);
             }
         }
-        self.effects.extend(told);
+        self.effects.extend(executor_events);
     }
 }
 
-/// How a task that never ran here is called: as its framework is ready to hear it.
+/// Returns the state of a task that never ran: TASK_DROPPED for a partition-aware framework, else TASK_LOST.
 fn lost_state(framework: Option<&Wire<v1::FrameworkInfo>>) -> v1::TaskState {
     use v1::framework_info::capability::Type;
     let mut capabilities = framework.into_iter().flat_map(|framework| &framework.capabilities);
@@ -324,7 +327,7 @@ pub(super) fn task_key(executor: &ExecutorKey, task: &v1::TaskInfo) -> TaskKey {
     TaskKey { framework_id, task_id: task.task_id.value.clone() }
 }
 
-/// The executor that a command task has in name.
+/// Builds the nominal executor of a command task.
 fn command_executor(framework: &v1::FrameworkInfo, task: &v1::TaskInfo) -> v1::ExecutorInfo {
     let command = task.command.clone().unwrap_or_default();
     let mut executor = v1::ExecutorInfo {
@@ -333,10 +336,10 @@ fn command_executor(framework: &v1::FrameworkInfo, task: &v1::TaskInfo) -> v1::E
         name: Some(format!(
             "Command Executor (Task: {}) (Command: {})",
             task.task_id.value,
-            shown(&command)
+            abbreviate(&command)
         )),
         command: Some(command),
-        resources: ALLOWANCE.map(|(name, amount)| allowed(task, name, amount)).into(),
+        resources: ALLOWANCE.map(|(name, amount)| allowance(task, name, amount)).into(),
         container: task.container.clone(),
         discovery: task.discovery.clone(),
         labels: task.labels.clone(),
@@ -350,32 +353,32 @@ fn command_executor(framework: &v1::FrameworkInfo, task: &v1::TaskInfo) -> v1::E
     executor
 }
 
-/// Part of the allowance for a task. It can be taken back if what the task asked for can: firm processors weigh more.
-fn allowed(task: &v1::TaskInfo, name: &str, amount: f64) -> v1::Resource {
-    let asked = task.resources.iter().find(|resource| resource.name == name);
+/// Returns one resource of the allowance. It is revocable if the task's is, since non-revocable CPUs weigh more.
+fn allowance(task: &v1::TaskInfo, name: &str, amount: f64) -> v1::Resource {
+    let requested = task.resources.iter().find(|resource| resource.name == name);
     let allocation = task.resources.iter().find_map(|resource| resource.allocation_info.as_ref());
     v1::Resource {
-        revocable: asked.and_then(|asked| asked.revocable),
+        revocable: requested.and_then(|requested| requested.revocable),
         allocation_info: allocation.cloned(),
         ..v1::Resource::scalar(name, amount)
     }
 }
 
-/// A command in a few words, as Mesos names its command executors.
-fn shown(command: &v1::CommandInfo) -> String {
+/// Abbreviates a command as Mesos does in the name of a command executor.
+fn abbreviate(command: &v1::CommandInfo) -> String {
     let value = command.value.as_deref().unwrap_or_default();
     if command.shell() {
-        return format!("sh -c '{}'", cut(value));
+        return format!("sh -c '{}'", truncate(value));
     }
-    let whole = std::iter::once(value).chain(command.arguments.iter().map(String::as_str));
-    format!("[{}]", cut(&whole.collect::<Vec<_>>().join(", ")))
+    let words = std::iter::once(value).chain(command.arguments.iter().map(String::as_str));
+    format!("[{}]", truncate(&words.collect::<Vec<_>>().join(", ")))
 }
 
-fn cut(text: &str) -> String {
-    if text.chars().count() <= SHOWN_COMMAND {
+fn truncate(text: &str) -> String {
+    if text.chars().count() <= COMMAND_CHARS_MAX {
         return text.to_owned();
     }
-    text.chars().take(SHOWN_COMMAND - 3).chain("...".chars()).collect()
+    text.chars().take(COMMAND_CHARS_MAX - 3).chain("...".chars()).collect()
 }
 
 #[cfg(test)]
@@ -387,15 +390,14 @@ mod tests {
     use crate::decide::tests::settings;
     use crate::state::State;
 
-    /// semantics 153
     #[test]
-    fn limits_are_for_agents_that_hold_tasks_to_them() {
+    fn limits_require_an_enforcing_isolator() {
         let (mut state, mut live, settings) = (State::default(), LiveState::default(), settings());
-        let turn = Transition::new(&mut state, &mut live, &settings, Instant::now(), 0.0);
-        for (name, is_taken) in [("mem", true), ("cpus", false)] {
+        let transition = Transition::new(&mut state, &mut live, &settings, Instant::now(), 0.0);
+        for (name, is_accepted) in [("mem", true), ("cpus", false)] {
             let limits = [(name.to_owned(), v1::value::Scalar { value: 1.0 })].into();
             let task = v1::TaskInfo { task_id: "t".into(), limits, ..Default::default() };
-            let order = LaunchRequest {
+            let request = LaunchRequest {
                 framework: &v1::FrameworkInfo::default(),
                 executor: &v1::ExecutorInfo::default(),
                 key: ExecutorKey { framework_id: "f".into(), executor_id: "t".into() },
@@ -403,8 +405,8 @@ mod tests {
                 tasks: vec![&task],
                 starts_executor: None,
             };
-            let expected = (!is_taken).then_some((Reason::GcError, NO_LIMITS));
-            assert_eq!(turn.refusal(&order), expected, "{name}");
+            let expected = (!is_accepted).then_some((Reason::GcError, NO_LIMITS));
+            assert_eq!(transition.rejection(&request), expected, "{name}");
         }
     }
 
@@ -415,11 +417,11 @@ mod tests {
             arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
             ..Default::default()
         };
-        assert_eq!(shown(&command), expected);
+        assert_eq!(abbreviate(&command), expected);
     }
 
     #[test]
-    fn command_executors_are_named_as_mesos_names_them() {
+    fn command_executor_names_match_mesos() {
         check(true, "echo hello; sleep 1", &[], "sh -c 'echo hello; ...'");
         check(true, "sleep 1000", &[], "sh -c 'sleep 1000'");
         check(true, "/no/such/binary", &[], "sh -c '/no/such/binary'");

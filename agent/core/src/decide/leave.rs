@@ -9,28 +9,29 @@ use super::live::{Departure, Unregistration};
 use super::{Effect, StopReason, Timer, Transition};
 use crate::state::event::Event;
 
-/// How long an agent that leaves waits for a master to take note.
-const FAREWELL_LIMIT: Duration = Duration::from_secs(15);
-/// Longest grace of its executors.
+/// How long an agent waits for the master to confirm its unregistration.
+const UNREGISTRATION_TIMEOUT: Duration = Duration::from_secs(15);
+/// Maximum shutdown grace period of its executors.
 pub(super) const LEAVING_GRACE_MAX: Duration = Duration::from_secs(300);
-/// How long it cleans up after its last executor. A plugin of a network may take a minute.
+/// How long it waits for cleanup after its last executor. A network plugin may take a minute.
 const CLEANING_LIMIT: Duration = Duration::from_secs(120);
 
 impl Transition<'_> {
-    /// The operator wants the agent gone (SIGUSR1): it unregisters, and ends with its last container.
+    /// Unregisters the agent (SIGUSR1). It exits after its last container.
     pub(super) fn unregister(&mut self) {
         if self.live.leaving.is_some() {
             return;
         }
-        // One that never registered has nobody to tell.
+        // An agent that never registered has no master to notify.
         let is_registered = self.state.identity.is_some();
-        let farewell = if is_registered { Unregistration::Owed } else { Unregistration::Needless };
-        self.live.timers.set(self.now + FAREWELL_LIMIT, Timer::Farewell);
-        self.leave(StopReason::Left, farewell);
+        let unregistration =
+            if is_registered { Unregistration::Pending } else { Unregistration::NotNeeded };
+        self.live.timers.set(self.now + UNREGISTRATION_TIMEOUT, Timer::UnregistrationTimeout);
+        self.leave(StopReason::Left, unregistration);
     }
 
-    /// The master will not have this agent. To one that unregisters, this says that it is unknown by
-    /// now: the answer to its farewell was lost with another leader.
+    /// Handles a rejection by the master. If the agent is unregistering, it means that an earlier leader already
+    /// removed the agent and the confirmation was lost.
     pub(super) fn refused(&mut self, refused: &Refused) {
         let end = if refused.gone {
             StopReason::Gone
@@ -43,16 +44,16 @@ impl Transition<'_> {
                 if refused.gone {
                     leaving.end = end;
                 }
-                self.farewell(Unregistration::Taken);
+                self.unregistration(Unregistration::Confirmed);
             }
-            None => self.leave(end, Unregistration::Needless),
+            None => self.leave(end, Unregistration::NotNeeded),
         }
     }
 
-    fn leave(&mut self, end: StopReason, farewell: Unregistration) {
+    fn leave(&mut self, end: StopReason, unregistration: Unregistration) {
         tracing::warn!(?end, "agent is shutting down; killing its tasks");
-        self.live.leaving = Some(Departure { end, farewell });
-        self.say_farewell();
+        self.live.leaving = Some(Departure { end, unregistration });
+        self.send_unregistration();
         let frameworks: Vec<String> = self.state.frameworks.keys().cloned().collect();
         for framework in frameworks {
             self.end_framework(&framework, 0);
@@ -61,46 +62,47 @@ impl Transition<'_> {
         self.leave_when_empty();
     }
 
-    /// Unregisters, if that is owed: to every leader that the agent meets until one has answered.
-    pub(super) fn say_farewell(&mut self) {
+    /// Sends a pending unregistration. It is resent to each new leader until one confirms it.
+    pub(super) fn send_unregistration(&mut self) {
         let leaving = self.live.leaving.as_ref();
-        if leaving.is_some_and(|leaving| leaving.farewell == Unregistration::Owed) {
+        if leaving.is_some_and(|leaving| leaving.unregistration == Unregistration::Pending) {
             self.send(from_agent::Message::Unregister(Unregister {}));
         }
     }
 
-    /// The farewell is over, one way or the other.
-    pub(super) fn farewell(&mut self, farewell: Unregistration) {
-        let owed = self.live.leaving.as_mut().filter(|it| it.farewell == Unregistration::Owed);
-        if let Some(leaving) = owed {
-            leaving.farewell = farewell;
+    /// Completes a pending unregistration with this outcome.
+    pub(super) fn unregistration(&mut self, unregistration: Unregistration) {
+        let pending =
+            self.live.leaving.as_mut().filter(|it| it.unregistration == Unregistration::Pending);
+        if let Some(leaving) = pending {
+            leaving.unregistration = unregistration;
             self.leave_when_empty();
         }
     }
 
-    /// Ends an agent on its way out once nothing is left of its containers but sandboxes.
+    /// Stops a departing agent once only the sandboxes of its containers remain.
     pub(super) fn leave_when_empty(&mut self) {
         let Some(leaving) = self.live.leaving.clone() else { return };
         let have_ended = self.state.executors.values().all(|executor| executor.has_ended);
-        if !have_ended || leaving.farewell == Unregistration::Owed {
+        if !have_ended || leaving.unregistration == Unregistration::Pending {
             return;
         }
         if self.remains().is_empty() {
             self.stop(leaving);
         } else {
-            // the first of these to be due counts
+            // The earliest of these timers applies.
             self.live.timers.set(self.now + CLEANING_LIMIT, Timer::Leave);
         }
     }
 
-    /// Containers of clients that have not ended, and those of which more than a sandbox is left.
+    /// Returns the running client containers and the containers whose cleanup is incomplete.
     fn remains(&self) -> BTreeSet<&String> {
-        let ended = self.live.cleaning.keys().chain(self.live.leftovers.keys());
-        self.running_guests().chain(ended).collect()
+        let ended = self.live.cleaning.keys().chain(self.live.removing.keys());
+        self.running_client_containers().chain(ended).collect()
     }
 
-    /// Nothing is waited for any longer.
-    pub(super) fn leave_behind(&mut self) {
+    /// Stops the agent without waiting for the remaining cleanup.
+    pub(super) fn force_stop(&mut self) {
         let Some(leaving) = self.live.leaving.clone() else { return };
         tracing::warn!(containers = ?self.remains(), "agent is exiting before these containers were cleaned up");
         self.stop(leaving);
@@ -108,12 +110,12 @@ impl Transition<'_> {
 
     fn stop(&mut self, leaving: Departure) {
         match leaving.end {
-            // whatever starts the agent again, the machine stays out until somebody clears the directory
+            // The agent stays out across restarts until an operator clears the work directory.
             StopReason::Gone => self.record(Event::Gone),
-            // who is not wanted under its id, and has ended all it ran, may come back under another: on a
-            // machine that is in service again nobody has to clear the work directory first
+            // A removed agent that has terminated all its tasks may register under a new id, so a host can return to
+            // service without clearing the work directory.
             StopReason::Removed(_) => self.record(Event::Unregistered),
-            StopReason::Left if leaving.farewell == Unregistration::Taken => {
+            StopReason::Left if leaving.unregistration == Unregistration::Confirmed => {
                 self.record(Event::Unregistered);
             }
             StopReason::Left => {}
@@ -155,30 +157,35 @@ mod tests {
         Input::Directive(Box::new(to_agent::Message::Refused(refused)))
     }
 
-    /// How often the agent says farewell, how it ends, and whether it still knows who it is.
-    fn check(inputs: Vec<Input>, farewells: usize, end: Option<&StopReason>, is_known: bool) {
+    /// Checks the number of Unregister messages, the stop reason, and whether the agent keeps its identity.
+    fn check(
+        inputs: Vec<Input>,
+        unregistrations: usize,
+        end: Option<&StopReason>,
+        has_identity: bool,
+    ) {
         let (mut state, mut live, settings) = (State::default(), LiveState::default(), settings());
-        let mut turn = Transition::new(&mut state, &mut live, &settings, Instant::now(), 0.0);
+        let mut transition = Transition::new(&mut state, &mut live, &settings, Instant::now(), 0.0);
         for input in inputs {
-            turn.take(input);
+            transition.take(input);
         }
-        let (mut said, mut stops) = (0, Vec::new());
-        for effect in turn.effects {
+        let (mut sent, mut stops) = (0, Vec::new());
+        for effect in transition.effects {
             match effect {
                 Effect::Send(message) => {
-                    said += usize::from(matches!(*message, from_agent::Message::Unregister(_)));
+                    sent += usize::from(matches!(*message, from_agent::Message::Unregister(_)));
                 }
                 Effect::Stop(end) => stops.push(end),
                 _ => {}
             }
         }
-        assert_eq!((said, stops.first()), (farewells, end));
-        assert_eq!(state.identity.is_some(), is_known);
+        assert_eq!((sent, stops.first()), (unregistrations, end));
+        assert_eq!(state.identity.is_some(), has_identity);
         assert_eq!(state.is_gone, end == Some(&StopReason::Gone));
     }
 
     #[test]
-    fn an_agent_leaves_when_its_farewell_was_taken() {
+    fn agent_stops_once_unregistration_is_confirmed() {
         let left = Some(&StopReason::Left);
         check(vec![welcome(), Input::Unregister], 1, None, true);
         check(vec![welcome(), Input::Unregister, Input::Unregister], 1, None, true);
@@ -187,60 +194,63 @@ mod tests {
     }
 
     #[test]
-    fn what_frameworks_have_stored_outlives_the_agents_id() {
+    fn checkpointed_resources_survive_a_new_agent_id() {
         let (mut state, mut live, settings) = (State::default(), LiveState::default(), settings());
-        let mut turn = Transition::new(&mut state, &mut live, &settings, Instant::now(), 0.0);
+        let mut transition = Transition::new(&mut state, &mut live, &settings, Instant::now(), 0.0);
         let total = vec![protocol::v1::Resource::scalar("disk", 64.0)];
         let resources = Resources { index: 1, total: total.clone(), destroyed: Vec::new() };
         let resources = Input::Directive(Box::new(to_agent::Message::Resources(resources)));
-        for (input, told) in [(welcome(), 0), (resources, 0), (refused(), 1)] {
-            turn.take(input);
-            turn.effects.clear();
-            turn.take(Input::Greeting { reply: oneshot::channel().0 });
-            let greeting = turn.effects.drain(..).find_map(|effect| match effect {
+        for (input, expected) in [(welcome(), 0), (resources, 0), (refused(), 1)] {
+            transition.take(input);
+            transition.effects.clear();
+            transition.take(Input::Greeting { reply: oneshot::channel().0 });
+            let greeting = transition.effects.drain(..).find_map(|effect| match effect {
                 Effect::Greet(_, hello) => Some(hello.checkpointed_resources),
                 _ => None,
             });
-            assert_eq!(greeting.as_deref(), Some(&total[..told]), "the master knows the others");
+            assert_eq!(
+                greeting.as_deref(),
+                Some(&total[..expected]),
+                "only a new agent sends them"
+            );
         }
     }
 
     #[test]
-    fn a_new_leader_hears_the_farewell_again() {
+    fn unregistration_is_resent_to_a_new_leader() {
         let again = vec![welcome(), Input::Unregister, Input::Disconnected, welcome()];
         check(again, 2, None, true);
     }
 
     #[test]
-    fn nobody_is_waited_for_without_end() {
-        let late = vec![welcome(), Input::Unregister, Input::Due(Timer::Farewell)];
+    fn unregistration_times_out() {
+        let late = vec![welcome(), Input::Unregister, Input::Due(Timer::UnregistrationTimeout)];
         check(late, 1, Some(&StopReason::Left), true);
         check(vec![Input::Unregister], 0, Some(&StopReason::Left), false);
     }
 
     #[test]
-    fn an_agent_does_not_clean_up_without_end() {
+    fn shutdown_cleanup_times_out() {
         let (mut state, mut live, settings) = (State::default(), LiveState::default(), settings());
         live.cleaning.insert("c".to_owned(), Vec::new());
         let now = Instant::now();
-        let mut turn = Transition::new(&mut state, &mut live, &settings, now, 0.0);
-        turn.take(Input::Unregister);
-        assert!(turn.effects.is_empty(), "it still cleans up");
-        while let Some(timer) = turn.live.timers.take_due(now + CLEANING_LIMIT) {
-            turn.take(Input::Due(timer));
+        let mut transition = Transition::new(&mut state, &mut live, &settings, now, 0.0);
+        transition.take(Input::Unregister);
+        assert!(transition.effects.is_empty(), "it still cleans up");
+        while let Some(timer) = transition.live.timers.take_due(now + CLEANING_LIMIT) {
+            transition.take(Input::Due(timer));
         }
-        assert!(matches!(turn.effects[..], [Effect::Stop(StopReason::Left)]));
+        assert!(matches!(transition.effects[..], [Effect::Stop(StopReason::Left)]));
     }
 
     #[test]
-    fn an_agent_that_is_not_wanted_ends_without_farewell() {
+    fn removed_agent_stops_without_unregistering() {
         let removed = StopReason::Removed("no".to_owned());
         check(vec![welcome(), refused()], 0, Some(&removed), false);
     }
 
-    /// semantics 228
     #[test]
-    fn an_agent_that_is_marked_gone_stays_it() {
+    fn gone_state_is_checkpointed() {
         let gone = Some(&StopReason::Gone);
         check(vec![welcome(), refused_for(true)], 0, gone, true);
         check(vec![welcome(), Input::Unregister, refused_for(true)], 1, gone, true);

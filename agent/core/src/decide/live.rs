@@ -19,52 +19,52 @@ use super::volumes::LiveVolumes;
 use super::{ContainerResponse, Shortage, StopReason};
 use crate::outlet::Outlet;
 
-/// Pause before an unacknowledged update is sent again; it doubles each time (semantics 191).
+/// Delay before an unacknowledged update is resent. It doubles with each retry.
 pub(crate) const UPDATE_RETRY_FIRST: Duration = Duration::from_secs(10);
-/// Longest pause between two tries.
+/// Maximum delay between retries.
 pub(crate) const UPDATE_RETRY_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// Everything that a restart of the agent may forget.
+/// The state that is lost when the agent restarts.
 #[derive(Debug, Default)]
 pub struct LiveState {
     pub is_connected: bool,
     /// Executors that exited during registration, with their wait status. The Hello listed them as running.
     pub(super) exits_since_hello: Vec<(ExecutorKey, i32)>,
-    /// Host of the leader that the agent is connected to, as that one names it.
+    /// The hostname that the connected leader advertises.
     pub master_hostname: Option<String>,
-    /// How an operator has it emptied, if one does.
+    /// The drain configuration, if the agent is draining.
     pub draining: Draining,
     pub executors: BTreeMap<ExecutorKey, LiveExecutor>,
-    /// Containers that run or are being made, by id.
+    /// Starting and running containers, by id.
     pub containers: BTreeMap<String, LiveContainer>,
-    /// Those of clients, while they run or are being made.
-    pub guests: BTreeMap<String, LiveClientContainer>,
-    /// Those that have ended and are being removed, with who is to hear what when that is done.
-    pub(super) leftovers: BTreeMap<String, Vec<(Reply, ContainerResponse)>>,
-    /// Those that have ended and are being cleaned up after, with what is to be removed once that is done.
+    /// Starting and running client containers.
+    pub client_containers: BTreeMap<String, LiveClientContainer>,
+    /// Terminated containers that are being removed, with the responses to send afterwards.
+    pub(super) removing: BTreeMap<String, Vec<(Reply, ContainerResponse)>>,
+    /// Terminated containers that are being cleaned up, with the removals to start afterwards.
     pub(super) cleaning: BTreeMap<String, Vec<Removal>>,
-    /// What is to be launched under ids of such.
+    /// Launches that wait for the id of such a container.
     pub(super) relaunches: BTreeMap<String, Vec<Relaunch>>,
     /// Killed client containers whose termination a default executor is waiting for.
     pub(super) awaited_children: BTreeMap<String, ExecutorKey>,
-    /// Executors whose resources changed in this turn.
+    /// Executors whose resources changed in this transition.
     pub resized: BTreeSet<ExecutorKey>,
-    /// What the agent would lend out revocably.
+    /// The current estimate of revocable resources.
     pub estimate: Vec<v1::Resource>,
-    /// What of that it told the leader last.
-    pub told_estimate: Vec<v1::Resource>,
-    /// How long the oldest update of a task has been waiting.
+    /// The estimate that was last sent to the leader.
+    pub sent_estimate: Vec<v1::Resource>,
+    /// The current retry delay of each task's oldest update.
     pub retries: BTreeMap<TaskKey, Duration>,
     pub timers: Timers,
-    /// Why the checkpoint has no room for what the input at hand would have remembered, if it has none.
+    /// Set if the checkpoint has no space for the events of the current input.
     pub shortage: Option<Shortage>,
     /// The ACLs that an authorizer module supplied for the current input. They replace those in the settings.
     pub launch_acls: Option<Arc<Acls>>,
-    /// The newest reservations and volumes, while there is no room to remember them.
+    /// The newest reservations and volumes, while there is no space to checkpoint them.
     pub postponed: Option<Resources>,
-    /// Frameworks that the leader wants to hear the end of.
+    /// Frameworks whose shutdown the leader wants confirmed.
     pub stopping: BTreeSet<String>,
-    /// The agent ends once its containers have.
+    /// Set if the agent exits once its containers have terminated.
     pub leaving: Option<Departure>,
     last_stream: u64,
     pub counts: Counts,
@@ -81,97 +81,97 @@ pub struct Counts {
     pub recovery_errors: u64,
     pub executors_terminated: u64,
     pub executors_preempted: u64,
-    /// Tasks that ended, by the state they ended in.
+    /// The number of terminal tasks, by state.
     pub ended: BTreeMap<v1::TaskState, u64>,
 }
 
-/// One container while it runs or is being made.
+/// A starting or running container.
 #[derive(Debug, Default)]
 pub struct LiveContainer {
-    /// Its first process, once it runs.
+    /// Its init process, once it has started.
     pub process: Option<Process>,
-    /// Those that it has joined; the machine's only if there are none.
+    /// The networks that it has joined. Empty for the host network.
     pub networks: Vec<v1::NetworkInfo>,
-    /// Grace of a kill that came before it ran.
+    /// Grace period of a kill that arrived before the start.
     pub kill_at_start: Option<Duration>,
-    /// What the checks of its task found.
+    /// The check results of its task.
     pub checked: CheckState,
-    /// Clients who wait for its end.
+    /// Clients that wait for its termination.
     pub(super) waiting: Vec<Reply>,
 }
 
-/// One container of a client while it runs or is being made.
+/// A starting or running client container.
 #[derive(Debug, Default)]
 pub struct LiveClientContainer {
-    /// Its first process, once it runs.
+    /// Its init process, once it has started.
     pub process: Option<Process>,
-    /// It is to be killed as soon as it runs.
+    /// Whether to kill it as soon as it starts.
     pub(super) is_killed: bool,
-    /// Who had it launched, until that is done.
+    /// The client that waits for the launch.
     pub(super) launching: Option<Reply>,
-    /// Who waits for its end.
+    /// Clients that wait for its termination.
     pub(super) waiting: Vec<Reply>,
 }
 
-/// One executor while its container runs or is being made.
+/// An executor whose container is starting or running.
 #[derive(Debug, Default)]
 pub struct LiveExecutor {
     pub stream: Option<Stream>,
     pub has_subscribed: bool,
-    /// Tasks that the executor was given and that are not forgotten.
+    /// Delivered tasks that have not been pruned.
     pub delivered: BTreeSet<String>,
-    pub was_given_any: bool,
-    /// An earlier run of the agent has launched it.
+    pub has_received_task: bool,
+    /// Whether it was recovered after an agent restart.
     pub is_adopted: bool,
-    /// Kills that it could not be told yet.
+    /// Kills that could not be delivered yet.
     pub kills: BTreeMap<String, Option<v1::KillPolicy>>,
-    /// Why its tasks failed, when the agent ended it.
-    pub verdict: Option<Termination>,
+    /// The status of its tasks, if the agent terminated it.
+    pub termination: Option<Termination>,
     pub(super) volumes: LiveVolumes,
     /// The totals of its unfinished tasks, computed on first use.
     pub(super) totals: Option<TaskTotals>,
-    /// How the last containers of its tasks have ended, the newest first.
+    /// Exit statuses of its most recent task containers, newest first.
     pub(super) ends: VecDeque<(String, WaitContainer)>,
 }
 
 impl LiveExecutor {
-    /// The executor has this task.
-    pub(crate) fn gave(&mut self, task_id: &str) {
+    /// Records that the executor has received this task.
+    pub(crate) fn mark_delivered(&mut self, task_id: &str) {
         self.delivered.insert(task_id.to_owned());
-        self.was_given_any = true;
+        self.has_received_task = true;
     }
 
-    /// The task's end was acknowledged.
+    /// Prunes a task whose terminal update was acknowledged.
     pub fn forget(&mut self, task_id: &str) {
         self.delivered.remove(task_id);
     }
 }
 
-/// An agent on its way out.
+/// The progress of an agent's permanent shutdown.
 #[derive(Debug, Clone)]
 pub struct Departure {
     pub end: StopReason,
-    pub farewell: Unregistration,
+    pub unregistration: Unregistration,
 }
 
-/// What the master and an agent that ends have to say to one another.
+/// The state of a departing agent's unregistration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unregistration {
-    /// It was the master's wish, or the master did not answer in time.
-    Needless,
-    /// The agent unregisters, and the master has not said that this is so.
-    Owed,
-    /// The master has said so.
-    Taken,
+    /// The master initiated the shutdown, or did not respond in time.
+    NotNeeded,
+    /// The master has not confirmed it yet.
+    Pending,
+    /// The master has confirmed it.
+    Confirmed,
 }
 
-/// How the tasks of an executor that the agent ends are to be reported.
+/// The status to report for the tasks of a container that the agent terminates.
 #[derive(Debug, Clone)]
 pub struct Termination {
     pub state: v1::TaskState,
     pub reason: v1::task_status::Reason,
     pub message: String,
-    /// What there was too much of.
+    /// The exceeded limit.
     pub limitation: Option<v1::TaskResourceLimitation>,
 }
 
@@ -182,28 +182,28 @@ pub struct Stream {
     pub outlet: Arc<dyn Outlet<executor::Event>>,
 }
 
-/// What a moment is waited for.
+/// A timeout and its subject.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Timer {
     /// The update with this uuid is not acknowledged yet.
     Retry { task: TaskKey, uuid: Vec<u8> },
     /// The executor in this container has not subscribed.
     Registration { executor: ExecutorKey, container_id: String, is_again: bool },
-    /// The executor in this container was told to shut down.
+    /// The executor in this container was asked to shut down.
     Shutdown { executor: ExecutorKey, container_id: String },
-    /// The default executor of this name in the books has had no container since the timer was set.
+    /// The default executor with this nominal container has been idle since the timer was set.
     Linger { executor: ExecutorKey, container_id: String },
-    /// The end of this session has been there to be asked for.
-    Forget { container_id: String },
-    /// There may be room for [`LiveState::postponed`] now.
+    /// The exit status of this session has expired.
+    ExpireSession { container_id: String },
+    /// Retry checkpointing [`LiveState::postponed`].
     Postponed,
-    /// The master has not said that the agent is unregistered.
-    Farewell,
-    /// An agent on its way out has not cleaned up after all containers.
+    /// The master has not confirmed the unregistration.
+    UnregistrationTimeout,
+    /// A departing agent has not finished cleaning up its containers.
     Leave,
 }
 
-/// Moments that are waited for, in order.
+/// Pending timers, ordered by deadline.
 #[derive(Debug, Default)]
 pub struct Timers {
     due: BTreeMap<(Instant, u64), Timer>,
@@ -216,12 +216,12 @@ impl Timers {
         self.due.insert((at, self.count), timer);
     }
 
-    /// The next moment.
+    /// Returns the earliest deadline.
     pub fn next(&self) -> Option<Instant> {
         self.due.first_key_value().map(|((at, _), _)| *at)
     }
 
-    /// Takes one timer whose moment has come.
+    /// Removes one expired timer.
     pub fn take_due(&mut self, now: Instant) -> Option<Timer> {
         let entry = self.due.first_entry().filter(|entry| entry.key().0 <= now)?;
         Some(entry.remove())
@@ -229,7 +229,7 @@ impl Timers {
 }
 
 impl LiveState {
-    /// A number for a new stream of an executor.
+    /// Returns the number of a new executor stream.
     pub(crate) fn next_stream(&mut self) -> u64 {
         self.last_stream += 1;
         self.last_stream
@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timers_come_in_their_order() {
+    fn timers_expire_in_order() {
         let now = Instant::now();
         let timer = |id: &str| Timer::Shutdown {
             executor: ExecutorKey { framework_id: "f".to_owned(), executor_id: id.to_owned() },

@@ -56,16 +56,16 @@ use crate::state::State;
 use crate::state::apply::{PrunedEntries, apply};
 use crate::state::event::Event;
 
-/// What decisions need to know that never changes while the agent runs.
+/// Settings that are constant while the agent runs.
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub work_dir: PathBuf,
     pub ip: String,
-    /// ip:port under which executors reach the agent.
+    /// The `ip:port` at which executors reach the agent.
     pub address: String,
-    /// The Unix socket by which they do, too, if there is one.
+    /// The Unix socket for executors, if enabled.
     pub socket: Option<PathBuf>,
-    /// Whether TLS is spoken there.
+    /// Whether that port uses TLS.
     pub speaks_tls: bool,
     pub registration_timeout: Duration,
     pub reregistration_timeout: Duration,
@@ -80,11 +80,11 @@ pub struct Settings {
     /// Variables that name host paths, which containers with an image do not receive.
     pub host_environment: Vec<(String, String)>,
     pub session_id: String,
-    /// Resources of which containers get no more than they are to: tasks may have limits for these.
+    /// Resources whose limits an isolator enforces. Tasks may set limits only for these.
     pub limited: Vec<&'static str>,
-    /// Signs what executors prove by who they are, if they are to.
+    /// Signs executor authentication tokens, if a key is configured.
     pub tokens: Option<Tokens>,
-    /// Who may run tasks as whom, if somebody may not.
+    /// The ACLs that authorize `run_tasks`, if any.
     pub acls: Option<Arc<Acls>>,
     pub uuids: Arc<dyn UuidSource>,
 }
@@ -95,7 +95,7 @@ pub trait UuidSource: std::fmt::Debug + Send + Sync {
     fn generate(&self) -> Uuid;
 }
 
-/// One input's way from question to decision: the state it changes, and what comes out.
+/// The processing of a batch of inputs: the state that it changes, and the resulting events and effects.
 #[derive(Debug)]
 pub struct Transition<'a> {
     pub state: &'a mut State,
@@ -106,9 +106,9 @@ pub struct Transition<'a> {
     pub clock: f64,
     pub events: Vec<Event>,
     pub effects: Vec<Effect>,
-    pub forgotten: Vec<PrunedEntries>,
-    /// What updates take that a framework has not acknowledged, in bytes, once somebody has asked: there may be many tasks, and
-    /// as many updates at once.
+    pub pruned: Vec<PrunedEntries>,
+    /// The size of each framework's unacknowledged updates, in bytes. It is cached because a batch may hold an update
+    /// for each of many tasks.
     waiting_bytes: BTreeMap<String, usize>,
 }
 
@@ -120,12 +120,12 @@ impl<'a> Transition<'a> {
         now: Instant,
         clock: f64,
     ) -> Self {
-        let (events, effects, forgotten) = (Vec::new(), Vec::new(), Vec::new());
+        let (events, effects, pruned) = (Vec::new(), Vec::new(), Vec::new());
         let waiting_bytes = BTreeMap::new();
-        Self { state, live, settings, now, clock, events, effects, forgotten, waiting_bytes }
+        Self { state, live, settings, now, clock, events, effects, pruned, waiting_bytes }
     }
 
-    /// Decides one input.
+    /// Processes one input.
     pub fn take(&mut self, input: Input) {
         match input {
             Input::Greeting { reply } => self.greet(reply, false),
@@ -149,13 +149,15 @@ impl<'a> Transition<'a> {
                 self.volumes_changed(&executor, &container_id, outcomes);
             }
             Input::Call { call, reply } => self.call(*call, reply),
-            Input::Guest { container_id, call, reply } => {
-                self.guest_call(container_id, call, reply);
+            Input::ClientCall { container_id, call, reply } => {
+                self.client_container_call(container_id, call, reply);
             }
-            Input::GuestStarted { container_id, started } => {
-                self.guest_started(container_id, started);
+            Input::ClientStarted { container_id, started } => {
+                self.client_container_started(container_id, started);
             }
-            Input::GuestExited { container_id, exit } => self.guest_exited(&container_id, &exit),
+            Input::ClientExited { container_id, exit } => {
+                self.client_container_exited(&container_id, &exit)
+            }
             Input::Discarded { container_id } => self.discarded(&container_id),
             Input::Unsubscribed { executor, stream } => self.unsubscribed(&executor, stream),
             Input::Estimated(estimate) => self.estimated(estimate),
@@ -181,18 +183,18 @@ impl<'a> Transition<'a> {
             M::FrameworkInfoChanged(changed) => self.framework_changed(*changed),
             M::Ping(_) => self.send(from_agent::Message::Pong(protocol::agents::Pong {})),
             M::Refused(refused) => self.refused(&refused),
-            M::Unregistered(_) => self.farewell(live::Unregistration::Taken),
+            M::Unregistered(_) => self.unregistration(live::Unregistration::Confirmed),
             // The session handles these during registration.
             M::Welcome(_) | M::NotLeader(_) | M::InventoryRequest(_) => {}
         }
     }
 
-    /// Makes an event so: in the state at once, on disk before the effects of this turn.
+    /// Applies an event to the state. It is checkpointed before the effects of this transition run.
     fn record(&mut self, event: Event) {
         self.update_totals(&event);
-        let forgotten = apply(self.state, &event);
-        if forgotten != PrunedEntries::default() {
-            self.forgotten.push(forgotten);
+        let pruned = apply(self.state, &event);
+        if pruned != PrunedEntries::default() {
+            self.pruned.push(pruned);
         }
         self.events.push(event);
     }

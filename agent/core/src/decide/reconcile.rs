@@ -9,8 +9,7 @@ use super::Transition;
 use super::status::StatusReport;
 
 impl Transition<'_> {
-    /// Each task that the agent does not have is reported so, until the framework acknowledges it
-    /// (semantics 226).
+    /// Sends a terminal update for each task that the agent does not have. It is retried until acknowledged.
     pub(super) fn reconcile(&mut self, reconcile: Reconcile) {
         let state = if reconcile.partition_aware {
             v1::TaskState::TaskDropped
@@ -23,8 +22,8 @@ impl Transition<'_> {
             if !self.state.tasks.contains_key(&key) {
                 let text = "Reconciliation: task unknown to the agent";
                 let executor_id = task.executor_id.map(|id| id.value);
-                let news = StatusReport::of_agent(state, Reason::Reconciliation, text);
-                self.report(&key, executor_id.as_deref(), news);
+                let update = StatusReport::of_agent(state, Reason::Reconciliation, text);
+                self.report(&key, executor_id.as_deref(), update);
             }
         }
     }

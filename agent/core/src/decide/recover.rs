@@ -24,14 +24,14 @@ impl Transition<'_> {
         }
     }
 
-    /// The agent process starts, on this boot of the machine, offering this.
+    /// Records the boot id and `AgentInfo` with which the agent starts.
     pub fn start(&mut self, boot_id: &str, info: &v1::AgentInfo) {
         let is_new = self.state.boot_id != boot_id || self.state.info.as_deref() != Some(info);
         if is_new {
             let info = Wire(info.clone());
             self.record(Event::Started { boot_id: boot_id.to_owned(), info });
         }
-        // what they waited for is owed all the same
+        // Timers are lost on restart, so idle default executors are terminated now.
         let executors: Vec<ExecutorKey> = self.state.executors.keys().cloned().collect();
         for executor in executors {
             self.end_if_idle(&executor);
@@ -39,8 +39,8 @@ impl Transition<'_> {
         self.effect(Effect::Volumes(self.volumes_since()));
     }
 
-    /// Takes up one container of an executor, after it was looked at.
-    pub fn take_up(
+    /// Resumes an executor's container that recovery has inspected.
+    pub fn recover_container(
         &mut self,
         key: &ExecutorKey,
         container_id: &str,
@@ -57,7 +57,7 @@ impl Transition<'_> {
                 self.container_exited(key, container_id, &Exit::default());
             }
             RecoveredContainer::Gone(exit) => self.container_exited(key, container_id, &exit),
-            // Somebody has emptied the runtime directory.
+            // The runtime directory was wiped.
             RecoveredContainer::NeverRan if self.has_run(key, container_id) => {
                 let failure = Some("The container's runtime state is missing".to_owned());
                 self.container_exited(key, container_id, &Exit { failure, ..Exit::default() });
@@ -69,7 +69,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Whether a task is known to have run in a container.
+    /// Returns whether a task is known to have run in this container.
     fn has_run(&self, key: &ExecutorKey, container_id: &str) -> bool {
         let own = self.state.task_in(key, container_id);
         let is_in = |task: &TaskKey| own.as_ref().is_none_or(|own| own == task);
@@ -87,12 +87,12 @@ impl Transition<'_> {
     ) {
         let Some(executor) = self.state.executors.get(key) else { return };
         let is_custom = executor.is_custom();
-        let is_to_end = executor.is_shut_down || executor.preempted.contains(container_id);
-        let was_given_any = !executor.is_silent;
-        let live = LiveExecutor { was_given_any, is_adopted: true, ..LiveExecutor::default() };
+        let must_terminate = executor.is_shut_down || executor.preempted.contains(container_id);
+        let has_received_task = !executor.is_silent;
+        let live = LiveExecutor { has_received_task, is_adopted: true, ..LiveExecutor::default() };
         self.live.executors.insert(key.clone(), live);
         let has_started = process.is_some();
-        let kill_at_start = is_to_end.then_some(Duration::ZERO);
+        let kill_at_start = must_terminate.then_some(Duration::ZERO);
         let live = LiveContainer { process, networks, kill_at_start, ..LiveContainer::default() };
         self.live.containers.insert(container_id.to_owned(), live);
         let share = self.state.share_in(key, container_id);
@@ -109,11 +109,11 @@ impl Transition<'_> {
         }
         let to_wait = if has_started { Effect::Await } else { Effect::AwaitStart };
         self.effect(to_wait(key.clone(), container_id.to_owned()));
-        if is_to_end {
+        if must_terminate {
             let container_id = container_id.to_owned();
             self.effect(Effect::Kill { container_id, grace: Duration::ZERO });
         } else if let Some(task) = task.filter(|task| self.is_doomed(task)) {
-            self.kill_own(&task, key, None);
+            self.kill_emulated(&task, key, None);
         } else if is_custom && has_started {
             let (executor, container_id) = (key.clone(), container_id.to_owned());
             let timer = Timer::Registration { executor, container_id, is_again: true };
@@ -121,10 +121,10 @@ impl Transition<'_> {
         }
     }
 
-    /// The container was given up before anything of it ran; its tasks run in another one.
+    /// Relaunches the tasks of a container that never started in a new container.
     fn launch_again(&mut self, key: &ExecutorKey, old: &str) {
-        if let Some((sandbox, _)) = self.place(key, old) {
-            // It may hold a part of what was being fetched.
+        if let Some((sandbox, _)) = self.sandbox_of(key, old) {
+            // It may hold partially fetched files.
             self.effect(Effect::RemoveSandbox(sandbox));
         }
         let Some(executor) = self.state.executors.get(key) else { return };

@@ -11,7 +11,7 @@ use super::{Effect, Timer, Transition};
 use crate::state::event::Event;
 use crate::state::wire::Wire;
 
-/// Pause between two tries to find room for it.
+/// Interval between attempts to checkpoint a postponed change.
 const POSTPONEMENT: Duration = Duration::from_secs(1);
 
 impl Transition<'_> {
@@ -57,20 +57,21 @@ impl Transition<'_> {
         }
     }
 
-    /// The volumes that there are to be, and those of them that the agent has already.
+    /// Returns the volumes after the directive, and the subset that already exists.
     fn volumes_after(&self, resources: &Resources) -> (BTreeSet<Volume>, BTreeSet<Volume>) {
         let after: BTreeSet<_> = resources.total.iter().filter_map(Volume::of).collect();
-        // some may be there again, by the same name: an agent that was away hears only of what came of it
-        let news =
+        // A volume may have been destroyed and recreated under the same name: a disconnected agent receives only the
+        // result.
+        let recent =
             resources.destroyed.iter().filter(|it| it.index > self.state.last_directive_index);
-        let destroyed: BTreeSet<_> = news.map(|it| (&it.role, &it.id)).collect();
+        let destroyed: BTreeSet<_> = recent.map(|it| (&it.role, &it.id)).collect();
         let mut staying = self.volumes();
         staying.retain(|it| after.contains(it) && !destroyed.contains(&(&it.role, &it.id)));
         (after, staying)
     }
 
-    /// It cannot be refused, and there is no room for it: its operations stay pending until there is. What was destroyed goes at
-    /// once, which may be what makes room.
+    /// Postpones a change that can be neither rejected nor checkpointed. Its operations stay pending. Destroyed volumes
+    /// are removed at once, which may free the space.
     fn postpone(&mut self, resources: Resources, staying: &BTreeSet<Volume>) {
         let volumes = &self.volumes() - staying;
         if !volumes.is_empty() {
@@ -84,11 +85,11 @@ impl Transition<'_> {
 
     pub(super) fn try_postponed(&mut self) {
         let Some(resources) = self.live.postponed.clone() else { return };
-        self.effect(Effect::Again(Box::new(to_agent::Message::Resources(resources))));
+        self.effect(Effect::Reprocess(Box::new(to_agent::Message::Resources(resources))));
         self.live.timers.set(self.now + POSTPONEMENT, Timer::Postponed);
     }
 
-    /// Whether there is a volume among these that the agent has had no room to remember.
+    /// Returns whether the resources include a volume that has not been checkpointed yet.
     pub(super) fn awaits_volume<'r>(
         &self,
         resources: impl Iterator<Item = &'r v1::Resource>,
@@ -96,26 +97,26 @@ impl Transition<'_> {
         if self.live.postponed.is_none() {
             return false;
         }
-        let wanted: BTreeSet<_> = resources.filter_map(Volume::of).collect();
-        !wanted.is_empty() && !wanted.is_subset(&self.volumes())
+        let requested: BTreeSet<_> = resources.filter_map(Volume::of).collect();
+        !requested.is_empty() && !requested.is_subset(&self.volumes())
     }
 
-    /// Up to where all directives are done, once this one is.
+    /// Returns the index up to which all directives are complete once this one is.
     pub(super) fn done_with(&self, index: u64) -> u64 {
         if self.live.postponed.is_some() { self.state.last_directive_index } else { index }
     }
 
-    /// The persistent volumes that the agent has, with the directive that each began with. One that is new must not show what
-    /// an earlier one of its name may have left.
+    /// Returns the persistent volumes, each with the directive that created it. A new volume must not expose the data
+    /// of an earlier one with the same name.
     pub(super) fn volumes_since(&self) -> VolumeGenerations {
         let mut all: VolumeGenerations =
             self.volumes().into_iter().map(|volume| (volume, 0)).collect();
-        // Only those that it has are among these.
+        // `renewed` lists only existing volumes.
         all.extend(self.state.renewed.iter().cloned());
         all
     }
 
-    /// The persistent volumes that the agent has.
+    /// Returns the agent's persistent volumes.
     pub(super) fn volumes(&self) -> BTreeSet<Volume> {
         self.state.total.iter().filter_map(|resource| Volume::of(resource)).collect()
     }

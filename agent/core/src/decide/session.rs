@@ -15,16 +15,16 @@ use crate::outlet::Outlet;
 use crate::state::Identity;
 use crate::state::event::Event;
 
-/// What every agent can do, as Mesos names it.
+/// The Mesos capabilities of every agent.
 pub const CAPABILITIES: [Capability; 7] = [
     Capability::MultiRole,
     Capability::HierarchicalRole,
     Capability::ReservationRefinement,
     Capability::ResizeVolume,
     Capability::AgentOperationFeedback,
-    // the master kills the tasks one by one, with what it leaves them of their grace periods
+    // The master kills the tasks individually, with capped grace periods.
     Capability::AgentDraining,
-    // one without cgroups says so when it is sent a task with limits (semantics 153)
+    // An agent without cgroups rejects a task with limits at launch.
     Capability::TaskResourceLimits,
 ];
 
@@ -34,7 +34,7 @@ impl Transition<'_> {
         // An id without a cluster was assigned by another cluster manager.
         let is_foreign = hello.cluster_id.is_empty() && !hello.agent_id.is_empty();
         hello.inventory = (with_inventory || is_foreign).then(|| inventory(self.state));
-        self.live.told_estimate.clone_from(&self.live.estimate);
+        self.live.sent_estimate.clone_from(&self.live.estimate);
         self.live.exits_since_hello.clear();
         self.effect(Effect::Greet(reply, hello));
     }
@@ -43,7 +43,7 @@ impl Transition<'_> {
         let identity = self.state.identity.clone();
         let (cluster_id, agent_id) = identity
             .map_or_else(Default::default, |identity| (identity.cluster_id, identity.agent_id));
-        // under a known id the master knows better
+        // For a known agent id, the master's resources are authoritative.
         let checkpointed = self.state.total.iter().filter(|_| agent_id.is_empty());
         let checkpointed_resources = checkpointed.map(|resource| resource.0.clone()).collect();
         let capability =
@@ -92,8 +92,8 @@ impl Transition<'_> {
         running.map(report).collect()
     }
 
-    /// Those of which a container has not ended, or is being made: one that is shut down goes on to be
-    /// named here while its tasks and its command executors no longer are.
+    /// Lists the frameworks with a starting or running container. A framework that is shutting down is still listed,
+    /// although its tasks and command executors are not.
     fn running_frameworks(&self) -> Vec<String> {
         let executors = self.state.executors.iter();
         let running = executors.filter(|(_, executor)| !executor.has_ended);
@@ -102,8 +102,7 @@ impl Transition<'_> {
         running
     }
 
-    /// A leader takes the agent in. One of an older term, or of another cluster, is not listened
-    /// to.
+    /// Completes the registration, unless the leader has an older term or belongs to another cluster.
     pub(super) fn welcome(
         &mut self,
         welcome: Welcome,
@@ -123,15 +122,15 @@ impl Transition<'_> {
             self.record(Event::Welcomed { cluster_id, agent_id, term });
         }
         self.live.is_connected = true;
-        // who is being emptied hears of it next
+        // The leader resends the drain configuration if there is one.
         self.live.draining = Draining::default();
         self.live.master_hostname = Some(hostname).filter(|hostname| !hostname.is_empty());
         self.effect(Effect::Attach(outbound));
         self.effect(Effect::ConfirmWelcome(reply, true));
-        self.say_farewell();
-        self.tell_estimate();
-        let owed: Vec<TaskKey> = self.state.tasks.keys().cloned().collect();
-        for task in owed.into_iter().filter(|_| !crate::planted("UpdatesForgotten")) {
+        self.send_unregistration();
+        self.send_estimate();
+        let pending: Vec<TaskKey> = self.state.tasks.keys().cloned().collect();
+        for task in pending.into_iter().filter(|_| !crate::planted("UpdatesForgotten")) {
             self.live.retries.insert(task.clone(), UPDATE_RETRY_FIRST);
             self.send_oldest(&task);
         }

@@ -19,7 +19,7 @@ impl Transition<'_> {
             framework_id: shutdown.framework_id.clone(),
             executor_id: shutdown.executor_id.clone(),
         };
-        // its index may lie below that of a directive which was taken meanwhile
+        // Its index may be lower than that of a directive that was applied in the meantime.
         if self.state.executors.get(&executor).is_some_and(|known| !known.is_shut_down) {
             let directive_index = self.done_with(shutdown.index);
             self.record(Event::ExecutorShutDown { executor: executor.clone(), directive_index });
@@ -30,21 +30,23 @@ impl Transition<'_> {
 
     pub(super) fn shutdown_framework(&mut self, shutdown: &ShutdownFramework) {
         let framework_id = &shutdown.framework_id;
-        let is_over = |executor: &Executor| executor.has_ended || executor.is_shut_down;
-        let is_told = self.state.tasks_of(framework_id).next().is_none()
-            && self.state.executors_of(framework_id).all(|(_, executor)| is_over(executor));
+        let is_terminated = |executor: &Executor| executor.has_ended || executor.is_shut_down;
+        let is_shut_down = self.state.tasks_of(framework_id).next().is_none()
+            && self.state.executors_of(framework_id).all(|(_, executor)| is_terminated(executor));
         self.live.stopping.insert(framework_id.clone());
-        if !is_told {
+        if !is_shut_down {
             self.end_framework(framework_id, self.done_with(shutdown.index));
         }
-        self.tell_stopped(framework_id);
+        self.report_stopped(framework_id);
         self.confirm(shutdown.index);
     }
 
-    /// Says that nothing of a framework runs, if that is so and the leader waits to hear it.
-    pub(super) fn tell_stopped(&mut self, framework_id: &str) {
-        let is_over = self.state.executors_of(framework_id).all(|(_, executor)| executor.has_ended);
-        if (is_over || crate::planted("StoppedTooEarly")) && self.live.stopping.remove(framework_id)
+    /// Reports that a framework has stopped, if it has and the leader is waiting for that.
+    pub(super) fn report_stopped(&mut self, framework_id: &str) {
+        let is_terminated =
+            self.state.executors_of(framework_id).all(|(_, executor)| executor.has_ended);
+        if (is_terminated || crate::planted("StoppedTooEarly"))
+            && self.live.stopping.remove(framework_id)
         {
             let framework_id = framework_id.to_owned();
             self.send(from_agent::Message::FrameworkStopped(FrameworkStopped { framework_id }));
@@ -65,7 +67,7 @@ impl Transition<'_> {
         }
     }
 
-    /// An operator has the agent emptied, or does not want that any more.
+    /// Starts or cancels draining.
     pub(super) fn drain(&mut self, draining: Draining) {
         self.live.draining = draining;
         let is_ending = |executor: &Executor| executor.is_shut_down && !executor.has_ended;
@@ -73,12 +75,12 @@ impl Transition<'_> {
         for (key, executor) in ending {
             let (executor_id, container_id) = (key.clone(), executor.container_id.clone());
             let timer = Timer::Shutdown { executor: executor_id, container_id };
-            // the first to be due counts
+            // The earliest timer applies.
             self.live.timers.set(self.now + self.shutdown_grace(executor), timer);
         }
     }
 
-    /// Has an executor end: by itself if it listens, by force after its grace (semantics 257).
+    /// Asks an executor to shut down, and kills it after its grace period.
     pub(super) fn end(&mut self, key: &ExecutorKey) {
         let Some(executor) = self.state.executors.get(key) else { return };
         if executor.has_ended {
@@ -99,21 +101,21 @@ impl Transition<'_> {
         }
         let live = self.live.executors.entry(key.clone()).or_default();
         if !live.has_subscribed {
-            // It would not hear of it; one that is being launched is not started.
+            // It cannot receive SHUTDOWN. The kill also cancels a pending launch.
             return self.effect(Effect::Kill { container_id, grace: Duration::ZERO });
         }
         if let Some(stream) = live.stream.clone() {
             let event = ExecutorEvent { r#type: Some(Type::Shutdown.into()), ..Default::default() };
-            self.tell(key, &stream, event);
+            self.send_to_executor(key, &stream, event);
         }
         let timer = Timer::Shutdown { executor: key.clone(), container_id };
         self.live.timers.set(self.now + grace, timer);
     }
 
-    /// An executor whose tasks were all killed before it got any is not needed (semantics 256).
+    /// Shuts down an executor whose tasks were all killed before it received any.
     pub(super) fn shut_down_if_idle(&mut self, key: &ExecutorKey) {
         let live = self.live.executors.get(key);
-        let never_had_any = live.is_some_and(|live| !live.was_given_any);
+        let never_had_any = live.is_some_and(|live| !live.has_received_task);
         if never_had_any && !self.has_work(key) {
             let executor = key.clone();
             self.record(Event::ExecutorShutDown { executor, directive_index: 0 });

@@ -14,19 +14,19 @@ use crate::state::event::Event;
 use crate::state::wire::Wire;
 use crate::state::{Executor, Task};
 
-/// An update that the agent itself has to say.
+/// A status update that the agent generates.
 #[derive(Debug, Clone)]
 pub(super) struct StatusReport {
     pub(super) state: v1::TaskState,
     pub(super) source: Source,
     pub(super) reason: Option<Reason>,
     pub(super) message: Option<String>,
-    /// What there was too much of.
+    /// The exceeded limit.
     pub(super) limitation: Option<v1::TaskResourceLimitation>,
 }
 
 impl StatusReport {
-    /// Of a command task, whose executor exists in name only.
+    /// Creates an update on behalf of an emulated executor.
     pub(super) fn of_command(state: v1::TaskState) -> Self {
         Self { state, source: Source::Executor, reason: None, message: None, limitation: None }
     }
@@ -38,22 +38,27 @@ impl StatusReport {
 }
 
 impl Transition<'_> {
-    /// Tells the framework news about a task.
-    pub(super) fn report(&mut self, task: &TaskKey, executor_id: Option<&str>, news: StatusReport) {
+    /// Generates a status update for a task.
+    pub(super) fn report(
+        &mut self,
+        task: &TaskKey,
+        executor_id: Option<&str>,
+        update: StatusReport,
+    ) {
         let mut status = v1::TaskStatus {
             task_id: task.task_id.as_str().into(),
-            state: news.state.into(),
-            message: news.message,
-            limitation: news.limitation,
-            reason: news.reason.map(Into::into),
+            state: update.state.into(),
+            message: update.message,
+            limitation: update.limitation,
+            reason: update.reason.map(Into::into),
             executor_id: executor_id.map(Into::into),
             uuid: Some(self.settings.uuids.generate().as_bytes().to_vec()),
             timestamp: Some(self.clock),
             ..Default::default()
         };
-        status.source = Some(news.source.into());
+        status.source = Some(update.source.into());
         status.agent_id = Some(self.state.agent_id().into());
-        if news.source == Source::Executor
+        if update.source == Source::Executor
             && let Some(executor_id) = executor_id
         {
             let key = ExecutorKey {
@@ -68,16 +73,16 @@ impl Transition<'_> {
                 status.check_status.clone_from(&live.checked.check_status);
             } else if let Some(last) = self.state.tasks.get(task).and_then(|it| it.statuses.last())
             {
-                // It has ended while no agent ran.
+                // The task terminated while the agent was down.
                 (status.healthy, status.check_status) = (last.healthy, last.check_status);
             }
-            // What has ended is not to be sent any traffic.
-            status.healthy.take_if(|is_healthy| *is_healthy && news.state.is_terminal());
+            // A terminal task must not look healthy to load balancers.
+            status.healthy.take_if(|is_healthy| *is_healthy && update.state.is_terminal());
         }
         self.store(&task.framework_id, status);
     }
 
-    /// What every status of a running container says about it (semantics 199).
+    /// Builds the `ContainerStatus` that every update of a running container carries.
     pub(super) fn container_status(&self, container_id: &str) -> v1::ContainerStatus {
         let live = self.live.containers.get(container_id);
         let joined = live.map(|live| live.networks.clone()).unwrap_or_default();
@@ -95,8 +100,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Stores an update; it goes out at once if none of this task waits before it. The end of a task that the agent
-    /// never had is only sent, if there is no room for it.
+    /// Stores an update, and sends it unless an earlier one of the task is unacknowledged. Without disk space, the
+    /// terminal update of a task that the agent never had is sent but not stored.
     pub(super) fn store(&mut self, framework_id: &str, status: v1::TaskStatus) {
         let status = protocol::redact::redacted(status);
         let key = TaskKey {
@@ -107,7 +112,7 @@ impl Transition<'_> {
         let state = status.state();
         self.live.counts.valid_status_updates += 1;
         if self.live.shortage.is_some() && !self.state.tasks.contains_key(&key) {
-            // The masters keep it for the framework. If it does not reach them, they miss the task and ask again.
+            // The masters retain it for the framework. If it is lost, they reconcile the missing task.
             *self.live.counts.ended.entry(state).or_default() += 1;
             let (framework_id, latest_state) = (key.framework_id, state.into());
             let update = Update { framework_id, status: Some(status), latest_state };
@@ -119,7 +124,7 @@ impl Transition<'_> {
         let framework_id = framework_id.to_owned();
         self.record(Event::UpdateStored { framework_id, status: Wire(status) });
         if state.is_terminal() && !was_terminal {
-            self.task_is_over(&key);
+            self.release_task_resources(&key);
             *self.live.counts.ended.entry(state).or_default() += 1;
         }
         let waiting = self.state.tasks.get(&key).map_or(0, |task| task.unacknowledged.len());
@@ -129,8 +134,8 @@ impl Transition<'_> {
         }
     }
 
-    /// An executor needs no more for a task that is over.
-    fn task_is_over(&mut self, key: &TaskKey) {
+    /// Releases the resources of a terminal task from its executor's container.
+    fn release_task_resources(&mut self, key: &TaskKey) {
         let task = self.state.tasks.get(key);
         let Some(executor_id) = task.and_then(|task| task.executor_id.clone()) else { return };
         let executor = ExecutorKey { framework_id: key.framework_id.clone(), executor_id };
@@ -139,7 +144,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Sends a task's oldest unacknowledged update, and sets the timer of its next try.
+    /// Sends a task's oldest unacknowledged update and sets its retry timer.
     pub(super) fn send_oldest(&mut self, key: &TaskKey) {
         let Some(task) = self.state.tasks.get(key) else { return };
         let Some(status) = task.unacknowledged.first() else { return };

@@ -11,8 +11,8 @@ use super::{Effect, ExecutorResponse, Transition};
 use crate::outlet::Outlet;
 
 impl Transition<'_> {
-    /// The older of two streams is closed (semantics 254). What the executor says it has not seen
-    /// acknowledged is taken up; tasks that it never got are delivered (semantics 255).
+    /// Subscribes an executor and closes its previous stream. Its unacknowledged updates are processed, and the tasks
+    /// that it has not received are delivered.
     pub(super) fn subscribe(
         &mut self,
         key: &ExecutorKey,
@@ -29,19 +29,19 @@ impl Transition<'_> {
             self.effects.push(Effect::Supersede(older));
         }
         live.has_subscribed = true;
-        // What was on its way when the stream before broke may not have come: it says what has.
+        // Events on the broken stream may have been lost. The call lists the tasks that arrived.
         live.delivered.clear();
         let known = self.state.executors.get(key).map(|executor| &executor.tasks);
         for task in subscribe.unacknowledged_tasks {
             if known.is_some_and(|known| known.contains(&task.task_id.value)) {
-                live.gave(&task.task_id.value);
+                live.mark_delivered(&task.task_id.value);
             }
         }
-        live.was_given_any |= !subscribe.unacknowledged_updates.is_empty();
+        live.has_received_task |= !subscribe.unacknowledged_updates.is_empty();
         let kills = std::mem::take(&mut live.kills);
-        self.tell(key, &stream, subscribed);
+        self.send_to_executor(key, &stream, subscribed);
         for update in subscribe.unacknowledged_updates {
-            if self.refuse_stranger(key, &update.status).is_none()
+            if self.validate_owner(key, &update.status).is_none()
                 && (update.status.state().is_terminal()
                     || !self.is_full(&key.framework_id, &update.status))
             {
@@ -93,7 +93,7 @@ impl Transition<'_> {
             .filter(|(task, known)| known.statuses.is_empty() && is_new(&task.task_id))
             .map(|(task, known)| (task.task_id, known.group))
             .collect();
-        // what was launched together has its places in the order of launches one after another
+        // The tasks of a group are adjacent in launch order.
         for together in waiting.chunk_by(|(_, one), (_, next)| one.is_some() && one == next) {
             let task_ids: Vec<String> =
                 together.iter().map(|(task_id, _)| task_id.clone()).collect();
@@ -101,8 +101,7 @@ impl Transition<'_> {
         }
     }
 
-    /// Gives a task, or a group of them, to its executor if that listens and has their volumes; else they wait for
-    /// that.
+    /// Delivers a task or group. It stays pending until the executor is subscribed and has its volumes.
     pub(super) fn deliver(&mut self, key: &ExecutorKey, task_ids: &[String]) {
         let framework_id = &key.framework_id;
         let known = task_ids.iter().filter_map(|task_id| {
@@ -121,15 +120,15 @@ impl Transition<'_> {
             return;
         }
         for task_id in task_ids {
-            live.gave(task_id);
+            live.mark_delivered(task_id);
         }
         for event in launch_events(is_group, infos, &executor) {
-            self.tell(key, &stream, event);
+            self.send_to_executor(key, &stream, event);
         }
     }
 }
 
-/// One event for a group, or one for each task. Tasks of a group name their executor (semantics 97).
+/// Builds one event for a group, or one for each task. Tasks of a group carry their `ExecutorInfo`.
 fn launch_events(
     is_group: bool,
     tasks: Vec<v1::TaskInfo>,

@@ -9,7 +9,7 @@ use protocol::v1::task_status::{Reason, Source};
 use super::live::Termination;
 use super::status::StatusReport;
 
-/// What becomes of a task whose container could not be launched.
+/// Returns the termination of a task whose container could not be launched.
 pub(super) fn not_launched(error: &LaunchFailure) -> Termination {
     if matches!(error, LaunchFailure::Cancelled) {
         return Termination {
@@ -27,8 +27,8 @@ pub(super) fn not_launched(error: &LaunchFailure) -> Termination {
     }
 }
 
-/// What becomes of tasks whose container used too much of something, or might have: those are `gone`.
-pub(super) fn overstepped(exit: &Exit, gone: v1::TaskState) -> Option<Termination> {
+/// Returns the termination for an exceeded limit. If the limits could not be updated, the state is `gone`.
+pub(super) fn limit_exceeded(exit: &Exit, gone: v1::TaskState) -> Option<Termination> {
     let Limitation { resource, message } = exit.limitation.as_ref()?;
     let megabytes = |name, limit_mb: &u64| v1::Resource::scalar(name, *limit_mb as f64);
     let (reason, limited) = match resource {
@@ -58,7 +58,7 @@ pub(super) fn overstepped(exit: &Exit, gone: v1::TaskState) -> Option<Terminatio
     })
 }
 
-/// What the end of a command task's process means (semantics 261).
+/// Maps the exit of a command task's process to a status.
 pub(super) fn command_ended(exit: &Exit) -> StatusReport {
     let (state, reason) = match (exit.killed, exit.status) {
         (Some(KillReason::Reboot), _) => (v1::TaskState::TaskFailed, Some(Reason::AgentRestarted)),
@@ -70,9 +70,9 @@ pub(super) fn command_ended(exit: &Exit) -> StatusReport {
         (None, Some(0)) => (v1::TaskState::TaskFinished, None),
         (None, Some(_)) => (v1::TaskState::TaskFailed, None),
     };
-    // What nobody saw ending, only the agent can report.
+    // Without an exit status, the source is the agent.
     let source = if exit.status.is_some() { Source::Executor } else { Source::Agent };
-    StatusReport { state, source, reason, message: Some(exit_in_words(exit)), limitation: None }
+    StatusReport { state, source, reason, message: Some(describe_exit(exit)), limitation: None }
 }
 
 pub(super) fn executor_ended(exit: &Exit) -> Termination {
@@ -84,7 +84,7 @@ pub(super) fn executor_ended(exit: &Exit) -> Termination {
     Termination { state: v1::TaskState::TaskFailed, reason, message, limitation: None }
 }
 
-fn exit_in_words(exit: &Exit) -> String {
+fn describe_exit(exit: &Exit) -> String {
     let Some(status) = exit.status else {
         return exit
             .failure
@@ -99,7 +99,7 @@ fn exit_in_words(exit: &Exit) -> String {
     }
 }
 
-/// The words that the C library has for a signal, which clients match on.
+/// Returns the C library's description of a signal, which clients match on.
 fn signal_name(number: i32) -> String {
     let name = match number {
         1 => "Hangup",
@@ -137,16 +137,15 @@ mod tests {
         message: &str,
     ) {
         let failure = status.is_none().then(|| "lost".to_owned());
-        let news = command_ended(&Exit { status, killed, failure, ..Exit::default() });
+        let update = command_ended(&Exit { status, killed, failure, ..Exit::default() });
         assert_eq!(
-            (news.state, news.reason, news.message.as_deref()),
+            (update.state, update.reason, update.message.as_deref()),
             (state, reason, Some(message))
         );
     }
 
-    /// semantics 261
     #[test]
-    fn ends_of_commands_are_told_as_mesos_tells_them() {
+    fn command_exit_statuses_match_mesos() {
         use v1::TaskState::{TaskFailed, TaskFinished, TaskKilled};
         check(Some(0), None, TaskFinished, None, "Command exited with status 0");
         check(Some(3 << 8), None, TaskFailed, None, "Command exited with status 3");

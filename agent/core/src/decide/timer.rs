@@ -26,18 +26,18 @@ impl Transition<'_> {
                     self.end_if_idle(&executor);
                 }
             }
-            Timer::Forget { container_id } => self.forget_guest(container_id),
+            Timer::ExpireSession { container_id } => self.expire_session(container_id),
             Timer::Postponed => self.try_postponed(),
-            Timer::Farewell => self.farewell(Unregistration::Needless),
+            Timer::UnregistrationTimeout => self.unregistration(Unregistration::NotNeeded),
             Timer::Leave => self.leave_behind(),
         }
     }
 
-    /// Without a stream there is no try: a new one begins with every update that is owed.
+    /// Resends an update. While disconnected there is no retry, since a new stream resends all pending updates.
     fn retry(&mut self, key: &TaskKey, uuid: &[u8]) {
         let oldest = self.state.tasks.get(key).and_then(|task| task.unacknowledged.first());
-        let is_owed = oldest.and_then(|status| status.uuid.as_deref()) == Some(uuid);
-        if is_owed && self.live.is_connected {
+        let is_pending = oldest.and_then(|status| status.uuid.as_deref()) == Some(uuid);
+        if is_pending && self.live.is_connected {
             let pause = self.live.retries.get(key).copied().unwrap_or(UPDATE_RETRY_FIRST);
             self.live.retries.insert(key.clone(), (pause * 2).min(UPDATE_RETRY_MAX));
             self.send_oldest(key);
@@ -50,15 +50,14 @@ impl Transition<'_> {
             .is_some_and(|executor| executor.container_id == container_id && !executor.has_ended)
     }
 
-    /// An executor that does not subscribe in time is ended, and its tasks with it (semantics 252,
-    /// 269).
+    /// Kills an executor that has not subscribed in time, which fails its tasks.
     fn registration_is_due(&mut self, key: &ExecutorKey, container_id: &str, is_again: bool) {
         let has_subscribed = self.live.executors.get(key).is_some_and(|live| live.has_subscribed);
         if has_subscribed || !self.is_current(key, container_id) {
             return;
         }
-        let verdict = if is_again {
-            self.late_again(key)
+        let termination = if is_again {
+            self.reregistration_timed_out(key)
         } else {
             let limit = duration_text::format(self.settings.registration_timeout);
             Termination {
@@ -69,12 +68,12 @@ impl Transition<'_> {
             }
         };
         if let Some(live) = self.live.executors.get_mut(key) {
-            live.verdict = Some(verdict);
+            live.termination = Some(termination);
         }
         self.kill_container(key, Duration::ZERO);
     }
 
-    fn late_again(&self, key: &ExecutorKey) -> Termination {
+    fn reregistration_timed_out(&self, key: &ExecutorKey) -> Termination {
         let limit = duration_text::format(self.settings.reregistration_timeout);
         Termination {
             state: self.gone_state(&key.framework_id),

@@ -7,43 +7,43 @@ use protocol::v1::executor::{self, event};
 
 use super::{ExecutorResponse, Transition};
 
-/// Updates of one task, in bytes, that may wait for their framework before its executor has to wait, too.
+/// Size of a task's unacknowledged updates above which its executor must retry later.
 const WAITING_BYTES_MAX: usize = 1 << 20;
-/// The same of all tasks of a framework. The next agent has to hold all of them in memory.
+/// The same limit for all tasks of a framework. A restarted agent must hold all of them in memory.
 const ALL_WAITING_BYTES_MAX: usize = 16 << 20;
-/// Up to this size a task's are few, however many tasks there are.
+/// Up to this size, a task's updates are exempt from the framework's limit.
 const SMALL_BYTES: usize = 4 << 10;
-/// The same on a disk that is full, where room is kept for so much of each.
+/// The exempt size on a full disk, where this much is reserved for each task.
 const TINY_BYTES: usize = 1 << 10;
 
 impl Transition<'_> {
-    /// Whether an executor may not say this, or not now.
-    pub(super) fn refuse_update(
+    /// Returns the rejection if the executor may not send this update, or not now.
+    pub(super) fn validate_update(
         &mut self,
         key: &ExecutorKey,
         status: &v1::TaskStatus,
     ) -> Option<ExecutorResponse> {
         let task = self.state.tasks.get(&TaskKey::of(&key.framework_id, status));
         let waiting = task.map_or(0, |task| task.unacknowledged.bytes());
-        // How it ended is the last that comes, and nobody else knows it.
+        // A terminal update is the task's last, and only the executor has it.
         let is_last = status.state().is_terminal();
         let is_busy =
             !is_last && (waiting > WAITING_BYTES_MAX || self.is_full(&key.framework_id, status));
-        let why = "Too many unacknowledged status updates; retry later";
-        self.refuse_stranger(key, status).or(is_busy.then_some(ExecutorResponse::Busy(why)))
+        let message = "Too many unacknowledged status updates; retry later";
+        self.validate_owner(key, status).or(is_busy.then_some(ExecutorResponse::Busy(message)))
     }
 
-    pub(super) fn refuse_stranger(
+    pub(super) fn validate_owner(
         &self,
         key: &ExecutorKey,
         status: &v1::TaskStatus,
     ) -> Option<ExecutorResponse> {
         let task = self.state.tasks.get(&TaskKey::of(&key.framework_id, status))?;
-        let is_its = task.executor_id.as_ref() == Some(&key.executor_id);
-        (!is_its).then_some(ExecutorResponse::Forbidden("The task belongs to another executor"))
+        let is_owner = task.executor_id.as_ref() == Some(&key.executor_id);
+        (!is_owner).then_some(ExecutorResponse::Forbidden("The task belongs to another executor"))
     }
 
-    /// Whether there is no room for this, on the disk or among all that the framework has not acknowledged.
+    /// Returns whether this update exceeds the disk space or the framework's limit on unacknowledged updates.
     pub(super) fn is_full(&mut self, framework_id: &str, status: &v1::TaskStatus) -> bool {
         let task = self.state.tasks.get(&TaskKey::of(framework_id, status));
         let own = task.map_or(0, |task| task.unacknowledged.bytes()) + status.encoded_len();
@@ -60,15 +60,15 @@ impl Transition<'_> {
         *all > ALL_WAITING_BYTES_MAX
     }
 
-    /// Stores an executor's update once and acknowledges it each time (semantics 192). What comes of a task that is over
-    /// or forgotten is acknowledged and dropped (semantics 193).
+    /// Stores an executor's update once and acknowledges every copy. An update for a terminal or pruned task is
+    /// acknowledged and dropped.
     pub(super) fn executor_update(&mut self, key: &ExecutorKey, mut status: v1::TaskStatus) {
         let task = TaskKey::of(&key.framework_id, &status);
         let uuid = status.uuid.clone().unwrap_or_default();
         let known = self.state.tasks.get(&task);
-        let is_news = known.is_some_and(|known| !known.is_terminal() && !known.has_update(&uuid));
-        if is_news {
-            // Others are not taken then. That it ended is told all the same.
+        let is_new = known.is_some_and(|known| !known.is_terminal() && !known.has_update(&uuid));
+        if is_new {
+            // Non-terminal updates are rejected when full. A terminal one is stored in reduced form.
             if status.state().is_terminal() && self.is_full(&key.framework_id, &status) {
                 status = v1::TaskStatus {
                     task_id: status.task_id,
@@ -92,7 +92,7 @@ impl Transition<'_> {
         let live = self.live.executors.get(key);
         let Some(stream) = live.and_then(|live| live.stream.clone()) else { return };
         let acknowledged = event::Acknowledged { task_id: task.task_id.into(), uuid };
-        self.tell(
+        self.send_to_executor(
             key,
             &stream,
             executor::Event {
@@ -104,16 +104,18 @@ impl Transition<'_> {
     }
 }
 
-/// What the executor says of its container counts; the agent fills in the rest (semantics 199).
+/// Merges container statuses: the executor's fields take precedence and the agent fills in the rest.
 fn merge(
-    said: Option<v1::ContainerStatus>,
+    reported: Option<v1::ContainerStatus>,
     ours: Option<v1::ContainerStatus>,
 ) -> Option<v1::ContainerStatus> {
-    let (Some(mut said), Some(ours)) = (said.clone(), ours.clone()) else { return said.or(ours) };
-    said.container_id = said.container_id.or(ours.container_id);
-    said.executor_pid = said.executor_pid.or(ours.executor_pid);
-    if said.network_infos.is_empty() {
-        said.network_infos = ours.network_infos;
+    let (Some(mut reported), Some(ours)) = (reported.clone(), ours.clone()) else {
+        return reported.or(ours);
+    };
+    reported.container_id = reported.container_id.or(ours.container_id);
+    reported.executor_pid = reported.executor_pid.or(ours.executor_pid);
+    if reported.network_infos.is_empty() {
+        reported.network_infos = ours.network_infos;
     }
-    Some(said)
+    Some(reported)
 }

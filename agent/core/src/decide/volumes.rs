@@ -11,37 +11,37 @@ use super::{Effect, Transition};
 /// The persistent volumes in the container of one executor.
 #[derive(Debug, Default)]
 pub(super) struct LiveVolumes {
-    /// Unknown if an earlier run of the agent has launched it.
-    there: Option<Vec<v1::Resource>>,
-    /// Whether there are others, too, that are to go.
-    has_lost_any: bool,
-    /// While a change is under way: those that it brings, as far as they have been wanted ever since.
-    coming: Option<Vec<v1::Resource>>,
-    /// Those that could not be brought. They are tried again for the next task that has one.
+    /// The attached volumes. Unknown for an executor that was recovered after a restart.
+    attached: Option<Vec<v1::Resource>>,
+    /// Whether other volumes are still attached and must be detached.
+    has_stale: bool,
+    /// During a change: the volumes being attached that have been needed ever since it began.
+    attaching: Option<Vec<v1::Resource>>,
+    /// Volumes that could not be attached. They are retried for the next task that uses one.
     failed: Vec<v1::Resource>,
 }
 
 impl LiveVolumes {
-    /// Those of a container that is made with these resources.
+    /// Returns the volumes of a container that is launched with these resources.
     pub(super) fn of(resources: &[v1::Resource]) -> Self {
-        Self { there: Some(volumes_in(resources)), ..Self::default() }
+        Self { attached: Some(volumes_in(resources)), ..Self::default() }
     }
 
-    /// Whether a task with these resources has to wait.
+    /// Returns whether a task with these resources must wait for a volume.
     pub(super) fn lack_any(&mut self, resources: &[v1::Resource]) -> bool {
         self.failed.retain(|volume| !resources.contains(volume));
         !self.missing(resources).is_empty()
     }
 
-    /// Those among resources that are not known to be there.
+    /// Returns the volumes among the resources that are not known to be attached.
     fn missing(&self, resources: &[v1::Resource]) -> Vec<v1::Resource> {
         let mut volumes = volumes_in(resources);
-        volumes.retain(|volume| !self.there.iter().flatten().any(|there| there == volume));
+        volumes.retain(|volume| !self.attached.iter().flatten().any(|attached| attached == volume));
         volumes
     }
 }
 
-/// The persistent volumes among resources, each once.
+/// Returns the distinct persistent volumes among the resources.
 pub(super) fn volumes_in(resources: &[v1::Resource]) -> Vec<v1::Resource> {
     let mut volumes = Vec::new();
     for resource in resources {
@@ -54,7 +54,7 @@ pub(super) fn volumes_in(resources: &[v1::Resource]) -> Vec<v1::Resource> {
 }
 
 impl Transition<'_> {
-    /// Has an executor that runs get the volumes that it is to have, and lose the others. One change is made at a time.
+    /// Attaches the volumes that a running executor needs and detaches the others, one change at a time.
     pub(super) fn change_volumes(&mut self, key: &ExecutorKey) {
         let Some(executor) = self.running(key).filter(|it| it.is_custom()) else { return };
         let container_id = executor.container_id.clone();
@@ -62,17 +62,17 @@ impl Transition<'_> {
         let all = volumes_in(&self.allocation(key).resources);
         let Some(live) = self.live.executors.get_mut(key) else { return };
         let live = &mut live.volumes;
-        for known in live.there.iter_mut().chain(&mut live.coming).chain([&mut live.failed]) {
-            // At once: one that comes back may be another of the same name.
-            live.has_lost_any |= known.extract_if(.., |it| !all.contains(it)).count() > 0;
+        for known in live.attached.iter_mut().chain(&mut live.attaching).chain([&mut live.failed]) {
+            // Dropped at once, since a volume that returns may be a new one with the same name.
+            live.has_stale |= known.extract_if(.., |it| !all.contains(it)).count() > 0;
         }
         let mut new = live.missing(&all);
         new.retain(|volume| !live.failed.contains(volume));
-        let is_due = live.has_lost_any || live.there.is_none() || !new.is_empty();
-        if is_due && runs && live.coming.is_none() {
-            (live.coming, live.has_lost_any) = (Some(new.clone()), false);
+        let is_due = live.has_stale || live.attached.is_none() || !new.is_empty();
+        if is_due && runs && live.attaching.is_none() {
+            (live.attaching, live.has_stale) = (Some(new.clone()), false);
             let mut staying = all;
-            staying.retain(|volume| live.there.is_none() || !new.contains(volume));
+            staying.retain(|volume| live.attached.is_none() || !new.contains(volume));
             self.effect(Effect::ChangeVolumes {
                 executor: key.clone(),
                 container_id,
@@ -91,12 +91,13 @@ impl Transition<'_> {
         let is_current = self.current(key, container_id).is_some();
         let Some(live) = self.live.executors.get_mut(key).filter(|_| is_current) else { return };
         let (live, mut errors) = (&mut live.volumes, Vec::new());
-        let (coming, there) =
-            (live.coming.take().unwrap_or_default(), live.there.get_or_insert_default());
-        for (volume, outcome) in outcomes.into_iter().filter(|(volume, _)| coming.contains(volume))
+        let (attaching, attached) =
+            (live.attaching.take().unwrap_or_default(), live.attached.get_or_insert_default());
+        for (volume, outcome) in
+            outcomes.into_iter().filter(|(volume, _)| attaching.contains(volume))
         {
             match outcome {
-                Ok(()) => there.push(volume),
+                Ok(()) => attached.push(volume),
                 Err(error) => errors.push((volume, error)),
             }
         }
@@ -108,7 +109,7 @@ impl Transition<'_> {
         self.change_volumes(key);
     }
 
-    /// Ends those that wait for a volume, with their groups.
+    /// Fails the tasks that wait for a volume, with their groups.
     fn fail_tasks_with(&mut self, key: &ExecutorKey, volume: &v1::Resource, error: &LaunchFailure) {
         let live = self.live.executors.get(key);
         let waits = |task: &TaskKey| live.is_some_and(|it| !it.delivered.contains(&task.task_id));
@@ -117,10 +118,10 @@ impl Transition<'_> {
             has_it && known.statuses.is_empty() && waits(task)
         });
         let failed: Vec<_> = failed.map(|(task, _)| task).collect();
-        let verdict = not_launched(error);
+        let termination = not_launched(error);
         for task in failed {
             for task in self.unfinished_of_group(key, &task).iter().chain([&task]) {
-                self.end_task(key, task, &verdict);
+                self.end_task(key, task, &termination);
             }
             self.shut_down_if_idle(key);
         }

@@ -12,7 +12,7 @@ use super::event::{ClientContainerChange, Event, GroupLaunched, TaskLaunched};
 use super::wire::Wire;
 use super::{ClientContainer, Executor, Identity, STATUS_LIMIT, State, Task};
 
-/// What an event made the agent forget; views may keep some of it.
+/// The entries that an event removed from the state. The history may retain them.
 #[derive(Debug, Default, PartialEq)]
 pub struct PrunedEntries {
     pub tasks: Vec<(TaskKey, Task)>,
@@ -20,10 +20,10 @@ pub struct PrunedEntries {
     pub frameworks: Vec<v1::FrameworkInfo>,
 }
 
-/// Folds one event into the state.
+/// Applies one event to the state.
 #[expect(clippy::too_many_lines, reason = "a few lines for each kind of event")]
 pub fn apply(state: &mut State, event: &Event) -> PrunedEntries {
-    let mut forgotten = PrunedEntries::default();
+    let mut pruned = PrunedEntries::default();
     match event {
         Event::Started { boot_id, info } => {
             state.boot_id.clone_from(boot_id);
@@ -54,16 +54,16 @@ pub fn apply(state: &mut State, event: &Event) -> PrunedEntries {
                 executor.preempted.insert(container_id.clone());
             }
         }
-        Event::GroupDoomed { executor, group } => doom_group(state, executor, *group),
+        Event::GroupDoomed { executor, group } => mark_group_for_kill(state, executor, *group),
         Event::UpdateStored { framework_id, status } => store(state, framework_id, status),
         Event::UpdateAcknowledged { framework_id, task_id } => {
             let task = TaskKey { framework_id: framework_id.clone(), task_id: task_id.clone() };
-            acknowledge(state, &task, &mut forgotten);
+            acknowledge(state, &task, &mut pruned);
         }
         Event::ExecutorEnded { executor } => {
             if let Some(ended) = state.executors.get_mut(executor) {
                 ended.has_ended = true;
-                forget_executor(state, executor, &mut forgotten);
+                prune_executor(state, executor, &mut pruned);
             }
         }
         Event::ExecutorShutDown { executor, directive_index } => {
@@ -74,7 +74,7 @@ pub fn apply(state: &mut State, event: &Event) -> PrunedEntries {
         }
         Event::FrameworkShutDown { framework_id, directive_index } => {
             state.last_directive_index = state.last_directive_index.max(*directive_index);
-            shut_framework_down(state, framework_id, &mut forgotten);
+            shut_framework_down(state, framework_id, &mut pruned);
         }
         Event::FrameworkChanged { framework } => {
             if let Some(known) = state.frameworks.get_mut(framework_id(framework)) {
@@ -89,35 +89,37 @@ pub fn apply(state: &mut State, event: &Event) -> PrunedEntries {
             state.total.retain(|it| Volume::of(it).is_none_or(|volume| !volumes.contains(&volume)));
             state.renewed.retain(|(volume, _)| !volumes.contains(volume));
         }
-        Event::Guest { container_id, change } => change_guest(state, container_id, change),
+        Event::Guest { container_id, change } => {
+            change_client_container(state, container_id, change)
+        }
         Event::Unregistered => {
-            // what frameworks have stored here stays theirs, whatever the agent's next id
+            // Reservations and volumes survive a change of the agent id.
             let State { boot_id, info, total, renewed, .. } = std::mem::take(state);
             *state = State { boot_id, info, total, renewed, ..State::default() };
         }
         Event::Gone => state.is_gone = true,
         Event::Compacted(compacted) => state.clone_from(compacted),
     }
-    forgotten
+    pruned
 }
 
-fn change_guest(state: &mut State, container_id: &str, change: &ClientContainerChange) {
+fn change_client_container(state: &mut State, container_id: &str, change: &ClientContainerChange) {
     match change {
         ClientContainerChange::Launched { launch, is_session } => {
             let launch = Wire::clone(launch);
-            let guest = ClientContainer { launch, is_session: *is_session, end: None };
-            state.guests.insert(container_id.to_owned(), guest);
+            let client = ClientContainer { launch, is_session: *is_session, end: None };
+            state.client_containers.insert(container_id.to_owned(), client);
         }
         ClientContainerChange::Ended(end) => {
-            if let Some(guest) = state.guests.get_mut(container_id) {
-                guest.end = Some(end.clone());
+            if let Some(client) = state.client_containers.get_mut(container_id) {
+                client.end = Some(end.clone());
             }
         }
-        ClientContainerChange::Removed => drop(state.guests.remove(container_id)),
+        ClientContainerChange::Removed => drop(state.client_containers.remove(container_id)),
     }
 }
 
-/// The framework's id; empty if unset, which the master never sends.
+/// Returns the framework's id, or an empty string if unset, which the master never sends.
 pub fn framework_id(framework: &v1::FrameworkInfo) -> &str {
     framework.id.as_ref().map_or("", |id| &id.value)
 }
@@ -149,7 +151,7 @@ fn launch_group(state: &mut State, launched: &GroupLaunched) {
     }
 }
 
-/// The executor of a launch, made if it does not run yet.
+/// Returns the executor of a launch, and creates it unless it is running.
 fn begin_executor(
     state: &mut State,
     framework: &Wire<v1::FrameworkInfo>,
@@ -170,8 +172,7 @@ fn begin_executor(
         is_silent: true,
     });
     if executor.has_ended {
-        // The name lives on in a new container while the last one's tasks await their
-        // acknowledgement.
+        // The id is reused in a new container while the previous container's tasks await acknowledgement.
         executor.info.clone_from(info);
         container_id.clone_into(&mut executor.container_id);
         executor.has_ended = false;
@@ -227,7 +228,7 @@ fn replace_container(
     }
 }
 
-/// Notes what the agent has, and with which directive volumes began.
+/// Stores the total resources, and the directive that created each volume.
 fn set_total(
     state: &mut State,
     total: &[Wire<v1::Resource>],
@@ -243,7 +244,7 @@ fn set_total(
     state.renewed.extend(renewed.iter().map(|it| (it.clone(), directive_index)));
 }
 
-fn doom_group(state: &mut State, key: &ExecutorKey, group: u64) {
+fn mark_group_for_kill(state: &mut State, key: &ExecutorKey, group: u64) {
     let Some(executor) = state.executors.get(key) else { return };
     for task_id in executor.tasks.clone() {
         let key = TaskKey { framework_id: key.framework_id.clone(), task_id };
@@ -280,7 +281,7 @@ fn store(state: &mut State, framework_id: &str, status: &Wire<v1::TaskStatus>) {
     if status.reason() == Reason::TaskHealthCheckStatusUpdated {
         task.failures = if status.healthy() { 0 } else { task.failures.saturating_add(1) };
     }
-    // All of it is kept until it is acknowledged, and then what views show.
+    // The full update is kept until it is acknowledged. Views need only this brief form.
     let mut brief = status.clone();
     brief.data = None;
     brief.message = brief.message.take().map(shorten);
@@ -288,50 +289,50 @@ fn store(state: &mut State, framework_id: &str, status: &Wire<v1::TaskStatus>) {
     task.unacknowledged.push(status.clone());
 }
 
-fn acknowledge(state: &mut State, key: &TaskKey, forgotten: &mut PrunedEntries) {
+fn acknowledge(state: &mut State, key: &TaskKey, pruned: &mut PrunedEntries) {
     let Some(task) = state.tasks.get_mut(key) else { return };
     let Some(status) = task.unacknowledged.take_first() else { return };
-    // A task that was only told about is over when nothing is left to tell.
-    let is_over = status.state().is_terminal() || task.info.is_none();
-    if is_over && task.unacknowledged.is_empty() {
-        forget_task(state, key, forgotten);
+    // A task that the agent never ran is pruned with its last update.
+    let is_terminated = status.state().is_terminal() || task.info.is_none();
+    if is_terminated && task.unacknowledged.is_empty() {
+        prune_task(state, key, pruned);
     }
 }
 
-fn forget_task(state: &mut State, key: &TaskKey, forgotten: &mut PrunedEntries) {
+fn prune_task(state: &mut State, key: &TaskKey, pruned: &mut PrunedEntries) {
     let Some(task) = state.tasks.remove(key) else { return };
     let executor_id = task.executor_id.clone();
-    forgotten.tasks.push((key.clone(), task));
+    pruned.tasks.push((key.clone(), task));
     if let Some(executor_id) = executor_id {
         let executor = ExecutorKey { framework_id: key.framework_id.clone(), executor_id };
         if let Some(known) = state.executors.get_mut(&executor) {
             known.tasks.remove(&key.task_id);
         }
-        forget_executor(state, &executor, forgotten);
+        prune_executor(state, &executor, pruned);
     }
-    forget_framework(state, &key.framework_id, forgotten);
+    prune_framework(state, &key.framework_id, pruned);
 }
 
-fn forget_executor(state: &mut State, key: &ExecutorKey, forgotten: &mut PrunedEntries) {
-    let is_over = |executor: &Executor| executor.has_ended && executor.tasks.is_empty();
-    if state.executors.get(key).is_some_and(is_over) {
-        forgotten.executors.extend(state.executors.remove_entry(key));
-        forget_framework(state, &key.framework_id, forgotten);
+fn prune_executor(state: &mut State, key: &ExecutorKey, pruned: &mut PrunedEntries) {
+    let is_terminated = |executor: &Executor| executor.has_ended && executor.tasks.is_empty();
+    if state.executors.get(key).is_some_and(is_terminated) {
+        pruned.executors.extend(state.executors.remove_entry(key));
+        prune_framework(state, &key.framework_id, pruned);
     }
 }
 
-fn forget_framework(state: &mut State, framework_id: &str, forgotten: &mut PrunedEntries) {
+fn prune_framework(state: &mut State, framework_id: &str, pruned: &mut PrunedEntries) {
     let is_used = state.executors_of(framework_id).next().is_some()
         || state.tasks_of(framework_id).next().is_some();
     if !is_used && let Some(framework) = state.frameworks.remove(framework_id) {
-        forgotten.frameworks.push(framework.0);
+        pruned.frameworks.push(framework.0);
     }
 }
 
-fn shut_framework_down(state: &mut State, framework_id: &str, forgotten: &mut PrunedEntries) {
+fn shut_framework_down(state: &mut State, framework_id: &str, pruned: &mut PrunedEntries) {
     let tasks: Vec<TaskKey> = state.tasks_of(framework_id).map(|(key, _)| key.clone()).collect();
     for key in tasks {
-        forgotten.tasks.extend(state.tasks.remove_entry(&key));
+        pruned.tasks.extend(state.tasks.remove_entry(&key));
     }
     let executors: Vec<ExecutorKey> =
         state.executors_of(framework_id).map(|(key, _)| key.clone()).collect();
@@ -339,8 +340,8 @@ fn shut_framework_down(state: &mut State, framework_id: &str, forgotten: &mut Pr
         if let Some(executor) = state.executors.get_mut(&key) {
             executor.tasks.clear();
             executor.is_shut_down = true;
-            forget_executor(state, &key, forgotten);
+            prune_executor(state, &key, pruned);
         }
     }
-    forget_framework(state, framework_id, forgotten);
+    prune_framework(state, framework_id, pruned);
 }

@@ -12,77 +12,74 @@ use serde::{Deserialize, Serialize};
 use super::State;
 use super::wire::Wire;
 
-/// One committed fact. Variants and fields are only ever added: old checkpoints must always be
-/// read.
+/// One checkpointed state change. Variants and fields are only ever added, so that old checkpoints stay readable.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Event {
-    /// The agent process started, on this boot of the machine, offering this.
+    /// The agent started with this boot id and `AgentInfo`.
     Started { boot_id: String, info: Wire<v1::AgentInfo> },
-    /// A leader took the agent in.
+    /// A leader admitted the agent.
     Welcomed { cluster_id: String, agent_id: String, term: u64 },
-    /// A task is to run. `executor` and `container_id` count if the executor does not run yet.
+    /// A task was accepted. `executor` and `container_id` apply if the executor is not running yet.
     TaskLaunched(Box<TaskLaunched>),
-    /// Tasks are to run together. `executor` and `container_id` count if the executor does not run yet.
+    /// A task group was accepted. `executor` and `container_id` apply if the executor is not running yet.
     GroupLaunched(Box<GroupLaunched>),
-    /// A task was not launched; the framework is told by an update of its own.
+    /// A launch was rejected. A separate status update informs the framework.
     LaunchRefused { index: u64, framework: Wire<v1::FrameworkInfo>, task: TaskKey },
-    /// A task or group was not launched, and there is no room to remember more than that it never must be.
+    /// A launch was rejected without disk space. Only its index is stored, so that it never runs.
     LaunchPassed { index: u64, task: TaskKey },
-    /// A container was given up before it ran anything; this one takes its place. It is that of the
-    /// task, or else the executor's.
+    /// This container replaces one that never started: the task's if there is one, otherwise the executor's.
     ContainerReplaced {
         executor: ExecutorKey,
         container_id: String,
         #[serde(default)]
         task_id: Option<String>,
     },
-    /// The container that a task of a default executor had to itself is gone.
+    /// The container of a default executor's task terminated.
     TaskContainerEnded { executor: ExecutorKey, task_id: String },
-    /// A task of this group failed or was killed: those that are not over are to be killed.
+    /// A task of this group failed or was killed, so the others must be killed.
     GroupDoomed { executor: ExecutorKey, group: u64 },
-    /// A status update is owed to the framework.
+    /// A status update awaits the framework's acknowledgement.
     UpdateStored { framework_id: String, status: Wire<v1::TaskStatus> },
     /// The framework has acknowledged the oldest update of this task.
     UpdateAcknowledged { framework_id: String, task_id: String },
-    /// This container has to go because others need what it holds.
+    /// This container was preempted.
     ContainerPreempted { executor: ExecutorKey, container_id: String },
-    /// The executor's container is gone.
+    /// The executor's container terminated.
     ExecutorEnded { executor: ExecutorKey },
-    /// The executor is to end; no task is launched on it any more.
+    /// The executor is shutting down and accepts no more tasks.
     ExecutorShutDown { executor: ExecutorKey, directive_index: u64 },
-    /// The framework is to end, and its tasks with it; nothing is owed to it any more.
+    /// The framework is shutting down. Its tasks and pending updates are dropped.
     FrameworkShutDown { framework_id: String, directive_index: u64 },
-    /// The framework changed its description.
+    /// The `FrameworkInfo` changed.
     FrameworkChanged { framework: Wire<v1::FrameworkInfo> },
     /// The master's view of the agent's reservations and persistent volumes.
     ResourcesChanged {
         total: Vec<Wire<v1::Resource>>,
         directive_index: u64,
-        /// Volumes that begin with it, whether or not there was one of the same name.
+        /// The volumes that this directive creates, including recreated ones.
         #[serde(default)]
         renewed: Vec<Volume>,
     },
-    /// These are gone, and there is no room to remember what else has changed with that.
+    /// These volumes were destroyed, and there was no space to checkpoint the rest of the change.
     VolumesDestroyed { volumes: BTreeSet<Volume> },
-    /// Something has become of a container that a client launched.
+    /// A client container changed.
     Guest { container_id: String, change: ClientContainerChange },
-    /// The agent has left its cluster for good: the next run of it registers as a new one, with the reservations and
-    /// volumes of this one.
+    /// The agent left its cluster. After a restart it registers as a new agent, with the same reservations and volumes.
     Unregistered,
-    /// The agent was marked gone: no run of it may register any more.
+    /// The agent was marked gone and may never register again.
     Gone,
-    /// Everything before, in one: what a compacted log begins with.
+    /// A snapshot of the state, which starts a compacted log.
     Compacted(Box<State>),
 }
 
 /// See [`Event::Guest`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ClientContainerChange {
-    /// It is to run, in another container or standalone.
+    /// It was launched as a nested or standalone container.
     Launched { launch: Box<Wire<LaunchContainer>>, is_session: bool },
-    /// It has ended in this way.
+    /// It terminated with this status.
     Ended(Wire<WaitContainer>),
-    /// Nothing is left of it.
+    /// Its removal is complete.
     Removed,
 }
 
@@ -100,7 +97,7 @@ pub struct GroupLaunched {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct GroupedTask {
     pub task: Wire<v1::TaskInfo>,
-    /// The container that it has to itself, unless its executor is a custom one.
+    /// The task's own container. Unset under a custom executor.
     pub container_id: Option<String>,
 }
 
@@ -111,7 +108,7 @@ pub struct TaskLaunched {
     pub framework: Wire<v1::FrameworkInfo>,
     pub task: Wire<v1::TaskInfo>,
     pub executor: Wire<v1::ExecutorInfo>,
-    /// A command task's executor exists in name only: the task runs straight under its shim.
+    /// A command task's executor is nominal: the task runs directly under its shim.
     pub is_command: bool,
     pub container_id: String,
 }

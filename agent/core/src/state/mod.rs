@@ -18,51 +18,50 @@ use serde::{Deserialize, Serialize};
 use self::unacknowledged::Unacknowledged;
 use self::wire::Wire;
 
-/// The fold of all events.
+/// The result of applying all checkpointed events.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct State {
     pub identity: Option<Identity>,
-    /// Whether it was marked gone there.
+    /// Whether the agent was marked gone.
     #[serde(default)]
     pub is_gone: bool,
-    /// Highest term of a leader that the agent has listened to.
+    /// The highest term of a leader that admitted the agent.
     pub term: u64,
     pub boot_id: String,
-    /// What the agent offered when it last started; without id.
+    /// The `AgentInfo` of the latest start, without an id.
     pub info: Option<Wire<v1::AgentInfo>>,
-    /// What of that a master has taken last. A refused change can be taken back.
+    /// The `AgentInfo` that a master last admitted, so that a rejected change can be reverted.
     #[serde(default)]
     pub taken: Option<Wire<v1::AgentInfo>>,
     pub last_launch_index: u64,
-    /// Tasks launched at `last_launch_index`: a batch of decisions may share its place in the
-    /// journal.
+    /// Tasks launched at `last_launch_index`. Several launches can share one journal index.
     pub last_launches: BTreeSet<TaskKey>,
     pub launch_count: u64,
     pub last_directive_index: u64,
     /// Reserved resources and volumes as the master has them.
     pub total: Vec<Wire<v1::Resource>>,
-    /// The directive with which each persistent volume began; 0 for those that are older than this.
+    /// The directive that created each persistent volume, or 0 for volumes that predate this field.
     #[serde(default)]
     pub renewed: Vec<(Volume, u64)>,
     pub frameworks: BTreeMap<String, Wire<v1::FrameworkInfo>>,
     pub executors: BTreeMap<ExecutorKey, Executor>,
     pub tasks: BTreeMap<TaskKey, Task>,
     /// Containers that clients launched, by id.
-    #[serde(default)]
-    pub guests: BTreeMap<String, ClientContainer>,
+    #[serde(default, rename = "guests")]
+    pub client_containers: BTreeMap<String, ClientContainer>,
 }
 
-/// A container that a client launched: in another one, or standalone.
+/// A nested or standalone container that a client launched.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ClientContainer {
     pub launch: Wire<LaunchContainer>,
     /// Whether it ends with its client's connection.
     pub is_session: bool,
-    /// How it ended, once it has.
+    /// Its exit status, once it has terminated.
     pub end: Option<Wire<WaitContainer>>,
 }
 
-/// Who the agent is in its cluster.
+/// The agent's cluster and id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     pub cluster_id: String,
@@ -79,35 +78,35 @@ pub struct Executor {
     pub info: Wire<v1::ExecutorInfo>,
     pub is_command: bool,
     pub container_id: String,
-    /// Ids of its tasks that are not forgotten yet.
+    /// Ids of its tasks that have not been pruned.
     pub tasks: BTreeSet<String>,
     pub is_shut_down: bool,
-    /// Its container is gone; it stays listed until the ends of its tasks are acknowledged.
+    /// Its container has terminated. It stays listed until its tasks' terminal updates are acknowledged.
     pub has_ended: bool,
-    /// Containers of its tasks that have not ended, by task; a default executor's only.
+    /// For a default executor: the running container of each task.
     #[serde(default)]
     pub containers: BTreeMap<String, String>,
-    /// Containers that have to go because others need what they hold, and that have not ended.
+    /// Preempted containers that have not terminated yet.
     #[serde(default)]
     pub preempted: BTreeSet<String>,
-    /// It has yet to say anything of a task.
+    /// Whether it has not sent any status update yet.
     #[serde(default)]
     pub is_silent: bool,
 }
 
 impl Executor {
-    /// Whether it is Mesos's default executor, which the agent plays itself: it exists in name and as
-    /// a sandbox, and each of its tasks runs straight under a shim of its own.
+    /// Returns whether this is the default executor, which the agent emulates. It has a sandbox but no process, and
+    /// each of its tasks runs under its own shim.
     pub fn is_default(&self) -> bool {
         !self.is_command && self.info.r#type() == v1::executor_info::Type::Default
     }
 
-    /// Whether it is a process of its framework's, which speaks for its tasks.
+    /// Returns whether this is a framework's own executor process.
     pub fn is_custom(&self) -> bool {
         !self.is_command && !self.is_default()
     }
 
-    /// The container of one of its tasks, if that has one to itself.
+    /// Returns a task's own container, if it has one.
     pub(crate) fn container_of(&self, task_id: &str) -> Option<&str> {
         if self.is_command {
             return Some(&self.container_id);
@@ -115,7 +114,7 @@ impl Executor {
         self.containers.get(task_id).map(String::as_str)
     }
 
-    /// The task that has this container to itself.
+    /// Returns the task that owns this container.
     pub fn task_in<'a>(&'a self, key: &'a ExecutorKey, container_id: &str) -> Option<&'a str> {
         if self.is_command {
             return (self.container_id == container_id).then_some(key.executor_id.as_str());
@@ -124,7 +123,7 @@ impl Executor {
         containers.find(|(_, known)| *known == container_id).map(|(task_id, _)| task_id.as_str())
     }
 
-    /// Its containers that have not ended.
+    /// Returns its containers that have not terminated.
     pub fn running_containers(&self) -> Vec<String> {
         if self.has_ended {
             Vec::new()
@@ -139,20 +138,20 @@ impl Executor {
 /// One task, until its terminal update is acknowledged.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Task {
-    /// Unset for a task that the agent only tells about: one that it refused or never had.
+    /// Unset for a rejected or unknown task, for which the agent only sends updates.
     pub info: Option<Wire<v1::TaskInfo>>,
-    /// Place in the order of all launches: tasks reach their executor in it (semantics 260).
+    /// Position among all launches. Tasks are delivered to their executor in this order.
     pub launch_order: u64,
     /// Unset if no executor was involved.
     pub executor_id: Option<String>,
     pub is_command: bool,
-    /// What the tasks that it was launched together with share: the index of their launch.
+    /// The index of its group's launch, which identifies the group.
     #[serde(default)]
     pub group: Option<u64>,
-    /// Another of its group failed or was killed, and so this one is to be killed, too.
+    /// Whether it must be killed because another task of its group failed or was killed.
     #[serde(default)]
     pub is_doomed: bool,
-    /// How often in a row its health check was told to have failed.
+    /// The number of consecutive reported health check failures.
     #[serde(default)]
     pub failures: u32,
     /// The latest updates, oldest first, acknowledged or not; at most `STATUS_LIMIT`.
@@ -164,7 +163,7 @@ pub struct Task {
 pub(crate) const STATUS_LIMIT: usize = 32;
 
 impl Task {
-    /// The newest state that the agent knows of.
+    /// Returns the latest state.
     pub fn state(&self) -> v1::TaskState {
         self.statuses.last().map_or(v1::TaskState::TaskStaging, |status| status.state())
     }
@@ -173,21 +172,21 @@ impl Task {
         self.state().is_terminal()
     }
 
-    /// Whether an update with this uuid was stored before.
+    /// Returns whether an update with this UUID was stored before.
     pub fn has_update(&self, uuid: &[u8]) -> bool {
         let mut latest = self.statuses.iter();
         self.unacknowledged.has(uuid) || latest.any(|status| status.uuid.as_deref() == Some(uuid))
     }
 }
 
-/// Whether a task of a default executor has cgroups to itself.
+/// Returns whether a task of a default executor has its own cgroups.
 fn has_own_cgroups(task: &v1::TaskInfo) -> bool {
     let linux = task.container.as_ref().and_then(|container| container.linux_info.as_ref());
     linux.is_some_and(|linux| !linux.share_cgroups())
 }
 
 impl State {
-    /// Tasks of one framework.
+    /// Returns the tasks of a framework.
     pub fn tasks_of<'a>(
         &'a self,
         framework_id: &'a str,
@@ -196,7 +195,7 @@ impl State {
         self.tasks.range(first..).take_while(move |(key, _)| key.framework_id == framework_id)
     }
 
-    /// Executors of one framework.
+    /// Returns the executors of a framework.
     pub fn executors_of<'a>(
         &'a self,
         framework_id: &'a str,
@@ -206,7 +205,7 @@ impl State {
         self.executors.range(first..).take_while(move |(key, _)| key.framework_id == framework_id)
     }
 
-    /// Containers that have not ended, with their executors.
+    /// Returns the containers that have not terminated, with their executors.
     pub fn containers(&self) -> Vec<(ExecutorKey, String)> {
         let of = |(key, executor): (&ExecutorKey, &Executor)| {
             let containers = executor.running_containers().into_iter();
@@ -215,7 +214,7 @@ impl State {
         self.executors.iter().flat_map(of).collect()
     }
 
-    /// What a container may use: a task's own share, if it has one to itself beside others.
+    /// Returns a container's resources: the task's under a default executor, otherwise the executor's total.
     pub fn resources_in(&self, key: &ExecutorKey, container_id: &str) -> Vec<v1::Resource> {
         if !self.executors.get(key).is_some_and(Executor::is_default) {
             return self.resources_of(key);
@@ -225,7 +224,7 @@ impl State {
         task.map(|task| task.resources.clone()).unwrap_or_default()
     }
 
-    /// What a container may use, and how far it may go beyond.
+    /// Returns a container's resources and limits.
     pub(crate) fn share_in(&self, key: &ExecutorKey, container_id: &str) -> Allocation {
         if !self.executors.get(key).is_some_and(Executor::is_default) {
             return self.share_of(key);
@@ -236,27 +235,27 @@ impl State {
             .unwrap_or_default()
     }
 
-    /// What an executor and its unfinished tasks may use together.
+    /// Returns the combined resources and limits of an executor and its non-terminal tasks.
     pub(crate) fn share_of(&self, key: &ExecutorKey) -> Allocation {
         let resources = self.resources_of(key);
         let Some(executor) = self.executors.get(key) else { return Allocation::default() };
         let tasks: Vec<&v1::TaskInfo> = self.unfinished_of(key).map(|info| &**info).collect();
         let mut limits = Limits::together(&executor.info.resources, &tasks);
-        // Tasks that are each held to their own limit need no other.
+        // Tasks with their own cgroups need no limit on the parent.
         if executor.is_default() && tasks.iter().any(|task| has_own_cgroups(task)) {
             limits.cpus = Some(f64::INFINITY);
         }
         Allocation { resources, limits }
     }
 
-    /// What an executor and its unfinished tasks use.
+    /// Returns the resources of an executor and its non-terminal tasks.
     pub(crate) fn resources_of(&self, key: &ExecutorKey) -> Vec<v1::Resource> {
         let Some(executor) = self.executors.get(key) else { return Vec::new() };
         let of_tasks = self.unfinished_of(key).flat_map(|info| &info.resources);
         executor.info.resources.iter().chain(of_tasks).cloned().collect()
     }
 
-    /// What is known of an executor's tasks that have not ended.
+    /// Returns the `TaskInfo` of an executor's non-terminal tasks.
     pub fn unfinished_of<'a>(
         &'a self,
         key: &'a ExecutorKey,
@@ -269,14 +268,13 @@ impl State {
         })
     }
 
-    /// The task that has this container of an executor to itself.
+    /// Returns the task that owns this container of an executor.
     pub fn task_in(&self, key: &ExecutorKey, container_id: &str) -> Option<TaskKey> {
         let task_id = self.executors.get(key)?.task_in(key, container_id)?.to_owned();
         Some(TaskKey { framework_id: key.framework_id.clone(), task_id })
     }
 
-    /// Whether the framework has opted in to `capability`. One that the agent does not know has
-    /// not.
+    /// Returns whether the framework has `capability`. An unknown framework has none.
     pub(crate) fn has_capability(
         &self,
         framework_id: &str,
@@ -288,7 +286,7 @@ impl State {
         })
     }
 
-    /// The agent's id, empty before its first registration.
+    /// Returns the agent's id, which is empty before the first registration.
     pub fn agent_id(&self) -> &str {
         self.identity.as_ref().map_or("", |identity| &identity.agent_id)
     }

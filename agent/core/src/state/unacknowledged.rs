@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::wire::Wire;
 
-/// See the module. The oldest is the first.
+/// Unacknowledged updates, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "VecDeque<Wire<TaskStatus>>", into = "VecDeque<Wire<TaskStatus>>")]
 pub struct Unacknowledged {
@@ -52,7 +52,7 @@ impl Unacknowledged {
         self.uuids.contains(uuid)
     }
 
-    /// What all of them take, as protobuf.
+    /// Returns their total encoded size.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

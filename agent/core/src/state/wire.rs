@@ -59,14 +59,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_read_back() {
+    fn message_round_trips() {
         let id = Wire(v1::TaskId { value: "t".to_owned() });
         let bytes = rmp_serde::to_vec_named(&id).expect("encoded");
         assert_eq!(rmp_serde::from_slice::<Wire<v1::TaskId>>(&bytes).expect("decoded"), id);
     }
 
     #[test]
-    fn other_bytes_are_refused() {
+    fn invalid_protobuf_is_rejected() {
         let bytes =
             rmp_serde::to_vec_named(&serde_bytes::Bytes::new(b"\xff\xff")).expect("encoded");
         assert!(rmp_serde::from_slice::<Wire<v1::TaskId>>(&bytes).is_err());

@@ -113,7 +113,7 @@ impl Connection {
 
     async fn subscribe(&mut self, call: Call) -> Result<Subscription, String> {
         let (call, events) = validate(call)?;
-        let _turn = executor::SUBSCRIPTIONS.acquire().await;
+        let _permit = executor::SUBSCRIPTIONS.acquire().await;
         match (executor::submit(&self.frontend.api, call).await.await, events) {
             (Ok(ExecutorResponse::Subscribed { number }), Some(events)) => {
                 self.has_registered = true;
@@ -154,12 +154,12 @@ impl Connection {
     }
 
     fn may_be_deferred(&self, key: &ExecutorKey, status: &TaskStatus) -> bool {
-        let known = self.frontend.api.known.read();
+        let data = self.frontend.api.data.read();
         let task = TaskKey {
             framework_id: key.framework_id.clone(),
             task_id: status.task_id.value.clone(),
         };
-        let backlog = known.state.tasks.get(&task).map_or(0, |task| task.unacknowledged.bytes());
+        let backlog = data.state.tasks.get(&task).map_or(0, |task| task.unacknowledged.bytes());
         !status.state().is_terminal() && backlog + status.encoded_len() > SMALL_BACKLOG_BYTES
     }
 

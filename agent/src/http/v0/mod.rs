@@ -44,7 +44,7 @@ impl Frontend {
         let (dialer, log) =
             (Dialer::new(tls, false, limits::open_files() / 4), RejectionLog::default());
         let frontend = Arc::new(Self { api, own_pid, dialer, log, sessions: Mutex::default() });
-        let keys: Vec<_> = frontend.api.known.read().state.executors.keys().cloned().collect();
+        let keys: Vec<_> = frontend.api.data.read().state.executors.keys().cloned().collect();
         for key in keys {
             Session::recover(&frontend, key);
         }
@@ -77,8 +77,8 @@ impl Frontend {
 
     /// Returns the container of a custom executor that has not terminated.
     fn container_of(&self, key: &ExecutorKey) -> Option<String> {
-        let known = self.api.known.read();
-        let executor = known.state.executors.get(key)?;
+        let data = self.api.data.read();
+        let executor = data.state.executors.get(key)?;
         (executor.is_custom() && !executor.has_ended).then(|| executor.container_id.clone())
     }
 }

@@ -23,7 +23,7 @@ static SCANS: Semaphore = Semaphore::const_new(2);
 pub(super) async fn is_owner(api: &Api, container_id: &str, peer: SocketAddr) -> bool {
     let deadline = Instant::now() + START_TIMEOUT;
     let pid = loop {
-        let pid = views::pid(&api.known.read(), container_id);
+        let pid = views::pid(&api.data.read(), container_id);
         match pid {
             Some(pid) => break pid,
             None if Instant::now() < deadline => sleep(START_POLL).await,

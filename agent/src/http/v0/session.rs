@@ -71,7 +71,7 @@ impl Session {
     ) -> Option<oneshot::Sender<Subscription>> {
         let has_subscribed = frontend
             .api
-            .known
+            .data
             .read()
             .live
             .executors
@@ -165,7 +165,7 @@ impl Session {
     /// Asks the executor to register again, then forwards its events.
     async fn reconnect(&self, frontend: &Frontend, mut reply: oneshot::Receiver<Subscription>) {
         let request =
-            ReconnectExecutor { agent_id: frontend.api.known.read().state.agent_id().into() };
+            ReconnectExecutor { agent_id: frontend.api.data.read().state.agent_id().into() };
         let handshake = async {
             let mut link = self.connect(frontend).await?;
             while self.is_running(frontend) {

@@ -8,16 +8,16 @@ use agent_core::decide::Correction;
 
 use super::{Holder, OversubscriptionError};
 
-/// Where the kernel says how much there is to do.
+/// The kernel's load averages.
 const LOAD: &str = "/proc/loadavg";
 
-/// Says which containers have to go, so that others get what they were promised.
+/// Selects revocable containers to preempt in favor of non-revocable workloads.
 pub(crate) trait QosController: Debug + Send + Sync {
-    /// Those of these containers that have to go now.
+    /// Returns the containers to preempt now.
     fn corrections(&self, holders: &[Holder]) -> Vec<Correction>;
 }
 
-/// The controller that the flags ask for; none if nothing is to be looked for.
+/// Returns the built-in controller, or `None` if there is nothing to monitor.
 pub(super) fn of(
     flags: &OversubscriptionFlags,
 ) -> Result<Option<Box<dyn QosController>>, OversubscriptionError> {
@@ -34,7 +34,7 @@ pub(super) fn of(
     }
 }
 
-/// Loads from which on a machine has too much to do.
+/// The load averages at which the host counts as overloaded.
 #[derive(Debug, Clone, Copy)]
 struct Thresholds {
     five: Option<f64>,
@@ -42,7 +42,7 @@ struct Thresholds {
 }
 
 impl Thresholds {
-    /// Whether the text of `/proc/loadavg` says that one is reached; none if it says nothing.
+    /// Returns whether the text of `/proc/loadavg` reaches a threshold, or `None` if it cannot be parsed.
     fn are_reached(self, text: &str) -> Option<bool> {
         let mut loads = text.split(' ').skip(1).map(|load| load.parse::<f64>().ok());
         let (five, fifteen) = (loads.next()??, loads.next()??);
@@ -51,14 +51,14 @@ impl Thresholds {
     }
 }
 
-/// Every container with revocable resources goes while the machine's load is too high.
+/// Preempts all revocable containers while the host is overloaded.
 #[derive(Debug)]
 struct Load(Thresholds);
 
 impl QosController for Load {
     fn corrections(&self, holders: &[Holder]) -> Vec<Correction> {
-        let lent: Vec<_> = holders.iter().filter(|holder| holder.is_revocable()).collect();
-        if lent.is_empty() {
+        let revocable: Vec<_> = holders.iter().filter(|holder| holder.is_revocable()).collect();
+        if revocable.is_empty() {
             return Vec::new();
         }
         let reached = fs::read_to_string(LOAD).ok().and_then(|text| self.0.are_reached(&text));
@@ -70,7 +70,7 @@ impl QosController for Load {
             executor: holder.executor.clone(),
             container_id: holder.container_id.clone(),
         };
-        lent.into_iter().filter(|_| reached).map(correct).collect()
+        revocable.into_iter().filter(|_| reached).map(correct).collect()
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
         Holder { executor, container_id: name.to_owned(), resources }
     }
 
-    /// Whether a load of 2 over 5 and of 1 over 15 minutes is too much.
+    /// Checks the thresholds against load averages of 2 over 5 minutes and 1 over 15 minutes.
     fn check(five: Option<f64>, fifteen: Option<f64>, reached: bool) {
         let text = "9.99 2.00 1.00 1/234 5678\n";
         let thresholds = Thresholds { five, fifteen };
@@ -110,14 +110,14 @@ mod tests {
     }
 
     #[test]
-    fn only_containers_with_revocable_resources_go() {
+    fn only_revocable_containers_are_preempted() {
         let holders = [holder("firm", false), holder("lent", true)];
-        for (flag, gone) in [("0", vec!["lent"]), ("1e9", vec![])] {
+        for (flag, preempted) in [("0", vec!["lent"]), ("1e9", vec![])] {
             let text = format!("--qos-controller load --load-threshold-5min {flag}");
             let controller = of(&flags(&text)).expect("flags").expect("a controller");
             let corrections = controller.corrections(&holders);
             let found: Vec<_> = corrections.iter().map(|it| it.container_id.as_str()).collect();
-            assert_eq!(found, gone, "from a load of {flag} on");
+            assert_eq!(found, preempted, "from a load of {flag} on");
         }
     }
 

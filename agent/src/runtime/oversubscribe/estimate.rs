@@ -7,9 +7,9 @@ use protocol::{resource, v1};
 
 use super::{Holder, OversubscriptionError};
 
-/// Says how much may be lent out revocably.
+/// Estimates the revocable resources to offer.
 pub(crate) trait ResourceEstimator: Debug + Send + Sync {
-    /// All that may be lent out, what is lent out already included. Given what all containers hold.
+    /// Returns the total revocable resources, including those in use, given all containers' resources.
     fn estimate(&self, holders: &[Holder]) -> Vec<v1::Resource>;
 }
 
@@ -28,7 +28,7 @@ pub(super) fn of(
     }
 }
 
-/// The resources of a text, revocable.
+/// Parses resources and marks them revocable.
 fn revocable(text: &str) -> Result<Vec<v1::Resource>, OversubscriptionError> {
     let mut resources = resource::parse(text, "*")?;
     for resource in &mut resources {
@@ -44,7 +44,7 @@ fn revocable(text: &str) -> Result<Vec<v1::Resource>, OversubscriptionError> {
     if resources.is_empty() { Err(OversubscriptionError::NothingFixed) } else { Ok(resources) }
 }
 
-/// Nothing is lent out.
+/// Offers no revocable resources.
 #[derive(Debug)]
 struct Noop;
 
@@ -54,7 +54,7 @@ impl ResourceEstimator for Noop {
     }
 }
 
-/// Always the same, whatever goes on.
+/// Offers a constant amount.
 #[derive(Debug)]
 struct Fixed(Vec<v1::Resource>);
 
@@ -70,13 +70,13 @@ mod tests {
     use super::*;
     use crate::testing::oversubscription_flags as flags;
 
-    /// What an agent with these flags lends out, by name, or what it says is wrong.
+    /// Checks the names of the revocable resources for these flags, or the error.
     fn check(text: &str, expected: Result<&[&str], &str>) {
         let found = of(&flags(text)).map(|estimator| estimator.estimate(&[]));
         match (found, expected) {
             (Ok(found), Ok(names)) => {
-                let is_lent = |it: &v1::Resource| it.revocable.is_some();
-                assert!(found.iter().all(is_lent), "{text}: {found:?}");
+                let is_revocable = |it: &v1::Resource| it.revocable.is_some();
+                assert!(found.iter().all(is_revocable), "{text}: {found:?}");
                 let found: Vec<_> = found.iter().map(|it| it.name.as_str()).collect();
                 assert_eq!(found, names, "{text}");
             }
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_lends_out_what_its_flags_say() {
+    fn estimator_offers_the_configured_resources() {
         check("", Ok(&[]));
         check("--resource-estimator noop", Ok(&[]));
         check(
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_that_make_no_sense_are_refused() {
+    fn inconsistent_estimator_flags_are_rejected() {
         check("--resource-estimator fixed", Err("requires --oversubscribed-resources"));
         check("--oversubscribed-resources cpus:1", Err("requires --resource-estimator=fixed"));
         let fixed =

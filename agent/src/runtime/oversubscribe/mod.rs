@@ -21,59 +21,59 @@ pub(crate) use self::correct::QosController;
 pub(crate) use self::estimate::ResourceEstimator;
 use super::event_loop::SharedData;
 
-/// Shortest pause between two looks of a controller. The kernel itself counts its load every 5 s.
+/// Minimum interval between QoS checks. The kernel updates the load average only every 5 s.
 const CORRECTION_PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// Why an agent cannot oversubscribe as its flags say.
+/// An invalid oversubscription configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum OversubscriptionError {
-    /// The flag cannot be read.
+    /// `--oversubscribed-resources` cannot be parsed.
     #[error("invalid --oversubscribed-resources")]
     Text(#[from] TextError),
-    /// What is lent out is nobody's for good.
+    /// Revocable resources cannot be reserved or persistent.
     #[error(
         "--oversubscribed-resources accepts only plain quantities, without reservations or volumes: {0}"
     )]
     NotPlain(String),
-    /// There is nothing to lend out.
+    /// The fixed estimator has no resources.
     #[error("--resource-estimator=fixed requires --oversubscribed-resources")]
     NothingFixed,
-    /// Resources were named that nobody would lend out.
+    /// Resources are configured without the fixed estimator.
     #[error("--oversubscribed-resources requires --resource-estimator=fixed")]
     NotFixed,
-    /// The controller would never do anything.
+    /// The load controller has no threshold.
     #[error("--qos-controller=load requires --load-threshold-5min or --load-threshold-15min")]
     NoThreshold,
 }
 
-/// A container that runs or is being made, and what it holds.
+/// A starting or running container and its resources.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Holder {
     pub(crate) executor: ExecutorKey,
     pub(crate) container_id: String,
-    /// What it holds, and what its executor does.
+    /// Its resources and those of its default executor.
     pub(crate) resources: Vec<v1::Resource>,
 }
 
 impl Holder {
-    /// Whether some of what it holds may be taken back.
+    /// Returns whether it uses any revocable resource.
     pub(crate) fn is_revocable(&self) -> bool {
         self.resources.iter().any(|resource| resource.revocable.is_some())
     }
 }
 
-/// How this agent oversubscribes.
+/// The agent's resource estimator and QoS controller.
 #[derive(Debug)]
 pub(crate) struct Oversubscription {
     estimator: Box<dyn ResourceEstimator>,
-    /// None if there is nothing to look for.
+    /// `None` if there is nothing to monitor.
     controller: Option<Box<dyn QosController>>,
     estimate_pause: Duration,
     correction_pause: Duration,
 }
 
 impl Oversubscription {
-    /// What the flags say.
+    /// Creates the built-in implementations that the flags select.
     pub(crate) fn new(flags: &OversubscriptionFlags) -> Result<Self, OversubscriptionError> {
         Ok(Self {
             estimator: estimate::of(flags)?,
@@ -83,33 +83,33 @@ impl Oversubscription {
         })
     }
 
-    /// What the agent would lend out now.
-    pub(crate) fn estimate(&self, known: &SharedData) -> Vec<v1::Resource> {
-        let holders = holders(&known.read().state);
+    /// Returns the current estimate.
+    pub(crate) fn estimate(&self, data: &SharedData) -> Vec<v1::Resource> {
+        let holders = holders(&data.read().state);
         self.estimator.estimate(&holders)
     }
 
-    /// Estimates and corrects from time to time, until nobody is left to hear of it.
-    pub(crate) async fn run(self, known: SharedData, inputs: mpsc::Sender<Input>) {
+    /// Estimates and corrects periodically, until the event loop stops.
+    pub(crate) async fn run(self, data: SharedData, inputs: mpsc::Sender<Input>) {
         let this = Arc::new(self);
-        tokio::join!(this.keep_estimating(&known, &inputs), this.keep_correcting(&known, &inputs));
+        tokio::join!(this.keep_estimating(&data, &inputs), this.keep_correcting(&data, &inputs));
     }
 
-    async fn keep_estimating(self: &Arc<Self>, known: &SharedData, inputs: &mpsc::Sender<Input>) {
+    async fn keep_estimating(self: &Arc<Self>, data: &SharedData, inputs: &mpsc::Sender<Input>) {
         loop {
             sleep(self.estimate_pause).await;
-            let (this, known) = (Arc::clone(self), known.clone());
-            let estimate = spawn_blocking(move || this.estimate(&known)).await.unwrap_or_default();
+            let (this, data) = (Arc::clone(self), data.clone());
+            let estimate = spawn_blocking(move || this.estimate(&data)).await.unwrap_or_default();
             if inputs.send(Input::Estimated(estimate)).await.is_err() {
                 return;
             }
         }
     }
 
-    async fn keep_correcting(self: &Arc<Self>, known: &SharedData, inputs: &mpsc::Sender<Input>) {
+    async fn keep_correcting(self: &Arc<Self>, data: &SharedData, inputs: &mpsc::Sender<Input>) {
         while self.controller.is_some() {
             sleep(self.correction_pause).await;
-            let holders = holders(&known.read().state);
+            let holders = holders(&data.read().state);
             let this = Arc::clone(self);
             let correct = move || this.controller.as_ref().map(|it| it.corrections(&holders));
             let corrections = spawn_blocking(correct).await.ok().flatten().unwrap_or_default();
@@ -121,12 +121,12 @@ impl Oversubscription {
     }
 }
 
-/// Every container that has not ended.
+/// Returns all containers that have not terminated.
 fn holders(state: &State) -> Vec<Holder> {
     let holder = |(executor, container_id): (ExecutorKey, String)| {
         let mut resources = state.resources_in(&executor, &container_id);
-        if let Some(known) = state.executors.get(&executor).filter(|known| known.is_default()) {
-            resources.extend(known.info.resources.iter().cloned());
+        if let Some(data) = state.executors.get(&executor).filter(|data| data.is_default()) {
+            resources.extend(data.info.resources.iter().cloned());
         }
         Holder { executor, container_id, resources }
     };

@@ -197,9 +197,9 @@ impl Agent {
     }
 }
 
-fn executor_call(container: &Container, ask: ExecutorRequest) -> Input {
+fn executor_call(container: &Container, request: ExecutorRequest) -> Input {
     Input::Call {
-        call: Box::new(ExecutorCall { executor: container.executor.clone(), ask }),
+        call: Box::new(ExecutorCall { executor: container.executor.clone(), request }),
         reply: oneshot::channel().0,
     }
 }

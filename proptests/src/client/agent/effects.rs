@@ -61,7 +61,7 @@ impl Agent {
                 });
                 self.inputs.push_back(Input::Discarded { container_id });
             }
-            Effect::Tell { executor, event, .. } => self.deliver(&executor, *event, env),
+            Effect::SendToExecutor { executor, event, .. } => self.deliver(&executor, *event, env),
             Effect::ChangeVolumes { executor, container_id, new, .. } => {
                 let outcomes = new.into_iter().map(|volume| (volume, Ok(()))).collect();
                 self.inputs.push_back(Input::VolumesChanged { executor, container_id, outcomes });
@@ -73,7 +73,7 @@ impl Agent {
                     }
                 }
             }
-            Effect::Again(message) => self.inputs.push_back(Input::Directive(message)),
+            Effect::Reprocess(message) => self.inputs.push_back(Input::Directive(message)),
             Effect::Stop(_) => {
                 self.crash(env);
                 env.after(1_000, SimEvent::Start(Endpoint::Agent(self.number)));

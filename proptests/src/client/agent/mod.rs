@@ -116,7 +116,7 @@ impl Agent {
         self.transition(env, |core| {
             core.start(&boot, &info);
             for (key, found, id) in found {
-                core.take_up(&key, &id, found, Vec::new());
+                core.recover_container(&key, &id, found, Vec::new());
             }
         });
         self.drain(env);

@@ -16,20 +16,19 @@ use super::{Correction, Effect, Transition};
 use crate::state::event::Event;
 
 impl Transition<'_> {
-    /// The estimator has spoken. The leader is told what is news to it; the next one hears of it in the
-    /// Hello.
+    /// Stores a new estimate and sends it to the leader if it changed. A new leader receives it in the Hello.
     pub fn estimated(&mut self, estimate: Vec<v1::Resource>) {
         self.live.estimate = estimate;
         if self.live.is_connected {
-            self.tell_estimate();
+            self.send_estimate();
         }
     }
 
-    /// Tells the leader the estimate, unless it was told the same before.
-    pub(super) fn tell_estimate(&mut self) {
-        if self.live.told_estimate != self.live.estimate {
+    /// Sends the estimate, unless it equals the last one sent.
+    pub(super) fn send_estimate(&mut self) {
+        if self.live.sent_estimate != self.live.estimate {
             let resources = self.live.estimate.clone();
-            self.live.told_estimate.clone_from(&resources);
+            self.live.sent_estimate.clone_from(&resources);
             self.send(from_agent::Message::Oversubscribed(Oversubscribed { resources }));
         }
     }
@@ -40,8 +39,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Kills a container at once. That this was the agent's own wish is on disk before, so that the end
-    /// is told as such by whichever run of the agent sees it.
+    /// Kills a container immediately. The preemption is checkpointed first, so that it is reported as such even after
+    /// an agent restart.
     fn preempt(&mut self, key: &ExecutorKey, container_id: &str) {
         let Some(executor) = self.current(key, container_id) else { return };
         if executor.preempted.contains(container_id) {
@@ -64,8 +63,7 @@ impl Transition<'_> {
         self.effect(Effect::Kill { container_id, grace: Duration::ZERO });
     }
 
-    /// What the end of a container means if the agent wanted it gone, and it did not end by itself
-    /// before.
+    /// Returns the termination of a preempted container, unless it had already exited by itself.
     pub(super) fn preemption(
         &self,
         key: &ExecutorKey,

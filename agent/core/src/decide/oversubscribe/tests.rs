@@ -12,7 +12,7 @@ use crate::decide::tests::{null_outlet, settings};
 use crate::decide::{Input, Settings};
 use crate::state::State;
 
-/// An agent without a disk, and what it has said.
+/// An in-memory agent and its effects.
 struct Agent {
     state: State,
     live: LiveState,
@@ -28,22 +28,25 @@ impl Agent {
 
     fn decide(&mut self, decision: impl FnOnce(&mut Transition<'_>)) {
         let now = Instant::now();
-        let mut turn = Transition::new(&mut self.state, &mut self.live, &self.settings, now, 0.0);
-        decision(&mut turn);
-        self.effects.extend(turn.effects);
+        let mut transition =
+            Transition::new(&mut self.state, &mut self.live, &self.settings, now, 0.0);
+        decision(&mut transition);
+        self.effects.extend(transition.effects);
     }
 
     fn take(&mut self, input: Input) {
-        self.decide(|turn| turn.take(input));
+        self.decide(|transition| transition.take(input));
     }
 
     fn greet(&mut self) -> Hello {
         let (reply, mut hello) = oneshot::channel();
         self.take(Input::Greeting { reply });
         let greeted = self.effects.pop();
-        let Some(Effect::Greet(reply, said)) = greeted else { panic!("a greeting: {greeted:?}") };
-        reply.send(said).expect("awaited");
-        *hello.try_recv().ok().flatten().expect("said")
+        let Some(Effect::Greet(reply, greeting)) = greeted else {
+            panic!("a greeting: {greeted:?}")
+        };
+        reply.send(greeting).expect("awaited");
+        *hello.try_recv().ok().flatten().expect("sent")
     }
 
     fn welcome(&mut self) {
@@ -54,7 +57,7 @@ impl Agent {
         self.take(Input::Welcomed { welcome, outbound, reply });
     }
 
-    /// Launches the command task `t`; its executor and container.
+    /// Launches the command task `t` and returns its executor and container.
     fn launch(&mut self, is_aware: bool) -> Correction {
         use v1::framework_info::{Capability, capability::Type};
         let aware = is_aware.then_some(Capability { r#type: Some(Type::PartitionAware.into()) });
@@ -66,7 +69,7 @@ impl Agent {
         let task = v1::TaskInfo {
             task_id: "t".into(),
             command: Some(v1::CommandInfo::default()),
-            resources: lent("cpus:1"),
+            resources: revocable("cpus:1"),
             ..Default::default()
         };
         let launch = Launch {
@@ -95,33 +98,35 @@ impl Agent {
         self.take(Input::Exited { executor, container_id, exit });
     }
 
-    /// The process starts anew, and finds the container running.
+    /// Restarts the agent, which finds the container running.
     fn restart(&mut self, it: &Correction) {
         self.live = LiveState::default();
         self.effects.clear();
         let found = RecoveredContainer::Adopted { process: Some(process()) };
-        self.decide(|turn| turn.take_up(&it.executor, &it.container_id, found, Vec::new()));
+        self.decide(|transition| {
+            transition.recover_container(&it.executor, &it.container_id, found, Vec::new())
+        });
     }
 
-    /// How often it had a container killed at once.
+    /// Counts the kills without a grace period.
     fn kills(&self) -> usize {
         let is_kill =
             |effect: &&Effect| matches!(effect, Effect::Kill { grace, .. } if grace.is_zero());
         self.effects.iter().filter(is_kill).count()
     }
 
-    /// The last thing it has to say of `t`.
-    fn told(&self) -> v1::TaskStatus {
+    /// Returns the latest status of `t`.
+    fn reported(&self) -> v1::TaskStatus {
         let task = self.state.tasks.values().next().expect("a task");
         task.unacknowledged.last().expect("an update").clone()
     }
 
-    /// Estimates that it sent by themselves.
+    /// Returns the estimates that were sent outside a Hello.
     fn estimates(&mut self) -> Vec<Vec<v1::Resource>> {
         let sent = std::mem::take(&mut self.effects).into_iter();
         sent.filter_map(|effect| match effect {
             Effect::Send(message) => match *message {
-                from_agent::Message::Oversubscribed(told) => Some(told.resources),
+                from_agent::Message::Oversubscribed(reported) => Some(reported.resources),
                 _ => None,
             },
             _ => None,
@@ -138,7 +143,7 @@ fn killed() -> Exit {
     Exit { status: Some(9), killed: Some(KillReason::Ordered), ..Exit::default() }
 }
 
-fn lent(text: &str) -> Vec<v1::Resource> {
+fn revocable(text: &str) -> Vec<v1::Resource> {
     let mut resources = protocol::resource::parse(text, "*").expect("resources");
     for resource in &mut resources {
         resource.revocable = Some(v1::resource::RevocableInfo::default());
@@ -146,18 +151,18 @@ fn lent(text: &str) -> Vec<v1::Resource> {
     resources
 }
 
-fn check_end(agent: &Agent, state: v1::TaskState, preempted: bool) {
-    let told = agent.told();
+fn check_terminal_status(agent: &Agent, state: v1::TaskState, preempted: bool) {
+    let reported = agent.reported();
     let reason = preempted.then_some(Reason::ContainerPreempted.into());
-    assert_eq!((told.state(), told.reason), (state, reason), "{told:?}");
+    assert_eq!((reported.state(), reported.reason), (state, reason), "{reported:?}");
     let source =
         if preempted { v1::task_status::Source::Agent } else { v1::task_status::Source::Executor };
-    assert_eq!(told.source(), source);
+    assert_eq!(reported.source(), source);
 }
 
-/// The end of a container that was taken back is told as such, once, whoever sees it.
+/// A preemption is reported as such, once, also across an agent restart.
 #[test]
-fn a_container_that_is_taken_back_is_preempted() {
+fn preemption_is_reported_once() {
     for (is_aware, state) in [(true, v1::TaskState::TaskGone), (false, v1::TaskState::TaskLost)] {
         for restarts in [false, true] {
             let mut agent = Agent::new();
@@ -168,53 +173,58 @@ fn a_container_that_is_taken_back_is_preempted() {
             assert_eq!((agent.kills(), agent.live.counts.executors_preempted), (1, 1));
             if restarts {
                 agent.restart(&it);
-                assert_eq!(agent.kills(), 1, "an earlier run's wish");
+                assert_eq!(agent.kills(), 1, "the preemption was checkpointed");
             }
             agent.exit(&it, killed());
-            check_end(&agent, state, true);
+            check_terminal_status(&agent, state, true);
         }
     }
 }
 
 #[test]
-fn what_ended_by_itself_before_is_told_as_it_is() {
+fn exit_before_preemption_keeps_its_status() {
     let mut agent = Agent::new();
     let it = agent.launch(true);
     agent.start(&it);
     agent.take(Input::Corrected(vec![it.clone()]));
     agent.exit(&it, Exit { status: Some(0), killed: None, ..Exit::default() });
-    check_end(&agent, v1::TaskState::TaskFinished, false);
+    check_terminal_status(&agent, v1::TaskState::TaskFinished, false);
 }
 
 #[test]
-fn a_kill_that_nobody_asked_for_is_no_preemption() {
+fn ordinary_kill_is_not_a_preemption() {
     let mut agent = Agent::new();
     let it = agent.launch(true);
     agent.start(&it);
     agent.exit(&it, killed());
-    check_end(&agent, v1::TaskState::TaskKilled, false);
+    check_terminal_status(&agent, v1::TaskState::TaskKilled, false);
 }
 
 #[test]
-fn a_container_is_taken_back_before_it_runs() {
+fn container_is_preempted_during_launch() {
     let mut agent = Agent::new();
     let it = agent.launch(true);
     agent.take(Input::Corrected(vec![it.clone()]));
     let (executor, container_id) = (it.executor.clone(), it.container_id.clone());
     let error = LaunchFailure::Cancelled;
     agent.take(Input::NotLaunched { executor, container_id, error });
-    check_end(&agent, v1::TaskState::TaskGone, true);
+    check_terminal_status(&agent, v1::TaskState::TaskGone, true);
     let mut agent = Agent::new();
     let it = agent.launch(true);
     agent.take(Input::Corrected(vec![it.clone()]));
-    agent.decide(|turn| {
-        turn.take_up(&it.executor, &it.container_id, RecoveredContainer::NeverRan, Vec::new());
+    agent.decide(|transition| {
+        transition.recover_container(
+            &it.executor,
+            &it.container_id,
+            RecoveredContainer::NeverRan,
+            Vec::new(),
+        );
     });
-    check_end(&agent, v1::TaskState::TaskGone, true);
+    check_terminal_status(&agent, v1::TaskState::TaskGone, true);
 }
 
 #[test]
-fn containers_that_are_gone_are_nobodys_to_take_back() {
+fn terminated_container_is_not_preempted() {
     let mut agent = Agent::new();
     let it = agent.launch(true);
     agent.start(&it);
@@ -224,19 +234,19 @@ fn containers_that_are_gone_are_nobodys_to_take_back() {
 }
 
 #[test]
-fn each_leader_hears_the_newest_estimate_once() {
+fn each_leader_receives_the_latest_estimate_once() {
     let mut agent = Agent::new();
-    agent.take(Input::Estimated(lent("cpus:1")));
-    assert_eq!(agent.greet().oversubscribed, lent("cpus:1"));
+    agent.take(Input::Estimated(revocable("cpus:1")));
+    assert_eq!(agent.greet().oversubscribed, revocable("cpus:1"));
     agent.welcome();
-    assert!(agent.estimates().is_empty(), "the Hello said so");
-    agent.take(Input::Estimated(lent("cpus:1")));
-    assert!(agent.estimates().is_empty(), "no news");
+    assert!(agent.estimates().is_empty(), "it was in the Hello");
+    agent.take(Input::Estimated(revocable("cpus:1")));
+    assert!(agent.estimates().is_empty(), "unchanged");
     agent.take(Input::Estimated(Vec::new()));
     assert_eq!(agent.estimates(), [Vec::new()]);
     agent.take(Input::Disconnected);
     assert_eq!(agent.greet().oversubscribed, []);
-    agent.take(Input::Estimated(lent("cpus:2")));
+    agent.take(Input::Estimated(revocable("cpus:2")));
     agent.welcome();
-    assert_eq!(agent.estimates(), [lent("cpus:2")], "it came between Hello and Welcome");
+    assert_eq!(agent.estimates(), [revocable("cpus:2")], "it came between Hello and Welcome");
 }

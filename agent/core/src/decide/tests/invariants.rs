@@ -11,7 +11,7 @@ use super::world::World;
 use crate::state::Task;
 
 impl World {
-    /// Tasks of a default executor's group do not outlive one that failed or was killed.
+    /// Checks that a failed or killed task takes its group with it under a default executor.
     fn check_groups(&self) {
         let mut groups: BTreeMap<u64, Vec<(&TaskKey, &Task)>> = BTreeMap::new();
         for (key, task) in &self.state.tasks {
@@ -20,15 +20,15 @@ impl World {
             }
         }
         for together in groups.values() {
-            let is_lost =
+            let has_failed =
                 |task: &Task| task.is_terminal() && task.state() != v1::TaskState::TaskFinished;
-            let is_any_lost = together.iter().any(|(_, task)| is_lost(task));
+            let has_any_failed = together.iter().any(|(_, task)| has_failed(task));
             for (key, task) in together.iter().filter(|(_, task)| !task.is_terminal()) {
                 let executor_id = task.executor_id.clone().unwrap_or_default();
                 let executor = ExecutorKey { framework_id: FRAMEWORK.to_owned(), executor_id };
                 let executor = self.state.executors.get(&executor).expect("an executor");
                 let Some(container_id) = executor.container_of(&key.task_id) else { continue };
-                assert!(!is_any_lost || task.is_doomed, "{key:?} goes with its group");
+                assert!(!has_any_failed || task.is_doomed, "{key:?} is killed with its group");
                 assert!(!task.is_doomed || self.killed.contains(container_id), "{key:?} is killed");
             }
         }
@@ -41,15 +41,18 @@ impl World {
             let containers = executor.running_containers();
             let lingers = executor.is_default() && !executor.tasks.is_empty();
             let is_child = |id: &&String| container_id::parent(id) == Some(&executor.container_id);
-            let running = self.state.guests.iter().filter(|(_, it)| it.end.is_none());
+            let running = self.state.client_containers.iter().filter(|(_, it)| it.end.is_none());
             let children: Vec<_> = running.map(|(id, _)| id).filter(is_child).collect();
             let awaits_kills =
                 !children.is_empty() && children.iter().all(|id| self.killed.contains(*id));
             assert!(lingers || awaits_kills || !containers.is_empty(), "{key:?} has a container");
             for container_id in containers {
                 assert!(self.containers.contains_key(&container_id), "{key:?} has its containers");
-                let goes = executor.preempted.contains(&container_id);
-                assert!(!goes || self.killed.contains(&container_id), "{container_id} is killed");
+                let is_preempted = executor.preempted.contains(&container_id);
+                assert!(
+                    !is_preempted || self.killed.contains(&container_id),
+                    "{container_id} is killed"
+                );
             }
         }
         self.check_groups();
@@ -59,13 +62,13 @@ impl World {
         let ended: BTreeSet<_> = self.ended.iter().collect();
         for key in &self.ledger {
             let is_known = self.running().any(|running| running == key) || ended.contains(key);
-            assert!(is_known, "the master hears that {key:?} does not run");
+            assert!(is_known, "the exit of {key:?} is reported");
         }
         for (key, task) in &self.state.tasks {
             let executor_id = task.executor_id.clone().unwrap_or_default();
             let executor = ExecutorKey { framework_id: key.framework_id.clone(), executor_id };
             let runs = self.state.executors.get(&executor).is_some_and(|known| !known.has_ended);
-            assert!(task.is_terminal() || runs, "{key:?} is over or has an executor");
+            assert!(task.is_terminal() || runs, "{key:?} is terminal or has an executor");
             let executor = self.state.executors.get(&executor).filter(|known| known.is_default());
             let has_container = executor.is_some_and(|it| it.containers.contains_key(&key.task_id));
             assert!(

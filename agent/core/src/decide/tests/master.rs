@@ -9,7 +9,7 @@ use super::{FRAMEWORK, null_outlet};
 use crate::decide::Input;
 
 impl World {
-    pub(super) fn say(&mut self, message: to_agent::Message) {
+    pub(super) fn direct(&mut self, message: to_agent::Message) {
         self.take(Input::Directive(Box::new(message)));
     }
 
@@ -25,7 +25,7 @@ impl World {
         let outbound = null_outlet();
         let (reply, _) = futures::channel::oneshot::channel();
         self.take(Input::Welcomed { welcome, outbound, reply });
-        // The Hello has said which executors run.
+        // The Hello listed the running executors.
         self.ended.clear();
         self.ledger = self.running().cloned().collect();
         if self.waits {
@@ -41,7 +41,7 @@ impl World {
         match executor {
             Some(number) => {
                 let executor_id = format!("e{number}");
-                starts = self.reckon_with(&executor_id);
+                starts = self.track_executor(&executor_id);
                 let executor_id = executor_id.into();
                 task.executor = Some(v1::ExecutorInfo { executor_id, ..Default::default() });
             }
@@ -53,7 +53,7 @@ impl World {
     pub(super) fn launch_task(&mut self, task: v1::TaskInfo, starts_executor: bool) {
         let launch = self.launch_of(task, starts_executor);
         self.launches.push(launch.clone());
-        self.say(launch);
+        self.direct(launch);
     }
 
     pub(super) fn launch_of(&self, task: v1::TaskInfo, starts_executor: bool) -> to_agent::Message {
@@ -68,8 +68,8 @@ impl World {
 
     pub(super) fn launch_group(&mut self, number: u8, is_default: bool, count: usize) {
         self.index += 1;
-        let task = |place: usize| {
-            let more = if place == 0 { String::new() } else { format!(".{place}") };
+        let task = |position: usize| {
+            let more = if position == 0 { String::new() } else { format!(".{position}") };
             v1::TaskInfo { task_id: format!("t{}{more}", self.index).into(), ..Default::default() }
         };
         let tasks = (0..count).map(task).collect();
@@ -79,7 +79,7 @@ impl World {
             (v1::executor_info::Type::Custom, 'e')
         };
         let executor_id = format!("{prefix}{number}");
-        let starts_executor = self.reckon_with(&executor_id);
+        let starts_executor = self.track_executor(&executor_id);
         let launch = agents::LaunchGroup {
             index: self.index,
             framework: Some(framework()),
@@ -93,26 +93,26 @@ impl World {
         };
         let launch = to_agent::Message::LaunchGroup(launch.into());
         self.launches.push(launch.clone());
-        self.say(launch);
+        self.direct(launch);
     }
 
-    /// The master reckons with an executor from now on; whether it did not before.
-    pub(super) fn reckon_with(&mut self, executor_id: &str) -> bool {
+    /// Adds an executor to the master's accounting. Returns whether it is new.
+    pub(super) fn track_executor(&mut self, executor_id: &str) -> bool {
         let (framework_id, executor_id) = (FRAMEWORK.to_owned(), executor_id.to_owned());
         self.ledger.insert(ExecutorKey { framework_id, executor_id })
     }
 
     pub(super) fn shut_framework_down(&mut self) {
         self.waits = true;
-        self.say(to_agent::Message::ShutdownFramework(agents::ShutdownFramework {
+        self.direct(to_agent::Message::ShutdownFramework(agents::ShutdownFramework {
             framework_id: FRAMEWORK.to_owned(),
-            // it counts whatever was taken before
+            // It applies regardless of earlier directives.
             index: 0,
         }));
     }
 
     pub(super) fn acknowledge(&mut self, number: usize) {
-        let owed: Vec<_> = self
+        let pending: Vec<_> = self
             .state
             .tasks
             .iter()
@@ -120,12 +120,13 @@ impl World {
                 Some((key.clone(), task.unacknowledged.first()?.uuid.clone()?))
             })
             .collect();
-        let Some((key, uuid)) = number.checked_rem(owed.len()).and_then(|place| owed.get(place))
+        let Some((key, uuid)) =
+            number.checked_rem(pending.len()).and_then(|position| pending.get(position))
         else {
             return;
         };
-        assert!(self.told.contains_key(key), "the oldest update was sent");
-        self.say(to_agent::Message::Acknowledge(agents::Acknowledge {
+        assert!(self.reported.contains_key(key), "the oldest update was sent");
+        self.direct(to_agent::Message::Acknowledge(agents::Acknowledge {
             framework_id: key.framework_id.clone(),
             task_id: key.task_id.clone(),
             uuid: uuid.clone().into(),
@@ -136,9 +137,9 @@ impl World {
         let task_id = format!("t{}", number % (self.index as usize + 1));
         let framework_id = FRAMEWORK.to_owned();
         let key = TaskKey { framework_id: framework_id.clone(), task_id: task_id.clone() };
-        // The master kills only what it believes to be there.
+        // The master kills only tasks that it tracks.
         if self.state.tasks.contains_key(&key) {
-            self.say(to_agent::Message::Kill(agents::Kill {
+            self.direct(to_agent::Message::Kill(agents::Kill {
                 framework_id,
                 task_id,
                 kill_policy: None,

@@ -18,14 +18,14 @@ use protocol::agents::{self, to_agent};
 use protocol::v1;
 use uuid::Uuid;
 
-use self::world::{World, process, refold};
+use self::world::{World, process, replay};
 use super::{Correction, Input, Settings, Shortage, UuidSource};
 use crate::outlet::Outlet;
 use crate::state::event::Event;
 
 const FRAMEWORK: &str = "f";
 
-/// One step of a history. Numbers choose among what there is.
+/// One step of a history. Numbers select among the current candidates.
 #[derive(Debug, Clone)]
 enum Step {
     /// The master launches a task: on its own, or on one of two executors.
@@ -42,30 +42,30 @@ enum Step {
     /// The master repeats an earlier launch.
     Repeat(usize),
     Kill(usize),
-    /// The agent takes back what it lent to a container.
+    /// The agent preempts a container.
     Preempt(usize),
     Acknowledge(usize),
     Started(usize),
     NotLaunched(usize),
     Exited(usize, i32),
-    /// A client launches a container: in one that a number chooses, or standalone.
-    LaunchGuest(usize),
-    GuestStarted(usize),
-    GuestExited(usize),
-    /// What a container has left is removed.
+    /// A client launches a nested or standalone container.
+    LaunchNested(usize),
+    ClientStarted(usize),
+    ClientExited(usize),
+    /// The removal of a container completes.
     Discarded(usize),
-    /// A client waits for the end of a container, or removes it.
-    RemoveGuest(usize),
+    /// A client waits for a container or removes it.
+    RemoveClient(usize),
     ShutdownFramework,
-    /// Everything that is waited for comes, and a second passes after it.
+    /// One second passes, and expired timers fire.
     Wait,
     Unknown,
     Reconnect,
-    /// The master hears of the end of an executor, which may be long ago.
-    HearOfEnd,
-    /// The agent dies and starts again; its containers are found as they are.
+    /// The master receives an executor's exit, possibly much later.
+    DeliverExit,
+    /// The agent crashes and recovers its containers.
     Restart,
-    /// The checkpoint has no more room, or has some again.
+    /// The checkpoint runs out of space, or regains it.
     Shortage(Option<Shortage>),
 }
 
@@ -82,16 +82,16 @@ fn step() -> impl Strategy<Value = Step> {
         5 => any::<usize>().prop_map(Step::Started),
         1 => any::<usize>().prop_map(Step::NotLaunched),
         4 => (any::<usize>(), 0..3_i32).prop_map(|(which, code)| Step::Exited(which, code << 8)),
-        2 => any::<usize>().prop_map(Step::LaunchGuest),
-        2 => any::<usize>().prop_map(Step::GuestStarted),
-        1 => any::<usize>().prop_map(Step::GuestExited),
+        2 => any::<usize>().prop_map(Step::LaunchNested),
+        2 => any::<usize>().prop_map(Step::ClientStarted),
+        1 => any::<usize>().prop_map(Step::ClientExited),
         2 => any::<usize>().prop_map(Step::Discarded),
-        2 => any::<usize>().prop_map(Step::RemoveGuest),
+        2 => any::<usize>().prop_map(Step::RemoveClient),
         1 => Just(Step::ShutdownFramework),
         1 => Just(Step::Wait),
         1 => Just(Step::Unknown),
         1 => Just(Step::Reconnect),
-        2 => Just(Step::HearOfEnd),
+        2 => Just(Step::DeliverExit),
         1 => Just(Step::Restart),
         1 => Just(Step::Shortage(Some(Shortage::Disk))),
         2 => Just(Step::Shortage(None)),
@@ -114,9 +114,11 @@ impl World {
                 self.launch_group(executor, is_default, count);
             }
             Step::Repeat(number) => {
-                let place = number.checked_rem(self.launches.len());
-                if let Some(launch) = place.and_then(|place| self.launches.get(place).cloned()) {
-                    self.say(launch);
+                let position = number.checked_rem(self.launches.len());
+                if let Some(launch) =
+                    position.and_then(|position| self.launches.get(position).cloned())
+                {
+                    self.direct(launch);
                 }
             }
             Step::Kill(number) => self.kill(number),
@@ -141,11 +143,11 @@ impl World {
                 }
             }
             Step::Exited(number, status) => self.exited(number, status),
-            Step::LaunchGuest(number) => self.launch_guest(number),
-            Step::GuestStarted(number) => self.guest_started(number),
-            Step::GuestExited(number) => self.guest_exited(number),
+            Step::LaunchNested(number) => self.launch_client_container(number),
+            Step::ClientStarted(number) => self.client_container_started(number),
+            Step::ClientExited(number) => self.client_container_exited(number),
             Step::Discarded(number) => self.discarded(number),
-            Step::RemoveGuest(number) => self.remove_guest(number),
+            Step::RemoveClient(number) => self.remove_client_container(number),
             Step::ShutdownFramework => self.shut_framework_down(),
             Step::Wait => {
                 self.now += Duration::from_secs(1);
@@ -156,7 +158,7 @@ impl World {
             }
             Step::Unknown => {
                 self.unknown += 1;
-                self.say(to_agent::Message::Reconcile(agents::Reconcile {
+                self.direct(to_agent::Message::Reconcile(agents::Reconcile {
                     tasks: vec![v1::TaskStatus {
                         task_id: format!("u{}", self.unknown).into(),
                         ..Default::default()
@@ -169,7 +171,7 @@ impl World {
                 self.take(Input::Disconnected);
                 self.connect();
             }
-            Step::HearOfEnd => {
+            Step::DeliverExit => {
                 if let Some(key) = self.ended.pop_front() {
                     self.ledger.remove(&key);
                 }
@@ -180,7 +182,7 @@ impl World {
     }
 }
 
-/// Settings in which everything is short.
+/// Returns settings with short timeouts.
 pub(super) fn settings() -> Settings {
     let second = Duration::from_secs(1);
     Settings {
@@ -205,21 +207,20 @@ pub(super) fn settings() -> Settings {
     }
 }
 
-/// Steps of one history.
-fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
-    proptest::collection::vec(step(), 1..most)
+/// Generates the steps of one history.
+fn steps(max: usize) -> impl Strategy<Value = Vec<Step>> {
+    proptest::collection::vec(step(), 1..max)
 }
 
 proptest! {
-    /// gaps 51 and 54
     #[test]
-    fn whatever_happens_the_agent_keeps_its_word(steps in steps(80)) {
+    fn invariants_hold_for_any_history(steps in steps(80)) {
         let mut world = World::new();
         for step in steps {
             world.run(&step);
             world.check();
         }
-        // Once everything has ended and all is acknowledged, nothing is left.
+        // Once everything has terminated and is acknowledged, the state is empty.
         for _ in 0..10_000 {
             if world.state.tasks.is_empty() && world.state.executors.is_empty() {
                 break;
@@ -229,20 +230,20 @@ proptest! {
             world.run(&Step::Acknowledge(0));
             // A default executor waits for the client containers that it has killed.
             if !world.live.awaited_children.is_empty() {
-                world.run(&Step::GuestStarted(0));
-                world.run(&Step::GuestExited(0));
+                world.run(&Step::ClientStarted(0));
+                world.run(&Step::ClientExited(0));
                 world.run(&Step::Discarded(0));
             }
         }
-        world.end_guests();
-        prop_assert_eq!(refold(&world.log), world.state.clone(), "the disk says what memory says");
+        world.end_client_containers();
+        prop_assert_eq!(replay(&world.log), world.state.clone(), "replay reproduces the state");
         prop_assert!(world.state.tasks.is_empty() && world.state.executors.is_empty());
         prop_assert!(world.state.frameworks.is_empty());
-        prop_assert!(!world.waits, "the master has heard that it has stopped");
+        prop_assert!(!world.waits, "the framework was reported as stopped");
     }
 
     #[test]
-    fn an_agent_that_leaves_leaves_nothing_behind(before in steps(40), after in steps(40)) {
+    fn unregistering_agent_cleans_up_all_containers(before in steps(40), after in steps(40)) {
         let mut world = World::new();
         for step in before {
             world.run(&step);
@@ -253,7 +254,7 @@ proptest! {
                 world.run(&step);
             }
         }
-        // An agent that has died meanwhile has to be told again.
+        // An agent that has restarted in the meantime must be unregistered again.
         if !world.has_left {
             world.leave();
         }
@@ -263,22 +264,22 @@ proptest! {
             }
             world.run(&Step::Started(0));
             world.run(&Step::Exited(0, 0));
-            world.run(&Step::GuestStarted(0));
-            world.run(&Step::GuestExited(0));
+            world.run(&Step::ClientStarted(0));
+            world.run(&Step::ClientExited(0));
             world.run(&Step::Discarded(0));
         }
         prop_assert!(world.has_left);
     }
 
     #[test]
-    fn a_compacted_log_folds_into_the_same_state(steps in steps(40)) {
+    fn compacted_log_replays_to_the_same_state(steps in steps(40)) {
         let mut world = World::new();
         for step in steps {
             world.run(&step);
         }
         let compacted = Event::Compacted(Box::new(world.state.clone()));
         let bytes = rmp_serde::to_vec_named(&compacted).expect("encoded");
-        prop_assert_eq!(refold(&[bytes]), world.state);
+        prop_assert_eq!(replay(&[bytes]), world.state);
     }
 }
 

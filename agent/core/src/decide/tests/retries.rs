@@ -14,7 +14,7 @@ use crate::decide::status::StatusReport;
 use crate::decide::{Effect, Input, Settings, Transition};
 use crate::state::State;
 
-/// An agent without a disk that has one task.
+/// An in-memory agent with one task.
 struct Agent {
     state: State,
     live: LiveState,
@@ -30,11 +30,11 @@ impl Agent {
         agent
     }
 
-    /// Decides, and says which updates are sent.
+    /// Runs a transition and returns the updates that it sends.
     fn decide(&mut self, decision: impl FnOnce(&mut Transition<'_>)) -> Vec<v1::TaskStatus> {
         let Self { state, live, settings, now } = self;
-        let mut turn = Transition::new(state, live, settings, *now, 0.0);
-        decision(&mut turn);
+        let mut transition = Transition::new(state, live, settings, *now, 0.0);
+        decision(&mut transition);
         let update = |effect| match effect {
             Effect::Send(message) => match *message {
                 from_agent::Message::Update(update) => update.status,
@@ -42,19 +42,19 @@ impl Agent {
             },
             _ => None,
         };
-        turn.effects.into_iter().filter_map(update).collect()
+        transition.effects.into_iter().filter_map(update).collect()
     }
 
     fn connect(&mut self) -> Vec<v1::TaskStatus> {
         let (cluster_id, agent_id) = ("c".to_owned(), "a".to_owned());
         let welcome = Welcome { cluster_id, agent_id, term: 1, ..Welcome::default() };
         let (outbound, (reply, _)) = (null_outlet(), oneshot::channel());
-        self.decide(|turn| turn.take(Input::Welcomed { welcome, outbound, reply }))
+        self.decide(|transition| transition.take(Input::Welcomed { welcome, outbound, reply }))
     }
 
     fn report(&mut self, state: v1::TaskState) -> Vec<v1::TaskStatus> {
         let task = TaskKey { framework_id: "f".to_owned(), task_id: "t".to_owned() };
-        self.decide(|turn| turn.report(&task, None, StatusReport::of_command(state)))
+        self.decide(|transition| transition.report(&task, None, StatusReport::of_command(state)))
     }
 
     fn acknowledge(&mut self, update: &v1::TaskStatus) -> Vec<v1::TaskStatus> {
@@ -64,28 +64,27 @@ impl Agent {
             uuid: update.uuid.clone().expect("a uuid").into(),
         };
         let message = to_agent::Message::Acknowledge(acknowledge);
-        self.decide(|turn| turn.take(Input::Directive(Box::new(message))))
+        self.decide(|transition| transition.take(Input::Directive(Box::new(message))))
     }
 
     fn wait(&mut self, pause: Duration) -> Vec<v1::TaskStatus> {
         self.now += pause;
         let mut sent = Vec::new();
         while let Some(timer) = self.live.timers.take_due(self.now) {
-            sent.extend(self.decide(|turn| turn.take(Input::Due(timer))));
+            sent.extend(self.decide(|transition| transition.take(Input::Due(timer))));
         }
         sent
     }
 
-    /// What is sent after so many seconds, and not a moment before.
+    /// Returns the updates that are sent after this delay, and checks that none is sent earlier.
     fn sent_after(&mut self, seconds: u64) -> Vec<v1::TaskStatus> {
         assert_eq!(self.wait(Duration::from_millis(seconds * 1000 - 1)), []);
         self.wait(Duration::from_millis(1))
     }
 }
 
-/// semantics 191
 #[test]
-fn one_update_of_a_task_is_sent_again_and_again_until_it_is_acknowledged() {
+fn oldest_update_is_retried_until_acknowledged() {
     let mut agent = Agent::new();
     let [first] = &agent.report(TaskRunning)[..] else { panic!("sent at once") };
     let first = first.clone();
@@ -93,11 +92,13 @@ fn one_update_of_a_task_is_sent_again_and_again_until_it_is_acknowledged() {
     for seconds in [10, 20, 40, 80, 160, 320, 600, 600] {
         assert_eq!(agent.sent_after(seconds), std::slice::from_ref(&first));
     }
-    let [second] = &agent.acknowledge(&first)[..] else { panic!("the next one goes at once") };
+    let [second] = &agent.acknowledge(&first)[..] else {
+        panic!("the next update is sent at once")
+    };
     let second = second.clone();
     assert_eq!(second.state(), TaskFinished);
     assert_eq!(agent.acknowledge(&first), [], "a late repetition");
-    assert_eq!(agent.sent_after(10), std::slice::from_ref(&second), "it begins anew");
+    assert_eq!(agent.sent_after(10), std::slice::from_ref(&second), "the backoff restarts");
     assert_eq!(agent.acknowledge(&second), []);
     assert_eq!(agent.wait(Duration::from_secs(3600)), []);
     assert!(agent.state.tasks.is_empty());

@@ -17,40 +17,40 @@ use crate::state::State;
 use crate::state::apply::apply;
 use crate::state::event::Event;
 
-/// An agent without a disk, and the world around it.
+/// An in-memory agent and its environment.
 pub(super) struct World {
     pub(super) state: State,
     pub(super) live: LiveState,
     pub(super) settings: Settings,
-    /// What the disk would hold.
+    /// The encoded checkpoint events.
     pub(super) log: Vec<Vec<u8>>,
     pub(super) index: u64,
     pub(super) unknown: u64,
     pub(super) launches: Vec<to_agent::Message>,
-    /// Custom executors that the master reckons with.
+    /// Custom executors in the master's accounting.
     pub(super) ledger: BTreeSet<ExecutorKey>,
-    /// Ends of executors that are on their way to the master.
+    /// Executor exits in flight to the master.
     pub(super) ended: VecDeque<ExecutorKey>,
-    /// The master waits to hear that nothing of the framework runs.
+    /// Whether the master waits for the framework to stop.
     pub(super) waits: bool,
-    /// Containers that were asked for and have not ended; whether they run.
+    /// Launched containers that have not terminated, and whether each has started.
     pub(super) containers: BTreeMap<String, (ExecutorKey, bool)>,
-    /// Every container that was ever asked for.
-    pub(super) asked: BTreeSet<String>,
-    /// Those that this run of the agent had killed.
+    /// Every container that was ever launched.
+    pub(super) launched: BTreeSet<String>,
+    /// Containers killed since the last agent restart.
     pub(super) killed: BTreeSet<String>,
-    /// Those of clients that were asked for and have not ended; whether they run.
-    pub(super) guests: BTreeMap<String, bool>,
-    /// Those that have ended and are being removed.
-    pub(super) leftovers: Vec<String>,
-    /// Those of which the machine has more than a sandbox.
+    /// Client containers that have not terminated, and whether each has started.
+    pub(super) client_containers: BTreeMap<String, bool>,
+    /// Terminated containers that are being removed.
+    pub(super) removing: Vec<String>,
+    /// Containers that still have more than a sandbox on the host.
     pub(super) uncleaned: BTreeSet<String>,
-    /// The agent was to leave its cluster, and has ended.
+    /// Whether the agent has unregistered and stopped.
     pub(super) has_left: bool,
-    /// What clients wait to hear.
-    pub(super) asked_by_clients: Vec<oneshot::Receiver<ContainerResponse>>,
+    /// Pending responses to clients.
+    pub(super) client_responses: Vec<oneshot::Receiver<ContainerResponse>>,
     /// Updates as the master sees them, by task.
-    pub(super) told: BTreeMap<TaskKey, Vec<v1::TaskStatus>>,
+    pub(super) reported: BTreeMap<TaskKey, Vec<v1::TaskStatus>>,
     /// Containers of default executors that clients have seen.
     pub(super) pods: BTreeSet<String>,
     pub(super) now: Instant,
@@ -70,27 +70,27 @@ impl World {
             ended: VecDeque::new(),
             waits: false,
             containers: BTreeMap::new(),
-            asked: BTreeSet::new(),
+            launched: BTreeSet::new(),
             killed: BTreeSet::new(),
-            guests: BTreeMap::new(),
-            leftovers: Vec::new(),
+            client_containers: BTreeMap::new(),
+            removing: Vec::new(),
             uncleaned: BTreeSet::new(),
             has_left: false,
-            asked_by_clients: Vec::new(),
-            told: BTreeMap::new(),
+            client_responses: Vec::new(),
+            reported: BTreeMap::new(),
             pods: BTreeSet::new(),
             now: Instant::now(),
         };
-        world.decide(|turn| turn.start("boot", &v1::AgentInfo::default()));
+        world.decide(|transition| transition.start("boot", &v1::AgentInfo::default()));
         world.connect();
         world
     }
 
     pub(super) fn decide(&mut self, decision: impl FnOnce(&mut Transition<'_>)) {
         let Self { state, live, settings, now, .. } = self;
-        let mut turn = Transition::new(state, live, settings, *now, 0.0);
-        decision(&mut turn);
-        let (events, effects) = (turn.events, turn.effects);
+        let mut transition = Transition::new(state, live, settings, *now, 0.0);
+        decision(&mut transition);
+        let (events, effects) = (transition.events, transition.effects);
         let encoded = events.iter().map(|event| rmp_serde::to_vec_named(event).expect("encoded"));
         self.log.extend(encoded);
         for effect in effects {
@@ -101,7 +101,7 @@ impl World {
     pub(super) fn see(&mut self, effect: Effect) {
         match effect {
             Effect::Launch(executor, container) => {
-                assert!(self.asked.insert(container.id.clone()), "a container is made once");
+                assert!(self.launched.insert(container.id.clone()), "a container is launched once");
                 self.uncleaned.insert(container.id.clone());
                 self.containers.insert(container.id, (executor, false));
             }
@@ -110,22 +110,28 @@ impl World {
             Effect::Kill { container_id, .. } => {
                 self.killed.insert(container_id);
             }
-            Effect::LaunchGuest(guest) => self.guest_asked_for(guest.id),
+            Effect::LaunchNested(client) => self.client_container_requested(client.id),
             Effect::LaunchStandalone(container) | Effect::LaunchExecutorChild(container, _) => {
-                self.guest_asked_for(container.id);
+                self.client_container_requested(container.id);
             }
             Effect::Discard { container_id, .. } => {
-                assert!(!self.guests.contains_key(&container_id), "{container_id} has ended");
+                assert!(
+                    !self.client_containers.contains_key(&container_id),
+                    "{container_id} has ended"
+                );
                 let is_pod = self.pods.contains(&container_id);
                 let has_child =
                     |id: &String| agent_model::container_id::parent(id) == Some(&container_id);
-                assert!(!is_pod || !self.guests.keys().any(has_child), "{container_id} is in use");
-                assert!(!self.leftovers.contains(&container_id), "it is removed once");
-                self.leftovers.push(container_id);
+                assert!(
+                    !is_pod || !self.client_containers.keys().any(has_child),
+                    "{container_id} is in use"
+                );
+                assert!(!self.removing.contains(&container_id), "it is removed once");
+                self.removing.push(container_id);
             }
-            Effect::AnswerGuest(reply, answer) => drop(reply.send(answer)),
-            Effect::Send(message) => self.hear(*message),
-            Effect::Again(message) => self.say(*message),
+            Effect::RespondToClient(reply, response) => drop(reply.send(response)),
+            Effect::Send(message) => self.receive(*message),
+            Effect::Reprocess(message) => self.direct(*message),
             Effect::Greet(_, hello) => self.greeted(&hello),
             Effect::Stop(_) => {
                 assert_eq!(self.uncleaned, BTreeSet::new(), "nothing but sandboxes is left");
@@ -135,24 +141,24 @@ impl World {
         }
     }
 
-    /// The end of what does not run yet is not waited for: nobody would hear of its start.
+    /// Checks that the agent awaits the right event: awaiting the exit of a starting container would miss its start.
     fn check_runs(&self, container_id: &str, runs: bool) {
         let known = self.containers.get(container_id).map(|(_, runs)| *runs);
         assert_eq!(known, Some(runs), "{container_id} runs");
     }
 
-    pub(super) fn hear(&mut self, message: from_agent::Message) {
+    pub(super) fn receive(&mut self, message: from_agent::Message) {
         match message {
             from_agent::Message::Update(update) => {
                 let status = update.status.expect("a status");
                 let framework_id = update.framework_id;
                 let key = TaskKey { framework_id, task_id: status.task_id.value.clone() };
-                let told = self.told.entry(key).or_default();
-                if told.iter().all(|known| known.uuid != status.uuid) {
-                    let last = told.last().map(v1::TaskStatus::state);
-                    let is_over = last.is_some_and(v1::TaskState::is_terminal);
-                    assert!(!is_over, "nothing comes after an end");
-                    told.push(status);
+                let reported = self.reported.entry(key).or_default();
+                if reported.iter().all(|known| known.uuid != status.uuid) {
+                    let last = reported.last().map(v1::TaskStatus::state);
+                    let is_terminated = last.is_some_and(v1::TaskState::is_terminal);
+                    assert!(!is_terminated, "no update follows a terminal one");
+                    reported.push(status);
                 }
             }
             from_agent::Message::ExecutorExited(exited) => {
@@ -164,16 +170,16 @@ impl World {
         }
     }
 
-    /// The agent says what runs before a new leader takes it in.
+    /// Processes a Hello, which lists the running frameworks.
     pub(super) fn greeted(&mut self, hello: &agents::Hello) {
         if !hello.running_frameworks.iter().any(|it| it == FRAMEWORK) {
             self.stopped();
         }
     }
 
-    /// The agent says that nothing of the framework runs: others may get what it had.
+    /// Handles the report that the framework has stopped, after which its resources are offered again.
     pub(super) fn stopped(&mut self) {
-        assert!(self.containers.is_empty(), "what has stopped has no containers");
+        assert!(self.containers.is_empty(), "a stopped framework has no containers");
         self.waits = false;
     }
 
@@ -184,10 +190,10 @@ impl World {
     }
 
     pub(super) fn take(&mut self, input: Input) {
-        self.decide(|turn| turn.take(input));
+        self.decide(|transition| transition.take(input));
     }
 
-    /// The container that a number chooses, among those that run or do not yet.
+    /// Selects a running or a starting container by number.
     pub(super) fn choose(&self, number: usize, is_running: bool) -> Option<(String, ExecutorKey)> {
         let fitting = self.containers.iter().filter(|(_, (_, runs))| *runs == is_running);
         let fitting: Vec<_> = fitting.map(|(id, (key, _))| (id.clone(), key.clone())).collect();
@@ -203,45 +209,47 @@ impl World {
     }
 
     pub(super) fn discarded(&mut self, number: usize) {
-        if let Some(place) = number.checked_rem(self.leftovers.len()) {
-            let container_id = self.leftovers.swap_remove(place);
+        if let Some(position) = number.checked_rem(self.removing.len()) {
+            let container_id = self.removing.swap_remove(position);
             self.uncleaned.remove(&container_id);
             self.take(Input::Discarded { container_id });
         }
     }
 
-    /// The operator wants the agent to leave its cluster, and the master has taken note.
+    /// Unregisters the agent, with the master's confirmation.
     pub(super) fn leave(&mut self) {
         self.take(Input::Unregister);
-        self.say(to_agent::Message::Unregistered(agents::Unregistered {}));
+        self.direct(to_agent::Message::Unregistered(agents::Unregistered {}));
     }
 
     pub(super) fn restart(&mut self) {
-        let before = std::mem::replace(&mut self.state, refold(&self.log));
-        assert_eq!(before, self.state, "the disk says what memory says");
+        let before = std::mem::replace(&mut self.state, replay(&self.log));
+        assert_eq!(before, self.state, "replay reproduces the state");
         self.live = LiveState::default();
         self.killed.clear();
-        self.leftovers.clear();
+        self.removing.clear();
         let running = self.state.containers();
-        // An agent that starts removes what it does not know.
+        // A starting agent removes orphans.
         let is_known = |id: &String| running.iter().any(|(_, known)| known == id);
-        self.uncleaned.retain(|id| is_known(id) || self.state.guests.contains_key(id));
-        self.decide(|turn| turn.start("boot", &v1::AgentInfo::default()));
+        self.uncleaned.retain(|id| is_known(id) || self.state.client_containers.contains_key(id));
+        self.decide(|transition| transition.start("boot", &v1::AgentInfo::default()));
         for (key, container_id) in running {
             let runs = self.containers.get(&container_id).map(|(_, runs)| *runs);
             let found = found(runs, &container_id);
             if found == RecoveredContainer::NeverRan {
                 self.containers.remove(&container_id);
             }
-            self.decide(|turn| turn.take_up(&key, &container_id, found, Vec::new()));
+            self.decide(|transition| {
+                transition.recover_container(&key, &container_id, found, Vec::new())
+            });
         }
-        self.take_up_guests();
+        self.recover_client_containers();
         self.connect();
     }
 }
 
-/// What an agent that starts finds of a container. One that did not run yet may have had a shim; otherwise it is given up,
-/// and made anew.
+/// Returns what recovery finds for a container. A starting container is adopted if it has a shim, and is relaunched
+/// otherwise.
 pub(super) fn found(runs: Option<bool>, container_id: &str) -> RecoveredContainer {
     let has_shim = container_id.bytes().fold(0, u8::wrapping_add).is_multiple_of(2);
     match runs {
@@ -255,7 +263,7 @@ pub(super) fn process() -> Process {
     Process { pid: 1, start_time_ticks: 1 }
 }
 
-pub(super) fn refold(log: &[Vec<u8>]) -> State {
+pub(super) fn replay(log: &[Vec<u8>]) -> State {
     let mut state = State::default();
     for bytes in log {
         let event: Event = rmp_serde::from_slice(bytes).expect("decoded");
