@@ -20,11 +20,12 @@ mod testing;
 
 pub use self::checkpoint::log::CheckpointError;
 pub use self::compat::*;
-pub use self::run::check::check;
+pub use self::run::check::{check, check_with};
+pub use self::run::error::RunError;
 pub use self::run::mesos::MesosAgent;
-pub use self::run::{RunError, run};
+pub use self::run::{run, run_with};
 pub use self::runtime::info::InfoError;
 pub use self::runtime::oversubscribe::OversubscriptionError;
-pub use agent_config::{Config, Masters, ReconfigurationPolicy, accept_underscores};
+pub use agent_config::{Config, Masters, Options, ReconfigurationPolicy, accept_underscores};
 pub use agent_shim::allocator::ExceptInShims;
 pub use agent_shim::entry::shim_main;

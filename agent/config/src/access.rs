@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use clap::Args;
 use protocol::access::OperatorFlags;
 
+use crate::listing::Listed;
+
 /// The agent's credential, and the authentication and authorization of its clients.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct AccessFlags {
     /// JSON file with the credential that the agent uses to authenticate to the masters:
     /// {"principal":"agent","secret":"…"}
@@ -26,17 +28,4 @@ pub struct AccessFlags {
     /// Operator authentication and ACLs
     #[command(flatten)]
     pub operators: OperatorFlags,
-}
-
-impl AccessFlags {
-    /// Lists the flags for `/flags`.
-    pub fn shown(&self) -> Vec<(&'static str, String)> {
-        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
-        let own = [
-            ("credential", path(&self.credential)),
-            ("http_credentials", path(&self.http_credentials)),
-        ];
-        let own = own.into_iter().filter_map(|(name, value)| Some((name, value?)));
-        own.chain(self.operators.shown()).collect()
-    }
 }

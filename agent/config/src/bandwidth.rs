@@ -3,62 +3,76 @@
 use clap::Args;
 
 use crate::bytes;
+use crate::listing::{Listed, listed_as, sorted};
 
 /// Rate limits for containers that have a network namespace.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct BandwidthFlags {
     /// Limit on each container's outgoing traffic, in bytes per second, such as 100MB. Default: unlimited
     #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes, conflicts_with = "egress_rate_per_cpu")]
+    #[listed(or_zero)]
     pub egress_rate_limit_per_container: Option<u64>,
 
     /// Limit on outgoing bytes per second for each whole CPU of a container. `auto` divides the link speed by the
     /// agent's CPUs
     #[arg(long, value_name = "SIZE|auto", value_parser = parse_per_cpu)]
+    #[listed(or_zero)]
     pub egress_rate_per_cpu: Option<PerCpu>,
 
     /// Lower bound of a container's egress limit, in bytes per second
     #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[listed(or_zero)]
     pub minimum_egress_rate_limit: Option<u64>,
 
     /// Upper bound of a container's egress limit, in bytes per second
     #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[listed(or_zero)]
     pub maximum_egress_rate_limit: Option<u64>,
 
     /// Peak rate of an egress burst, in bytes per second. Default: unlimited
     #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[listed(or_zero)]
     pub egress_ceil_limit: Option<u64>,
 
     /// Amount of outgoing data that may exceed the limit after an idle period. Default: 50 ms of traffic
     #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[listed(or_zero)]
     pub egress_burst: Option<u64>,
 
     /// Limit on each container's incoming traffic, in bytes per second, such as 100MB. Default: unlimited
     #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes, conflicts_with = "ingress_rate_per_cpu")]
+    #[listed(or_zero)]
     pub ingress_rate_limit_per_container: Option<u64>,
 
     /// Limit on incoming bytes per second for each whole CPU of a container. `auto` divides the link speed by the
     /// agent's CPUs
     #[arg(long, value_name = "SIZE|auto", value_parser = parse_per_cpu)]
+    #[listed(or_zero)]
     pub ingress_rate_per_cpu: Option<PerCpu>,
 
     /// Lower bound of a container's ingress limit, in bytes per second
     #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[listed(or_zero)]
     pub minimum_ingress_rate_limit: Option<u64>,
 
     /// Upper bound of a container's ingress limit, in bytes per second
     #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[listed(or_zero)]
     pub maximum_ingress_rate_limit: Option<u64>,
 
     /// Peak rate of an ingress burst, in bytes per second. Default: unlimited
     #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[listed(or_zero)]
     pub ingress_ceil_limit: Option<u64>,
 
     /// Amount of incoming data that may exceed the limit after an idle period. Default: 50 ms of traffic
     #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[listed(or_zero)]
     pub ingress_burst: Option<u64>,
 
     /// Link speed for `auto` rates, in bytes per second. Default: the speed of --eth0-name
     #[arg(long, value_name = "SIZE", value_parser = bytes::parse_bytes)]
+    #[listed(or_zero)]
     pub network_link_speed: Option<u64>,
 }
 
@@ -102,31 +116,17 @@ impl BandwidthFlags {
             },
         ]
     }
+}
 
-    /// Lists the flags for `/flags`. Zero means unset, as on the command line.
-    pub(crate) fn shown(&self) -> Vec<(&'static str, String)> {
-        let size = |value: Option<u64>| bytes::format(value.unwrap_or(0));
-        let per_cpu = |value| match value {
-            Some(PerCpu::Auto) => "auto".to_owned(),
-            Some(PerCpu::Bytes(rate)) => size(Some(rate)),
-            None => size(None),
-        };
-        vec![
-            ("egress_rate_limit_per_container", size(self.egress_rate_limit_per_container)),
-            ("minimum_egress_rate_limit", size(self.minimum_egress_rate_limit)),
-            ("maximum_egress_rate_limit", size(self.maximum_egress_rate_limit)),
-            ("egress_ceil_limit", size(self.egress_ceil_limit)),
-            ("egress_burst", size(self.egress_burst)),
-            ("egress_rate_per_cpu", per_cpu(self.egress_rate_per_cpu)),
-            ("ingress_rate_limit_per_container", size(self.ingress_rate_limit_per_container)),
-            ("minimum_ingress_rate_limit", size(self.minimum_ingress_rate_limit)),
-            ("maximum_ingress_rate_limit", size(self.maximum_ingress_rate_limit)),
-            ("ingress_ceil_limit", size(self.ingress_ceil_limit)),
-            ("ingress_burst", size(self.ingress_burst)),
-            ("ingress_rate_per_cpu", per_cpu(self.ingress_rate_per_cpu)),
-            ("network_link_speed", size(self.network_link_speed)),
-        ]
-    }
+listed_as!(PerCpu => |rate| match rate {
+    PerCpu::Auto => "auto".to_owned(),
+    PerCpu::Bytes(rate) => bytes::format(*rate),
+});
+
+/// Lists an unset rate as zero, which also means unset on the command line.
+#[expect(clippy::ref_option, reason = "`Listed` passes a reference to the field")]
+fn or_zero(rate: &Option<impl Listed>) -> String {
+    rate.as_ref().and_then(|it| sorted(it).pop()).map_or_else(|| bytes::format(0), |(_, text)| text)
 }
 
 fn parse_per_cpu(text: &str) -> Result<PerCpu, String> {

@@ -8,8 +8,10 @@ use clap::{Args, ValueEnum};
 use protocol::v1::ContainerInfo;
 use protocol::{duration_text, json};
 
+use crate::listing::{Listed, choice, joined, listed_as};
+
 /// The operator's policy for DOCKER containers and volumes.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct DockerFlags {
     /// Allow DOCKER containers to request `privileged`, any device, any capability and the host's PID namespace
     #[arg(long, env = "MESOLITH_DOCKER_ALLOW_PRIVILEGED")]
@@ -51,6 +53,7 @@ pub struct DockerFlags {
 
     /// Colon-separated directories in which missing host paths of MESOS containers are created
     #[arg(long, env = "MESOLITH_HOST_PATH_VOLUME_FORCE_CREATION", value_delimiter = ':')]
+    #[listed(colon_separated)]
     pub host_path_volume_force_creation: Vec<PathBuf>,
 
     /// Mount point of the sandbox in containers with an image
@@ -71,30 +74,10 @@ pub enum DockerUser {
     Task,
 }
 
-impl DockerFlags {
-    /// Returns the flags as `/flags` shows them.
-    pub fn shown(&self) -> Vec<(&'static str, String)> {
-        let path = |path: &PathBuf| path.display().to_string();
-        let list = |paths: &[PathBuf], separator| {
-            paths.iter().map(path).collect::<Vec<_>>().join(separator)
-        };
-        let mut flags = vec![
-            ("docker_allow_privileged", self.docker_allow_privileged.to_string()),
-            ("docker_ignore_parameters", self.docker_ignore_parameters.join(",")),
-            ("docker_plugin_dirs", list(&self.docker_plugin_dirs, ",")),
-            ("docker_stop_timeout", duration_text::format(self.docker_stop_timeout)),
-            ("docker_volume_checkpoint_dir", path(&self.docker_volume_checkpoint_dir)),
-            ("docker_volume_chown", self.docker_volume_chown.to_string()),
-            ("docker_volume_dir", path(&self.docker_volume_dir)),
-            ("host_path_volume_force_creation", list(&self.host_path_volume_force_creation, ":")),
-            ("sandbox_directory", path(&self.sandbox_directory)),
-        ];
-        flags.extend(self.docker_user.map(|it| ("docker_user", format!("{it:?}").to_lowercase())));
-        let info = self.default_container_info.as_ref().map(json::to_vec);
-        flags
-            .extend(info.map(|it| ("default_container_info", String::from_utf8_lossy(&it).into())));
-        flags
-    }
+listed_as!(DockerUser => |user| choice(user));
+
+fn colon_separated(paths: &[PathBuf]) -> String {
+    joined(paths, ":")
 }
 
 fn parse_mount_point(text: &str) -> Result<PathBuf, String> {

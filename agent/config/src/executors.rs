@@ -8,8 +8,10 @@ use agent_model::layout::SOCKETS;
 use clap::{ArgAction, Args};
 use protocol::duration_text;
 
+use crate::listing::{Listed, listed_as};
+
 /// Executor timeouts, environment and transport.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct ExecutorFlags {
     /// Timeout for a new executor to subscribe
     #[arg(
@@ -63,6 +65,11 @@ pub struct ExecutorFlags {
     pub domain_socket_location: Option<PathBuf>,
 }
 
+// The values may be passwords, such as that of a proxy.
+listed_as!(BTreeMap<String, String> => |variables| {
+    variables.keys().cloned().collect::<Vec<_>>().join(",")
+});
+
 fn parse_reregistration(text: &str) -> Result<Duration, String> {
     let duration = duration_text::parse(text).map_err(|error| error.to_string())?;
     if duration > Duration::from_secs(15) {
@@ -97,25 +104,5 @@ impl ExecutorFlags {
         let location = self.domain_socket_location.clone();
         let location = location.unwrap_or_else(|| work_dir.join(SOCKETS).join("agent.sock"));
         self.http_executor_domain_sockets.then_some(location)
-    }
-
-    /// Lists the flags for `/flags`.
-    pub fn shown(&self) -> Vec<(&'static str, String)> {
-        let location = self.domain_socket_location.as_ref();
-        let location = location.map(|it| ("domain_socket_location", it.display().to_string()));
-        let durations = [
-            ("executor_registration_timeout", self.executor_registration_timeout),
-            ("executor_reregistration_timeout", self.executor_reregistration_timeout),
-            ("executor_shutdown_grace_period", self.executor_shutdown_grace_period),
-            ("recovery_timeout", self.recovery_timeout),
-        ];
-        let durations = durations.map(|(name, value)| (name, duration_text::format(value)));
-        let is_on = self.http_executor_domain_sockets.to_string();
-        let sockets = [("http_executor_domain_sockets", is_on)];
-        // Their values may be passwords, such as that of a proxy.
-        let variables = self.executor_environment_variables.as_ref();
-        let names = variables.map(|it| it.keys().cloned().collect::<Vec<_>>().join(","));
-        let names = names.map(|names| ("executor_environment_variables", names));
-        durations.into_iter().chain(sockets).chain(location).chain(names).collect()
     }
 }

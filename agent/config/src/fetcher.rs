@@ -7,9 +7,10 @@ use clap::Args;
 use protocol::duration_text;
 
 use crate::bytes;
+use crate::listing::Listed;
 
 /// Download and cache settings of the fetcher.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct FetcherFlags {
     /// Abort a download that stays below one byte per second for this long
     #[arg(
@@ -37,19 +38,4 @@ pub struct FetcherFlags {
     /// `HADOOP_HOME`, or else `hadoop` in `PATH`
     #[arg(long, env = "MESOLITH_HADOOP_HOME")]
     pub hadoop_home: Option<PathBuf>,
-}
-
-impl FetcherFlags {
-    /// The flags as Mesos's `/flags` shows them.
-    pub fn shown(&self) -> Vec<(&'static str, String)> {
-        let mut flags = vec![
-            ("fetcher_cache_size", bytes::format(self.fetcher_cache_size)),
-            ("fetcher_stall_timeout", duration_text::format(self.fetcher_stall_timeout)),
-        ];
-        let optional =
-            [("fetcher_cache_dir", &self.fetcher_cache_dir), ("hadoop_home", &self.hadoop_home)];
-        let given = optional.into_iter().filter_map(|(name, path)| Some((name, path.as_ref()?)));
-        flags.extend(given.map(|(name, path)| (name, path.display().to_string())));
-        flags
-    }
 }

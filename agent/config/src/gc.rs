@@ -5,8 +5,10 @@ use std::time::Duration;
 use clap::Args;
 use protocol::duration_text;
 
+use crate::listing::Listed;
+
 /// Retention of sandboxes.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct GcFlags {
     /// Maximum time to keep the sandboxes of terminated containers; shortened as the disk fills
     #[arg(
@@ -39,19 +41,6 @@ pub struct GcFlags {
     /// running default executor
     #[arg(long, env = "MESOLITH_GC_NON_EXECUTOR_CONTAINER_SANDBOXES")]
     pub gc_non_executor_container_sandboxes: bool,
-}
-
-impl GcFlags {
-    /// The flags as Mesos's `/flags` shows them.
-    pub fn shown(&self) -> [(&'static str, String); 4] {
-        let of_clients = self.gc_non_executor_container_sandboxes;
-        [
-            ("disk_watch_interval", duration_text::format(self.disk_watch_interval)),
-            ("gc_delay", duration_text::format(self.gc_delay)),
-            ("gc_disk_headroom", self.gc_disk_headroom.to_string()),
-            ("gc_non_executor_container_sandboxes", of_clients.to_string()),
-        ]
-    }
 }
 
 fn parse_fraction(text: &str) -> Result<f64, String> {

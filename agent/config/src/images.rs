@@ -11,10 +11,11 @@ use protocol::v1;
 use serde_json::Value;
 
 use crate::image_reference::Reference;
+use crate::listing::{Listed, listed_as};
 use crate::registry_auth::Logins;
 
 /// Image sources and image garbage collection.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct ImageFlags {
     /// Default image source: a registry URL, or a directory of archives (`<name>:<tag>.tar`) and OCI layouts
     #[arg(long, env = "MESOLITH_DOCKER_REGISTRY", default_value = "https://registry-1.docker.io", value_parser = parse_registry)]
@@ -81,27 +82,14 @@ impl ImageFlags {
     pub fn backend(&self) -> Backend {
         self.image_provisioner_backend.unwrap_or_default()
     }
-
-    /// Lists the flags for `/flags`, without passwords.
-    pub fn shown(&self) -> Vec<(&'static str, String)> {
-        let config = self.docker_config.as_ref().map(|config| match config {
-            DockerConfig::File(path) => path.display().to_string(),
-            DockerConfig::Text(logins) => format!("{logins:?}"),
-        });
-        let gc = self.image_gc_config.as_ref().map(|gc| gc.text.clone());
-        let backend = self.image_provisioner_backend;
-        let backend = backend.map(|backend| format!("{backend:?}").to_lowercase());
-        let optional = [
-            ("docker_certs_dir", Some(self.docker_certs_dir.display().to_string())),
-            ("docker_config", config),
-            ("docker_insecure_registries", Some(self.docker_insecure_registries.join(","))),
-            ("image_gc_config", gc),
-            ("image_provisioner_backend", backend),
-        ];
-        let optional = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
-        optional.chain([("docker_registry", self.docker_registry.clone())]).collect()
-    }
 }
+
+listed_as!(ImageGc => |gc| gc.text.clone());
+listed_as!(DockerConfig => |config| match config {
+    DockerConfig::File(path) => path.display().to_string(),
+    // The debug format has no passwords.
+    DockerConfig::Text(logins) => format!("{logins:?}"),
+});
 
 fn parse_logins(text: &str) -> Result<DockerConfig, String> {
     let text = text.strip_prefix("file://").unwrap_or(text);

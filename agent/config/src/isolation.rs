@@ -7,10 +7,11 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use protocol::duration_text;
 
+use crate::listing::{Listed, choice, listed_as};
 use crate::xfs::XfsFlags;
 
 /// Selection and settings of isolators.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 #[expect(clippy::struct_excessive_bools, reason = "independent command-line flags")]
 pub struct IsolationFlags {
     /// Comma-separated isolators or modules, replacing the default list. An absolute path names an external isolator program.
@@ -269,39 +270,10 @@ impl IsolationFlags {
     pub fn is_named(&self, kind: IsolatorKind) -> bool {
         self.isolation.as_ref().is_some_and(|named| named.optional.contains(&kind))
     }
-
-    /// The flags as Mesos's `/flags` shows them.
-    pub fn shown(&self) -> Vec<(&'static str, String)> {
-        let mut flags = vec![
-            ("cgroups_enable_cfs", self.cgroups_enable_cfs.to_string()),
-            ("cgroups_hierarchy", self.cgroups_hierarchy.display().to_string()),
-            ("cgroups_limit_swap", self.cgroups_limit_swap.to_string()),
-            ("cgroups_pids_max", self.cgroups_pids_max.to_string()),
-            ("cgroups_root", self.cgroups_root.clone()),
-            (
-                "container_disk_watch_interval",
-                duration_text::format(self.container_disk_watch_interval),
-            ),
-            ("enforce_container_disk_quota", self.enforce_container_disk_quota.to_string()),
-            ("revocable_cpu_low_priority", self.revocable_cpu_low_priority.to_string()),
-        ];
-        flags.extend(self.xfs.shown());
-        let containerizers = self.containerizers.iter().filter_map(ValueEnum::to_possible_value);
-        let containerizers: Vec<_> =
-            containerizers.map(|containerizer| containerizer.get_name().to_owned()).collect();
-        flags.push(("containerizers", containerizers.join(",")));
-        let launcher = self.launcher.and_then(|launcher| launcher.to_possible_value());
-        let gpus = self.nvidia_gpu_devices.as_ref();
-        let gpus = gpus.map(|it| it.iter().map(u32::to_string).collect::<Vec<_>>().join(","));
-        let optional = [
-            ("nvidia_gpu_devices", gpus),
-            ("isolation", self.isolation.as_ref().map(|isolation| isolation.text.clone())),
-            ("launcher", launcher.map(|launcher| launcher.get_name().to_owned())),
-        ];
-        flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
-        flags
-    }
 }
+
+listed_as!(Isolators => |isolators| isolators.text.clone());
+listed_as!(LauncherKind, ContainerizerKind => |kind| choice(kind));
 
 fn parse(text: &str) -> Result<Isolators, String> {
     let (mut optional, mut programs, mut replaces_default) = (Vec::new(), Vec::new(), false);

@@ -2,6 +2,7 @@
 
 mod access;
 pub mod bandwidth;
+mod compat;
 pub mod dns;
 pub mod docker;
 mod executors;
@@ -11,10 +12,12 @@ pub mod image_reference;
 pub mod images;
 pub mod isolation;
 pub mod linux;
+mod listing;
 pub mod logs;
 mod masters;
 mod modules;
 pub mod network;
+mod options;
 pub mod oversubscription;
 pub mod registry_auth;
 mod secrets;
@@ -39,10 +42,12 @@ use self::gc::GcFlags;
 use self::images::ImageFlags;
 use self::isolation::{IsolationFlags, IsolatorKind};
 use self::linux::LinuxFlags;
+use self::listing::{Listed, choice, listed_as, sorted};
 use self::logs::LogFlags;
 pub use self::masters::Masters;
 use self::modules::ModuleFlags;
 use self::network::NetworkFlags;
+pub use self::options::Options;
 use self::oversubscription::OversubscriptionFlags;
 use self::secrets::SecretFlags;
 
@@ -50,7 +55,7 @@ use self::secrets::SecretFlags;
 ///
 /// Most can also be set by an environment variable: `MESOLITH_` and the name in upper case. [`accept_underscores`] adds
 /// support for the Mesos spelling with underscores.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct Config {
     /// Masters to register with: comma-separated host:port, or `file://PATH` of a file with that list. Any master
     /// redirects to the leader. A zk:// URL finds masters that run with --zk
@@ -200,6 +205,9 @@ pub enum ReconfigurationPolicy {
     Any,
 }
 
+listed_as!(ReconfigurationPolicy => |policy| choice(policy));
+listed_as!(Masters => |masters| masters.redacted());
+
 /// Rewrites flags written with underscores, as Mesos writes them (`--work_dir`), to dashes. Values,
 /// and everything after a bare `--`, stay as they are.
 pub fn accept_underscores(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
@@ -241,53 +249,7 @@ impl Config {
 
     /// Lists the flags for `/flags`, in the format of Mesos: names with underscores, values as text.
     pub fn flags(&self) -> Vec<(&'static str, String)> {
-        let path = |path: &PathBuf| path.display().to_string();
-        let mut flags = vec![
-            ("attributes", self.attributes.clone()),
-            ("default_role", self.default_role.clone()),
-            ("hostname_lookup", self.hostname_lookup.to_string()),
-            ("ip", self.ip.to_string()),
-            ("master", self.master.redacted()),
-            ("port", self.port.to_string()),
-            ("reconfiguration_policy", format!("{:?}", self.reconfiguration_policy).to_lowercase()),
-            (
-                "registration_backoff_factor",
-                duration_text::format(self.registration_backoff_factor),
-            ),
-            ("recover", self.recover.clone()),
-            ("resources", self.resources.clone()),
-            ("runtime_dir", path(&self.runtime_dir())),
-            ("strict", self.strict.to_string()),
-            ("switch_user", self.switch_user.to_string()),
-            ("work_dir", path(&self.work_dir)),
-        ];
-        let written = |domain: &DomainInfo| {
-            String::from_utf8_lossy(&protocol::json::to_vec(domain)).into_owned()
-        };
-        let optional = [
-            ("domain", self.domain.as_ref().map(written)),
-            ("hostname", self.hostname.clone()),
-            ("advertise_ip", self.advertise_ip.map(|ip| ip.to_string())),
-            ("advertise_port", self.advertise_port.map(|port| port.to_string())),
-            ("launcher_exe", self.launcher_exe.as_ref().map(path)),
-        ];
-        flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
-        flags.extend(self.executors.shown());
-        flags.extend(self.fetcher.shown());
-        flags.extend(self.gc.shown());
-        flags.extend(self.images.shown());
-        flags.extend(self.isolation.shown());
-        flags.extend(self.docker.shown());
-        flags.extend(self.linux.shown());
-        flags.extend(self.logs.shown());
-        flags.extend(self.network.shown());
-        flags.extend(self.access.shown());
-        flags.extend(self.secrets.shown());
-        flags.extend(self.modules.shown());
-        flags.extend(self.oversubscription.flags());
-        flags.extend(self.tls.shown());
-        flags.sort_unstable();
-        flags
+        sorted(&Self { runtime_dir: Some(self.runtime_dir()), ..self.clone() })
     }
 }
 
@@ -351,6 +313,45 @@ mod tests {
         let mut known: Vec<&str> = known.filter(|name| *name != "ssl_require_cert").collect();
         known.sort_unstable();
         assert_eq!(shown, known);
+        assert_eq!(
+            (config.gc.shown()[0].0, config.isolation.xfs.shown()[0].0),
+            ("disk_watch_interval", "xfs_kill_containers")
+        );
+    }
+
+    #[test]
+    fn values_are_listed_in_the_syntax_of_their_flag() {
+        for (name, value) in [
+            ("container_ports_isolated_range", "[1-2,5-6]"),
+            ("containerizers", "docker,mesos"),
+            ("docker_user", "image"),
+            ("egress_rate_per_cpu", "auto"),
+            ("fetcher_cache_size", "3GB"),
+            ("gc_delay", "2days"),
+            ("host_path_volume_force_creation", "/a:/b"),
+            ("logrotate_stdout_options", "rotate 1"),
+            ("nvidia_gpu_devices", "0,2"),
+            ("resource_estimator", "my_module"),
+        ] {
+            let flag =
+                if value.contains(' ') { String::new() } else { format!(" --{name}={value}") };
+            let config = parse(&format!("--master a:1 --work_dir /w{flag}")).expect(name);
+            assert!(
+                config.flags().contains(&(name, value.to_owned())),
+                "{name}: {:?}",
+                config.flags()
+            );
+        }
+        let config =
+            parse(r#"--master a:1 --work_dir /w --executor_environment_variables {"A":"secret"}"#);
+        let flags = config.expect("valid flags").flags();
+        for (name, value) in [
+            ("executor_environment_variables", "A"),
+            ("runtime_dir", "/w/run"),
+            ("egress_burst", "0B"),
+        ] {
+            assert!(flags.contains(&(name, value.to_owned())), "{name}: {flags:?}");
+        }
     }
 
     #[test]

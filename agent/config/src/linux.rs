@@ -7,9 +7,10 @@ use protocol::json::{from_slice, to_vec};
 use protocol::v1::{CapabilityInfo, DeviceAccess};
 
 use crate::bytes;
+use crate::listing::{Listed, listed_as};
 
 /// Defaults and limits for the kernel features of containers.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct LinuxFlags {
     /// Size of a private `/dev/shm` if the container specifies none, such as `64MB` (`namespaces/ipc`). Default: half
     /// of the host's memory
@@ -79,32 +80,9 @@ impl LinuxFlags {
     pub fn allowed_devices(&self) -> &[DeviceAccess] {
         self.allowed_devices.as_ref().map_or(&[], |devices| &devices.0)
     }
-
-    /// The flags as Mesos's `/flags` shows them.
-    pub fn shown(&self) -> Vec<(&'static str, String)> {
-        let (no_ipc, no_pids) =
-            (self.disallow_sharing_agent_ipc_namespace, self.disallow_sharing_agent_pid_namespace);
-        let mut flags = vec![
-            ("disallow_sharing_agent_ipc_namespace", no_ipc.to_string()),
-            ("disallow_sharing_agent_pid_namespace", no_pids.to_string()),
-        ];
-        let to_json = |info: &CapabilityInfo| String::from_utf8_lossy(&to_vec(info)).into_owned();
-        let optional = [
-            ("effective_capabilities", self.effective_capabilities.as_ref().map(to_json)),
-            ("bounding_capabilities", self.bounding_capabilities.as_ref().map(to_json)),
-            (
-                "seccomp_config_dir",
-                self.seccomp_config_dir.as_ref().map(|path| path.display().to_string()),
-            ),
-            ("seccomp_profile_name", self.seccomp_profile_name.clone()),
-            ("allowed_devices", self.allowed_devices.as_ref().map(Devices::to_json)),
-        ];
-        flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
-        let size = self.default_container_shm_size.map(bytes::format);
-        flags.extend(size.map(|size| ("default_container_shm_size", size)));
-        flags
-    }
 }
+
+listed_as!(Devices => |devices| devices.to_json());
 
 fn parse_capabilities(text: &str) -> Result<CapabilityInfo, String> {
     from_slice(text.as_bytes()).map_err(|error| error.to_string())

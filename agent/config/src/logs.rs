@@ -6,6 +6,7 @@ use agent_shim::container::log::{Rotation, Rotations};
 use clap::Args;
 
 use crate::bytes;
+use crate::listing::Listed;
 
 /// Minimum rotation size.
 const MIN_BYTES: u64 = 4096;
@@ -13,7 +14,7 @@ const MIN_BYTES: u64 = 4096;
 const ROTATE: &str = "rotate ";
 
 /// The agent's log file and the rotation of container output.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct LogFlags {
     /// Write the log to `mesolith-agent.log` in this directory as well as to stderr, and serve it like
     /// --external-log-file
@@ -39,6 +40,7 @@ pub struct LogFlags {
         default_value = "rotate 1",
         value_parser = parse_options
     )]
+    #[listed(as_options)]
     pub logrotate_stdout_options: u32,
 
     /// Number of rotated `stderr` files to keep, in logrotate syntax
@@ -48,6 +50,7 @@ pub struct LogFlags {
         default_value = "rotate 1",
         value_parser = parse_options
     )]
+    #[listed(as_options)]
     pub logrotate_stderr_options: u32,
 }
 
@@ -69,24 +72,11 @@ impl LogFlags {
             stderr: of(self.max_stderr_size, self.logrotate_stderr_options),
         }
     }
+}
 
-    /// The flags as Mesos's `/flags` shows them.
-    pub fn shown(&self) -> Vec<(&'static str, String)> {
-        let kept = |count: u32| format!("{ROTATE}{count}");
-        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
-        let optional = [
-            ("external_log_file", path(&self.external_log_file)),
-            ("log_dir", path(&self.log_dir)),
-            ("max_stdout_size", self.max_stdout_size.map(bytes::format)),
-            ("max_stderr_size", self.max_stderr_size.map(bytes::format)),
-        ];
-        let optional = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
-        let options = [
-            ("logrotate_stdout_options", kept(self.logrotate_stdout_options)),
-            ("logrotate_stderr_options", kept(self.logrotate_stderr_options)),
-        ];
-        optional.chain(options).collect()
-    }
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "`Listed` passes a reference to the field")]
+fn as_options(count: &u32) -> String {
+    format!("{ROTATE}{count}")
 }
 
 /// Parses a rotation size.

@@ -4,10 +4,11 @@ use clap::Args;
 use modules::{LoadError, ManifestFlags};
 
 use crate::Config;
+use crate::listing::Listed;
 use crate::oversubscription::{ControllerKind, EstimatorKind};
 
 /// Module selection. Mesos's default names select the built-in implementations.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct ModuleFlags {
     #[command(flatten)]
     pub manifests: ManifestFlags,
@@ -56,20 +57,5 @@ impl Config {
             selected.push(("qos-controller", name.as_str()));
         }
         flags.manifests.check(&selected)
-    }
-}
-
-impl ModuleFlags {
-    /// Returns the flags as `/flags` shows them.
-    pub fn shown(&self) -> Vec<(&'static str, String)> {
-        let mut flags = self.manifests.shown();
-        flags.extend(self.container_logger.clone().map(|name| ("container_logger", name)));
-        flags.extend([
-            ("authenticatee", self.authenticatee.clone()),
-            ("authorizer", self.authorizer.clone()),
-            ("hooks", self.hooks.join(",")),
-            ("http_authenticators", self.http_authenticators.join(",")),
-        ]);
-        flags
     }
 }

@@ -10,12 +10,13 @@ use protocol::duration_text;
 
 use crate::bandwidth::BandwidthFlags;
 use crate::dns::{self, ContainerDns};
+use crate::listing::{Listed, joined, listed_as};
 
 /// The resource that `network/port_mapping` divides among containers. It is not offered to frameworks.
 pub const EPHEMERAL_PORTS: &str = "ephemeral_ports";
 
 /// Settings of the network isolators.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct NetworkFlags {
     /// Colon-separated directories to search for CNI plugins
     #[arg(
@@ -71,6 +72,7 @@ pub struct NetworkFlags {
 
     /// Ports that `network/ports` checks, such as `[0-35000]`. Default: all
     #[arg(long, value_name = "RANGES", value_parser = parse_ranges)]
+    #[listed(bracketed)]
     pub container_ports_isolated_range: Option<Ranges>,
 
     /// Number of ephemeral ports that `network/port_mapping` gives each container
@@ -87,7 +89,7 @@ pub struct NetworkFlags {
 }
 
 /// Optional statistics of containers that have a network namespace.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct NetworkStatisticsFlags {
     /// Report the IP, ICMP, TCP and UDP counters of each network namespace
     #[arg(long)]
@@ -98,46 +100,12 @@ pub struct NetworkStatisticsFlags {
     pub network_enable_socket_statistics_summary: bool,
 }
 
-impl NetworkFlags {
-    /// The flags as Mesos's `/flags` shows them.
-    pub fn shown(&self) -> Vec<(&'static str, String)> {
-        let mut flags = vec![
-            (
-                "container_ports_watch_interval",
-                duration_text::format(self.container_ports_watch_interval),
-            ),
-            ("check_agent_port_range_only", self.check_agent_port_range_only.to_string()),
-            ("ephemeral_ports_per_container", self.ephemeral_ports_per_container.to_string()),
-            (
-                "network_enable_snmp_statistics",
-                self.statistics.network_enable_snmp_statistics.to_string(),
-            ),
-            (
-                "network_enable_socket_statistics_summary",
-                self.statistics.network_enable_socket_statistics_summary.to_string(),
-            ),
-            ("enforce_container_ports", self.enforce_container_ports.to_string()),
-            ("network_cni_metrics", self.network_cni_metrics.to_string()),
-            ("network_cni_plugins_dir", self.network_cni_plugins_dir.clone()),
-        ];
-        let directory = self.network_cni_config_dir.as_ref().map(|path| path.display().to_string());
-        let dns = self.default_container_dns.as_ref().and_then(|it| serde_json::to_string(it).ok());
-        flags.extend(self.bandwidth.shown());
-        let ranges = self.container_ports_isolated_range.as_ref().map(|ranges| {
-            let ranges: Vec<_> =
-                ranges.iter().map(|(begin, end)| format!("{begin}-{end}")).collect();
-            format!("[{}]", ranges.join(","))
-        });
-        let optional = [
-            ("container_ports_isolated_range", ranges),
-            ("default_container_dns", dns),
-            ("eth0_name", self.eth0_name.clone()),
-            ("network_bridge_subnet", self.network_bridge_subnet.map(|it| it.to_string())),
-            ("network_cni_config_dir", directory),
-        ];
-        flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
-        flags
-    }
+listed_as!(ContainerDns => |dns| serde_json::to_string(dns).unwrap_or_default());
+listed_as!((u64, u64) => |range| format!("{}-{}", range.0, range.1));
+
+#[expect(clippy::ref_option, reason = "`Listed` passes a reference to the field")]
+fn bracketed(ranges: &Option<Ranges>) -> Option<String> {
+    ranges.as_ref().map(|ranges| format!("[{}]", joined(ranges, ",")))
 }
 
 fn parse_ranges(text: &str) -> Result<Ranges, &'static str> {

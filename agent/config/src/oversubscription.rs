@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
+use clap::{Args, ValueEnum};
 use protocol::duration_text;
 
+use crate::listing::{Listed, listed_as};
+
 /// The estimation of revocable resources and the preemption of their users.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct OversubscriptionFlags {
     /// Estimator that determines the revocable resources to offer: `noop`, `fixed` or a module
-    #[arg(long, env = "MESOLITH_RESOURCE_ESTIMATOR", default_value = "noop")]
+    #[arg(long, env = "MESOLITH_RESOURCE_ESTIMATOR", default_value = "noop", value_parser = any_name::<EstimatorKind>())]
     pub resource_estimator: EstimatorKind,
 
     /// Total revocable resources of the `fixed` estimator, such as `cpus:4;mem:1024`
@@ -26,7 +29,7 @@ pub struct OversubscriptionFlags {
     pub oversubscribed_resources_interval: Duration,
 
     /// Controller that decides when to preempt containers with revocable resources: `noop`, `load` or a module
-    #[arg(long, env = "MESOLITH_QOS_CONTROLLER", default_value = "noop")]
+    #[arg(long, env = "MESOLITH_QOS_CONTROLLER", default_value = "noop", value_parser = any_name::<ControllerKind>())]
     pub qos_controller: ControllerKind,
 
     /// Preempt revocable containers when the 5-minute load average reaches this value
@@ -70,6 +73,21 @@ impl From<&str> for EstimatorKind {
     }
 }
 
+/// Lists the built-in choices. The flag also accepts module names.
+impl ValueEnum for EstimatorKind {
+    fn value_variants<'a>() -> &'a [Self] {
+        &[Self::Noop, Self::Fixed]
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        match self {
+            Self::Noop => Some(PossibleValue::new("noop")),
+            Self::Fixed => Some(PossibleValue::new("fixed")),
+            Self::Module(_) => None,
+        }
+    }
+}
+
 impl EstimatorKind {
     fn name(&self) -> &str {
         match self {
@@ -80,7 +98,7 @@ impl EstimatorKind {
     }
 }
 
-/// The QoS controller.
+/// The quality-of-service controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ControllerKind {
     /// Never preempt.
@@ -101,6 +119,21 @@ impl From<&str> for ControllerKind {
     }
 }
 
+/// Lists the built-in choices. The flag also accepts module names.
+impl ValueEnum for ControllerKind {
+    fn value_variants<'a>() -> &'a [Self] {
+        &[Self::Noop, Self::Load]
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        match self {
+            Self::Noop => Some(PossibleValue::new("noop")),
+            Self::Load => Some(PossibleValue::new("load")),
+            Self::Module(_) => None,
+        }
+    }
+}
+
 impl ControllerKind {
     fn name(&self) -> &str {
         match self {
@@ -109,6 +142,16 @@ impl ControllerKind {
             Self::Module(name) => name,
         }
     }
+}
+
+listed_as!(EstimatorKind, ControllerKind => |kind| kind.name().to_owned());
+
+/// Returns a parser that accepts module names, which the parser of a [`ValueEnum`] would reject.
+fn any_name<T>() -> impl TypedValueParser<Value = T>
+where
+    T: for<'a> From<&'a str> + Clone + Send + Sync + 'static,
+{
+    StringValueParser::new().map(|name| T::from(name.as_str()))
 }
 
 fn parse_interval(text: &str) -> Result<Duration, String> {
@@ -123,31 +166,6 @@ fn parse_threshold(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(load) if load >= 0.0 && load.is_finite() => Ok(load),
         _ => Err("expected a load average, such as 7.5".to_owned()),
-    }
-}
-
-impl OversubscriptionFlags {
-    /// The flags as Mesos's `/flags` shows them.
-    pub fn flags(&self) -> Vec<(&'static str, String)> {
-        let mut flags = vec![
-            (
-                "oversubscribed_resources_interval",
-                duration_text::format(self.oversubscribed_resources_interval),
-            ),
-            ("qos_controller", self.qos_controller.name().to_owned()),
-            (
-                "qos_correction_interval_min",
-                duration_text::format(self.qos_correction_interval_min),
-            ),
-            ("resource_estimator", self.resource_estimator.name().to_owned()),
-        ];
-        let optional = [
-            ("load_threshold_15min", self.load_threshold_15min.map(|load| load.to_string())),
-            ("load_threshold_5min", self.load_threshold_5min.map(|load| load.to_string())),
-            ("oversubscribed_resources", self.oversubscribed_resources.clone()),
-        ];
-        flags.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
-        flags
     }
 }
 
@@ -167,6 +185,15 @@ mod tests {
         let arguments = ["agent"].into_iter().chain(text.split_whitespace());
         let command = Command::try_parse_from(arguments).map_err(|error| error.to_string())?;
         Ok(command.flags)
+    }
+
+    #[test]
+    fn built_in_names_are_enum_values_and_other_names_are_modules() {
+        assert_eq!(EstimatorKind::from_str("fixed", false), Ok(EstimatorKind::Fixed));
+        assert_eq!(ControllerKind::from_str("LOAD", true), Ok(ControllerKind::Load));
+        let flags = parse("--resource-estimator mine --qos-controller load").expect("valid flags");
+        assert_eq!(flags.resource_estimator, EstimatorKind::Module("mine".to_owned()));
+        assert_eq!(flags.qos_controller, ControllerKind::Load);
     }
 
     #[test]

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use crate::listing::Listed;
+
 /// The secret resolver and executor authentication.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct SecretFlags {
     /// Resolver for secret references: a module, a directory of files named `<name>` or `<name>/<key>`, or a program that takes
     /// the name and optional key as arguments and prints the secret
@@ -25,19 +27,4 @@ pub struct SecretFlags {
     /// Reject executor calls without a valid token. Requires --jwt-secret-key
     #[arg(long, env = "MESOLITH_AUTHENTICATE_HTTP_EXECUTORS")]
     pub authenticate_http_executors: bool,
-}
-
-impl SecretFlags {
-    /// The flags as Mesos's `/flags` shows them.
-    pub fn shown(&self) -> Vec<(&'static str, String)> {
-        let mut flags =
-            vec![("authenticate_http_executors", self.authenticate_http_executors.to_string())];
-        let optional = [
-            ("jwt_secret_key", self.jwt_secret_key.as_ref()),
-            ("secret_resolver", self.secret_resolver.as_ref()),
-        ];
-        let set = optional.into_iter().filter_map(|(name, path)| Some((name, path?)));
-        flags.extend(set.map(|(name, path)| (name, path.display().to_string())));
-        flags
-    }
 }

@@ -7,9 +7,10 @@ use clap::Args;
 use protocol::value_text;
 
 use crate::bytes;
+use crate::listing::{Listed, listed_as};
 
 /// Quota settings of `disk/xfs`.
-#[derive(Debug, Clone, PartialEq, Args)]
+#[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct XfsFlags {
     /// Range of XFS project ids reserved for `disk/xfs`
     #[arg(
@@ -58,16 +59,7 @@ impl fmt::Display for ProjectIds {
     }
 }
 
-impl XfsFlags {
-    /// The flags as Mesos's `/flags` shows them.
-    pub fn shown(&self) -> [(&'static str, String); 3] {
-        [
-            ("xfs_kill_containers", self.xfs_kill_containers.to_string()),
-            ("xfs_project_range", self.xfs_project_range.to_string()),
-            ("xfs_quota_headroom", bytes::format(self.xfs_quota_headroom)),
-        ]
-    }
-}
+listed_as!(ProjectIds => |ids| ids.to_string());
 
 fn parse(text: &str) -> Result<ProjectIds, String> {
     let value = value_text::parse(text).map_err(|error| error.to_string())?;

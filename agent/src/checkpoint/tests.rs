@@ -62,7 +62,7 @@ fn task_key() -> TaskKey {
 }
 
 fn state() -> State {
-    let data = Executor {
+    let stored = Executor {
         info: executor(),
         is_command: true,
         container_id: text("c"),
@@ -99,7 +99,7 @@ fn state() -> State {
         total: vec![Wire(v1::Resource::scalar("mem", 64.0))],
         renewed: Vec::new(),
         frameworks: BTreeMap::from([(text("F"), framework())]),
-        executors: BTreeMap::from([(executor_key(), data)]),
+        executors: BTreeMap::from([(executor_key(), stored)]),
         tasks: BTreeMap::from([(task_key(), launched)]),
         client_containers: BTreeMap::from([(text("c.g"), client)]),
     }

@@ -29,7 +29,7 @@ pub(super) fn flags(api: &Api) -> Value {
 }
 
 fn flags_value(api: &Api) -> Value {
-    let flags = api.config.flags().into_iter();
+    let flags = api.flags().into_iter();
     Value::Object(flags.map(|(name, value)| (name.to_owned(), json!(value))).collect())
 }
 

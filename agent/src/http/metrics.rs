@@ -104,7 +104,7 @@ fn tasks(data: &AgentData, metrics: &mut Metrics) {
 
 fn executors(data: &AgentData, metrics: &mut Metrics) {
     let mut count = BTreeMap::from([("registering", 0), ("running", 0), ("terminating", 0)]);
-    for (key, executor) in data.state.executors.iter().filter(|(_, data)| !data.has_ended) {
+    for (key, executor) in data.state.executors.iter().filter(|(_, it)| !it.has_ended) {
         let has_subscribed = data.live.executors.get(key).is_some_and(|live| live.has_subscribed);
         let runs = |container_id: &String| {
             let live = data.live.containers.get(container_id);

@@ -24,7 +24,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use agent_config::Config;
+use agent_config::{Config, Options};
 use agent_containers::containerizer::Containerizer;
 use agent_core::decide::Input;
 use http::header::CONTENT_LENGTH;
@@ -77,6 +77,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(crate) struct Api {
     config: Config,
+    options: Options,
     /// The advertised address.
     address: SocketAddr,
     data: SharedData,
@@ -99,6 +100,7 @@ impl Api {
     ) -> Self {
         Self {
             config,
+            options: Options::default(),
             address,
             data,
             containerizer,
@@ -108,6 +110,18 @@ impl Api {
             sandboxes: Arc::default(),
             access: Access::default(),
         }
+    }
+
+    /// Sets the flags that [`Config`] does not hold.
+    pub(crate) fn with_options(self, options: Options) -> Self {
+        Self { options, ..self }
+    }
+
+    /// Lists all flags, sorted by name.
+    fn flags(&self) -> Vec<(&'static str, String)> {
+        let mut flags = [self.config.flags(), self.options.flags()].concat();
+        flags.sort_unstable();
+        flags
     }
 
     /// Sets the authenticators and the authorizer.

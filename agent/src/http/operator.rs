@@ -129,7 +129,7 @@ async fn build_response(
             R::GetHealth
         }
         T::GetFlags => {
-            let flags = api.config.flags().into_iter();
+            let flags = api.flags().into_iter();
             let flags = flags.map(|(name, value)| v1::Flag {
                 name: name.to_owned(),
                 value: Some(redacted(value)),
@@ -232,7 +232,7 @@ fn state_response(api: &Api, caller: &Caller, kind: call::Type) -> Result<Respon
         }
         T::GetAgent => {
             let mut info = data.state.info.as_ref().map(|info| info.0.clone()).unwrap_or_default();
-            info.id = data.state.identity.as_ref().map(|data| data.agent_id.as_str().into());
+            info.id = data.state.identity.as_ref().map(|it| it.agent_id.as_str().into());
             let Draining { config: drain_config, started } = data.live.draining;
             response.get_agent = Some(response::GetAgent {
                 agent_info: Some(info),

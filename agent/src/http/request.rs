@@ -49,7 +49,7 @@ impl Query {
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(data, _)| data == name).map(|(_, value)| value.as_str())
+        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 }
 
@@ -168,13 +168,13 @@ fn content_type<B>(request: &Request<B>, streams: Streams) -> Result<ContentType
         return Err(reject(StatusCode::BAD_REQUEST, "Expecting 'Content-Type' to be present"));
     };
     let unsupported = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-    if let Some(data) = ContentType::from_header(name) {
+    if let Some(supported) = ContentType::from_header(name) {
         if streams == Streams::Some && request.headers().contains_key(&MESSAGE_CONTENT_TYPE) {
             let message =
                 "Expecting 'Message-Content-Type' to be not set for non-streaming requests";
             return Err(reject(unsupported, message));
         }
-        return Ok(data);
+        return Ok(supported);
     }
     match streams {
         Streams::Some => Err(reject(

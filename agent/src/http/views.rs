@@ -217,7 +217,7 @@ pub(super) fn get_executors(data: &AgentData) -> GetExecutors {
     let running = data.state.executors.iter();
     let ended = data.history.executors.iter();
     GetExecutors {
-        executors: running.map(|(key, data)| executor(key, &data.info)).collect(),
+        executors: running.map(|(key, it)| executor(key, &it.info)).collect(),
         completed_executors: ended
             .map(|ended| executor(&ended.key, &ended.executor.info))
             .collect(),
@@ -254,7 +254,7 @@ pub(super) fn get_tasks(data: &AgentData) -> GetTasks {
     let of = |selected: Stage| {
         let tasks =
             data.state.tasks.iter().filter(move |(key, task)| stage(data, key, task) == selected);
-        tasks.map(|(key, data)| task(key, data, agent_id)).collect()
+        tasks.map(|(key, it)| task(key, it, agent_id)).collect()
     };
     let ended = data.history.executors.iter().flat_map(|ended| &ended.tasks);
     let of_running = data.state.executors.keys().flat_map(|key| data.history.tasks_of(key));
@@ -264,7 +264,7 @@ pub(super) fn get_tasks(data: &AgentData) -> GetTasks {
         queued_tasks: of(Stage::Queued),
         launched_tasks: of(Stage::Launched),
         terminated_tasks: of(Stage::Terminated),
-        completed_tasks: completed.map(|(key, data)| task(key, data, agent_id)).collect(),
+        completed_tasks: completed.map(|(key, it)| task(key, it, agent_id)).collect(),
     }
 }
 

@@ -1,15 +1,21 @@
 //! Validates an agent's configuration without starting it.
 
-use agent_config::Config;
+use agent_config::{Config, Options};
 use protocol::{attribute, resource};
 use protocol_server::security::Security;
 
-use super::{RunError, security_sources, tokens};
+use super::RunError;
+use super::startup::{security_sources, tokens};
 use crate::runtime::info::InfoError;
 use crate::runtime::oversubscribe::Oversubscription;
 
 /// Returns every problem that can be found without changing the host.
 pub fn check(config: &Config) -> Vec<RunError> {
+    check_with(config, &Options::default())
+}
+
+/// Validates a configuration like [`check`], with further flags.
+pub fn check_with(config: &Config, _options: &Options) -> Vec<RunError> {
     let mut problems = Security::check(&security_sources(config));
     let resources =
         resource::parse(&config.resources, &config.default_role).err().map(InfoError::from);

@@ -5,7 +5,8 @@ use agent_core::state::State;
 use protocol::v1::value::{Ranges, Scalar, Set};
 use protocol::v1::{AgentInfo, Attribute, Resource};
 
-use super::{RunError, boot_id};
+use super::RunError;
+use super::recovery::boot_id;
 use crate::runtime::info::{InfoError, check_change};
 
 /// Applies `--reconfiguration-policy`. It protects running tasks, so every change is allowed after a reboot.

@@ -168,7 +168,7 @@ pub(crate) fn check_change(
         }
         ReconfigurationPolicy::Additive if !grew(before, now) => changed("resources", "additive"),
         ReconfigurationPolicy::Additive => {
-            let is_kept = before.attributes.iter().all(|data| now.attributes.contains(data));
+            let is_kept = before.attributes.iter().all(|it| now.attributes.contains(it));
             if is_kept { Ok(()) } else { changed("attributes", "additive") }
         }
     }

@@ -205,7 +205,7 @@ impl Session {
 
     fn prefer(&mut self, leader: Option<String>) {
         if let Some(leader) = leader {
-            self.candidates.retain(|data| *data != leader);
+            self.candidates.retain(|it| *it != leader);
             self.candidates.push_front(leader);
         }
     }
@@ -295,9 +295,9 @@ impl Session {
         &self,
         input: impl FnOnce(oneshot::Sender<T>) -> Input,
     ) -> Result<T, Outcome> {
-        let (reply, redirect) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.submit(input(reply)).await?;
-        redirect.await.map_err(|_| Outcome::Stopped)
+        response.await.map_err(|_| Outcome::Stopped)
     }
 }
 

@@ -60,15 +60,15 @@ pub(crate) struct Agent {
 /// The daemon's flags, or `None` with a subcommand. The environment may still set some of them, such as
 /// `MESOLITH_MASTER`.
 #[derive(Debug)]
-struct Daemon(Option<agent::Config>);
+struct Daemon(Option<(agent::Config, agent::Options)>);
 
 impl Args for Daemon {
     fn augment_args(command: clap::Command) -> clap::Command {
-        agent::Config::augment_args(command)
+        agent::Options::augment_args(agent::Config::augment_args(command))
     }
 
     fn augment_args_for_update(command: clap::Command) -> clap::Command {
-        agent::Config::augment_args_for_update(command)
+        agent::Options::augment_args_for_update(agent::Config::augment_args_for_update(command))
     }
 }
 
@@ -77,7 +77,8 @@ impl FromArgMatches for Daemon {
         if matches.subcommand_name().is_some() {
             return Ok(Self(None));
         }
-        agent::Config::from_arg_matches(matches).map(Some).map(Self)
+        let config = agent::Config::from_arg_matches(matches)?;
+        Ok(Self(Some((config, agent::Options::from_arg_matches(matches)?))))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -117,17 +118,22 @@ impl Agent {
             Some(Verb::Gone(gone)) => return gone.run(),
             None => {}
         }
-        let config = self.config.0.context("an agent requires --master and --work-dir")?;
-        daemon::run(&self.parent_watch, |shutdown| agent::run(config, shutdown))
+        let (config, options) =
+            self.config.0.context("an agent requires --master and --work-dir")?;
+        daemon::run(&self.parent_watch, |shutdown| agent::run_with(config, options, shutdown))
             .context("cannot run the agent")
     }
 
     pub(super) fn problems(&self) -> Vec<anyhow::Error> {
-        self.config.0.iter().flat_map(agent::check).map(Into::into).collect()
+        let flags = self.config.0.iter();
+        flags
+            .flat_map(|(config, options)| agent::check_with(config, options))
+            .map(Into::into)
+            .collect()
     }
 
     pub(super) fn log_file(&self) -> Option<PathBuf> {
-        self.config.0.as_ref()?.logs.own_log()
+        self.config.0.as_ref()?.0.logs.own_log()
     }
 
     /// Returns whether this runs the daemon instead of a subcommand.

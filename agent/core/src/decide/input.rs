@@ -98,7 +98,7 @@ pub enum Input {
     },
     /// A new estimate of the revocable resources.
     Estimated(Vec<v1::Resource>),
-    /// The QoS controller preempts these containers.
+    /// The quality-of-service controller preempts these containers.
     Corrected(Vec<Correction>),
     /// The operator has requested that the agent unregister.
     Unregister,

@@ -29,7 +29,7 @@ impl Transition<'_> {
             Timer::ExpireSession { container_id } => self.expire_session(container_id),
             Timer::Postponed => self.try_postponed(),
             Timer::UnregistrationTimeout => self.unregistration(Unregistration::NotNeeded),
-            Timer::Leave => self.leave_behind(),
+            Timer::Leave => self.force_stop(),
         }
     }
 

@@ -21,7 +21,7 @@ pub(crate) use self::correct::QosController;
 pub(crate) use self::estimate::ResourceEstimator;
 use super::event_loop::SharedData;
 
-/// Minimum interval between QoS checks. The kernel updates the load average only every 5 s.
+/// Minimum interval between controller checks. The kernel updates the load average only every 5 s.
 const CORRECTION_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// An invalid oversubscription configuration.
@@ -62,7 +62,7 @@ impl Holder {
     }
 }
 
-/// The agent's resource estimator and QoS controller.
+/// The agent's resource estimator and quality-of-service controller.
 #[derive(Debug)]
 pub(crate) struct Oversubscription {
     estimator: Box<dyn ResourceEstimator>,
@@ -125,8 +125,8 @@ impl Oversubscription {
 fn holders(state: &State) -> Vec<Holder> {
     let holder = |(executor, container_id): (ExecutorKey, String)| {
         let mut resources = state.resources_in(&executor, &container_id);
-        if let Some(data) = state.executors.get(&executor).filter(|data| data.is_default()) {
-            resources.extend(data.info.resources.iter().cloned());
+        if let Some(default) = state.executors.get(&executor).filter(|it| it.is_default()) {
+            resources.extend(default.info.resources.iter().cloned());
         }
         Holder { executor, container_id, resources }
     };
