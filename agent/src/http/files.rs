@@ -144,7 +144,7 @@ async fn with<T>(
     work: impl FnOnce(&Path) -> Result<T, FileError>,
 ) -> Result<T, FileError> {
     let work_dir = &api.config.work_dir;
-    let host_path = host_path(work_dir, api.names.read().state.agent_id(), path);
+    let host_path = host_path(work_dir, api.data.read().state.agent_id(), path);
     let disk = {
         let _permit = Queue::Files(work_dir.clone()).turns().acquire_owned().await;
         block_in_place(|| disk_on_the_way(host_path.as_ref().unwrap_or(work_dir), work_dir))
@@ -184,7 +184,7 @@ fn describe_target(
     owner: impl Fn(&Metadata) -> (String, String),
 ) -> Option<()> {
     let work_dir = &api.config.work_dir;
-    let host_path = host_path(work_dir, api.names.read().state.agent_id(), &link.path)?;
+    let host_path = host_path(work_dir, api.data.read().state.agent_id(), &link.path)?;
     if disk_on_the_way(&host_path, work_dir) == disk_on_the_way(host_path.parent()?, work_dir) {
         let found = resolve(api, caller, &link.path, Some(&host_path)).ok()?;
         let found = proc_fd_path(&found).metadata().ok()?;
@@ -198,8 +198,8 @@ fn describe_target(
 
 /// Returns the directories of all persistent volumes.
 fn volumes(api: &Api) -> Vec<PathBuf> {
-    let names = api.names.read();
-    let volumes = names.state.total.iter().filter_map(|resource| Volume::of(resource));
+    let data = api.data.read();
+    let volumes = data.state.total.iter().filter_map(|resource| Volume::of(resource));
     volumes.map(|volume| volume.directory(&api.config.work_dir)).collect()
 }
 

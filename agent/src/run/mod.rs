@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use agent_config::{Config, Options};
+use agent_containers::containerizer::Containerizer;
 use agent_containers::isolators::registry::Isolation;
 use agent_core::decide::{Input, Settings, StopReason};
 use agent_shim::cgroups::Cgroups;

@@ -98,7 +98,7 @@ fn resources(config: &Config) -> Result<Vec<Resource>, InfoError> {
     if !is_named("disk") {
         write_scalar(&mut detected, "disk", spare(disk_mb(&config.work_dir)?, SPARE_DISK_MB));
     }
-    let has_gpus = config.isolation.headroom().contains(&IsolatorKind::Gpus);
+    let has_gpus = config.isolation.wanted().contains(&IsolatorKind::Gpus);
     let gpus = if has_gpus { nvidia::found(config).map_err(InfoError::Gpus)?.len() } else { 0 };
     let named = scalar(&configured, "gpus") as usize;
     if has_gpus && named > gpus {

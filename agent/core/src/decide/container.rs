@@ -202,13 +202,13 @@ impl Transition<'_> {
         }
     }
 
-    /// Sends TASK_STARTING and TASK_RUNNING for a task whose executor the agent emulates, unless already sent.
+    /// Sends `TASK_STARTING` and `TASK_RUNNING` for a task whose executor the agent emulates, unless already sent.
     pub(super) fn report_running(&mut self, task: &TaskKey) {
         self.advance(task, v1::TaskState::TaskStarting);
         self.advance(task, v1::TaskState::TaskRunning);
     }
 
-    /// Sends TASK_STARTING or TASK_RUNNING if it is the task's next state.
+    /// Sends `TASK_STARTING` or `TASK_RUNNING` if it is the task's next state.
     fn advance(&mut self, task: &TaskKey, next: v1::TaskState) {
         let before = match next {
             v1::TaskState::TaskStarting => v1::TaskState::TaskStaging,

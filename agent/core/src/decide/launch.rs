@@ -221,8 +221,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Returns the state of a task that the agent terminated: TASK_GONE for a partition-aware framework, else
-    /// TASK_LOST.
+    /// Returns the state of a task that the agent terminated: `TASK_GONE` for a partition-aware framework, else
+    /// `TASK_LOST`.
     pub(super) fn gone_state(&self, framework_id: &str) -> v1::TaskState {
         use v1::framework_info::capability::Type;
         if self.state.has_capability(framework_id, Type::PartitionAware) {
@@ -283,7 +283,7 @@ impl Transition<'_> {
     }
 }
 
-/// Returns the state of a task that never ran: TASK_DROPPED for a partition-aware framework, else TASK_LOST.
+/// Returns the state of a task that never ran: `TASK_DROPPED` for a partition-aware framework, else `TASK_LOST`.
 fn lost_state(framework: Option<&Wire<v1::FrameworkInfo>>) -> v1::TaskState {
     use v1::framework_info::capability::Type;
     let mut capabilities = framework.into_iter().flat_map(|framework| &framework.capabilities);

@@ -156,7 +156,7 @@ impl<'a> Transition<'a> {
                 self.client_container_started(container_id, started);
             }
             Input::ClientExited { container_id, exit } => {
-                self.client_container_exited(&container_id, &exit)
+                self.client_container_exited(&container_id, &exit);
             }
             Input::Discarded { container_id } => self.discarded(&container_id),
             Input::Unsubscribed { executor, stream } => self.unsubscribed(&executor, stream),

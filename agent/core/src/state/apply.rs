@@ -90,7 +90,7 @@ pub fn apply(state: &mut State, event: &Event) -> PrunedEntries {
             state.renewed.retain(|(volume, _)| !volumes.contains(volume));
         }
         Event::Guest { container_id, change } => {
-            change_client_container(state, container_id, change)
+            change_client_container(state, container_id, change);
         }
         Event::Unregistered => {
             // Reservations and volumes survive a change of the agent id.
