@@ -104,7 +104,7 @@ impl Agent {
         self.effects.clear();
         let found = RecoveredContainer::Adopted { process: Some(process()) };
         self.decide(|transition| {
-            transition.recover_container(&it.executor, &it.container_id, found, Vec::new())
+            transition.recover_container(&it.executor, &it.container_id, found, Vec::new());
         });
     }
 

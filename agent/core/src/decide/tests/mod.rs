@@ -106,6 +106,18 @@ impl World {
         }
     }
 
+    fn reconcile_unknown_task(&mut self) {
+        self.unknown += 1;
+        self.direct(to_agent::Message::Reconcile(agents::Reconcile {
+            tasks: vec![v1::TaskStatus {
+                task_id: format!("u{}", self.unknown).into(),
+                ..Default::default()
+            }],
+            framework_id: FRAMEWORK.to_owned(),
+            partition_aware: false,
+        }));
+    }
+
     fn run(&mut self, step: &Step) {
         self.now += Duration::from_millis(10);
         match *step {
@@ -156,17 +168,7 @@ impl World {
                     self.take(Input::Due(timer));
                 }
             }
-            Step::Unknown => {
-                self.unknown += 1;
-                self.direct(to_agent::Message::Reconcile(agents::Reconcile {
-                    tasks: vec![v1::TaskStatus {
-                        task_id: format!("u{}", self.unknown).into(),
-                        ..Default::default()
-                    }],
-                    framework_id: FRAMEWORK.to_owned(),
-                    partition_aware: false,
-                }));
-            }
+            Step::Unknown => self.reconcile_unknown_task(),
             Step::Reconnect => {
                 self.take(Input::Disconnected);
                 self.connect();

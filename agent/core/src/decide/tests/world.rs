@@ -240,7 +240,7 @@ impl World {
                 self.containers.remove(&container_id);
             }
             self.decide(|transition| {
-                transition.recover_container(&key, &container_id, found, Vec::new())
+                transition.recover_container(&key, &container_id, found, Vec::new());
             });
         }
         self.recover_client_containers();
