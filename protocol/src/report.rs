@@ -3,6 +3,8 @@
 use std::any::type_name;
 use std::fmt::{Display, Write};
 
+use crate::json::Ignored;
+
 /// Maximum number of missing fields that an error names. The input could produce one per object.
 const MAX_MISSING: usize = 32;
 /// The base and the maximum of the memory budget for one input, in bytes. A few input bytes can decode to kilobytes.
@@ -18,6 +20,8 @@ pub struct Report {
     path: String,
     /// Paths of the missing required fields.
     missing: Vec<String>,
+    /// If set, collects the ignored keys and values instead of the missing fields.
+    ignored: Option<Vec<Ignored>>,
     /// The remaining memory budget in bytes, or `None` if unlimited.
     left: Option<usize>,
 }
@@ -58,19 +62,20 @@ impl Report {
 
     /// Returns a position for `prefix`.
     pub(crate) fn mark(&self) -> usize {
-        self.missing.len()
+        self.ignored.as_ref().map_or(self.missing.len(), Vec::len)
     }
 
     /// Prefixes the paths of all fields reported missing since `mark`.
     pub(crate) fn prefix(&mut self, mark: usize, segment: impl Display) {
-        for path in self.missing.iter_mut().skip(mark) {
+        let ignored = self.ignored.iter_mut().flatten().map(|it| &mut it.path);
+        for path in self.missing.iter_mut().chain(ignored).skip(mark) {
             path.insert_str(0, &segment.to_string());
         }
     }
 
     /// Records a missing required field of the current message.
     pub(crate) fn miss(&mut self, name: &str) {
-        if self.missing.len() < MAX_MISSING {
+        if self.missing.len() < MAX_MISSING && self.ignored.is_none() {
             self.missing.push(format!(".{name}"));
         }
     }
@@ -98,6 +103,26 @@ impl Report {
         }
         let _ = write!(text, "{error}");
         text
+    }
+
+    pub(crate) fn collecting_ignored(self) -> Self {
+        Self { ignored: Some(Vec::new()), ..self }
+    }
+
+    /// Returns whether [`ignore`](Self::ignore) would record another entry.
+    pub(crate) fn wants_ignored(&self) -> bool {
+        self.ignored.as_ref().is_some_and(|it| it.len() < MAX_MISSING)
+    }
+
+    /// Records an ignored key or value, if those are being collected.
+    pub(crate) fn ignore(&mut self, describe: impl FnOnce() -> Ignored) {
+        if self.wants_ignored() {
+            self.ignored.get_or_insert_default().push(describe());
+        }
+    }
+
+    pub(crate) fn into_ignored(self) -> Vec<Ignored> {
+        self.ignored.unwrap_or_default()
     }
 }
 

@@ -41,6 +41,12 @@ const SESSION_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(16);
 /// In a session request, asks for an empty message every [`KEEPALIVE_INTERVAL`]. In the response, promises it.
 pub const HEARTBEAT_HEADER: &str = "mesolith-heartbeat";
 
+/// In a session request, holds the encoded [`HealthFault`](crate::agents::HealthFault) of an agent that cannot run tasks.
+pub const FAULT_HEADER: &str = "mesolith-fault-bin";
+
+/// In a session response, holds the token for the agent's [health reports](crate::agents::HealthReport).
+pub const HEALTH_TOKEN_HEADER: &str = "mesolith-health-token";
+
 /// An invalid address.
 #[derive(Debug, thiserror::Error)]
 #[error("'{address}' is not an address of the form host:port")]

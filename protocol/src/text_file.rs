@@ -15,7 +15,11 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
 
 /// Reads a file without its byte order mark, and converts UTF-16 to UTF-8.
 pub fn read_bytes(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
-    let bytes = fs::read(path)?;
+    decode(fs::read(path)?)
+}
+
+/// Removes a byte order mark, and converts UTF-16 to UTF-8.
+pub fn decode(bytes: Vec<u8>) -> io::Result<Vec<u8>> {
     match bytes.as_slice() {
         [0xEF, 0xBB, 0xBF, rest @ ..] => Ok(rest.to_vec()),
         [0xFF, 0xFE, rest @ ..] => from_utf16(rest, u16::from_le_bytes),

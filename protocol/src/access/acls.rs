@@ -9,6 +9,11 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
 use super::Action;
+use super::unique_keys::UniqueKeys;
+
+/// Fields that older Mesos versions defined, by action. They are accepted if they restrict nothing.
+const OBSOLETE_FIELDS: [(&str, &str); 2] =
+    [("create_volumes", "volume_types"), ("reserve_resources", "resources")];
 
 /// The paths that `get_endpoints` supports: those of Mesos, and `/metrics`.
 const ENDPOINTS: [&str; 7] = [
@@ -123,7 +128,22 @@ impl Acls {
         self.permissive
     }
 
+    /// Lists the obsolete fields that these ACLs set without effect, as `action.field`.
+    pub fn obsolete_fields(&self) -> Vec<String> {
+        let lists: Value = serde_json::from_str(&self.text).unwrap_or_default();
+        let is_set = |(action, field): &&(&str, &str)| {
+            let entries = repeated::<_, Value>(&lists[action]).unwrap_or_default();
+            entries.iter().any(|entry| entry.get(field).is_some())
+        };
+        OBSOLETE_FIELDS
+            .iter()
+            .filter(is_set)
+            .map(|(action, field)| format!("{action}.{field}"))
+            .collect()
+    }
+
     fn read(text: &str) -> Result<Self, AclsError> {
+        serde_json::from_str::<UniqueKeys>(text).map_err(AclsError::Json)?;
         let mut lists: Map<String, Value> = serde_json::from_str(text).map_err(AclsError::Json)?;
         let permissive = lists.remove("permissive").map(boolean).transpose();
         let permissive = permissive.map_err(AclsError::Json)?.unwrap_or(true);
@@ -164,6 +184,13 @@ impl Entry {
                 "unsupported path '{path}'; expected one of {}",
                 ENDPOINTS.join(", ")
             ));
+        }
+        for (_, field) in OBSOLETE_FIELDS.iter().filter(|(name, _)| *name == action.name()) {
+            if entry.remove(*field).is_some_and(|entity| entity["type"] != "ANY") {
+                return Err(format!(
+                    "'{field}' is obsolete and cannot be enforced; set it to ANY or remove it"
+                ));
+            }
         }
         match entry.keys().next() {
             Some(other) => Err(format!("unknown field '{other}'")),
@@ -248,6 +275,35 @@ mod tests {
 
     fn entry(principals: &str, roles: &str) -> String {
         format!(r#"{{"principals":{{{principals}}},"roles":{{{roles}}}}}"#)
+    }
+
+    #[test]
+    fn a_duplicate_key_cannot_drop_a_rule() {
+        let rule = |kind| {
+            format!(
+                r#""view_flags":[{{"principals":{{"type":"ANY"}},"flags":{{"type":"{kind}"}}}}]"#
+            )
+        };
+        let error = format!("{{{},{}}}", rule("NONE"), rule("ANY"))
+            .parse::<Acls>()
+            .expect_err("conflicting");
+        assert!(error.to_string().contains("duplicate key 'view_flags'"), "{error}");
+        format!("{{{0},{0}}}", rule("NONE")).parse::<Acls>().expect("an identical repetition");
+    }
+
+    #[test]
+    fn obsolete_fields_are_accepted_if_they_restrict_nothing() {
+        let acls = |kind| {
+            let any = r#""principals":{"type":"ANY"},"roles":{"type":"ANY"}"#;
+            format!(
+                r#"{{"create_volumes":[{{{any},"volume_types":{{"type":"{kind}"}}}}],
+                "reserve_resources":{{{any},"resources":{{"type":"ANY"}}}}}}"#
+            )
+            .parse::<Acls>()
+        };
+        let expected = ["create_volumes.volume_types", "reserve_resources.resources"];
+        assert_eq!(acls("ANY").expect("accepted").obsolete_fields(), expected);
+        acls("NONE").expect_err("a restriction");
     }
 
     /// Uses the examples in Mesos's `docs/authorization.md`.

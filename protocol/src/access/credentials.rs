@@ -209,8 +209,19 @@ fn read<T: DeserializeOwned>(
     serde_json::from_str(&text).map_err(|error| CredentialsError::Json {
         path: path.to_owned(),
         expected,
-        source: without_value(error),
+        source: invalid_line(&text).unwrap_or_else(|| without_value(error)),
     })
+}
+
+/// Names the first invalid line of a file that is not meant as JSON.
+fn invalid_line(text: &str) -> Option<serde_json::Error> {
+    text_file::lines(text).next().filter(|first| !first.contains(['{', '[']))?;
+    let is_invalid =
+        |line: &str| text_file::lines(line).any(|it| it.split_whitespace().count() != 2);
+    let number = text.lines().position(is_invalid)? + 1;
+    Some(serde::de::Error::custom(format!(
+        "line {number} is not a principal and a secret, separated by spaces"
+    )))
 }
 
 fn plain_text(text: &str) -> Option<Vec<Credential>> {
@@ -241,6 +252,14 @@ mod tests {
         let loaded = Credentials::load(&path);
         std::fs::remove_file(&path).expect("removed");
         loaded
+    }
+
+    #[test]
+    fn an_invalid_line_of_a_text_file_is_named() {
+        for text in ["ops secret\nweb\n", "# comment\nweb two words\n"] {
+            assert!(invalid_line(text).expect(text).to_string().starts_with("line 2 "), "{text}");
+        }
+        assert!(invalid_line("{\n\"credentials\"").is_none());
     }
 
     #[test]

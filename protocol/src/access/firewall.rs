@@ -35,6 +35,11 @@ impl Firewall {
         let mut rules = self.disabled_endpoints.paths.iter().map(|rule| without_process(rule));
         rules.any(|rule| is_within(path, rule) && !is_routed_elsewhere(rule))
     }
+
+    /// Returns the disabled paths, without a process prefix such as `/master`.
+    pub fn paths(&self) -> impl Iterator<Item = &str> {
+        self.disabled_endpoints.paths.iter().map(|rule| without_process(rule))
+    }
 }
 
 fn without_process(path: &str) -> &str {

@@ -6,6 +6,7 @@ mod credentials;
 mod firewall;
 mod flags;
 mod rights;
+mod unique_keys;
 
 pub use acls::{Acls, AclsError};
 pub use action::Action;

@@ -1,13 +1,16 @@
 //! JSON encoding of single values: scalars, enum names and nested messages.
 
-use super::JsonMessage;
 use super::read::MessageOrNull;
 use super::write::write_message;
+use super::{Ignored, JsonMessage};
 use crate::report::Report;
 use serde::de::{Deserializer, Error, Visitor};
 use serde::ser::Serializer;
 use std::fmt;
 use std::marker::PhantomData;
+
+/// Exceeds the number of every enum value. The highest are the capabilities, from 1000.
+const ENUM_NUMBER_MAX: i32 = 2000;
 
 /// Reads and writes values of type `T`.
 pub trait Codec<T> {
@@ -90,11 +93,11 @@ impl<E: Enumeration> Codec<i32> for Name<E> {
 
     fn read<'de, D: Deserializer<'de>>(
         deserializer: D,
-        _report: &mut Report,
+        report: &mut Report,
     ) -> Result<Option<i32>, D::Error> {
-        struct NameVisitor<E>(PhantomData<E>);
+        struct NameVisitor<'a, E>(PhantomData<E>, &'a mut Report);
 
-        impl<E: Enumeration> Visitor<'_> for NameVisitor<E> {
+        impl<E: Enumeration> Visitor<'_> for NameVisitor<'_, E> {
             type Value = Option<i32>;
 
             fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -102,7 +105,13 @@ impl<E: Enumeration> Codec<i32> for Name<E> {
             }
 
             fn visit_str<F>(self, name: &str) -> Result<Self::Value, F> {
-                Ok(E::number(name))
+                let number = E::number(name);
+                if number.is_none() {
+                    let allowed =
+                        (0..=ENUM_NUMBER_MAX).filter_map(E::name).filter(|it| *it != "UNKNOWN");
+                    self.1.ignore(|| Ignored::value(name, allowed.collect()));
+                }
+                Ok(number)
             }
 
             fn visit_unit<F>(self) -> Result<Self::Value, F> {
@@ -110,7 +119,7 @@ impl<E: Enumeration> Codec<i32> for Name<E> {
             }
         }
 
-        deserializer.deserialize_any(NameVisitor::<E>(PhantomData))
+        deserializer.deserialize_any(NameVisitor::<E>(PhantomData, report))
     }
 }
 

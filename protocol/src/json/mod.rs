@@ -6,12 +6,14 @@
 mod base64;
 mod codec;
 mod generated;
+mod ignored;
 mod list;
 mod number;
 mod read;
 mod write;
 
 pub use codec::{Codec, Enumeration, Name, Nested, Plain, Value};
+pub use ignored::{Ignored, explain, ignored, is_misspelling};
 pub use read::Input;
 pub use write::Output;
 
@@ -83,6 +85,7 @@ fn read_text<'a, T>(
     shape: &str,
     read: impl FnOnce(&mut TextReader<'a>, &mut Report) -> serde_json::Result<T>,
 ) -> Result<T, JsonError> {
+    let text = without_byte_order_mark(text);
     let mut report = Report::of_input::<T>(text.len(), MEMORY_FACTOR);
     let mut json = serde_json::Deserializer::from_slice(text);
     let result = read(&mut json, &mut report).and_then(|value| json.end().map(|()| value));
@@ -117,6 +120,10 @@ fn after_value(text: &[u8]) -> Option<&[u8]> {
     values.next()?.ok()?;
     let rest = text.get(values.byte_offset()..)?;
     (!rest.trim_ascii().is_empty()).then_some(rest)
+}
+
+fn without_byte_order_mark(text: &[u8]) -> &[u8] {
+    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
 
 fn shorten(mut text: String) -> String {

@@ -1,13 +1,16 @@
 //! Decodes messages from JSON with one generic visitor.
 
-use super::JsonMessage;
 use super::codec::{Codec, Plain};
 use super::list::Many;
+use super::{Ignored, JsonMessage};
 use crate::report::Report;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Visitor};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
+
+/// Maximum number of unknown keys that are collected for one object.
+const UNKNOWN_KEYS_MAX: usize = 32;
 
 /// The unread value of one field. Each method returns whether the field is now set.
 #[derive(Debug)]
@@ -117,7 +120,8 @@ impl<'de, M: JsonMessage> Visitor<'de> for Message<'_, M> {
             ));
         }
         let (mut message, mut seen) = (M::default(), 0u128);
-        while let Some(known) = map.next_key_seed(Key::<M>(PhantomData))? {
+        let mut unknown = self.1.wants_ignored().then(Vec::new);
+        while let Some(known) = map.next_key_seed(Key::<M>(PhantomData, &mut unknown))? {
             // Unknown keys are skipped.
             let Some((index, name)) = known.and_then(|i| Some((i, M::FIELDS.get(i)?))) else {
                 map.next_value::<IgnoredAny>()?;
@@ -127,6 +131,10 @@ impl<'de, M: JsonMessage> Visitor<'de> for Message<'_, M> {
             // The last of duplicate keys wins, even if it is null.
             let set = u128::from(message.read(index, input)?);
             seen = seen & !(1 << index) | set << index;
+        }
+        for key in unknown.into_iter().flatten() {
+            let absent = M::FIELDS.iter().enumerate().filter(|(index, _)| seen >> index & 1 == 0);
+            self.1.ignore(|| Ignored::key(&key, absent.map(|(_, name)| *name)));
         }
         let missing = M::REQUIRED & !seen;
         if missing != 0 {
@@ -158,10 +166,10 @@ impl<'de, M: JsonMessage> Visitor<'de> for MessageOrNull<'_, M> {
     }
 }
 
-/// Reads a field name as its position in the message `M`.
-struct Key<M>(PhantomData<M>);
+/// Reads a field name as its position in the message `M`. Unknown names are added to the list, if there is one.
+struct Key<'a, M>(PhantomData<M>, &'a mut Option<Vec<String>>);
 
-impl<'de, M: JsonMessage> DeserializeSeed<'de> for Key<M> {
+impl<'de, M: JsonMessage> DeserializeSeed<'de> for Key<'_, M> {
     type Value = Option<usize>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
@@ -169,7 +177,7 @@ impl<'de, M: JsonMessage> DeserializeSeed<'de> for Key<M> {
     }
 }
 
-impl<M: JsonMessage> Visitor<'_> for Key<M> {
+impl<M: JsonMessage> Visitor<'_> for Key<'_, M> {
     type Value = Option<usize>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -177,7 +185,13 @@ impl<M: JsonMessage> Visitor<'_> for Key<M> {
     }
 
     fn visit_str<E>(self, name: &str) -> Result<Self::Value, E> {
-        Ok(M::index(name))
+        let index = M::index(name);
+        if index.is_none()
+            && let Some(unknown) = self.1.as_mut().filter(|it| it.len() < UNKNOWN_KEYS_MAX)
+        {
+            unknown.push(name.to_owned());
+        }
+        Ok(index)
     }
 }
 

@@ -36,8 +36,8 @@ pub enum TextError {
 /// Reads resources, in the stack format. Those without a role are reserved for `default_role`,
 /// unless that is `*`.
 pub fn parse(text: &str, default_role: &str) -> Result<Vec<Resource>, TextError> {
-    let text = text.trim();
-    let mut resources = if text.starts_with('[') {
+    // JSON is not trimmed, so that errors have the right line numbers.
+    let mut resources = if text.trim_start().starts_with('[') {
         json::list_from_slice(text.as_bytes()).map_err(json_error)?
     } else {
         let entries = text_file::lines(text)

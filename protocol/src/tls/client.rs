@@ -9,11 +9,11 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tonic::transport::{self, ClientTlsConfig, Endpoint, Identity};
 
-use super::{Authorities, TlsError, pem};
+use super::verifier::AnyServer;
+use super::{Authorities, Policy, TlsError, pem};
 
 /// A client's TLS configuration: trusted CAs and an optional client certificate.
 #[derive(Clone)]
@@ -39,10 +39,21 @@ impl Trust {
 
     /// Trusts `authorities`. `own` is a client certificate and its key.
     pub fn new(authorities: &Authorities, own: Option<(&Path, &Path)>) -> Result<Self, TlsError> {
+        Self::with_policy(authorities, own, &Policy::default())
+    }
+
+    pub(super) fn with_policy(
+        authorities: &Authorities,
+        own: Option<(&Path, &Path)>,
+        policy: &Policy,
+    ) -> Result<Self, TlsError> {
         let path = own.map_or(Path::new(""), |(path, _)| path);
         let unusable = |source| TlsError::Certificate { path: path.to_owned(), source };
-        let verifier = authorities.server_verifier()?;
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut verifier = authorities.server_verifier()?;
+        if policy.skips_server_verification {
+            verifier = Arc::new(AnyServer { inner: verifier });
+        }
+        let builder = ClientConfig::builder_with_provider(policy.provider())
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
             .dangerous()

@@ -5,6 +5,7 @@ mod certificate;
 mod client;
 mod flags;
 mod pem;
+mod policy;
 mod server;
 mod verifier;
 
@@ -16,6 +17,7 @@ pub use authorities::{Authorities, roots};
 pub use certificate::CertificateInfo;
 pub use client::Trust;
 pub use flags::TlsFlags;
+pub use policy::{CipherList, NoSupportedCipher, Policy};
 pub use server::{Accepted, Tls, accept};
 
 /// An invalid TLS configuration.

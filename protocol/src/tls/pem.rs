@@ -15,9 +15,15 @@ pub(super) fn identity(
     key_path: &Path,
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
     let key = text_file::read_bytes(key_path).map_err(pem::Error::Io);
-    let key = key.and_then(|text| PrivateKeyDer::from_pem_slice(&text)).map_err(|source| {
-        TlsError::Read { what: "a private key", path: key_path.to_owned(), source }
-    })?;
+    let key = key
+        .and_then(|text| {
+            PrivateKeyDer::from_pem_slice(&text).map_err(|error| explain(&text, error))
+        })
+        .map_err(|source| TlsError::Read {
+            what: "a private key",
+            path: key_path.to_owned(),
+            source,
+        })?;
     let chain = certificates(path)?;
     if CertificateInfo::parse(&chain[0]).is_some_and(|info| info.is_version_1) {
         let reason = "X.509 v1 is not supported; reissue it with a subjectAltName extension";
@@ -41,9 +47,48 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
     let text = read(path)?;
     let found = CertificateDer::pem_slice_iter(&text);
     let found: Vec<_> = found.collect::<Result<_, _>>().map_err(failed)?;
-    if found.is_empty() { Err(failed(pem::Error::NoItemsFound)) } else { Ok(found) }
+    if found.is_empty() { Err(failed(explain(&text, pem::Error::NoItemsFound))) } else { Ok(found) }
+}
+
+/// Replaces a parser's error if the file is in a recognizable format that is not supported.
+fn explain(text: &[u8], error: pem::Error) -> pem::Error {
+    // A DER file starts with a SEQUENCE and is not text.
+    let is_der = text.first() == Some(&0x30) && std::str::from_utf8(text).is_err();
+    let reason = if is_der {
+        "the file is in DER or PKCS#12 format; convert it to PEM with openssl"
+    } else if String::from_utf8_lossy(text).contains("ENCRYPTED") {
+        "the key is encrypted; remove its passphrase with `openssl pkey`"
+    } else {
+        return error;
+    };
+    pem::Error::Io(std::io::Error::new(std::io::ErrorKind::InvalidData, reason))
 }
 
 pub(super) fn read_error(path: &Path, source: pem::Error) -> TlsError {
     TlsError::Read { what: "a certificate", path: path.to_owned(), source }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::error::Error;
+
+    use super::*;
+
+    #[test]
+    fn unsupported_file_formats_are_named() {
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        let legacy = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\
+                      DEK-Info: AES-128-CBC,00\n\nAAAA\n-----END RSA PRIVATE KEY-----\n";
+        for (content, expected) in [
+            (&b"-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n"[..], "encrypted"),
+            (legacy.as_bytes(), "encrypted"),
+            (&[0x30, 0x82, 0x01, 0xff], "DER"),
+        ] {
+            std::fs::write(&file, content).expect("written");
+            let error = identity(file.path(), file.path()).expect_err(expected);
+            assert!(error.source().is_some_and(|it| it.to_string().contains(expected)), "{error:?}");
+        }
+        let error = certificates(file.path()).expect_err("DER");
+        assert!(error.source().is_some_and(|it| it.to_string().contains("DER")), "{error:?}");
+    }
 }

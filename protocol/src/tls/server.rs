@@ -9,11 +9,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
-use super::{Authorities, CertificateInfo, TlsError, TlsFlags, Trust, pem};
+use super::{Authorities, CertificateInfo, Policy, TlsError, TlsFlags, Trust, pem};
 use crate::reloadable::Reloadable;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,7 +43,8 @@ impl Tls {
         let certificate = chain.first().and_then(|leaf| CertificateInfo::parse(leaf));
         let authorities =
             Authorities::load(flags.ssl_ca_file.as_deref(), flags.ssl_ca_dir.as_deref())?;
-        let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let policy = Policy::installed();
+        let builder = ServerConfig::builder_with_provider(policy.provider())
             .with_safe_default_protocol_versions()
             .map_err(unusable)?;
         let builder = if flags.requires_client_cert() {
@@ -56,7 +56,7 @@ impl Tls {
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(Some(Self(Reloadable::new(Configuration {
             server: Arc::new(server),
-            client: Trust::new(&authorities, Some((path, key_path)))?,
+            client: Trust::with_policy(&authorities, Some((path, key_path)), &policy)?,
             certificate,
             allows_plaintext: flags.ssl_support_downgrade,
         }))))
