@@ -22,6 +22,7 @@ pub use self::checkpoint::log::CheckpointError;
 pub use self::compat::*;
 pub use self::run::check::{check, check_with};
 pub use self::run::error::RunError;
+pub use self::run::host_shutdown::stop_containers;
 pub use self::run::mesos::MesosAgent;
 pub use self::run::{run, run_with};
 pub use self::runtime::info::InfoError;

@@ -90,5 +90,6 @@ fn parse_mount_point(text: &str) -> Result<PathBuf, String> {
 }
 
 fn parse_container(text: &str) -> Result<ContainerInfo, String> {
-    json::from_slice(text.as_bytes()).map_err(|error| error.to_string())
+    json::from_slice(text.as_bytes())
+        .map_err(|error| json::explain::<ContainerInfo>(text.as_bytes(), &error))
 }

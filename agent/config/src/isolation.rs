@@ -155,7 +155,11 @@ const ALWAYS_ON: [&str; 12] = [
 /// The always-on isolators with which Mesos measures usage without enforcing limits.
 const WITHOUT_LIMITS: [&str; 2] = ["posix/cpu", "posix/mem"];
 
-/// Aliases. `cgroups/all` covers the controllers that every host has.
+/// The controllers that `cgroups/all` adds where the host has them. None of them restricts a container.
+const OPTIONAL_CONTROLLERS: [IsolatorKind; 4] =
+    [IsolatorKind::Cpuset, IsolatorKind::Blkio, IsolatorKind::Hugetlb, IsolatorKind::PerfEvent];
+
+/// Aliases, with the isolators that they require.
 const ALIASES: [(&str, &[IsolatorKind]); 4] = [
     ("cgroups", &[IsolatorKind::Cpu, IsolatorKind::Memory]),
     ("cgroups/all", &IsolatorKind::CGROUPS),
@@ -240,7 +244,19 @@ impl IsolationFlags {
         let named = IsolatorKind::ALL.into_iter().filter(|kind| self.is_named(*kind));
         // Disk scans are slow and a PID namespace changes the pids that tasks see, so both are opt-in.
         let replaces_default = self.isolation.as_ref().is_some_and(|named| named.replaces_default);
-        if replaces_default { named.collect() } else { IsolatorKind::CGROUPS.to_vec() }
+        let optional = OPTIONAL_CONTROLLERS
+            .into_iter()
+            .filter(|it| self.has_all_cgroups() && !self.is_named(*it));
+        if replaces_default {
+            named.chain(optional).collect()
+        } else {
+            IsolatorKind::CGROUPS.to_vec()
+        }
+    }
+
+    /// Returns whether `--isolation` includes `cgroups/all`.
+    pub(crate) fn has_all_cgroups(&self) -> bool {
+        self.isolation.as_ref().is_some_and(|it| has_all_cgroups(&it.text))
     }
 
     /// Returns whether `--containerizers` includes `docker`.
@@ -289,7 +305,14 @@ fn parse(text: &str) -> Result<Isolators, String> {
             }
         }
     }
+    if has_all_cgroups(text) && optional.contains(&IsolatorKind::Gpus) {
+        optional.push(IsolatorKind::Devices);
+    }
     Ok(Isolators { text: text.to_owned(), optional, programs, modules, replaces_default })
+}
+
+fn has_all_cgroups(isolators: &str) -> bool {
+    isolators.split(',').any(|name| name.trim() == "cgroups/all")
 }
 
 fn named(name: &str) -> Result<Vec<IsolatorKind>, String> {
@@ -348,6 +371,28 @@ mod tests {
         assert!(error.contains("cgroups/moon") && error.contains("cgroups/pids"), "{error}");
         let error = parse("filesystem/shared").expect_err("unsupported");
         assert!(error.contains("'filesystem/linux' instead"), "{error}");
+    }
+
+    #[test]
+    fn cgroups_all_restricts_devices_only_for_gpus_or_a_device_list() {
+        for (flags, has_devices) in [
+            ("", false),
+            (",gpu/nvidia", true),
+            (r#" --allowed_devices {"allowed_devices":[]}"#, true),
+        ] {
+            let config = crate::tests::parse(&format!(
+                "--master a:1 --work_dir /w --isolation cgroups/all{flags}"
+            ));
+            let config = config.expect("valid flags");
+            let enabled = [config.isolation.wanted(), config.implied_isolators()].concat();
+            assert!(
+                OPTIONAL_CONTROLLERS
+                    .iter()
+                    .all(|it| enabled.contains(it) && !config.isolation.is_named(*it))
+            );
+            assert_eq!(enabled.contains(&IsolatorKind::Devices), has_devices, "{flags}");
+            assert!(!config.has_mounts());
+        }
     }
 
     #[test]

@@ -57,8 +57,8 @@ use self::secrets::SecretFlags;
 /// support for the Mesos spelling with underscores.
 #[derive(Debug, Clone, PartialEq, Args, Listed)]
 pub struct Config {
-    /// Masters to register with: comma-separated host:port, or `file://PATH` of a file with that list. Any master
-    /// redirects to the leader. A zk:// URL finds masters that run with --zk
+    /// Masters to register with: comma-separated host:port or http:// URLs, or `file://PATH` of a file with that
+    /// list. Any master redirects to the leader. A zk:// URL finds masters that run with --zk
     #[arg(long, env = "MESOLITH_MASTER", hide_env_values = true, value_parser = masters::parse)]
     pub master: Masters,
 
@@ -231,20 +231,26 @@ impl Config {
         self.runtime_dir.clone().unwrap_or_else(|| self.work_dir.join(RUN))
     }
 
-    /// Returns the isolators that other flags require. They act only on containers that need them.
+    /// Returns the isolators that other flags require.
     pub fn implied_isolators(&self) -> Vec<IsolatorKind> {
-        let has_networks =
-            self.isolation.has_docker() || self.network.network_cni_config_dir.is_some();
-        if has_networks {
-            vec![IsolatorKind::FileSystem, IsolatorKind::Network]
-        } else {
-            Vec::new()
+        let mut implied = Vec::new();
+        if self.has_networks() {
+            // These act only on containers that need them.
+            implied.extend([IsolatorKind::FileSystem, IsolatorKind::Network]);
         }
+        if self.isolation.has_all_cgroups() && self.linux.allowed_devices.is_some() {
+            implied.push(IsolatorKind::Devices);
+        }
+        implied
+    }
+
+    fn has_networks(&self) -> bool {
+        self.isolation.has_docker() || self.network.network_cni_config_dir.is_some()
     }
 
     /// Returns whether the flags enable mount namespaces, and thus images.
     pub fn has_mounts(&self) -> bool {
-        self.isolation.is_named(IsolatorKind::FileSystem) || !self.implied_isolators().is_empty()
+        self.isolation.is_named(IsolatorKind::FileSystem) || self.has_networks()
     }
 
     /// Lists the flags for `/flags`, in the format of Mesos: names with underscores, values as text.

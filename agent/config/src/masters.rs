@@ -40,14 +40,27 @@ pub(crate) fn parse(text: &str) -> Result<Masters, String> {
         return parse(contents).map_err(|cause| format!("{path}: {cause}"));
     }
     let addresses = text.split([',', '\n']).map(|it| it.trim().trim_start_matches("master@"));
-    let addresses: Vec<String> = addresses.map(str::to_owned).collect();
+    let addresses: Vec<String> = addresses.map(without_http).collect();
     for address in &addresses {
+        if address.starts_with("https://") {
+            return Err(format!(
+                "'{address}' requires TLS; set --ssl-cert-file and --ssl-key-file"
+            ));
+        }
         let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
         if port.and_then(|(_, port)| port.parse::<u16>().ok()).is_none_or(|port| port == 0) {
             return Err(format!("'{address}' is not host:port"));
         }
     }
     Ok(Masters(addresses))
+}
+
+/// Converts an `http://` URL to `host:port`, with the master's default port.
+fn without_http(address: &str) -> String {
+    let Some(rest) = address.strip_prefix("http://") else { return address.to_owned() };
+    let authority = rest.trim_end_matches('/');
+    let has_port = authority.rsplit(']').next().is_some_and(|it| it.contains(':'));
+    if has_port { authority.to_owned() } else { format!("{authority}:5050") }
 }
 
 #[cfg(test)]
@@ -65,6 +78,9 @@ mod tests {
     #[test]
     fn masters_are_named_by_address_or_in_a_file() {
         check("m1:5050, m2:5050", Ok(&["m1:5050", "m2:5050"]));
+        check("http://m1:1/,http://m2,http://[::1]", Ok(&["m1:1", "m2:5050", "[::1]:5050"]));
+        check("http://", Err("is not host:port"));
+        check("https://m1:1", Err("requires TLS"));
         check("m1", Err("'m1' is not host:port"));
         check("zk://z:2181/mesos", Ok(&["zk://z:2181/mesos"]));
         check("file:///no/such", Err("read /no/such: "));

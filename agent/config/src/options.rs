@@ -13,10 +13,15 @@ use crate::listing::{Listed, sorted};
 #[non_exhaustive]
 pub struct Options {
     /// Stop offering resources while less than this is free on the disk of the work or runtime directory. `0B` pauses
-    /// offers only when writes fail. Default: 16MB
+    /// offers only when writes fail. Default: 16MB, or 5% of a smaller disk
     #[arg(long, env = "MESOLITH_MIN_FREE_DISK", value_name = "SIZE", help_heading = "Garbage collection",
           value_parser = protocol::size_text::parse_bytes)]
     pub min_free_disk: Option<u64>,
+
+    /// Accept changed --attributes on restart, whatever the reconfiguration policy. Tasks keep running. Default: true,
+    /// unless --reconfiguration-policy is set
+    #[arg(long, env = "MESOLITH_ALLOW_ATTRIBUTE_CHANGES", value_name = "BOOL", help_heading = None::<&str>)]
+    pub allow_attribute_changes: Option<bool>,
 }
 
 impl Options {

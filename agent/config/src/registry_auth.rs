@@ -53,7 +53,8 @@ struct AuthEntry {
 impl Logins {
     /// Parses `config.json`, or the older `.dockercfg` without `auths`.
     pub fn parse(text: &[u8]) -> Result<Self, String> {
-        let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+        let text =
+            &protocol::text_file::decode(text.to_vec()).map_err(|error| error.to_string())?;
         let mut document: serde_json::Map<String, serde_json::Value> =
             serde_json::from_slice(text).map_err(|error| error.to_string())?;
         let mut logins = Self::default();
@@ -164,6 +165,9 @@ mod tests {
     fn both_config_formats_are_parsed_and_invalid_ones_rejected() {
         let old = Logins::parse(br#"{"r.example":{"auth":"YTpi","email":"x"}}"#).expect("valid");
         assert!(old.authorization("r.example").is_some());
+        let utf16 =
+            "\u{feff}{\"r.example\":{\"auth\":\"YTpi\"}}".encode_utf16().flat_map(u16::to_le_bytes);
+        assert_eq!(Logins::parse(&utf16.collect::<Vec<_>>()), Ok(old));
         let none = Logins::parse(br#"{"credsStore":"pass"}"#).expect("valid");
         assert!(none.authorization("r.example").is_none());
         assert_eq!(none.helper("r.example"), Some(("pass", "r.example".to_owned())));

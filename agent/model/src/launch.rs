@@ -74,6 +74,9 @@ pub enum LaunchFailure {
     /// The error and its causes, as text.
     #[error("{0}")]
     Failed(String),
+    /// The agent cannot run any task at present, for this reason.
+    #[error("The agent cannot run tasks: {0}")]
+    Unhealthy(String),
 }
 
 /// The result of adding one persistent volume to a running container.

@@ -28,6 +28,7 @@ pub(super) fn all(api: &Api) -> Metrics {
     let usage = gc::disk_usage(&api.config.work_dir);
     let age = gc::allowed_age(api.config.gc.gc_delay, api.config.gc.gc_disk_headroom, usage);
     metrics.gauge("slave/executor_directory_max_allowed_age_secs", age.as_secs_f64());
+    metrics.gauge("slave/healthy", f64::from(u8::from(api.fault.borrow().is_none())));
     metrics.gauge("slave/recovery_time_secs", api.recovery_time.as_secs_f64());
     metrics.gauge("slave/uptime_secs", super::now() - api.start_time);
     sandboxes(&api.sandboxes, &mut metrics);

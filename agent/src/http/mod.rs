@@ -8,6 +8,7 @@ mod containers;
 mod executor;
 mod files;
 mod flat;
+mod metered;
 mod metrics;
 mod operator;
 mod reply;
@@ -38,6 +39,7 @@ use libprocess::{Origin, Protocol};
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::TcpUserTimeout;
 use protocol::access::Action;
+use protocol::agents::HealthFault;
 use protocol::redact;
 use protocol::tls::{self, Accepted, Tls};
 use protocol_server::http::request_log::RequestLog;
@@ -47,17 +49,19 @@ use protocol_server::logging;
 use protocol_server::metrics::host;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 use tokio_util::either::Either;
 
 pub(crate) use self::access::Access;
 use self::access::{Caller, Realm};
+use self::metered::Meter;
 use self::reply::Reply;
 use self::request::Query;
 use crate::runtime::event_loop::SharedData;
 use crate::runtime::gc;
+use crate::runtime::health::Health;
 
 /// Maximum number of connections. Each executor holds one and opens a second for its calls. Beyond the limit, the
 /// connections that have been idle longest are evicted.
@@ -78,6 +82,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) struct Api {
     config: Config,
     options: Options,
+    fault: watch::Receiver<Option<HealthFault>>,
     /// The advertised address.
     address: SocketAddr,
     data: SharedData,
@@ -101,6 +106,7 @@ impl Api {
         Self {
             config,
             options: Options::default(),
+            fault: watch::channel(None).1,
             address,
             data,
             containerizer,
@@ -115,6 +121,11 @@ impl Api {
     /// Sets the flags that [`Config`] does not hold.
     pub(crate) fn with_options(self, options: Options) -> Self {
         Self { options, ..self }
+    }
+
+    /// Sets the source of the metric `slave/healthy`.
+    pub(crate) fn with_health(self, health: &Health) -> Self {
+        Self { fault: health.subscribe(), ..self }
     }
 
     /// Lists all flags, sorted by name.
@@ -255,9 +266,11 @@ async fn serve_connection(
     slot: Connection,
     peer: Option<IpAddr>,
 ) {
+    let (stream, meter) = Meter::attach(stream, HEAD_BYTES_MAX);
     let service = service_fn(|mut request: Request<Incoming>| {
         keep_last_headers(request.headers_mut());
         let (api, running) = (Arc::clone(&api), slot.start_request());
+        let paused = meter.pause(HEAD_BYTES_MAX);
         request.extensions_mut().insert(running.eviction());
         if !request.is_end_stream() {
             request.extensions_mut().insert(running.expect_body());
@@ -278,7 +291,7 @@ async fn serve_connection(
             // The request counts as running until its response is written.
             Ok::<_, Infallible>(reply.map(|body| {
                 body.map_frame(move |frame| {
-                    let _running = &running;
+                    let _guards = (&running, &paused);
                     frame
                 })
             }))
@@ -291,6 +304,7 @@ async fn serve_connection(
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
     let served = tokio::select! {
         served = connection.as_mut() => served,
+        () = meter.evicted() => Ok(()),
         () = slot.evicted() => {
             connection.as_mut().graceful_shutdown();
             timeout(EVICTION_GRACE, connection).await.unwrap_or(Ok(()))

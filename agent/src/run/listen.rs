@@ -2,7 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use agent_config::Config;
 use tokio::net::{TcpListener, UnixListener};
 
 use super::RunError;
+use super::address::advertised_ip;
 
 /// How long a child of a killed agent may still hold the port.
 const BIND_RETRY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -58,19 +59,6 @@ async fn bind_with_retries<T>(bind: impl AsyncFn() -> io::Result<T>) -> io::Resu
             bound => return bound,
         }
     }
-}
-
-/// Returns the advertised address. An agent that listens on all addresses uses the one on the route to its master.
-fn advertised_ip(config: &Config) -> IpAddr {
-    let configured = config.advertise_ip.or(Some(config.ip).filter(|ip| !ip.is_unspecified()));
-    configured.or_else(|| outgoing_ip(config)).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
-}
-
-fn outgoing_ip(config: &Config) -> Option<IpAddr> {
-    let socket = UdpSocket::bind(SocketAddr::new(config.ip, 0)).ok()?;
-    // Connecting a datagram socket only selects the route and sends nothing.
-    socket.connect(config.master.first_peer()?).ok()?;
-    socket.local_addr().ok().map(|address| address.ip())
 }
 
 /// Creates the world-writable socket, replacing a stale one.

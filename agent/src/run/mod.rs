@@ -1,7 +1,9 @@
 //! Starts the agent and runs it until shutdown.
 
+mod address;
 pub(crate) mod check;
 pub(crate) mod error;
+pub(crate) mod host_shutdown;
 mod listen;
 pub(crate) mod mesos;
 mod native_library;
@@ -29,6 +31,7 @@ use self::error::RunError;
 use crate::http::{self, Access, Api};
 use crate::runtime::effects::Effects;
 use crate::runtime::event_loop::{EventLoop, INPUT_LIMIT, SharedData};
+use crate::runtime::health::Health;
 use crate::runtime::modules::AgentModules;
 use crate::runtime::oversubscribe::Oversubscription;
 use crate::runtime::session::Session;
@@ -80,7 +83,7 @@ async fn run_agent(
     let tokens = startup::tokens(&config)?;
     let access = Access::new(&config, tokens.clone(), Arc::clone(&security), modules.clone());
     mesos::import(&config.work_dir, &info)?;
-    let (mut log, state) = recovery::open_checkpoint(&config, &info)?;
+    let (mut log, state) = recovery::open_checkpoint(&config, &options, &mut info)?;
     let history =
         history_file::restore(&config.work_dir, &state, std::mem::take(&mut log.replayed));
     let (inputs, received) = mpsc::channel(INPUT_LIMIT);
@@ -94,6 +97,8 @@ async fn run_agent(
     let containerizer = Arc::new(startup::containerizer(&config, address, isolation, &modules)?);
     let oversubscription =
         oversubscription.with_modules(&config.oversubscription, &modules, containerizer.clone())?;
+    let health = Arc::new(Health::new(&config, &options));
+    health.check().await;
     let mut event_loop = EventLoop {
         data: SharedData::with_history(state, history),
         settings: Settings {
@@ -106,7 +111,13 @@ async fn run_agent(
         modules: modules.clone(),
         inputs: received,
         security: Arc::clone(&security),
-        effects: Effects::new(containerizer.clone(), inputs.clone(), &config.work_dir, volumes),
+        effects: Effects::new(
+            containerizer.clone(),
+            inputs.clone(),
+            &config.work_dir,
+            volumes,
+            Arc::clone(&health),
+        ),
         parked: VecDeque::new(),
     };
     let began = Instant::now();
@@ -124,6 +135,7 @@ async fn run_agent(
         Api::new(config.clone(), address, event_loop.data.clone(), containerizer, inputs.clone())
             .recovered_in(began.elapsed())
             .with_options(options.clone())
+            .with_health(&health)
             .guarded_by(access);
     let collected = gc::run(&config, event_loop.data.clone(), api.sandboxes());
     let saved = history_file::run(config.work_dir.clone(), event_loop.data.clone());
@@ -131,8 +143,14 @@ async fn run_agent(
     tracing::info!(%address, work_dir = %config.work_dir.display(), "agent started");
     let unregister_signal = unregister_on(unregister_signal, inputs.clone());
     let masters = (config.master.0.clone(), security.connect_options());
-    let session = Session::new(inputs, masters, config.registration_backoff_factor, modules)
-        .with_zookeeper(config.master.zookeeper());
+    let session = Session::new(
+        inputs,
+        masters,
+        config.registration_backoff_factor,
+        modules,
+        Arc::clone(&health),
+    )
+    .with_zookeeper(config.master.zookeeper());
     let ended = tokio::select! {
         ended = event_loop.run() => match ended? {
             StopReason::Left => Ok(()),
@@ -147,6 +165,7 @@ async fn run_agent(
         () = collected => Ok(()),
         () = pruned => Ok(()),
         () = saved => Ok(()),
+        () = health.monitor() => Ok(()),
         () = estimates => Ok(()),
         () = stop.cancelled() => Ok(()),
     };

@@ -1,6 +1,8 @@
 //! Decides whether an agent may resume from its checkpoint after its configuration has changed.
 
-use agent_config::Config;
+use std::net::IpAddr;
+
+use agent_config::{Config, Options};
 use agent_core::state::State;
 use protocol::v1::value::{Ranges, Scalar, Set};
 use protocol::v1::{AgentInfo, Attribute, Resource};
@@ -9,8 +11,47 @@ use super::RunError;
 use super::recovery::boot_id;
 use crate::runtime::info::{InfoError, check_change};
 
+/// Keeps the registered hostname if it differs only because the detected address changed to or from loopback, as when a
+/// master's name stops or starts resolving. The masters tie the agent's id, and thus its tasks, to its hostname.
+pub(super) fn keep_hostname(
+    config: &Config,
+    state: &State,
+    now: &mut AgentInfo,
+) -> Result<(), RunError> {
+    let is_detected =
+        config.hostname.is_none() && config.advertise_ip.is_none() && config.ip.is_unspecified();
+    let registered = state.taken.as_ref().filter(|_| is_detected && state.identity.is_some());
+    let Some(before) = registered.map(|it| &it.hostname) else { return Ok(()) };
+    let is_loopback = |name: &str| name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let host = nix::unistd::gethostname().unwrap_or_default();
+    let keeps = match (is_loopback(before), is_loopback(&now.hostname)) {
+        (false, true) => config.hostname_lookup && host == before.as_str(),
+        // After a reboot there are no tasks to protect, and the agent takes its proper name.
+        (true, false) => !has_rebooted(config, state)?,
+        _ => false,
+    };
+    if keeps {
+        tracing::warn!(
+            detected = now.hostname,
+            "keeping the registered hostname {before}; set --hostname to choose one"
+        );
+        now.hostname.clone_from(before);
+    }
+    Ok(())
+}
+
+fn has_rebooted(config: &Config, state: &State) -> Result<bool, RunError> {
+    let kernel_boot = state.boot_id.split('/').next().unwrap_or_default();
+    Ok(!boot_id(&config.runtime_dir())?.starts_with(kernel_boot))
+}
+
 /// Applies `--reconfiguration-policy`. It protects running tasks, so every change is allowed after a reboot.
-pub(super) fn check(config: &Config, state: &State, now: &AgentInfo) -> Result<(), RunError> {
+pub(super) fn check(
+    config: &Config,
+    options: &Options,
+    state: &State,
+    now: &AgentInfo,
+) -> Result<(), RunError> {
     let registered = state.taken.as_ref().or(state.info.as_ref());
     // An id imported from Mesos has no cluster until a master accepts the configuration.
     let has_cluster = state.identity.as_ref().is_some_and(|it| !it.cluster_id.is_empty());
@@ -18,17 +59,21 @@ pub(super) fn check(config: &Config, state: &State, now: &AgentInfo) -> Result<(
     let Err(source) = check_change(before, now, config.reconfiguration_policy) else {
         return Ok(());
     };
+    let with_new_attributes = AgentInfo { attributes: now.attributes.clone(), ..before.0.clone() };
+    let source = match options.allow_attribute_changes {
+        Some(true) => check_change(&with_new_attributes, now, config.reconfiguration_policy).err(),
+        _ => Some(source),
+    };
     let (before, after) = (describe(before), describe(now));
     let changes =
         format!("was: {}; now: {}", difference(&before, &after), difference(&after, &before));
-    let kernel_boot = state.boot_id.split('/').next().unwrap_or_default();
-    let has_rebooted = !boot_id(&config.runtime_dir())?.starts_with(kernel_boot);
     // An earlier start accepted the change, but ended before it registered.
     let was_accepted = state.info.as_deref() == Some(now);
-    if has_rebooted || was_accepted {
+    let is_exempt = was_accepted || has_rebooted(config, state)?;
+    let Some(source) = source.filter(|_| !is_exempt) else {
         tracing::warn!("registering with a changed configuration ({changes})");
         return Ok(());
-    }
+    };
     Err(match source {
         InfoError::Changed { .. } => RunError::Reconfigured { cause: source, changes },
         other => other.into(),
@@ -63,4 +108,57 @@ fn describe(info: &AgentInfo) -> Vec<String> {
 fn value(scalar: Option<&Scalar>, ranges: Option<&Ranges>, set: Option<&Set>) -> String {
     let scalar = scalar.map(|scalar| scalar.value.to_string());
     scalar.or(ranges.map(Ranges::to_string)).or(set.map(Set::to_string)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_core::state::Identity;
+    use agent_core::state::wire::Wire;
+
+    use super::*;
+    use crate::testing::parse;
+
+    fn info(hostname: &str, attributes: &str, cpus: f64) -> AgentInfo {
+        AgentInfo {
+            hostname: hostname.to_owned(),
+            attributes: protocol::attribute::parse(attributes).expect("attributes"),
+            resources: vec![Resource::scalar("cpus", cpus)],
+            ..AgentInfo::default()
+        }
+    }
+
+    /// Returns the state of an agent that registered during this boot.
+    fn registered(info: AgentInfo) -> State {
+        let identity = Some(Identity { cluster_id: "c".to_owned(), agent_id: "a".to_owned() });
+        let boot_id = boot_id("/".as_ref()).expect("a boot id");
+        State { identity, boot_id, taken: Some(Wire(info)), ..State::default() }
+    }
+
+    #[test]
+    fn allowing_attribute_changes_allows_no_other_change() {
+        let config = parse("--master a:1 --work_dir /w").expect("valid flags");
+        let (state, mut options) = (registered(info("h", "rack:a", 4.0)), Options::default());
+        check(&config, &options, &state, &info("h", "rack:b", 4.0)).expect_err("not allowed");
+        options.allow_attribute_changes = Some(true);
+        check(&config, &options, &state, &info("h", "rack:b", 4.0)).expect("allowed");
+        let error =
+            check(&config, &options, &state, &info("h", "rack:b", 2.0)).expect_err("fewer CPUs");
+        assert!(error.to_string().contains("resources changed"), "{error}");
+    }
+
+    #[test]
+    fn a_detected_loopback_address_does_not_rename_the_agent() {
+        let host = nix::unistd::gethostname().expect("a hostname").into_string().expect("text");
+        for (flags, before, detected, expected) in [
+            ("", host.as_str(), "127.0.0.1", host.as_str()),
+            ("", "127.0.0.1", "node1", "127.0.0.1"),
+            ("", "former-name", "127.0.0.1", "127.0.0.1"),
+            (" --ip 10.0.0.1", "127.0.0.1", "node1", "node1"),
+        ] {
+            let config = parse(&format!("--master a:1 --work_dir /w{flags}")).expect("valid flags");
+            let mut now = info(detected, "", 1.0);
+            keep_hostname(&config, &registered(info(before, "", 1.0)), &mut now).expect("checked");
+            assert_eq!(now.hostname, expected, "{before} to {detected}");
+        }
+    }
 }

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use agent_config::Config;
+use agent_config::{Config, Options};
 use agent_containers::containerizer::Containerizer;
 use agent_containers::containerizer::mesos::MesosContainerizer;
 use agent_containers::launcher::orphans;
@@ -30,7 +30,8 @@ use crate::runtime::event_loop::EventLoop;
 /// Opens the checkpoint and checks that the agent may resume from it.
 pub(super) fn open_checkpoint(
     config: &Config,
-    info: &v1::AgentInfo,
+    options: &Options,
+    info: &mut v1::AgentInfo,
 ) -> Result<(Log, State), RunError> {
     let path = config.work_dir.join(layout::CHECKPOINT);
     let directory = path.parent().unwrap_or(&path);
@@ -42,7 +43,8 @@ pub(super) fn open_checkpoint(
     if state.is_gone {
         return Err(RunError::Gone(config.work_dir.clone()));
     }
-    reconfiguration::check(config, &state, info)?;
+    reconfiguration::keep_hostname(config, &state, info)?;
+    reconfiguration::check(config, options, &state, info)?;
     Ok((log, state))
 }
 

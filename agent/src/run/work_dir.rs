@@ -1,7 +1,8 @@
-//! Verifies that the work directory is empty or belongs to an agent. Unrelated files in it could be exposed or deleted.
+//! Checks a work directory before its first use, so that the agent deletes and exposes no unrelated files.
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use agent_config::Config;
@@ -20,7 +21,8 @@ pub(crate) fn configured_paths(config: &Config) -> Vec<PathBuf> {
     paths.filter_map(|path| path.canonicalize().ok()).collect()
 }
 
-/// Rejects a directory that has no checkpoint but contains entries that an agent does not create.
+/// Rejects a directory without a checkpoint in which unrelated files may use the names of the agent's own entries.
+/// Otherwise unrelated entries are left alone.
 pub(crate) fn check_own(dir: &Path, configured: &[PathBuf]) -> Result<(), RunError> {
     let failed = |source| RunError::Directory { path: dir.to_owned(), source };
     // No container could start, because a sandbox path must not contain symlinks.
@@ -30,13 +32,24 @@ pub(crate) fn check_own(dir: &Path, configured: &[PathBuf]) -> Result<(), RunErr
         let source = io::Error::other("expected a directory or a mount point, found a symlink");
         return Err(RunError::Directory { path, source });
     }
+    if dir.join("identity").is_file()
+        && dir.metadata().is_ok_and(|it| it.permissions().mode() & 0o001 == 0)
+    {
+        tracing::warn!(
+            "{} is private because it holds a master's journal, so only its owner's tasks can reach their sandboxes; \
+             for other users, give the agent its own --work-dir",
+            dir.display()
+        );
+    }
     if dir.join(CHECKPOINT).exists() || super::mesos::is_work_dir(dir) {
         return Ok(());
     }
-    if dir.join("identity").is_file() {
-        let reason = "it holds a master's journal; give the agent its own --work-dir";
-        return Err(failed(io::Error::other(reason)));
-    }
+    // An earlier start that failed leaves only empty directories.
+    let is_occupied = |name: &&str| {
+        let path = dir.join(name);
+        fs::read_dir(&path).map_or_else(|_| path.exists(), |mut entries| entries.next().is_some())
+    };
+    let Some(occupied) = TOP_LEVEL_ENTRIES.into_iter().find(is_occupied) else { return Ok(()) };
     for entry in fs::read_dir(dir).map_err(failed)? {
         let name = entry.map_err(failed)?.file_name().to_string_lossy().into_owned();
         let is_configured = configured.iter().any(|path| path.starts_with(dir.join(&name)));
@@ -44,6 +57,7 @@ pub(crate) fn check_own(dir: &Path, configured: &[PathBuf]) -> Result<(), RunErr
             && !IGNORED.contains(&name.as_str())
             && !TOP_LEVEL_ENTRIES.contains(&name.as_str())
         {
+            let name = format!("{name}, and the agent would take over the existing {occupied}");
             return Err(RunError::Foreign { path: dir.to_owned(), name });
         }
     }
@@ -57,7 +71,7 @@ mod tests {
     fn check(names: &[&str], expected: Option<&str>) {
         let dir = tempfile::tempdir().expect("a temporary directory");
         for name in names {
-            fs::create_dir(dir.path().join(name)).expect("created");
+            fs::create_dir_all(dir.path().join(name)).expect("created");
         }
         let rejection = check_own(dir.path(), &[dir.path().join("log/agent.log")])
             .err()
@@ -77,12 +91,15 @@ mod tests {
     }
 
     #[test]
-    fn foreign_entries_in_the_work_directory_are_rejected() {
+    fn unrelated_entries_are_rejected_only_if_the_agents_names_are_in_use() {
         check(&[], None);
-        check(&["lost+found", "journal", "log"], None);
-        check(&["meta", "run", "slaves", "volumes"], None);
-        check(&["identity"], Some("identity"));
-        check(&["meta", "diary"], Some("diary"));
-        check(&["meta", CHECKPOINT, "diary"], None);
+        check(&["lost+found", "journal", "log", "run/x"], None);
+        check(&["meta", "run", "slaves", "volumes/roles"], None);
+        check(&["identity", "acls", "meta", "run"], None);
+        check(
+            &["diary", "images/holiday"],
+            Some("diary, and the agent would take over the existing images"),
+        );
+        check(&[CHECKPOINT, "diary"], None);
     }
 }

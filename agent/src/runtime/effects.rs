@@ -25,6 +25,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until};
 
 use super::confirmations::Confirmations;
+use super::health::Health;
 
 /// Maximum number of concurrent container removals. More threads would only contend, but some wait for network plugins.
 const REMOVALS: usize = 32;
@@ -48,6 +49,7 @@ pub(crate) struct Effects {
     batch_origin: Arc<Instant>,
     volumes: Arc<VolumeDirectories>,
     confirmations: Confirmations,
+    health: Arc<Health>,
     /// The stream to the leader.
     outbound: Option<Arc<dyn Outlet<FromAgent>>>,
     /// Set once the agent must stop.
@@ -60,6 +62,7 @@ impl Effects {
         inputs: mpsc::Sender<Input>,
         work_dir: &Path,
         volumes: Arc<VolumeDirectories>,
+        health: Arc<Health>,
     ) -> Self {
         let removals = Arc::new(Semaphore::new(REMOVALS));
         let (work_dir, batch_origin) = (work_dir.to_owned(), Arc::new(Instant::now()));
@@ -71,6 +74,7 @@ impl Effects {
             batch_origin,
             volumes,
             confirmations: Confirmations::default(),
+            health,
             outbound: None,
             stopped: None,
         }
@@ -205,14 +209,17 @@ impl Effects {
         started: BoxFuture<'static, Result<Process, LaunchError>>,
     ) {
         let containerizer = Arc::clone(&self.containerizer);
-        let batch_origin = Arc::clone(&self.batch_origin);
+        let (batch_origin, health) = (Arc::clone(&self.batch_origin), Arc::clone(&self.health));
         self.submit(async move {
             let input = match started.await {
                 Ok(process) => {
                     let networks = containerizer.networks(&container_id);
                     Input::Started { executor, container_id, process, networks }
                 }
-                Err(error) => Input::NotLaunched { executor, container_id, error: error.into() },
+                Err(error) => {
+                    let error = attribute(error.into(), &health).await;
+                    Input::NotLaunched { executor, container_id, error }
+                }
             };
             if Arc::strong_count(&batch_origin) > BURST_LAUNCHES {
                 let intervals = batch_origin.elapsed().div_duration_f64(BATCH_INTERVAL).ceil();
@@ -299,6 +306,15 @@ impl Effects {
     fn wait(&self, executor: ExecutorKey, container_id: String) {
         let ended = self.containerizer.wait(&container_id);
         self.submit(ended.map(|exit| Input::Exited { executor, container_id, exit }));
+    }
+}
+
+/// Attributes a failed launch to the agent rather than to the task, if the agent's disks are unusable.
+async fn attribute(failure: LaunchFailure, health: &Health) -> LaunchFailure {
+    let LaunchFailure::Failed(error) = &failure else { return failure };
+    match health.check().await {
+        Some(fault) => LaunchFailure::Unhealthy(format!("{} ({error})", fault.message)),
+        None => failure,
     }
 }
 

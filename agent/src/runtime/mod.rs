@@ -7,6 +7,8 @@ pub(crate) mod effects;
 pub(crate) mod event_loop;
 mod failure_log;
 pub(crate) mod gc;
+pub(crate) mod health;
+mod health_report;
 pub(crate) mod history_file;
 pub(crate) mod info;
 pub(crate) mod modules;

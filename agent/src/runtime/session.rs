@@ -19,6 +19,8 @@ use tonic::Streaming;
 
 use super::channels::{self, OutletReceiver};
 use super::failure_log::{FailureLog, cause};
+use super::health::Health;
+use super::health_report::HealthReporter;
 use super::modules::AgentModules;
 
 /// Capacity of the queue to the leader. When it is full, the stream is closed and reopened.
@@ -58,6 +60,7 @@ pub(crate) struct Session {
     candidates: VecDeque<String>,
     backoff: Backoff,
     modules: Arc<AgentModules>,
+    health: Arc<Health>,
 }
 
 /// Capped exponential backoff between rounds of attempts.
@@ -93,6 +96,7 @@ impl Session {
         (masters, options): (Vec<String>, ConnectOptions),
         backoff_max: Duration,
         modules: Arc<AgentModules>,
+        health: Arc<Health>,
     ) -> Self {
         Self {
             inputs,
@@ -102,6 +106,7 @@ impl Session {
             options,
             backoff: Backoff::new(backoff_max),
             modules,
+            health,
         }
     }
 
@@ -232,18 +237,24 @@ impl Session {
         let modules = Arc::clone(&self.modules);
         let messages =
             ReceiverStream::new(received).then(move |it| Arc::clone(&modules).before_send(it));
+        let mut reporter =
+            HealthReporter { channel: channel.clone(), fault: self.health.subscribe() };
         let mut client = rpc::agents_client(channel);
-        let opened = client.session(rpc::session_request(messages));
+        let opened = client.session(reporter.attach(rpc::session_request(messages)));
         let timed_out = |_| Outcome::Failed(format!("no response within {GREETING_TIMEOUT:?}"));
         let opened = timeout(GREETING_TIMEOUT, opened).await.map_err(timed_out)?;
         let response = opened.map_err(|status| Outcome::Failed(cause(&status)))?;
         let has_heartbeats = response.metadata().contains_key(rpc::HEARTBEAT_HEADER);
         let silence_max = if has_heartbeats { 2 * rpc::KEEPALIVE_INTERVAL } else { Duration::MAX };
+        let reports = reporter.run(response.metadata().clone());
         let mut inbound = Inbound { messages: response.into_inner(), silence_max };
         let first = timeout(GREETING_TIMEOUT, next(&mut inbound)).await.map_err(timed_out)?;
         match first {
             Some(to_agent::Message::Welcome(welcome)) => {
-                self.serve(master, welcome, outbound, inbound).await
+                tokio::select! {
+                    outcome = self.serve(master, welcome, outbound, inbound) => outcome,
+                    outcome = reports => outcome,
+                }
             }
             Some(to_agent::Message::NotLeader(redirect)) => {
                 let leader = Some(redirect.leader).filter(|leader| !leader.is_empty());

@@ -84,6 +84,22 @@ pub fn end(address: &str, runtime_dir: &Path, known: &BTreeSet<String>) {
     }
 }
 
+/// Terminates the containers whose runtime directory is below `under`, each with its grace period. Returns the ids of
+/// those that outlast the timeout.
+pub fn terminate_below(under: &Path, timeout: Duration) -> Vec<String> {
+    let mut remaining: Vec<_> = shims().filter(|it| it.runtime_dir.starts_with(under)).collect();
+    for shim in &remaining {
+        // The shim may have exited meanwhile.
+        let _ = kill(Pid::from_raw(shim.process.pid), Signal::SIGTERM);
+    }
+    let started = Instant::now();
+    while !remaining.is_empty() && started.elapsed() < timeout {
+        std::thread::sleep(Duration::from_millis(20));
+        remaining.retain(|shim| shim.process.is_alive());
+    }
+    remaining.into_iter().map(|shim| shim.container_id).collect()
+}
+
 /// Returns the ids of all containers on this host that have a shim.
 pub fn containers() -> BTreeSet<String> {
     shims().map(|shim| shim.container_id).collect()

@@ -249,7 +249,16 @@ impl Transition<'_> {
         }
         let no_exit = Exit::default();
         let preemption = self.preemption(key, container_id, &no_exit).filter(|_| is_cancelled);
-        let termination = preemption.unwrap_or_else(|| not_launched(error));
+        let termination = match error {
+            // Frameworks must not count this as a failure of the task.
+            LaunchFailure::Unhealthy(_) => Termination {
+                state: self.lost_state(&key.framework_id),
+                reason: v1::task_status::Reason::GcError,
+                message: error_chain(error),
+                limitation: None,
+            },
+            _ => preemption.unwrap_or_else(|| not_launched(error)),
+        };
         match self.state.task_in(key, container_id) {
             Some(task) => self.end_task(key, &task, &termination),
             None => self.end_tasks(key, &termination),

@@ -15,6 +15,7 @@ use protocol_server::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Api;
+use super::metered::Meter;
 use connection::Connection;
 use session::Session;
 
@@ -61,17 +62,26 @@ impl Frontend {
     ) {
         let is_expected =
             lock(&self.sessions).values().any(|it| it.is_expected_from(origin.peer.ip()));
-        let limit = if is_expected { MESSAGE_BYTES_MAX } else { UNREGISTERED_BYTES_MAX };
+        let mut limit = if is_expected { MESSAGE_BYTES_MAX } else { UNREGISTERED_BYTES_MAX };
+        let (stream, meter) = Meter::attach(stream, limit);
         let mut inbound = Inbound::new(stream, origin.peer.ip(), |id| id == AGENT_ID, limit);
         let mut connection = Connection::new(self.clone(), origin);
-        while let Some(envelope) = inbound.next(&self.log).await {
+        loop {
+            let envelope = tokio::select! {
+                envelope = inbound.next(&self.log) => envelope,
+                () = meter.evicted() => None,
+            };
+            let Some(envelope) = envelope else { return };
+            meter.restart(0);
             if let Err(reason) = connection.receive(&envelope).await {
                 self.log.warn(envelope.from, format_args!("{}: {reason}", envelope.name));
             }
             if connection.has_registered {
-                inbound.set_body_bytes_max(MESSAGE_BYTES_MAX);
+                limit = MESSAGE_BYTES_MAX;
+                inbound.set_body_bytes_max(limit);
                 pin();
             }
+            meter.restart(limit);
         }
     }
 

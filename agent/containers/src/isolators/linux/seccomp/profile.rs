@@ -8,10 +8,12 @@ use std::collections::btree_map::Entry;
 
 use agent_shim::container::seccomp::Filter;
 use agent_sys::capabilities::members;
+use protocol::json::is_misspelling;
 use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
 };
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::abi::{self, Abi};
 
@@ -109,7 +111,15 @@ struct Calls(BTreeMap<i64, Vec<SeccompRule>>);
 
 impl Profile {
     pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
-        serde_json::from_slice(text).map_err(|error| error.to_string())
+        let profile: Self = serde_json::from_slice(text).map_err(|error| error.to_string())?;
+        // Other unknown keys are ignored, but this one would drop every rule.
+        let keys: BTreeMap<String, IgnoredAny> = serde_json::from_slice(text).unwrap_or_default();
+        match keys.keys().find(|key| *key != "syscalls" && is_misspelling(key, "syscalls")) {
+            Some(key) if profile.syscalls.is_none() => {
+                Err(format!("unknown key '{key}'; did you mean 'syscalls'?"))
+            }
+            _ => Ok(profile),
+        }
     }
 
     /// Compiles the filters for a container that holds these capabilities.
@@ -282,6 +292,16 @@ mod tests {
                 assert_eq!(compiled, expected.map_err(str::to_owned), "{profile}");
             }
         }
+    }
+
+    #[test]
+    fn a_misspelled_rule_list_is_rejected() {
+        check(
+            r#"{"defaultAction":"SCMP_ACT_ALLOW","syscall":[]}"#,
+            0,
+            Err("did you mean 'syscalls'"),
+        );
+        check(r#"{"defaultAction":"SCMP_ACT_ALLOW","comment":"","syscalls":null}"#, 0, Ok(0));
     }
 
     #[test]

@@ -74,7 +74,8 @@ impl Network {
 
     /// Parses a single plugin configuration or a configuration list.
     fn parse(text: &[u8]) -> Result<Self, String> {
-        let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+        let text =
+            &protocol::text_file::decode(text.to_vec()).map_err(|error| error.to_string())?;
         let mut config: Value = serde_json::from_slice(text).map_err(|error| error.to_string())?;
         if config.is_object() && config.get("plugins").is_none() {
             let plugins = json!([config]);
@@ -138,6 +139,14 @@ mod tests {
             (Err(error), Err(text)) => assert!(error.contains(text), "{error}"),
             (parsed, _) => panic!("{text}: {parsed:?}"),
         }
+    }
+
+    #[test]
+    fn utf16_files_are_read() {
+        let text = "\u{feff}{\"name\":\"a\",\"type\":\"bridge\"}"
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes);
+        assert_eq!(Network::parse(&text.collect::<Vec<_>>()).expect("a network").name, "a");
     }
 
     #[test]
