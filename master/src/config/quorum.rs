@@ -13,8 +13,8 @@ pub enum QuorumError {
     Twice(String),
     /// An even number of masters tolerates no more failures than one master fewer.
     #[error(
-        "--masters names {0} masters, but a new quorum requires 1, 3 or 5; an even number adds \
-         no fault tolerance"
+        "--masters names {0} masters, but a new quorum requires 1, 3, 5 or 7; an even number \
+         adds no fault tolerance"
     )]
     Count(usize),
     /// `--quorum` does not match the known masters.
@@ -63,7 +63,7 @@ impl Config {
         if let Some(pair) = founders.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(QuorumError::Twice(pair[0].clone()));
         }
-        if !matches!(founders.len(), 1 | 3 | 5) {
+        if !matches!(founders.len(), 1 | 3 | 5 | 7) {
             return Err(QuorumError::Count(founders.len()));
         }
         if !founders.contains(&self.address()) {

@@ -23,9 +23,9 @@ pub struct ZooKeeperFlags {
     #[arg(long, help_heading = "ZooKeeper", alias = "zk_session_timeout", env = "MESOLITH_ZK_SESSION_TIMEOUT",
           value_name = "DURATION", default_value = "10secs", value_parser = duration_text::parse)]
     pub zk_session_timeout: Duration,
-    /// Size of a majority: 1, 2 or 3. With --zk and without --masters, the first 1, 3 or 5 masters form the quorum
+    /// Size of a majority: 1 to 4. With --zk and without --masters, the first 1, 3, 5 or 7 masters form the quorum
     #[arg(long, help_heading = "Quorum", env = "MESOLITH_QUORUM", value_name = "COUNT",
-          value_parser = clap::value_parser!(u8).range(1..=3))]
+          value_parser = clap::value_parser!(u8).range(1..=4))]
     pub quorum: Option<u8>,
     /// The initial members, once they have been found in ZooKeeper.
     #[arg(skip)]

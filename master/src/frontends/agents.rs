@@ -7,8 +7,8 @@ use std::sync::Arc;
 use futures::Stream;
 use protocol::agents::agents_server::Agents;
 use protocol::agents::{
-    ExecutorExited, ExecutorMessage, FrameworkStopped, FromAgent, Hello, NotLeader, Ping, Refused,
-    ToAgent, Update, from_agent, to_agent,
+    ExecutorExited, ExecutorMessage, FrameworkStopped, FromAgent, HealthFault, Hello, NotLeader,
+    Ping, Refused, ToAgent, Update, from_agent, to_agent,
 };
 use protocol::recovery_term::RecoveryTerm;
 use protocol::{rpc, v1};
@@ -18,6 +18,7 @@ use statemachine::{
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::auth::Realm;
+use crate::frontends::agent_health;
 use crate::frontends::http::Peer;
 use crate::leader::{Caller, ReplyTo, SubmitError};
 use crate::quorum::leadership::LeaderStatus;
@@ -42,6 +43,7 @@ impl Agents for AgentsService {
     ) -> Result<Response<ToAgents>, Status> {
         let headers = request.metadata().as_ref();
         let authenticated = self.0.access.authenticate(Realm::Agents, headers).await;
+        let fault = agent_health::initial_fault(request.metadata());
         let peer = request.extensions().get::<Peer>().copied();
         let has_heartbeats = request.metadata().contains_key(rpc::HEARTBEAT_HEADER)
             && self.0.streams.agents() < HEARTBEAT_AGENTS_MAX;
@@ -79,7 +81,7 @@ impl Agents for AgentsService {
             let reason = superseded(&recovery, term);
             return Ok(single_message(reject(&self.0, &address, &hello, &reason)));
         }
-        match register_agent(&self.0, term, hello, address, principal).await {
+        match register_agent(&self.0, term, (hello, fault), address, principal).await {
             Ok(opened) => {
                 let session = opened.session;
                 tokio::spawn(run_session(
@@ -89,6 +91,7 @@ impl Agents for AgentsService {
                     Heartbeats::new(has_heartbeats),
                 ));
                 let mut response = Response::<ToAgents>::new(Box::pin(drain(opened)));
+                agent_health::add_token(response.metadata_mut(), session);
                 if has_heartbeats {
                     response.metadata_mut().insert(rpc::HEARTBEAT_HEADER, 1.into());
                 }
@@ -128,7 +131,7 @@ fn drain(opened: Opened<Box<ToAgent>>) -> impl Stream<Item = Result<ToAgent, Sta
 async fn register_agent(
     master: &Master,
     term: u64,
-    hello: Hello,
+    (hello, fault): (Hello, Option<HealthFault>),
     address: String,
     principal: Option<Principal>,
 ) -> Result<Opened<Box<ToAgent>>, to_agent::Message> {
@@ -144,6 +147,7 @@ async fn register_agent(
     let allowed = permissions.check_agent(&register.description.resources);
     allowed.map_err(|reason| reject(master, &address, &hello, &reason))?;
     let command = convert::agent::command(&state, &hello, register).map_err(invalid)?;
+    agent_health::record(master, opened.session, fault);
     let ticket = ReplyTo::Agent { session: opened.session, address, id: hello.agent_id };
     let caller = caller(principal);
     let submitted = master.inbox.submit(term, (command, bytes), caller, ticket).await;
@@ -223,6 +227,7 @@ async fn run_session(
         }
     };
     master.streams.end_because(session, cause);
+    agent_health::record(&master, session, None);
 }
 
 /// The agent's session has ended.

@@ -1,5 +1,6 @@
 //! Network front ends, which translate requests into service calls.
 
+pub(crate) mod agent_health;
 pub(crate) mod agents;
 pub(crate) mod classic;
 pub(crate) mod dns;

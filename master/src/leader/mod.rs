@@ -12,6 +12,7 @@ mod inbox;
 mod notices;
 mod pacing;
 mod shell;
+mod unhealthy;
 
 pub(crate) use allocator_module::AllocatorModule;
 pub use allocator_module::AllocatorSession;
@@ -19,3 +20,4 @@ pub(crate) use core::Transaction;
 pub use core::{Caller, Core, Decided, Input, Proposal, Release, WINDOW_BATCHES};
 pub(crate) use inbox::{Inbox, ReplyTo, SubmitError, inbox};
 pub(crate) use shell::{Outgoing, Shell, lead};
+pub(crate) use unhealthy::{AgentFaults, annotate_unhealthy};

@@ -19,6 +19,7 @@ use super::core::{Caller, Core, Input, Release, WINDOW_BATCHES, Work};
 use super::deferred::DeferredReconciliations;
 use super::inbox::{ReplyTo, Request};
 use super::pacing::Pacer;
+use super::unhealthy::AgentFaults;
 use crate::config::Whitelist;
 use crate::quorum::features::FeatureGate;
 use crate::quorum::leadership::LeadershipWatch;
@@ -53,6 +54,7 @@ pub(crate) struct Shell {
     pub(crate) settings: Arc<Settings>,
     pub(crate) extra_settings: ExtraSettings,
     pub(crate) whitelist: Option<Whitelist>,
+    pub(crate) faults: AgentFaults,
     pub(crate) features: FeatureGate,
     pub(crate) leadership: LeadershipWatch,
     pub(crate) requests: mpsc::UnboundedReceiver<Request>,
@@ -193,6 +195,7 @@ impl Shell {
         core.follow_whitelist(self.whitelist.as_ref());
         let committed = self.committed.machines().scheduler.clone();
         core.scheduler = scheduler::Scheduler::new(committed, self.scheduler.clone());
+        core.faults = self.faults.clone();
         core.delegation = self.allocator.as_ref().map(|_| Delegation::default());
         core.measured(self.meter.clone())
     }

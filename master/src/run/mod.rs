@@ -26,7 +26,7 @@ use crate::auth::rate_limit::Admission;
 use crate::config::clock;
 use crate::config::{Config, Options, existing_journal};
 use crate::frontends::quorum_auth::QuorumAuth;
-use crate::leader::{Shell, WINDOW_BATCHES, inbox, lead};
+use crate::leader::{AgentFaults, Shell, WINDOW_BATCHES, inbox, lead};
 use crate::quorum::bootstrap;
 use crate::quorum::features::{FeatureGate, fence_directory};
 use crate::quorum::leadership::LeadershipWatch;
@@ -273,6 +273,7 @@ fn start(
         settings: Arc::new(config.settings()),
         extra_settings: config.extra_settings(),
         whitelist: config.allowlists.whitelist.clone(),
+        faults: AgentFaults::default(),
         features: services.features.clone(),
         leadership: leadership.clone(),
         requests,
@@ -300,6 +301,7 @@ fn start(
         modules,
         admission: Admission::new(config.rate_limits.as_ref()),
         confirmed: Confirmed::default(),
+        agent_faults: shell.faults.clone(),
         rejected_agents: RejectionLog::default(),
         render_pool: RenderPool::for_host(),
         documents,

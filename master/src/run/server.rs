@@ -28,6 +28,7 @@ use tower::ServiceExt;
 use super::capacity::{Capacity, Slot, link_descriptors};
 use crate::auth::Realm;
 use crate::config::Options;
+use crate::frontends::agent_health;
 use crate::frontends::agents::AgentsService;
 use crate::frontends::http::body::ApiError;
 use crate::frontends::http::{self as api, Body, Peer, boxed};
@@ -135,6 +136,9 @@ impl Services {
                     }
                     Err(_) => GrpcUpload::unauthenticated(upload),
                 });
+                if request.uri().path().starts_with(agent_health::PATH) {
+                    return grpc(agent_health::server(open.master).oneshot(request).await);
+                }
                 grpc(open.agents.oneshot(request).await)
             }
             Some(open) => api::handle(open.master, request).await,

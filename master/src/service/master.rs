@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use crate::auth::Access;
 use crate::auth::rate_limit::Admission;
 use crate::config::{Config, Options, listing};
-use crate::leader::{Caller, Inbox, SubmitError};
+use crate::leader::{AgentFaults, Caller, Inbox, SubmitError};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
 use crate::service::builtin::Builtin;
@@ -48,6 +48,7 @@ pub(crate) struct Master {
     pub(crate) admission: Admission,
     /// The directives that agents have confirmed.
     pub(crate) confirmed: Confirmed,
+    pub(crate) agent_faults: AgentFaults,
     pub(crate) rejected_agents: RejectionLog,
     /// Renders small responses.
     pub(crate) render_pool: RenderPool<Rendered>,

@@ -54,6 +54,7 @@ impl LeaderLoop {
             led: None,
             public: None,
             whitelist: None,
+            faults: crate::leader::AgentFaults::default(),
         }));
         let handle = Self { inbox, status: status.clone() };
         runtime::spawn(async move {

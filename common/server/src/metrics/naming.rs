@@ -43,6 +43,7 @@ const RULES: &[(Kind, &str, &str, &str)] = &[
     (Gauge, "master/frameworks/roles/{role}/suppressed", "framework_suppressed", "Whether offers for the role are suppressed"),
     (Gauge, "master/frameworks/subscribed", "framework_subscribed", "Whether the framework is connected"),
     (Gauge, "master/frameworks_{state}", "master_frameworks", "Registered frameworks; the states overlap"),
+    (Gauge, "master/agent/unhealthy", "master_agent_unhealthy", "An agent that is not offered because it cannot run tasks"),
     (Gauge, "master/slaves_{state}", "master_agents", "Registered agents; the states overlap"),
     (Counter, "master/slave_removals/reason_{reason}", "master_agent_removals", "Agents removed"),
     (Gauge, "master/tasks_{state}", "master_tasks", "Active tasks"),

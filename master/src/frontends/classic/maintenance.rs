@@ -11,7 +11,7 @@ use statemachine::maintenance::{StartMaintenance, StopMaintenance, UpdateSchedul
 use crate::frontends::http::body::{ApiError, Body, json, status};
 use crate::frontends::http::change::{self, tagged};
 use crate::frontends::http::route::Endpoint;
-use crate::frontends::http::{caller, read};
+use crate::frontends::http::{caller, misspelled, read};
 use crate::service::master::Master;
 use crate::service::operator::maintenance::{execute, machines_status, schedule};
 use crate::views::json::to_vec;
@@ -48,6 +48,7 @@ pub(crate) async fn handle(
     let change = change::read(master, parts, body)?;
     let command = match endpoint {
         Endpoint::MaintenanceSchedule => {
+            misspelled::reject::<Schedule>(body)?;
             let schedule: Schedule = json::from_slice(body)
                 .map_err(|error: JsonError| ApiError::BadRequest(error.to_string()))?;
             UpdateSchedule { windows: convert::read_schedule(&schedule) }.into()

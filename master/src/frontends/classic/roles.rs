@@ -8,7 +8,7 @@ use protocol::v1::quota::QuotaRequest;
 use crate::frontends::http::body::{ApiError, Body, json, status};
 use crate::frontends::http::change::{self, tagged};
 use crate::frontends::http::route::decode;
-use crate::frontends::http::{caller, read};
+use crate::frontends::http::{caller, misspelled, read};
 use crate::service::master::Master;
 use crate::service::operator::{quota, weights};
 
@@ -28,6 +28,7 @@ pub(crate) async fn handle_quota(
         }
         Method::POST => {
             let change = change::read(master, parts, body)?;
+            misspelled::reject::<QuotaRequest>(body)?;
             let request: QuotaRequest = protocol::json::from_slice(body).map_err(|error| {
                 ApiError::BadRequest(format!("Failed to parse the quota request: {error}"))
             })?;

@@ -12,6 +12,7 @@ use crate::config::quantities;
 use crate::frontends::http::body::{ApiError, Body, json};
 use crate::frontends::http::route::parameter;
 use crate::frontends::http::{caller, read};
+use crate::leader::annotate_unhealthy;
 use crate::service::master::Master;
 use crate::views::json::to_vec;
 
@@ -38,12 +39,14 @@ pub(crate) async fn handle(
         }
         _ => None,
     };
+    let unhealthy = master.agent_faults.list(snapshot.state());
     let write = move || {
         let context = Context { now: clock::wall(), seed: 0, principal: None, settings };
         let mut explanation = history::explain(shared.state(), &context, &question);
         if let Some(allocator) = allocator {
             allocator.annotate(&mut explanation, reasons.as_deref());
         }
+        annotate_unhealthy(&mut explanation, &unhealthy);
         to_vec(&explanation)
     };
     Ok(snapshot.mark(json(read::text(master, subject, write).await?)))

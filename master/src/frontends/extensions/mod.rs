@@ -7,3 +7,4 @@ pub(crate) mod held;
 pub(crate) mod kill_task;
 pub(crate) mod prometheus;
 pub(crate) mod ready;
+pub(crate) mod unhealthy;

@@ -7,6 +7,7 @@ mod compress;
 mod cross_site;
 pub(crate) mod document;
 pub(crate) mod leader;
+pub(crate) mod misspelled;
 pub(crate) mod outcome;
 pub(crate) mod read;
 mod receive;
@@ -31,10 +32,10 @@ use crate::frontends::classic;
 use crate::frontends::classic::files;
 use crate::frontends::extensions::events;
 use crate::frontends::extensions::explain;
-use crate::frontends::extensions::held;
 use crate::frontends::extensions::kill_task;
 use crate::frontends::extensions::prometheus;
 use crate::frontends::extensions::{backup, ready};
+use crate::frontends::extensions::{held, unhealthy};
 use crate::frontends::marathon;
 use crate::frontends::transport::Upload;
 use crate::frontends::ui;
@@ -126,6 +127,7 @@ async fn dispatch(
         // Boxed, so that the frequent scheduler calls do not pay for the size of these futures.
         Route::Operator => Box::pin(operator::handle(master, parts, body)).await,
         Route::Held => Box::pin(held::handle(master, parts, &body)).await,
+        Route::Unhealthy => Box::pin(unhealthy::handle(master, parts)).await,
         Route::KillTask => Box::pin(kill_task::handle(master, parts, &body)).await,
         Route::Explain => explain::handle(master, parts).await,
         Route::Prometheus => prometheus::handle(master, parts).await,

@@ -13,6 +13,7 @@ pub(crate) enum Route {
     Prometheus,
     Explain,
     Held,
+    Unhealthy,
     KillTask,
     Events,
     Ready,
@@ -73,6 +74,7 @@ const ROUTES: &[(&str, Route)] = &[
     ("metrics", Route::Prometheus),
     ("explain", Route::Explain),
     ("held-agents", Route::Held),
+    ("unhealthy-agents", Route::Unhealthy),
     ("kill-task", Route::KillTask),
     ("events", Route::Events),
     ("ready", Route::Ready),
@@ -139,7 +141,9 @@ impl Route {
             // The backup handler has stricter rules of its own.
             Self::Ready | Self::Backup | Self::Ping => return None,
             Self::Marathon => Realm::Services,
-            Self::Prometheus | Self::Explain | Self::Events | Self::Files(_) => Realm::ReadOnly,
+            Self::Prometheus | Self::Explain | Self::Unhealthy | Self::Events | Self::Files(_) => {
+                Realm::ReadOnly
+            }
             Self::Held if method == Method::GET => Realm::ReadOnly,
             Self::Ui if method.is_safe() => Realm::ReadOnly,
             Self::Operator | Self::Held | Self::KillTask | Self::Ui => Realm::ReadWrite,

@@ -30,6 +30,7 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
         (method, "call" | "kill") => Err(ApiError::MethodNotAllowed("POST", method.to_string())),
         (&Method::GET, "status") => Ok(status::own(master, parts)),
         (&Method::GET, "why-not") => offer_reasons::handle(master, parts, request).await,
+        (&Method::GET, "unhealthy-agents") => status::unhealthy_agents(master, parts).await,
         (&Method::GET, "quorum") => Ok(status::quorum(master).await),
         (&Method::GET, "files/browse" | "files/read" | "files/download" | "containers") => {
             sandbox::handle(master, parts, request).await

@@ -1,4 +1,4 @@
-//! "Why no offer?": replaces DRF's predictions with the reasons of an allocator module.
+//! "Why no offer?": replaces DRF's predictions with agent faults and the reasons of an allocator module.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use query::Request;
 
 use super::{proxy, reads};
 use crate::frontends::http::body::{ApiError, Body};
+use crate::leader::annotate_unhealthy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 
@@ -23,10 +24,23 @@ pub(super) async fn handle(
 ) -> Result<Response<Body>, ApiError> {
     // The query engine rejects a client with a filtered view.
     let allocator = master.modules.allocator.clone().filter(|_| request.viewer.redactor.is_none());
-    let Some(allocator) = allocator else {
-        return reads::handle(&master.queries, parts, request).await;
-    };
     let is_current = request.get("at").is_none_or(|at| at == "now");
+    let unhealthy = if is_current {
+        master.agent_faults.list(&master.committed.load().state)
+    } else {
+        Vec::new()
+    };
+    let Some(allocator) = allocator else {
+        // Only the leader knows the unhealthy agents. Without it, the rest of the explanation still holds.
+        if is_current
+            && let LeaderStatus::Following(leader) = master.leadership.now()
+            && let Ok(response) = proxy::to_leader(master, &leader, parts, Bytes::new()).await
+        {
+            return Ok(response);
+        }
+        let annotate = move |it: &mut Explanation| annotate_unhealthy(it, &unhealthy);
+        return reads::handle_annotated(&master.queries, parts, request, annotate).await;
+    };
     let is_known = |id: &&str| master.committed.load().state.framework_by_wire_id(id).is_some();
     let framework = request.get("framework_id").filter(is_known).map(str::to_owned);
     let reasons = match framework {
@@ -39,6 +53,9 @@ pub(super) async fn handle(
         }
         _ => Some(vec![Reason { text: NOT_RECORDED.to_owned(), ..Reason::default() }]),
     };
-    let annotate = move |it: &mut Explanation| allocator.annotate(it, reasons.as_deref());
+    let annotate = move |it: &mut Explanation| {
+        allocator.annotate(it, reasons.as_deref());
+        annotate_unhealthy(it, &unhealthy);
+    };
     reads::handle_annotated(&master.queries, parts, request, annotate).await
 }

@@ -1,4 +1,4 @@
-//! The `status` and `quorum` endpoints: this master's identity, and the health of all masters.
+//! The `status`, `quorum` and `unhealthy-agents` endpoints: this master's identity, and the health of masters and agents.
 
 use std::time::Duration;
 
@@ -9,8 +9,10 @@ use serde_json::json;
 
 use super::proxy;
 use crate::config::clock;
-use crate::frontends::http::body::{self, Body};
+use crate::frontends::extensions::unhealthy;
+use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::{caller, leader};
+use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,4 +55,16 @@ pub(super) async fn quorum(master: &Master) -> Response<Body> {
     });
     let items = futures::future::join_all(probes).await;
     body::json(json!({"term": status.term, "items": items}).to_string())
+}
+
+pub(super) async fn unhealthy_agents(
+    master: &Master,
+    parts: &Parts,
+) -> Result<Response<Body>, ApiError> {
+    match master.leadership.now() {
+        LeaderStatus::Following(leader) => {
+            proxy::to_leader(master, &leader, parts, Bytes::new()).await
+        }
+        _ => Ok(unhealthy::list(master)),
+    }
 }

@@ -14,7 +14,7 @@ use super::{resume, stream};
 use crate::auth::Permissions;
 use crate::frontends::http::body::{ApiError, Body, buffered, status};
 use crate::frontends::http::change::{self, tagged};
-use crate::frontends::http::{caller, document, leader, outcome, read};
+use crate::frontends::http::{caller, document, leader, misspelled, outcome, read};
 use crate::service::master::Master;
 use crate::service::operator::{
     self, Subscription, agents, log_file, maintenance, quota, resources, weights,
@@ -45,6 +45,9 @@ pub(crate) async fn handle(
                 "'Mesolith-After' is only valid with SUBSCRIBE".to_owned(),
             )),
         };
+    }
+    if matches!(r#type, Type::UpdateMaintenanceSchedule | Type::UpdateQuota | Type::SetQuota) {
+        misspelled::reject::<Call>(&body)?;
     }
     let change = || change::read(master, parts, &body);
     let encode = |response| buffered(content_type.as_str(), content_type.encode(&response));

@@ -103,6 +103,7 @@ where
                 format!("Failed to parse body into JSON: {cause}")
             }
             DecodeError::Json(protocol::json::JsonError::Convert(cause)) => {
+                let cause = protocol::json::explain::<M>(body, &cause);
                 format!("Failed to convert JSON into Call protobuf: {cause}")
             }
             DecodeError::Protobuf(cause) => {

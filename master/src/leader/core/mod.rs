@@ -15,6 +15,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use scheduler::{EntryWriter, Scheduler};
+use statemachine::allocator::Allocate;
 use statemachine::cluster::Tick;
 use statemachine::operation::Retell;
 use statemachine::{
@@ -25,6 +26,7 @@ use statemachine::{
 pub(crate) use self::builtin::{Transaction, TransactionBody, Work};
 use super::allocation::{Delegation, Demand};
 use super::notices;
+use super::unhealthy::AgentFaults;
 use crate::config::Whitelist;
 use crate::telemetry::counters::Meter;
 
@@ -108,6 +110,7 @@ pub struct Core<T> {
     demand: Demand,
     /// Set if an allocator module runs the cycles.
     pub(super) delegation: Option<Delegation>,
+    pub(super) faults: AgentFaults,
     next_allocation: Time,
     /// When operation status updates were last resent. `None` before this leader's first batch.
     last_resend: Option<Time>,
@@ -127,6 +130,7 @@ impl<T> Core<T> {
             committed: 0,
             parked: VecDeque::new(),
             delegation: None,
+            faults: AgentFaults::default(),
             next_allocation: Time(0),
             last_resend: None,
             meter: Arc::default(),
@@ -247,16 +251,29 @@ impl<T> Core<T> {
         if self.next_allocation <= turn.now {
             self.demand.add_all();
         }
-        let Some(allocate) = self.demand.take(turn.now) else {
+        let Some(mut allocate) = self.demand.take(turn.now) else {
             return;
         };
         if allocate.agents.is_none() {
             self.next_allocation = turn.now.after_ms(self.settings.allocation_interval_ms);
         }
+        let unhealthy = self.faults.exclude(&self.state, &mut allocate);
+        if !unhealthy.is_empty() {
+            self.make_only_inverse_offers(turn, Allocate::of(unhealthy));
+        }
         match &mut self.delegation {
             Some(delegation) => delegation.begin(allocate),
             None => self.run_cycle(turn, &allocate.into()),
         }
+    }
+
+    /// Runs a cycle under an empty whitelist, so that maintenance is still announced for agents that are not offered.
+    fn make_only_inverse_offers(&mut self, turn: &mut Iteration<T>, cycle: Allocate) {
+        let closed =
+            Settings { whitelist: Some(Arc::default()), ..Settings::clone(&self.settings) };
+        let settings = std::mem::replace(&mut self.settings, Arc::new(closed));
+        self.decide(turn, &cycle.into(), Caller::default(), None);
+        self.settings = settings;
     }
 
     fn run_cycle(&mut self, turn: &mut Iteration<T>, command: &Command) {

@@ -8,7 +8,7 @@ mod roles;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use protocol_server::metrics::Metrics;
+use protocol_server::metrics::{Kind, Labelled, Metrics};
 use statemachine::Time;
 
 use crate::auth::Permissions;
@@ -29,6 +29,7 @@ pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
     if master.config.publish_per_framework_metrics {
         frameworks::add(&mut metrics, state, &master.counters);
     }
+    add_unhealthy_agents(&mut metrics, master, state);
     let leads = matches!(master.leadership.now(), LeaderStatus::Leading(_));
     if !leads {
         metrics.clear_gauges();
@@ -50,6 +51,23 @@ pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
         metrics.keep_unlabelled();
     }
     metrics
+}
+
+fn add_unhealthy_agents(metrics: &mut Metrics, master: &Master, state: &statemachine::State) {
+    let unhealthy = master.agent_faults.list(state);
+    metrics.gauge("master/slaves_unhealthy", unhealthy.len() as f64);
+    for agent in &unhealthy {
+        let labels = [
+            ("agent_id", &*agent.agent_id),
+            ("hostname", &*agent.hostname),
+            ("cause", &*agent.cause),
+        ];
+        metrics.labelled(
+            Kind::Gauge,
+            Labelled { before: "master/agent", labels: &labels, after: "unhealthy" },
+            1.0,
+        );
+    }
 }
 
 fn add_journal(metrics: &mut Metrics, master: &Master) {

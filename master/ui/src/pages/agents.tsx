@@ -5,6 +5,7 @@ import { Action } from "../components/action";
 import { Chips, Empty, Header, Load, Meter, Properties, ResourceCards, Tabs, Time } from "../components/basics";
 import { FileView } from "../components/files";
 import { Choice, ClusterTable, type Column, STATE } from "../components/table";
+import { UnhealthyAgents } from "../components/unhealthy";
 import { number, RESOURCES } from "../format";
 import { link, type Params, route } from "../router";
 import type { Page } from "../types";
@@ -55,9 +56,12 @@ const COLUMNS: Column<Agent>[] = [
 
 export function Agents(): VNode {
   return (
-    <ClusterTable endpoint="agents" filter={{ state: route().query.state }} columns={COLUMNS} sort="hostname" empty="No agents.">
-      <Choice name="state" values={["ACTIVE", "DRAINING", "DRAINED", "DISCONNECTED", "UNREACHABLE"]} />
-    </ClusterTable>
+    <div class="stack">
+      <UnhealthyAgents />
+      <ClusterTable endpoint="agents" filter={{ state: route().query.state }} columns={COLUMNS} sort="hostname" empty="No agents.">
+        <Choice name="state" values={["ACTIVE", "DRAINING", "DRAINED", "DISCONNECTED", "UNREACHABLE"]} />
+      </ClusterTable>
+    </div>
   );
 }
 
@@ -100,6 +104,7 @@ export function AgentPage({ id, tasks }: { id: string; tasks: Params }): VNode {
             <Header parent="agents" name={it.hostname} state={it.state}>
               <Actions agent={it} />
             </Header>
+            <UnhealthyAgents id={id} />
             <Properties
               items={{
                 ID: <code>{id}</code>,

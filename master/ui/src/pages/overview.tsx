@@ -5,6 +5,7 @@ import { StatusContext, useApi, useCluster } from "../api";
 import { Card, Header, Load, ResourceCards, Time } from "../components/basics";
 import { Chart } from "../components/chart";
 import { AGENT, type Column, FRAMEWORK, Rows, STATE } from "../components/table";
+import { UnhealthyAgents } from "../components/unhealthy";
 import { number, RESOURCES, title } from "../format";
 import { link, route } from "../router";
 import type { Page, Sample, Task } from "../types";
@@ -89,6 +90,7 @@ export function Overview({ samples, start, end }: { samples: Sample[]; start: nu
               <b>{number(it.offers)}</b> offers
             </a>
           </Header>
+          <UnhealthyAgents />
           <ResourceCards {...it} />
           <div class="split">
             <Utilization samples={points(it)} />

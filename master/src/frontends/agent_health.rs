@@ -1,0 +1,100 @@
+//! The gRPC service with which agents report whether they can run tasks.
+
+use std::sync::{Arc, LazyLock};
+
+use prost::Message;
+use protocol::agents::agent_health_server::{AgentHealth, AgentHealthServer};
+use protocol::agents::{HealthFault, HealthReport, HealthReported};
+use protocol::rpc;
+use statemachine::Session;
+use tonic::metadata::MetadataMap;
+use tonic::{Request, Response, Status};
+
+use crate::service::master::Master;
+
+/// The path prefix of the service.
+pub(crate) const PATH: &str = "/mesolith.agents.AgentHealth/";
+
+const REPORT_BYTES_MAX: usize = 16 << 10;
+const CAUSE_CHARS_MAX: usize = 40;
+const MESSAGE_CHARS_MAX: usize = 500;
+
+/// Signs the tokens of this process.
+static KEY: LazyLock<[u8; 32]> =
+    LazyLock::new(|| *blake3::hash(uuid::Uuid::new_v4().as_bytes()).as_bytes());
+
+#[derive(Clone, Debug)]
+pub(crate) struct HealthService(Arc<Master>);
+
+pub(crate) fn server(master: Arc<Master>) -> AgentHealthServer<HealthService> {
+    AgentHealthServer::new(HealthService(master)).max_decoding_message_size(REPORT_BYTES_MAX)
+}
+
+#[tonic::async_trait]
+impl AgentHealth for HealthService {
+    async fn report(
+        &self,
+        request: Request<HealthReport>,
+    ) -> Result<Response<HealthReported>, Status> {
+        let HealthReport { token, fault } = request.into_inner();
+        let session =
+            verify(&token).ok_or_else(|| Status::permission_denied("invalid health token"))?;
+        record(&self.0, session, fault);
+        Ok(Response::new(HealthReported {}))
+    }
+}
+
+/// Returns the fault with which an agent opens its session.
+pub(super) fn initial_fault(request: &MetadataMap) -> Option<HealthFault> {
+    HealthFault::decode(request.get_bin(rpc::FAULT_HEADER)?.to_bytes().ok()?).ok()
+}
+
+/// Adds the token that lets only this session's agent report for it.
+pub(super) fn add_token(response: &mut MetadataMap, session: Session) {
+    if let Ok(token) = token(session).parse() {
+        response.insert(rpc::HEALTH_TOKEN_HEADER, token);
+    }
+}
+
+/// Replaces a session's fault.
+pub(super) fn record(master: &Master, session: Session, fault: Option<HealthFault>) {
+    let fault = fault.map(|HealthFault { cause, message }| HealthFault {
+        // It becomes a metric label and part of a metric name.
+        cause: cause
+            .chars()
+            .filter(|it| it.is_ascii_alphanumeric() || *it == '_')
+            .take(CAUSE_CHARS_MAX)
+            .collect(),
+        message: message.chars().filter(|it| !it.is_control()).take(MESSAGE_CHARS_MAX).collect(),
+    });
+    master.agent_faults.set(session, fault, |it| master.streams.is_open(it));
+}
+
+fn signature(session: Session) -> blake3::Hash {
+    blake3::keyed_hash(&KEY, &session.0.to_le_bytes())
+}
+
+fn token(session: Session) -> String {
+    format!("{}.{}", session.0, signature(session).to_hex())
+}
+
+fn verify(token: &str) -> Option<Session> {
+    let (number, given) = token.split_once('.')?;
+    let session = Session(number.parse().ok()?);
+    // Hashes are compared in constant time.
+    (blake3::Hash::from_hex(given).ok()? == signature(session)).then_some(session)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_valid_only_for_its_session() {
+        let token = token(Session(7));
+        assert_eq!(verify(&token), Some(Session(7)));
+        for invalid in ["", "7", "7.", &token.replacen('7', "8", 1)] {
+            assert_eq!(verify(invalid), None, "{invalid}");
+        }
+    }
+}
