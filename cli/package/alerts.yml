@@ -54,6 +54,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} agents are unreachable"
+      - alert: MesolithAgentUnhealthy
+        expr: mesolith_master_agent_unhealthy == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agent {{ $labels.hostname }} cannot run tasks and is not offered: {{ $labels.cause }}"
       - alert: MesolithAgentNotRegistered
         expr: mesolith_agent_registered == 0
         for: 5m

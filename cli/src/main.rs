@@ -64,6 +64,9 @@ fn run(words: Vec<OsString>) -> anyhow::Result<ExitCode> {
         say::say("the configuration is valid");
         return Ok(ExitCode::SUCCESS);
     }
+    if let Some(flags) = startup {
+        flags.tls_policy().install();
+    }
     let is_quiet = startup.is_some_and(|flags| flags.quiet);
     logging::start(arguments.logging_level(), arguments.log_file().as_deref(), is_quiet)?;
     for notice in &report.notices {

@@ -10,6 +10,7 @@ from unittest import SkipTest
 
 from scenarios import (
     access,
+    agent_health,
     clocks,
     commands,
     configuration,
@@ -27,6 +28,7 @@ from scenarios import (
     flood,
     fuzz,
     groups,
+    hosts,
     kill,
     leave,
     lend,
@@ -106,6 +108,9 @@ SCENARIOS = {
     "module-fallback": module_kinds.run_fallback,
     "zookeeper": zk.run,
     "configuration": configuration.run,
+    "agent-health": agent_health.run,
+    "hosts": hosts.run,
+    "hosts-tls": hosts.run_tls,
     "reboot": configuration.reboot,
     "zk-quorum": configuration.zk_quorum,
     "libmesos": libmesos.run,

@@ -22,7 +22,8 @@ pub(super) fn message<M: JsonMessage + Serialize>(text: &str) -> Result<Box<M>, 
 
 /// Converts JSON to a message, and fails if that would drop any of it.
 pub(super) fn convert<M: JsonMessage + Serialize>(input: &Value) -> Result<M, String> {
-    let message: M = json::from_slice(input.to_string().as_bytes()).map_err(|it| it.to_string())?;
+    let text = input.to_string().into_bytes();
+    let message: M = json::from_slice(&text).map_err(|it| json::explain::<M>(&text, &it))?;
     let round_trip = serde_json::to_value(&message).map_err(|error| error.to_string())?;
     match first_dropped(input, &round_trip) {
         Some(path) => Err(format!("unknown key or value at '{}'", path.trim_start_matches('.'))),

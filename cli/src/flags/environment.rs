@@ -62,21 +62,40 @@ fn declares(command: &Command, variable: &str) -> bool {
         || command.get_subcommands().any(|command| declares(command, variable))
 }
 
+pub(super) fn uses_tls(settings: &Settings<'_>) -> bool {
+    let enabled = settings.get("ssl-enabled").and_then(|it| boolean(&it.value));
+    enabled.unwrap_or(settings.get("ssl-cert-file").is_some())
+}
+
 /// Reports the `LIBPROCESS_SSL_*` variables that have no flag. A restriction that cannot be enforced is a problem.
 pub(super) fn check_tls(settings: &mut Settings<'_>, variables: &Variables) {
-    let enabled = settings.get("ssl-enabled").and_then(|it| boolean(&it.value));
-    if !enabled.unwrap_or(settings.get("ssl-cert-file").is_some()) {
+    if !uses_tls(settings) {
         return;
+    }
+    let skip_verify = settings
+        .get("ssl-insecure-skip-verify")
+        .filter(|it| boolean(&it.value) == Some(true))
+        .cloned();
+    if let Some(setting) = &skip_verify {
+        settings.notice(
+            &setting.origin,
+            "server certificates are not verified, so any host can pose as a master or agent",
+        );
     }
     let has_ca = settings.get("ssl-ca-file").or(settings.get("ssl-ca-dir")).is_some();
     for (variable, value) in variables {
         let Some(name) = variable.strip_prefix("LIBPROCESS_SSL_") else { continue };
         match (name, boolean(&value.to_string_lossy())) {
             _ if declares(settings.daemon, variable) => {}
+            ("CIPHERS", _) => {
+                let ciphers = Setting::new(Source::LibprocessVariable, variable, value.to_string_lossy().trim());
+                settings.set("ssl-ciphers", ciphers);
+            }
+            ("VERIFY_CERT" | "VERIFY_SERVER_CERT", Some(false)) if skip_verify.is_some() => {}
             ("VERIFY_CERT" | "VERIFY_SERVER_CERT", Some(false)) if !has_ca => settings.problem(
                 variable,
-                "certificates are always verified; set LIBPROCESS_SSL_CA_FILE to the CA or to the \
-                 self-signed certificate, or unset this to trust the public CAs",
+                "certificates are verified by default; set LIBPROCESS_SSL_CA_FILE to the CA or to the \
+                 self-signed certificate, or pass --ssl-insecure-skip-verify",
             ),
             (
                 "VERIFY_CERT" | "VERIFY_SERVER_CERT" | "VERIFY_IPADD" | "ENABLE_TLS_V1_2"
@@ -85,7 +104,7 @@ pub(super) fn check_tls(settings: &mut Settings<'_>, variables: &Variables) {
             )
             | ("ENABLE_SSL_V3" | "ENABLE_TLS_V1_0" | "ENABLE_TLS_V1_1", Some(false)) => {}
             ("ECDH_CURVE" | "ECDH_CURVES", _) if value == "auto" => {}
-            ("CIPHERS" | "ECDH_CURVE" | "ECDH_CURVES" | "VERIFY_DEPTH" | "ENABLE_TLS_V1_2", _) => {
+            ("ECDH_CURVE" | "ECDH_CURVES" | "VERIFY_DEPTH" | "ENABLE_TLS_V1_2", _) => {
                 settings.problem(
                     variable,
                     format!("cannot be enforced: {TLS_POLICY}; unset it to accept that"),

@@ -8,6 +8,7 @@ use protocol::text_file;
 
 use super::Variables;
 use super::settings::{Setting, Settings, Source};
+use super::values::without_comments;
 
 /// Variables of `/etc/default/mesos*` that stand for flags.
 const MASTER_VARIABLES: &[(&str, &str)] =
@@ -102,7 +103,7 @@ pub(super) fn entries(settings: &mut Settings<'_>, directory: &Path) -> Vec<(Str
 
 fn content(settings: &mut Settings<'_>, path: &Path) -> Option<String> {
     text_file::read(path)
-        .map(|text| text_file::lines(&text).collect::<Vec<_>>().join("\n"))
+        .map(|text| without_comments(&text))
         .inspect_err(|error| {
             settings.problem(&path.to_string_lossy(), format!("cannot read: {error}"));
         })

@@ -19,6 +19,8 @@ const BOTH: &[(&[&str], Treatment)] = &[
         &["initialize-driver-logging", "logbufsecs"],
         Ignore("the log is unbuffered and does not use glog"),
     ),
+    (&["cleanup-log-files"], Ignore("there is one log file; rotate it with logrotate")),
+    (&["http-cors-allowed-origins"], Ignore("responses have no CORS headers; use a reverse proxy")),
     (&["memory-profiling"], Ignore("there is no built-in memory profiler")),
     (&["master-detector"], Reject("find the masters with a zk:// URL or their addresses")),
 ];
@@ -66,6 +68,7 @@ const MASTER: &[(&[&str], Treatment)] = &[
 
 const AGENT: &[(&[&str], Treatment)] = &[
     (&["agent-features"], Ignore("the agent's capabilities are fixed")),
+    (&["enable-cgroupsv2"], Ignore("the cgroups version is detected automatically")),
     (&["agent-subsystems"], Ignore("the agent stays in the cgroup of its service")),
     (
         &["image-providers", "appc-store-dir", "appc-simple-discovery-uri-prefix"],

@@ -9,6 +9,7 @@ mod environment;
 mod etc;
 mod ip_discovery;
 mod mesos_only;
+mod misreads;
 pub(crate) mod near_miss;
 mod settings;
 pub(crate) mod ssl_prefix;
@@ -23,6 +24,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, Command};
+use protocol::tls::{CipherList, Policy};
 
 pub(crate) use self::command_line::accept_booleans;
 pub(crate) use self::settings::Report;
@@ -53,6 +55,23 @@ pub(crate) struct StartupFlags {
     /// Set by mesos-init-wrapper after it has sourced the defaults files.
     #[arg(long = "etc-dir", hide = true)]
     _etc_dir: Option<PathBuf>,
+    /// OpenSSL cipher string that restricts the TLS 1.2 suites, like `LIBPROCESS_SSL_CIPHERS`. Default: ECDHE with AES-GCM
+    /// or ChaCha20-Poly1305
+    #[arg(long, env = "MESOLITH_SSL_CIPHERS", value_name = "LIST", help_heading = "TLS")]
+    ssl_ciphers: Option<CipherList>,
+    /// Accept any certificate when connecting to a master, agent, scheduler or executor, as Mesos does by default. Allows
+    /// impersonation and the theft of credentials
+    #[arg(long, env = "MESOLITH_SSL_INSECURE_SKIP_VERIFY", help_heading = "TLS")]
+    ssl_insecure_skip_verify: bool,
+}
+
+impl StartupFlags {
+    pub(crate) fn tls_policy(&self) -> Policy {
+        let mut policy = Policy::default();
+        policy.ciphers.clone_from(&self.ssl_ciphers);
+        policy.skips_server_verification = self.ssl_insecure_skip_verify;
+        policy
+    }
 }
 
 /// Returns the environment of this process.
@@ -87,6 +106,7 @@ pub(crate) fn resolve(
     if let Some(etc) = settings.take("etc-dir") {
         etc::read(&mut settings, etc.value.as_ref(), variables);
     }
+    misreads::check_flag_files(&mut settings);
     values::expand(&mut settings);
     stock_modules::translate(&mut settings);
     translate::apply(&mut settings);
@@ -95,6 +115,7 @@ pub(crate) fn resolve(
     mesos_only::apply(&mut settings);
     values::validate(&mut settings);
     near_miss::check(&mut settings);
+    misreads::check(&mut settings);
     let (flags, report) = settings.finish();
     words.splice(1.., std::iter::once(daemon.into()).chain(flags));
     // The environment is already part of the words.

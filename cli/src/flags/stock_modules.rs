@@ -8,6 +8,7 @@ use super::settings::{Setting, Settings, Source};
 
 const LOGGERS: [&str; 2] =
     ["org_apache_mesos_LogrotateContainerLogger", "com_mesosphere_mesos_JournaldLogger"];
+const DISK_PROFILE_ADAPTOR: &str = "org_apache_mesos_UriDiskProfileAdaptor";
 /// The selecting flag, the module, and the built-in's name.
 const BUILT_IN: [(&str, &str, &str); 2] = [
     ("resource-estimator", "org_apache_mesos_FixedResourceEstimator", "fixed"),
@@ -50,7 +51,9 @@ pub(super) fn translate(settings: &mut Settings<'_>) {
         }
     }
     for name in modules.iter().filter_map(|module| module["name"].as_str()) {
-        let is_stock = LOGGERS.contains(&name) || BUILT_IN.iter().any(|it| it.1 == name);
+        let is_stock = name == DISK_PROFILE_ADAPTOR
+            || LOGGERS.contains(&name)
+            || BUILT_IN.iter().any(|it| it.1 == name);
         if is_stock || name.starts_with("com_mesosphere_") {
             settings.notice(name, "ignored: C++ modules cannot be loaded");
         } else {
@@ -73,6 +76,13 @@ fn take_selected(
 ) -> Option<Setting> {
     settings.get(flag).filter(|setting| setting.value == module)?;
     for entry in modules.extract_if(.., |entry| entry["name"] == module) {
+        let keys = entry.as_object().into_iter().flat_map(serde_json::Map::keys);
+        for key in keys.filter(|key| !["name", "parameters"].contains(&key.as_str())) {
+            settings.notice(
+                module,
+                format!("ignored: unknown key '{key}'; expected 'name' or 'parameters'"),
+            );
+        }
         for parameter in items(&entry["parameters"]) {
             let [key, value] =
                 ["key", "value"].map(|it| parameter[it].as_str().unwrap_or_default());

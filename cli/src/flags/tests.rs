@@ -133,3 +133,59 @@ fn the_deprecated_ssl_prefix_enables_tls() {
         "--ssl-enabled=1 --work-dir=d"
     );
 }
+
+#[test]
+fn shell_syntax_in_flag_files_gets_a_notice_and_json_keeps_its_lines() {
+    let etc = tempfile::tempdir().expect("a temporary directory");
+    let directory = etc.path().join("mesos-slave");
+    fs::create_dir(&directory).expect("a directory");
+    let resources = "# cores\n[\n\n{\"name\":\"cpus\"},\n\n\noops]\n";
+    for (name, content) in [
+        ("hostname", "node1 # rack 4"),
+        ("attributes", "\"rack:r1;zone:west\""),
+        ("resources", resources),
+    ] {
+        fs::write(directory.join(name), content).expect("a file");
+    }
+    let (words, report) = run(&format!("agent --etc-dir {}", etc.path().display()), "");
+    let notices = report.notices.concat();
+    assert!(
+        notices.contains("hostname: the text after '#'")
+            && notices.contains("attributes: the quotes"),
+        "{notices}"
+    );
+    let (_, value) = words.split_once("--resources=").expect("the flag");
+    let error = protocol::resource::parse(value, "*").expect_err("invalid JSON").to_string();
+    assert!(error.contains("line 7"), "{error}");
+}
+
+#[test]
+fn tls_without_verification_requires_an_explicit_flag() {
+    let line = "agent --master https://m --work_dir d";
+    let variables =
+        "LIBPROCESS_SSL_ENABLED=1 LIBPROCESS_SSL_VERIFY_CERT=0 LIBPROCESS_SSL_CIPHERS=HIGH:!aNULL";
+    assert!(run(line, variables).1.message().contains("--ssl-insecure-skip-verify"));
+    let (words, report) = run(&format!("{line} --ssl_insecure_skip_verify"), variables);
+    assert!(report.problems.is_empty(), "{}", report.message());
+    assert!(
+        words.contains("--master=http://m ") && words.contains("--ssl-ciphers=HIGH:!aNULL"),
+        "{words}"
+    );
+    assert_eq!(origins(&report.notices), ["--ssl_insecure_skip_verify"]);
+    assert!(run(line, "LIBPROCESS_SSL_CIPHERS=x").1.message().contains("requires TLS"));
+}
+
+#[test]
+fn flags_and_modules_of_later_mesos_versions_get_notices() {
+    let modules = r#"{"libraries":[{"file":"/l.so","modules":[{"name":"org_apache_mesos_UriDiskProfileAdaptor"},
+        {"name":"org_apache_mesos_FixedResourceEstimator","parameter":[]}]}]}"#;
+    let line = format!(
+        "agent --master m:1 --work_dir d --cleanup_log_files --http_cors_allowed_origins=* --enable_cgroupsv2 \
+         --resource_estimator=org_apache_mesos_FixedResourceEstimator --modules={}",
+        modules.split_whitespace().collect::<String>()
+    );
+    let (_, report) = run(&line, "");
+    assert!(report.problems.is_empty(), "{}", report.message());
+    assert_eq!(report.notices.len(), 5, "{:?}", report.notices);
+    assert!(report.notices.concat().contains("unknown key 'parameter'"), "{:?}", report.notices);
+}

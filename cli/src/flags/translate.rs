@@ -1,5 +1,6 @@
 //! Adapts Mesos values of supported flags that need another form here.
 
+use super::environment::uses_tls;
 use super::settings::{Setting, Settings, Source, V0_AUTHENTICATION};
 use super::values::boolean;
 
@@ -23,8 +24,11 @@ pub(super) fn apply(settings: &mut Settings<'_>) {
         );
         settings.set("work-dir", setting);
     }
+    let has_tls = uses_tls(settings);
     settings.rewrite(|settings, name, setting| match (name, setting.value.as_str()) {
         ("whitelist", "*") => Ok(None),
+        // The TLS flags, not the scheme, determine how the agent connects.
+        ("master", value) if has_tls => Ok(Some(value.replace("https://", "http://"))),
         ("recover", "cleanup") => {
             Err("cleanup is not supported; send SIGUSR1 to the running agent to kill its tasks"
                 .to_owned())

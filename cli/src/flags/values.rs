@@ -79,6 +79,10 @@ fn load(flag: &Arg, name: &str, text: &str) -> Result<String, String> {
     if holds::<PathBuf>(flag) {
         return Ok(url.unwrap_or(text).to_owned());
     }
+    if name == "resources" && text.trim_start().starts_with('[') {
+        // Leading lines count in the line numbers of errors.
+        return Ok(text.trim_end().to_owned());
+    }
     let text = text.trim();
     let is_json = flag.get_value_names().is_some_and(|names| names.iter().any(|it| it == "JSON"));
     let is_path =
@@ -88,7 +92,22 @@ fn load(flag: &Arg, name: &str, text: &str) -> Result<String, String> {
     };
     let content = text_file::read(path)
         .map_err(|error| format!("cannot read {path} for --{name}: {error}"))?;
-    Ok(text_file::lines(&content).collect::<Vec<_>>().join("\n"))
+    Ok(without_comments(&content))
+}
+
+/// Removes the comment lines and blank lines of a file. In JSON they become empty, so that errors name the right line.
+pub(super) fn without_comments(content: &str) -> String {
+    let is_json =
+        text_file::lines(content).next().is_some_and(|first| first.starts_with(['{', '[']));
+    if is_json {
+        let lines = content
+            .trim_end()
+            .lines()
+            .map(|line| text_file::lines(line).next().unwrap_or_default());
+        lines.collect::<Vec<_>>().join("\n")
+    } else {
+        text_file::lines(content).collect::<Vec<_>>().join("\n")
+    }
 }
 
 /// Rejects invalid values, and reports missing flags.

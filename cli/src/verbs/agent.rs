@@ -4,12 +4,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
+use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 
 use super::agent_change::{AgentAction, Change, Drain, Gone};
 use super::agent_held::{AgentGiveUp, AgentHeld};
 use super::agent_list::AgentList;
 use super::agent_show::AgentShow;
+use super::agent_stop_containers::StopContainers;
 use crate::daemon::{self, ParentWatch};
 use crate::flags::StartupFlags;
 
@@ -78,7 +80,12 @@ impl FromArgMatches for Daemon {
             return Ok(Self(None));
         }
         let config = agent::Config::from_arg_matches(matches)?;
-        Ok(Self(Some((config, agent::Options::from_arg_matches(matches)?))))
+        let mut options = agent::Options::from_arg_matches(matches)?;
+        // Only the command line shows whether the policy was chosen or is the default.
+        if matches.value_source("reconfiguration_policy") == Some(ValueSource::DefaultValue) {
+            options.allow_attribute_changes.get_or_insert(true);
+        }
+        Ok(Self(Some((config, options))))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -103,6 +110,7 @@ enum Verb {
     GiveUp(AgentGiveUp),
     /// Mark an agent permanently gone: its tasks become terminal and it cannot reregister
     Gone(Gone),
+    StopContainers(StopContainers),
 }
 
 impl Agent {
@@ -116,6 +124,7 @@ impl Agent {
             Some(Verb::Deactivate(change)) => return change.run(AgentAction::Deactivate),
             Some(Verb::Reactivate(change)) => return change.run(AgentAction::Reactivate),
             Some(Verb::Gone(gone)) => return gone.run(),
+            Some(Verb::StopContainers(stop)) => return stop.run(),
             None => {}
         }
         let (config, options) =

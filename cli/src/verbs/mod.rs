@@ -5,6 +5,7 @@ mod agent_change;
 mod agent_held;
 mod agent_list;
 mod agent_show;
+mod agent_stop_containers;
 mod completions;
 mod details;
 mod event_filters;

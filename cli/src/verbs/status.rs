@@ -48,6 +48,29 @@ struct Report {
     unhealthy_tasks: Option<u64>,
     completed_tasks: Counts,
     resources: Vec<Usage>,
+    unhealthy_agents: Vec<UnhealthyAgent>,
+}
+
+#[derive(Deserialize)]
+struct UnhealthyAgents {
+    agents: Vec<UnhealthyAgent>,
+}
+
+/// An agent that is not offered because it cannot run tasks.
+#[derive(Serialize, Deserialize)]
+struct UnhealthyAgent {
+    agent_id: String,
+    hostname: String,
+    cause: String,
+    message: String,
+}
+
+impl Row for UnhealthyAgent {
+    const HEADINGS: &'static [&'static str] = &["UNHEALTHY AGENT", "HOSTNAME", "CAUSE", "MESSAGE"];
+
+    fn cells(&self) -> Vec<String> {
+        [&self.agent_id, &self.hostname, &self.cause, &self.message].map(String::clone).into()
+    }
 }
 
 #[derive(Serialize)]
@@ -94,6 +117,12 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
         Counts::from([("reachable", status.members.len() as u64 - lost), ("unreachable", lost)])
     });
     let unhealthy_tasks = count_unhealthy_tasks(&Leader::among(only)).await;
+    let mut unhealthy_agents = Vec::new();
+    if metric("slaves", "unhealthy") > 0.0 {
+        let (_, UnhealthyAgents { agents }) =
+            Leader::among(only).get_json("/unhealthy-agents").await?;
+        unhealthy_agents = agents;
+    }
     Ok(Report {
         cluster,
         leader,
@@ -120,6 +149,7 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
             .map(usage)
             .filter(|it| it.total > 0.0)
             .collect(),
+        unhealthy_agents,
     })
 }
 
@@ -158,6 +188,7 @@ impl fmt::Display for Report {
                 ("Completed", &list(&self.completed_tasks)),
             ],
         )?;
-        details::section(out, &self.resources)
+        details::section(out, &self.resources)?;
+        details::section(out, &self.unhealthy_agents)
     }
 }

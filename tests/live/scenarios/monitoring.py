@@ -42,7 +42,8 @@ def run(mesolith: str, rng: random.Random) -> None:
         assert {name: float(samples[name]) for name in expected} == expected
         assert float(samples['journal_commit_duration_seconds_bucket{le="+Inf"}']) > 0
         missing = set(re.findall(r"mesolith_(\w+)", ALERTS.read_text())) - {name.split("{")[0] for name in samples}
-        assert not missing, missing
+        # This series exists only while an agent is unhealthy. The agent-health scenario checks it.
+        assert missing == {"master_agent_unhealthy"}, missing
         check_alerts(Path(cluster.directory))
 
 

@@ -36,7 +36,14 @@ def run(mesolith: str, rng: random.Random) -> None:
             assert all(name in licenses for name in ("tokio", "jni", "zstd/LICENSE", "preact"))
         run_cluster(root, root / "usr", from_etc=False)
         run_cluster(root, root / "usr/local", from_etc=True)
+        assert "--work-dir" in cli(root / "usr/bin/mesos", "slave", "--help").stdout
+        assert "mesolith-containers.service" in (root / "usr/lib/systemd/system/mesos-slave.service").read_text()
+        assert (root / "usr/lib/systemd/system/mesolith-containers.service").exists()
+        enabled = root / "etc/systemd/system/multi-user.target.wants/mesos-slave.service"
+        enabled.parent.mkdir(parents=True)
+        enabled.symlink_to("/usr/lib/systemd/system/mesos-slave.service")
         cli(*dpkg, "--purge", "mesolith")
+        assert not enabled.is_symlink()
         assert not (root / "usr/bin/mesolith").exists() and (root / "etc/mesos-slave/attributes").exists()
 
 
