@@ -41,6 +41,7 @@ struct EventContext<'a> {
     at: Time,
     names: &'a Names,
     by_operator: bool,
+    by_election: bool,
 }
 
 impl<'a> Follower<'a> {
@@ -172,8 +173,13 @@ impl<'a> Follower<'a> {
 
     pub(super) fn follow(&mut self, index: u64, batch: &Batch, names: &Names) {
         for record in &batch.records {
-            let context =
-                EventContext { index, at: batch.at, names, by_operator: record.origin.is_some() };
+            let context = EventContext {
+                index,
+                at: batch.at,
+                names,
+                by_operator: record.origin.is_some(),
+                by_election: record.cause == "Lead",
+            };
             for event in &record.events {
                 let what = if self.ending.is_complete() { None } else { self.what(event, context) };
                 if let Some(what) = what {
@@ -352,7 +358,8 @@ fn of_agent(event: &Event, agent: AgentId, context: EventContext<'_>) -> Option<
     let words = match event {
         Event::AgentDisconnected(event) if event.id == agent => {
             let left = left(event.until, context.at);
-            return Some(format!("its agent disconnected{left}"));
+            let verb = if context.by_election { "is still disconnected" } else { "disconnected" };
+            return Some(format!("its agent {verb}{left}"));
         }
         Event::AgentReregistered(event) if event.id == agent => "its agent reregistered",
         Event::AgentAdopted(event) if event.id == agent => "its agent was adopted",

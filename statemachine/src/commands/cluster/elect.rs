@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::epoch::start_epoch;
+use super::outage::renew_overdue_timeouts;
 use crate::commands::agent::disconnect::restart_ping_timeouts;
 use crate::commands::draft::{Decide, Draft, Reply};
 use crate::events::cluster::LeaderElected;
@@ -30,7 +31,7 @@ impl Decide for Lead {
                 format!("the journal belongs to cluster {}, not {}", known.id, self.cluster).into(),
             ));
         }
-        let (level, term_start) = (known.feature_level, known.events);
+        let (level, term_start, last_entry) = (known.feature_level, known.events, known.now);
         let context = draft.context();
         let are_first = draft.state().weights.is_empty();
         let weights = if are_first { context.settings.weights.clone() } else { Vec::new() };
@@ -46,6 +47,7 @@ impl Decide for Lead {
         });
         if level >= FeatureLevel::ADOPTION {
             start_epoch(draft, term_start, 0);
+            renew_overdue_timeouts(draft, last_entry);
         }
         restart_ping_timeouts(draft);
         Ok(Reply::Done)

@@ -1,6 +1,7 @@
 //! Raises the cluster feature level.
 
 use super::epoch::start_epoch;
+use super::outage::renew_overdue_timeouts;
 use crate::commands::draft::{Decide, Draft, Reply};
 use crate::events::cluster::FeatureLevelRaised;
 use crate::types::feature_level::FeatureLevel;
@@ -28,6 +29,7 @@ impl Decide for RaiseFeatureLevel {
         if before < FeatureLevel::ADOPTION && self.term_start.0 > 0 {
             let follows_election = events.0 == self.term_start.0 + 1;
             start_epoch(draft, if follows_election { self.term_start } else { events }, 0);
+            renew_overdue_timeouts(draft, draft.context().now);
         }
         Ok(Reply::Done)
     }

@@ -4,6 +4,7 @@ pub(crate) mod elect;
 pub(crate) mod epoch;
 pub(crate) mod feature_level;
 mod history;
+mod outage;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tick;
