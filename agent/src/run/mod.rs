@@ -34,6 +34,7 @@ use crate::runtime::event_loop::{EventLoop, INPUT_LIMIT, SharedData};
 use crate::runtime::health::Health;
 use crate::runtime::modules::AgentModules;
 use crate::runtime::oversubscribe::Oversubscription;
+use crate::runtime::recovery_fence::RecoveryFence;
 use crate::runtime::session::Session;
 use crate::runtime::{gc, history_file, info};
 
@@ -149,6 +150,7 @@ async fn run_agent(
         config.registration_backoff_factor,
         modules,
         Arc::clone(&health),
+        RecoveryFence::load(&config.work_dir),
     )
     .with_zookeeper(config.master.zookeeper());
     let ended = tokio::select! {

@@ -13,4 +13,5 @@ pub(crate) mod history_file;
 pub(crate) mod info;
 pub(crate) mod modules;
 pub(crate) mod oversubscribe;
+pub(crate) mod recovery_fence;
 pub(crate) mod session;

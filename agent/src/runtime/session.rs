@@ -10,6 +10,7 @@ use agent_model::error_text::error_chain;
 use futures::StreamExt;
 use futures::channel::oneshot;
 use protocol::agents::{FromAgent, ToAgent, Welcome, from_agent, to_agent};
+use protocol::recovery_term::RecoveryTerm;
 use protocol::rpc::{self, ConnectOptions};
 use rand::RngExt;
 use tokio::sync::mpsc;
@@ -22,6 +23,7 @@ use super::failure_log::{FailureLog, cause};
 use super::health::Health;
 use super::health_report::HealthReporter;
 use super::modules::AgentModules;
+use super::recovery_fence::RecoveryFence;
 
 /// Capacity of the queue to the leader. When it is full, the stream is closed and reopened.
 const OUTBOUND_LIMIT: usize = 65_536;
@@ -61,6 +63,7 @@ pub(crate) struct Session {
     backoff: Backoff,
     modules: Arc<AgentModules>,
     health: Arc<Health>,
+    fence: RecoveryFence,
 }
 
 /// Capped exponential backoff between rounds of attempts.
@@ -97,6 +100,7 @@ impl Session {
         backoff_max: Duration,
         modules: Arc<AgentModules>,
         health: Arc<Health>,
+        fence: RecoveryFence,
     ) -> Self {
         Self {
             inputs,
@@ -107,6 +111,7 @@ impl Session {
             backoff: Backoff::new(backoff_max),
             modules,
             health,
+            fence,
         }
     }
 
@@ -240,14 +245,17 @@ impl Session {
         let mut reporter =
             HealthReporter { channel: channel.clone(), fault: self.health.subscribe() };
         let mut client = rpc::agents_client(channel);
-        let opened = client.session(reporter.attach(rpc::session_request(messages)));
+        let mut request = reporter.attach(rpc::session_request(messages));
+        self.fence.announce(request.metadata_mut());
+        let opened = client.session(request);
         let timed_out = |_| Outcome::Failed(format!("no response within {GREETING_TIMEOUT:?}"));
         let opened = timeout(GREETING_TIMEOUT, opened).await.map_err(timed_out)?;
         let response = opened.map_err(|status| Outcome::Failed(cause(&status)))?;
         let has_heartbeats = response.metadata().contains_key(rpc::HEARTBEAT_HEADER);
         let silence_max = if has_heartbeats { 2 * rpc::KEEPALIVE_INTERVAL } else { Duration::MAX };
         let reports = reporter.run(response.metadata().clone());
-        let mut inbound = Inbound { messages: response.into_inner(), silence_max };
+        let recovery = RecoveryTerm::of(response.metadata());
+        let mut inbound = Inbound { messages: response.into_inner(), silence_max, recovery };
         let first = timeout(GREETING_TIMEOUT, next(&mut inbound)).await.map_err(timed_out)?;
         match first {
             Some(to_agent::Message::Welcome(welcome)) => {
@@ -289,6 +297,9 @@ impl Session {
                  masters were restored from a backup, upgrade them so that they can adopt this agent"
             )));
         }
+        if let Some(recovery) = inbound.recovery.take() {
+            self.fence.record(recovery).await;
+        }
         tracing::info!(master, term, "registered with the leader");
         while let Ok(Some(mut message)) = timeout(ping_timeout, next(&mut inbound)).await {
             self.modules.before_directive(&mut message).await;
@@ -317,6 +328,8 @@ struct Inbound {
     messages: Streaming<ToAgent>,
     /// The master counts as unreachable after this long without a heartbeat or another message.
     silence_max: Duration,
+    /// The latest recovery of the master's quorum, if it has had one.
+    recovery: Option<RecoveryTerm>,
 }
 
 /// Returns the next message, or `None` once the stream has ended for any reason.
