@@ -166,3 +166,38 @@ async fn check_commands_and_nested_containers_get_argv_and_secrets() {
     assert_eq!(launched.status, 200, "{}", launched.text());
     assert_eq!(wait(agent.port, &[&parent, "a"]), Some(7 << 8));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unhealthy_updates_and_the_kill_give_the_cause() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, _agent) = connected(work.path(), &[]).await;
+    let ((_listener, port), closed) = (silent(), silent().1);
+    let command = json!({ "type": "COMMAND", "command": { "value": "echo db unreachable > /dev/stderr; exit 7" } });
+    let http = json!({ "type": "HTTP", "http": { "port": port, "path": "/ready" }, "timeout_seconds": 0.1 });
+    for (id, mut check, cause) in [
+        ("command", command, "command exited with status 7: db unreachable".to_owned()),
+        ("http", http, format!("GET /ready on port {port} timed out after 0.1 s")),
+        (
+            "tcp",
+            json!({ "type": "TCP", "tcp": { "port": closed } }),
+            format!("connection to port {closed} failed: Connection refused"),
+        ),
+    ] {
+        check["grace_period_seconds"] = json!(0);
+        check["consecutive_failures"] = json!(2);
+        let mut task = task(id, "exec sleep 1000");
+        task.health_check =
+            Some(protocol::json::from_slice(&without_delay(check)).expect("a check"));
+        master.launch(task).await;
+        let killed = master.wait_state(id, TaskKilled).await;
+        let expected = format!("Killed after 2 consecutive failed health checks: {cause}");
+        assert!(killed.message().starts_with(&expected), "{}", killed.message());
+        let updates = master.received.lock().expect("a lock").statuses(id);
+        let unhealthy =
+            updates.iter().find(|it| it.healthy == Some(false)).expect("an unhealthy update");
+        assert!(
+            unhealthy.message().starts_with(&format!("Health check failed: {cause}")),
+            "{unhealthy:?}"
+        );
+    }
+}

@@ -9,7 +9,7 @@ pub struct Exit {
     pub status: Option<i32>,
     /// Set if it was killed.
     pub killed: Option<KillReason>,
-    /// Why it could not be run, or how it was lost.
+    /// Why it could not be run or how it was lost. With a `status`, a likely cause of its failure.
     pub failure: Option<String>,
     /// The exceeded limit, which the agent determines. The shim does not know it.
     #[serde(skip)]

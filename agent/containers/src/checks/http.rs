@@ -1,13 +1,13 @@
 //! Sends the GET request of an HTTP or HTTPS check.
 
+use std::error::Error;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use agent_model::check::CheckResult;
 use bytes::Bytes;
 use http::header::{ACCEPT, LOCATION, USER_AGENT};
-use http::{Request, Uri};
+use http::{Request, StatusCode, Uri};
 use http_body_util::Empty;
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::Client;
@@ -29,15 +29,14 @@ pub(super) async fn get(
     network: Option<PathBuf>,
     address: SocketAddr,
     path: &str,
-) -> CheckResult {
+) -> Result<StatusCode, String> {
     let Ok(mut uri) = format!("{scheme}://{address}{}", escape(path)).parse::<Uri>() else {
-        return CheckResult::Nothing;
+        return Err("the path is invalid".to_owned());
     };
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
-    let Ok(builder) = builder.with_safe_default_protocol_versions() else {
-        return CheckResult::Nothing;
-    };
+    let builder =
+        builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
     let verifier = Arc::new(AnyCertificate(provider));
     let tls = builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
     // On the host network, other ports belong to other containers.
@@ -56,8 +55,8 @@ pub(super) async fn get(
     for _ in 0..=REDIRECTS_MAX {
         // Some servers reject requests without these headers, which curl sends for Mesos.
         let request = Request::get(&uri).header(USER_AGENT, "mesolith").header(ACCEPT, "*/*");
-        let Ok(request) = request.body(Empty::new()) else { break };
-        let Ok(response) = client.request(request).await else { break };
+        let request = request.body(Empty::new()).map_err(|error| error.to_string())?;
+        let response = client.request(request).await.map_err(|error| root_cause(&error))?;
         let location =
             response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
         let next = location.and_then(|location| {
@@ -66,10 +65,14 @@ pub(super) async fn get(
         });
         match next.filter(is_own) {
             Some(next) => uri = next,
-            None => return CheckResult::Status(response.status().as_u16()),
+            None => return Ok(response.status()),
         }
     }
-    CheckResult::Nothing
+    Err(format!("more than {REDIRECTS_MAX} redirects"))
+}
+
+fn root_cause(error: &(dyn Error + 'static)) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 fn port(uri: &Uri) -> u16 {

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
 use agent_model::check::{CheckResult, Probe};
 use agent_model::environment;
@@ -10,10 +11,14 @@ use agent_shim::exec_in_container;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use protocol::v1::CommandInfo;
+use tokio::process::Child;
 use tokio::process::Command;
+use tokio::time::timeout;
 
+use super::Attempt;
 use super::connect::connect;
 use super::http;
+use super::output::OutputTail;
 use crate::container::base_spec::command_line;
 use crate::container::{CheckContext, secrets};
 
@@ -30,40 +35,76 @@ async fn build_command(mut info: CommandInfo, context: &CheckContext) -> Result<
     let environment = environment.map_err(|error| error_chain(&error))?;
     command.args(words).env_clear().envs(environment.into_iter().map(exec_in_container::prefixed));
     // The helper kills everything it started when its stdin closes.
-    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+    command.stdin(Stdio::piped());
     command.process_group(0).current_dir("/");
     Ok(command)
 }
 
-async fn run_command(info: &CommandInfo, context: &CheckContext) -> CheckResult {
-    let command = build_command(info.clone(), context).await;
-    let mut child = match command.and_then(|mut it| it.spawn().map_err(|error| error.to_string())) {
-        Ok(child) => child,
-        Err(error) => {
+async fn start(info: &CommandInfo, context: &CheckContext) -> Result<(Child, OutputTail), String> {
+    let mut command = build_command(info.clone(), context).await?;
+    let spawned = OutputTail::new().and_then(|(output, writer)| {
+        Ok((command.stdout(writer.try_clone()?).stderr(writer).spawn()?, output))
+    });
+    spawned.map_err(|error| error.to_string())
+}
+
+async fn run_command(info: &CommandInfo, context: &CheckContext, limit: Duration) -> Attempt {
+    let started = Instant::now();
+    let (mut child, mut output) = match timeout(limit, start(info, context)).await {
+        Ok(Ok(started)) => started,
+        Ok(Err(error)) => {
             tracing::warn!(error, "cannot run check command");
-            return CheckResult::Nothing;
+            return (CheckResult::Nothing, format!("cannot run the command: {error}"));
         }
+        Err(_) => return timed_out("command", limit),
     };
     let (input, leader) = (child.stdin.take(), child.id());
-    let status = child.wait().await;
+    let status = tokio::select! {
+        status = timeout(limit.saturating_sub(started.elapsed()), child.wait()) => status.ok(),
+        () = output.follow() => None,
+    };
     drop(input);
-    if let Some(leader) = leader {
+    if let (Some(leader), Some(_)) = (leader, &status) {
         // Kills background processes, if there are any.
         let _ = killpg(Pid::from_raw(leader as i32), Signal::SIGKILL);
     }
-    status.ok().and_then(|status| status.code()).map_or(CheckResult::Nothing, CheckResult::Exit)
+    let (result, description) = match status.map(|it| it.ok().and_then(|it| it.code())) {
+        Some(Some(code)) => (CheckResult::Exit(code), format!("command exited with status {code}")),
+        Some(None) => (CheckResult::Nothing, "command was killed".to_owned()),
+        None => timed_out("command", limit),
+    };
+    let output = output.finish();
+    (result, if output.is_empty() { description } else { format!("{description}: {output}") })
 }
 
-/// Runs one attempt.
-pub(super) async fn run(probe: &Probe, context: &CheckContext) -> CheckResult {
+fn timed_out(subject: &str, limit: Duration) -> Attempt {
+    (CheckResult::Nothing, format!("{subject} timed out after {} s", limit.as_secs_f64()))
+}
+
+/// Runs one attempt within the time `limit`.
+pub(super) async fn attempt(probe: &Probe, context: &CheckContext, limit: Duration) -> Attempt {
+    let network = context.network.clone();
     match probe {
-        Probe::Command(command) => run_command(command, context).await,
+        Probe::Command(command) => run_command(command, context, limit).await,
         Probe::Http { scheme, address, path } => {
-            http::get(scheme, context.network.clone(), *address, path).await
+            let subject = format!("GET {path:.100} on port {}", address.port());
+            match timeout(limit, http::get(scheme, network, *address, path)).await {
+                Ok(Ok(status)) => {
+                    (CheckResult::Status(status.as_u16()), format!("{subject} returned {status}"))
+                }
+                Ok(Err(cause)) => (CheckResult::Nothing, format!("{subject} failed: {cause}")),
+                Err(_) => timed_out(&subject, limit),
+            }
         }
         Probe::Tcp(address) => {
-            let connected = connect(context.network.clone(), *address).await;
-            CheckResult::Connected(connected.is_ok())
+            let subject = format!("connection to port {}", address.port());
+            match timeout(limit, connect(network, *address)).await {
+                Ok(Ok(_)) => (CheckResult::Connected(true), format!("{subject} succeeded")),
+                Ok(Err(error)) => {
+                    (CheckResult::Connected(false), format!("{subject} failed: {error}"))
+                }
+                Err(_) => timed_out(&subject, limit),
+            }
         }
     }
 }
@@ -76,6 +117,10 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
+
+    async fn run(probe: &Probe, context: &CheckContext) -> CheckResult {
+        attempt(probe, context, Duration::from_secs(600)).await.0
+    }
 
     fn context() -> CheckContext {
         let environment = vec![("CODE".to_owned(), "7".to_owned())];
@@ -178,5 +223,17 @@ mod tests {
         let http = health_check::HttpCheckInfo { port: 70_000, ..Default::default() };
         let check = HealthCheck { http: Some(http), ..Default::default() };
         assert_eq!(Probe::of_health_check(&check).err(), Some(NO_PORT));
+    }
+
+    #[tokio::test]
+    async fn a_failed_command_is_described_by_the_end_of_its_output() {
+        let value = Some("seq 100000; printf 'db\\n\\033unreachable' >&2; exit 7".to_owned());
+        let probe = Probe::Command(Box::new(CommandInfo { value, ..Default::default() }));
+        let (_, description) = attempt(&probe, &context(), Duration::from_secs(600)).await;
+        assert!(description.starts_with("command exited with status 7: ..."), "{description}");
+        assert!(
+            description.ends_with("99999 100000 db unreachable") && description.len() < 250,
+            "{description}"
+        );
     }
 }

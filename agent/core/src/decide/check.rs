@@ -14,6 +14,9 @@ use super::status::StatusReport;
 use super::{Effect, Transition};
 use crate::state::Task;
 
+/// The start of the message of an unhealthy status update.
+const FAILED: &str = "Health check failed: ";
+
 /// The check results of a task so far.
 #[derive(Debug, Default)]
 pub struct CheckState {
@@ -77,7 +80,7 @@ impl Transition<'_> {
         &mut self,
         key: &ExecutorKey,
         container_id: &str,
-        (kind, result): (CheckKind, CheckResult),
+        (kind, result, description): (CheckKind, CheckResult, String),
         reply: oneshot::Sender<bool>,
     ) {
         let task = self.state.task_in(key, container_id);
@@ -87,7 +90,9 @@ impl Transition<'_> {
         if let Some(task) = task.filter(|_| continues) {
             let subject = Subject { key, task: &task, container_id };
             match kind {
-                CheckKind::Health => self.apply_health_result(subject, result.is_healthy()),
+                CheckKind::Health => {
+                    self.apply_health_result(subject, result.is_healthy(), &description)
+                }
                 CheckKind::General => self.apply_general_result(subject, result),
             }
         }
@@ -95,7 +100,7 @@ impl Transition<'_> {
     }
 
     /// Applies a health check result. Failures before the first success are ignored during the grace period.
-    fn apply_health_result(&mut self, subject: Subject<'_>, is_healthy: bool) {
+    fn apply_health_result(&mut self, subject: Subject<'_>, is_healthy: bool, description: &str) {
         let Subject { key, task, container_id } = subject;
         let info = self.state.tasks.get(task).and_then(|task| task.info.as_ref());
         let Some(info) = info.cloned() else { return };
@@ -111,7 +116,8 @@ impl Transition<'_> {
         let has_changed = checked.healthy != Some(is_healthy);
         checked.healthy = Some(is_healthy);
         if has_changed || !is_healthy {
-            self.report_check(key, task, Reason::TaskHealthCheckStatusUpdated);
+            let message = (!is_healthy).then(|| format!("{FAILED}{description}"));
+            self.report_check(key, task, Reason::TaskHealthCheckStatusUpdated, message);
         }
         if self.state.tasks.get(task).is_some_and(exceeded_failures) {
             self.kill_emulated(task, key, None);
@@ -127,13 +133,23 @@ impl Transition<'_> {
         let live = self.live.containers.entry(container_id.to_owned()).or_default();
         if live.checked.check_status != status {
             live.checked.check_status = status;
-            self.report_check(key, task, Reason::TaskCheckStatusUpdated);
+            self.report_check(key, task, Reason::TaskCheckStatusUpdated, None);
         }
     }
 
-    fn report_check(&mut self, key: &ExecutorKey, task: &TaskKey, reason: Reason) {
+    fn report_check(
+        &mut self,
+        key: &ExecutorKey,
+        task: &TaskKey,
+        reason: Reason,
+        message: Option<String>,
+    ) {
         let update = StatusReport::of_command(v1::TaskState::TaskRunning);
-        self.report(task, Some(&key.executor_id), StatusReport { reason: Some(reason), ..update });
+        self.report(
+            task,
+            Some(&key.executor_id),
+            StatusReport { reason: Some(reason), message, ..update },
+        );
     }
 }
 
@@ -141,6 +157,18 @@ impl Transition<'_> {
 fn exceeded_failures(task: &Task) -> bool {
     let health = task.info.as_ref().and_then(|info| info.health_check.as_ref());
     health.is_some_and(|health| task.failures >= health.consecutive_failures().max(1))
+}
+
+/// Explains the kill of a task that has failed its health check too often.
+pub(super) fn kill_cause(task: &Task) -> Option<String> {
+    let last = task.statuses.iter().rfind(|it| it.reason() == Reason::TaskHealthCheckStatusUpdated);
+    let last = last.filter(|_| exceeded_failures(task))?;
+    let count = match task.failures {
+        1 => "a failed health check".to_owned(),
+        count => format!("{count} consecutive failed health checks"),
+    };
+    let cause = last.message().strip_prefix(FAILED).map(|cause| format!(": {cause}"));
+    Some(format!("Killed after {count}{}", cause.unwrap_or_default()))
 }
 
 /// Converts a result to its wire format. A missing result is an empty status.

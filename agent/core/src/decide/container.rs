@@ -13,8 +13,11 @@ use agent_model::tokens::{self, Claims};
 use protocol::access::user_of;
 use protocol::agents::{ExecutorExited, from_agent};
 use protocol::v1;
+use protocol::v1::task_status::Reason;
 
+use super::check::kill_cause;
 use super::client_container::end_of;
+use super::launch::ALLOWANCE_NOTE;
 use super::leave::LEAVING_GRACE_MAX;
 use super::live::{LiveContainer, Termination};
 use super::status::StatusReport;
@@ -275,13 +278,24 @@ impl Transition<'_> {
             return;
         }
         let preemption = self.preemption(key, container_id, exit);
-        let limit_exceeded = limit_exceeded(exit, self.gone_state(&key.framework_id));
+        let mut limit_exceeded = limit_exceeded(exit, self.gone_state(&key.framework_id));
+        if let Some(termination) = &mut limit_exceeded
+            && termination.reason == Reason::ContainerLimitationMemory
+            && self.state.executors.get(key).is_some_and(|executor| executor.is_command)
+        {
+            termination.message.push_str(ALLOWANCE_NOTE);
+        }
         if let Some(task) = self.state.task_in(key, container_id) {
             self.report_running(&task);
             if let Some(termination) = limit_exceeded.or(preemption) {
                 self.end_task(key, &task, &termination);
             } else if self.state.tasks.get(&task).is_some_and(|known| !known.is_terminal()) {
-                self.report(&task, Some(&key.executor_id), command_ended(exit));
+                let mut update = command_ended(exit);
+                let cause = self.state.tasks.get(&task).and_then(kill_cause);
+                if let Some(cause) = cause.filter(|_| update.state == v1::TaskState::TaskKilled) {
+                    update.message = update.message.map(|message| format!("{cause}; {message}"));
+                }
+                self.report(&task, Some(&key.executor_id), update);
             }
         } else {
             let live = self.live.executors.get(key);

@@ -52,7 +52,8 @@ pub enum Input {
     Checked {
         executor: ExecutorKey,
         container_id: String,
-        result: (CheckKind, CheckResult),
+        /// The result, and a description for the status update of a failure.
+        result: (CheckKind, CheckResult, String),
         reply: oneshot::Sender<bool>,
     },
     /// A container has terminated.

@@ -24,6 +24,9 @@ const COMMAND_CHARS_MAX: usize = 15;
 /// Extra resources for a command task's container. Mesos adds them for the executor, and tightly sized tasks rely on
 /// that. They are not subtracted from the agent's offers.
 const ALLOWANCE: [(&str, f64); 2] = [("cpus", 0.1), ("mem", 32.0)];
+/// Explains why the limit in a command task's OOM message exceeds its request.
+pub(super) const ALLOWANCE_NOTE: &str =
+    " (the limit includes 32MB that every command task gets for its executor)";
 
 /// The message for a resource limit that no isolator would enforce. The status reason is the one that Mesos uses.
 const NO_LIMITS: &str = "Limits of cpus and mem can only be set on agents with the isolators cgroups/cpu and cgroups/mem";

@@ -76,7 +76,10 @@ pub(super) fn command_ended(exit: &Exit) -> StatusReport {
 }
 
 pub(super) fn executor_ended(exit: &Exit) -> Termination {
-    let message = exit.failure.clone().unwrap_or_else(|| "Executor terminated".to_owned());
+    let message = match (&exit.failure, exit.status) {
+        (Some(failure), None) => failure.clone(),
+        _ => with_cause("Executor terminated".to_owned(), exit),
+    };
     let reason = match exit.killed {
         Some(KillReason::Reboot) => Reason::AgentRestarted,
         _ => Reason::ExecutorTerminated,
@@ -92,10 +95,19 @@ fn describe_exit(exit: &Exit) -> String {
             .unwrap_or_else(|| "Command terminated with unknown status".to_owned());
     };
     let signal = status & 0x7f;
-    if signal == 0 {
+    let message = if signal == 0 {
         format!("Command exited with status {}", (status >> 8) & 0xff)
     } else {
         format!("Command terminated with signal {}", signal_name(signal))
+    };
+    with_cause(message, exit)
+}
+
+/// Appends the likely cause of a failed exit, if an isolator found one.
+fn with_cause(message: String, exit: &Exit) -> String {
+    match &exit.failure {
+        Some(cause) => format!("{message}; {cause}"),
+        None => message,
     }
 }
 

@@ -32,7 +32,12 @@ impl World {
         let count = |world: &Self| world.state.tasks.values().map(|it| it.statuses.len()).sum();
         let before: usize = count(self);
         let (reply, _) = oneshot::channel();
-        self.take(Input::Checked { executor, container_id, result: (kind, found), reply });
+        self.take(Input::Checked {
+            executor,
+            container_id,
+            result: (kind, found, String::new()),
+            reply,
+        });
         count(self) - before
     }
 }
