@@ -214,3 +214,55 @@ fn a_mesos_port_mapper_configuration_works_and_del_is_retried() {
         assert!(files.path().join("busy.failed").exists());
     });
 }
+
+#[test]
+fn a_port_of_a_host_service_is_not_taken_over() {
+    isolated(async |_peer| {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let (master, _agent) = connected(work.path(), &[ISOLATION]).await;
+        let _service = std::net::TcpListener::bind("0.0.0.0:31000").expect("bound");
+        let error = launch_error(&master, web("web", "bridge", 80)).await;
+        assert!(error.contains("port 31000 is in use"), "{error}");
+    });
+}
+
+#[test]
+fn mapped_ports_survive_a_firewall_reload() {
+    isolated(async |peer| {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let (master, mut agent) = connected(work.path(), &[ISOLATION]).await;
+        master.launch(web("web", "bridge", 80)).await;
+        poll("a response", || peer.run(|| tcp(HOST, 31000)));
+        let reload = || {
+            shell(
+                "for table in raw filter nat; do iptables -t $table -F; iptables -t $table -X; done",
+            )
+        };
+        reload();
+        assert_eq!(poll("restored rules", || peer.run(|| tcp(HOST, 31000))), "web");
+        agent.kill();
+        reload();
+        agent.restart();
+        assert_eq!(poll("rules restored at startup", || peer.run(|| tcp(HOST, 31000))), "web");
+        assert!(shell("iptables-save").contains("-j MASQUERADE"));
+    });
+}
+
+#[test]
+fn a_port_can_be_published_on_one_address() {
+    if !busybox::is_available(&[BUSYBOX]) {
+        return;
+    }
+    isolated(async |peer| {
+        let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+        busybox::save(&images.path().join("tiny:1.tar"), |_| ());
+        let registry = format!("--docker_registry={}", images.path().display());
+        let (master, _agent) = connected(work.path(), &[ISOLATION, &registry]).await;
+        let parameters = json!([{ "key": "publish", "value": "127.0.0.1:31000:80" }]);
+        let container = json!({ "type": "DOCKER", "docker": { "image": "tiny:1", "network": "BRIDGE", "parameters": parameters } });
+        let server = task("web", "while :; do busybox nc -l -p 80 -e busybox echo -n web; done");
+        master.launch(in_container(with_port(server, 31000), &container)).await;
+        assert_eq!(poll("a local response", || tcp("127.0.0.1", 31000)), "web");
+        assert_eq!(peer.run(|| tcp(HOST, 31000)), None);
+    });
+}

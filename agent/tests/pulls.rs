@@ -189,3 +189,106 @@ async fn fetches_are_retried_and_keep_credentials_private() {
     let error = launch_error(&master, with_uri("wrong", "true", &uri)).await;
     assert!(error.contains("401") && !error.contains("secret"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn official_images_come_from_the_first_working_mirror() {
+    if !is_available(&[BUSYBOX, SKOPEO]) {
+        return;
+    }
+    let files = tempfile::tempdir().expect("a temporary directory");
+    let (_, content) = repository(files.path());
+    let broken = Server::start("127.0.0.1", |_| StatusCode::NOT_FOUND.into_response()).await;
+    let mirror = Server::start("127.0.0.1", move |request| {
+        let is_official = request.path.starts_with("/v2/library/tiny/");
+        if is_official {
+            content(request).into_response()
+        } else {
+            StatusCode::NOT_FOUND.into_response()
+        }
+    })
+    .await;
+    let (first, second) = (&broken.address, &mirror.address);
+    for flag in [
+        format!("--docker_registry_mirrors=http://{first},http://{second}"),
+        format!("--docker_registry=http://{second}"),
+    ] {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let (master, _agent) = connected(work.path(), &[ISOLATION, &flag]).await;
+        assert_eq!(
+            output_of(&master, work.path(), of_image("t", &image("tiny:1"))).await,
+            "pulled\n"
+        );
+    }
+    assert_eq!(broken.take_requests().len(), 1);
+}
+
+/// The registry hides the image from anonymous clients, and challenges only at `/v2/`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_docker_task_pulls_with_its_own_login_despite_a_registry_directory() {
+    if !is_available(&[BUSYBOX, SKOPEO]) {
+        return;
+    }
+    let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let (_, content) = repository(files.path());
+    let server = Server::start("127.0.0.1", move |request| {
+        match (request.path.as_str(), request.authorization.as_deref()) {
+            (_, Some("Basic YTpi")) => content(request).into_response(),
+            ("/v2/", _) => {
+                (StatusCode::UNAUTHORIZED, [("www-authenticate", "Basic realm=r")]).into_response()
+            }
+            _ => StatusCode::NOT_FOUND.into_response(),
+        }
+    })
+    .await;
+    let (master, _agent) = connected(work.path(), &[ISOLATION, "--docker_registry=/none"]).await;
+    let container =
+        json!({ "type": "DOCKER", "docker": { "image": format!("{}/tiny:1", server.address) } });
+    let with_config = |id: &str, config: serde_json::Value| {
+        let file = files.path().join(".dockercfg");
+        std::fs::write(&file, config.to_string()).expect("written");
+        let mut task = of_image(id, &container);
+        let uri = protocol::v1::command_info::Uri {
+            value: file.display().to_string(),
+            ..Default::default()
+        };
+        task.command.as_mut().expect("a command").uris = vec![uri];
+        task
+    };
+    let error =
+        launch_error(&master, with_config("helper", json!({ "credsStore": "vault" }))).await;
+    assert!(error.contains("helpers in a task's Docker config are ignored"), "{error}");
+    server.take_requests();
+    let login = with_config("login", json!({ server.address.to_string(): { "auth": "YTpi" } }));
+    assert_eq!(output_of(&master, work.path(), login).await, "pulled\n");
+    let anonymous = server
+        .take_requests()
+        .into_iter()
+        .filter(|it| it.authorization.is_none() && it.path != "/v2/");
+    assert_eq!(anonymous.count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unused_images_make_way_for_a_pull() {
+    if !is_available(&[BUSYBOX]) {
+        return;
+    }
+    let (disk, images) =
+        (crate::support::disk::Disk::mount("size=40m"), tempfile::tempdir().expect("a directory"));
+    let work = disk.0.path().join("agent");
+    // This backend shares no layers between images.
+    let registry = format!("--docker_registry={}", images.path().display());
+    let (master, _agent) =
+        connected(&work, &[ISOLATION, &registry, "--image_provisioner_backend=bind"]).await;
+    let image_bytes = std::fs::metadata(BUSYBOX).expect("busybox").len();
+    let free = nix::sys::statvfs::statvfs(&work)
+        .map(|it| it.blocks_available() * it.fragment_size())
+        .expect("a disk");
+    for version in 0..=free / image_bytes {
+        crate::support::busybox::save_deep(
+            &images.path().join(format!("tiny:{version}.tar")),
+            version as usize,
+        );
+        let task = of_image(&version.to_string(), &image(&format!("tiny:{version}")));
+        assert_eq!(output_of(&master, &work, task).await, "from cmd\n");
+    }
+}

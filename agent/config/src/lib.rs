@@ -17,7 +17,7 @@ pub mod logs;
 mod masters;
 mod modules;
 pub mod network;
-mod options;
+pub mod options;
 pub mod oversubscription;
 pub mod registry_auth;
 mod secrets;

@@ -33,7 +33,7 @@ pub struct LogFlags {
     #[arg(long, env = "MESOLITH_MAX_STDERR_SIZE", value_parser = parse_size)]
     pub max_stderr_size: Option<u64>,
 
-    /// Number of rotated `stdout` files to keep, in logrotate syntax: `rotate 9`
+    /// Number of rotated `stdout` files to keep, in logrotate syntax: `rotate 9`. Other directives are ignored
     #[arg(
         long,
         env = "MESOLITH_LOGROTATE_STDOUT_OPTIONS",
@@ -86,11 +86,30 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
     if size < MIN_BYTES { Err(too_small()) } else { Ok(size) }
 }
 
-/// Parses the number of rotated files from logrotate options.
+/// Parses the number of rotated files from logrotate options, one per line. Other directives are ignored.
 pub fn parse_options(text: &str) -> Result<u32, String> {
-    let count = text.strip_prefix(ROTATE).and_then(|count| count.trim().parse().ok());
-    let count = count.filter(|count| *count <= 1000);
-    count.ok_or_else(|| "only 'rotate N' is supported, with N up to 1000".to_owned())
+    let Some(count) = directives(text).filter_map(|it| it.strip_prefix(ROTATE)).next_back() else {
+        let is_directive = |it: &str| {
+            it.starts_with(|first: char| first.is_ascii_lowercase()) && it != ROTATE.trim()
+        };
+        let is_valid = directives(text).next().is_some_and(is_directive);
+        return if is_valid {
+            Ok(1)
+        } else {
+            Err("expected logrotate directives, such as 'rotate 9'".to_owned())
+        };
+    };
+    let count = count.trim().parse().ok().filter(|count| *count <= 1000);
+    count.ok_or_else(|| "'rotate N' requires a number up to 1000".to_owned())
+}
+
+/// Returns the logrotate directives that have no effect.
+pub fn ignored_directives(text: &str) -> Vec<&str> {
+    directives(text).filter(|it| !it.starts_with(ROTATE)).collect()
+}
+
+fn directives(text: &str) -> impl DoubleEndedIterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty())
 }
 
 #[cfg(test)]
@@ -102,7 +121,12 @@ mod tests {
         assert_eq!((parse_size("4KB"), parse_size("10MB")), (Ok(4096), Ok(10 << 20)));
         parse_size("4095B").expect_err("too small");
         assert_eq!((parse_options("rotate 9"), parse_options("rotate 0")), (Ok(9), Ok(0)));
-        for invalid in ["", "9", "compress", "rotate -1", "rotate 9\ncompress", "rotate 1001"] {
+        assert_eq!(
+            (parse_options("compress\n rotate 5"), parse_options("compress")),
+            (Ok(5), Ok(1))
+        );
+        assert_eq!(ignored_directives("rotate 5\ncompress"), ["compress"]);
+        for invalid in ["", "9", "rotate -1", "rotate 1001"] {
             parse_options(invalid).expect_err(invalid);
         }
     }

@@ -1,8 +1,8 @@
 //! The flags that were added after [`Config`](crate::Config) was released.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
-use crate::listing::{Listed, sorted};
+use crate::listing::{Listed, choice, listed_as, sorted};
 
 /// Further flags of an agent. [`Config`](crate::Config) cannot gain fields without breaking the programs that construct
 /// it, so every new flag is declared here.
@@ -22,7 +22,58 @@ pub struct Options {
     /// unless --reconfiguration-policy is set
     #[arg(long, env = "MESOLITH_ALLOW_ATTRIBUTE_CHANGES", value_name = "BOOL", help_heading = None::<&str>)]
     pub allow_attribute_changes: Option<bool>,
+
+    /// Comma-separated URLs of Docker Hub mirrors, which are tried in order before Docker Hub
+    #[arg(
+        long,
+        env = "MESOLITH_DOCKER_REGISTRY_MIRRORS",
+        help_heading = "Images",
+        value_name = "URLS",
+        value_delimiter = ','
+    )]
+    pub docker_registry_mirrors: Vec<String>,
+
+    /// Do not kill DOCKER containers that exceed their `disk/du` quota, as in Mesos
+    #[arg(
+        long,
+        env = "MESOLITH_DOCKER_IGNORE_DISK_QUOTA",
+        help_heading = "Docker containers and volumes"
+    )]
+    pub docker_ignore_disk_quota: bool,
+
+    /// The sandboxes that a container without an image can access under `filesystem/linux`, within their file
+    /// permissions. Mesos shows all. Default: own
+    #[arg(
+        long,
+        env = "MESOLITH_VISIBLE_SANDBOXES",
+        help_heading = "Isolation",
+        value_name = "SCOPE"
+    )]
+    pub visible_sandboxes: Option<VisibleSandboxes>,
+
+    /// Let root tasks mount the agent's directories as host paths, as log shippers do. They can then read all sandboxes,
+    /// volumes and secrets
+    #[arg(
+        long,
+        env = "MESOLITH_ALLOW_AGENT_HOST_PATHS",
+        help_heading = "Docker containers and volumes"
+    )]
+    pub allow_agent_host_paths: bool,
 }
+
+/// The values of `--visible-sandboxes`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum VisibleSandboxes {
+    /// Only its own.
+    Own,
+    /// Those of its framework.
+    Framework,
+    /// Those of all frameworks.
+    All,
+}
+
+listed_as!(VisibleSandboxes => |scope| choice(scope));
 
 impl Options {
     /// Lists the flags for `/flags`.

@@ -20,7 +20,7 @@ use http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, HeaderValue};
 use http_body_util::StreamBody;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Frame;
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
+use nix::fcntl::{AT_FDCWD, OFlag, ResolveFlag};
 use nix::unistd::{Gid, Group, Uid, User};
 use protocol::access::Action;
 use protocol::files::{self, FileError, Part, Wanted};
@@ -76,10 +76,13 @@ fn resolve(
 
 /// Resolves a path. The kernel follows symlinks much faster than a lookup of each component.
 fn follow(path: &Path) -> io::Result<PathBuf> {
-    let how = OpenHow::new()
-        .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
-        .resolve(ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    proc_fd_path(&openat2(AT_FDCWD, path, how)?).read_link()
+    let file = agent_sys::resolve::open(
+        AT_FDCWD,
+        path,
+        OFlag::O_PATH,
+        ResolveFlag::RESOLVE_NO_MAGICLINKS,
+    )?;
+    proc_fd_path(&file).read_link()
 }
 
 /// Returns whether the directory or an ancestor, `depth` in all, is root-owned and closed to other users.
@@ -146,10 +149,10 @@ async fn with<T>(
     let work_dir = &api.config.work_dir;
     let host_path = host_path(work_dir, api.data.read().state.agent_id(), path);
     let disk = {
-        let _permit = Queue::Files(work_dir.clone()).turns().acquire_owned().await;
+        let _permit = Queue::Files(work_dir.clone()).permits().acquire_owned().await;
         block_in_place(|| disk_on_the_way(host_path.as_ref().unwrap_or(work_dir), work_dir))
     };
-    let _permit = Queue::Files(disk).turns().acquire_owned().await;
+    let _permit = Queue::Files(disk).permits().acquire_owned().await;
     block_in_place(|| work(&proc_fd_path(&resolve(api, caller, path, host_path.as_deref())?)))
 }
 

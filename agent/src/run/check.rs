@@ -1,6 +1,7 @@
 //! Validates an agent's configuration without starting it.
 
 use agent_config::{Config, Options};
+use agent_containers::isolators::kernel_support;
 use protocol::{attribute, resource};
 use protocol_server::security::Security;
 
@@ -24,5 +25,11 @@ pub fn check_with(config: &Config, _options: &Options) -> Vec<RunError> {
     problems.extend(Oversubscription::new(&config.oversubscription).err().map(RunError::from));
     problems.extend(config.check_modules().into_iter().map(RunError::from));
     problems.extend(tokens(config).err());
+    problems.extend(kernel_support::problems(config).into_iter().map(RunError::from));
     problems
+}
+
+/// Returns warnings about a valid configuration on this host.
+pub fn notices(config: &Config) -> Vec<String> {
+    kernel_support::notices(config)
 }

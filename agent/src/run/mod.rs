@@ -93,9 +93,15 @@ async fn run_agent(
     config.images.image_provisioner_backend = Some(startup::backend(&config)?);
     let (socket, socket_path) = listen::socket(&config).await?.unzip();
     let volumes = startup::volume_directories(&config, &state);
-    let isolation =
-        Isolation::choose(&config, &cgroups, startup::raise_open_files(), Arc::clone(&volumes))?;
-    let containerizer = Arc::new(startup::containerizer(&config, address, isolation, &modules)?);
+    let isolation = Isolation::choose(
+        &config,
+        &options,
+        &cgroups,
+        startup::raise_open_files(),
+        Arc::clone(&volumes),
+    )?;
+    let containerizer =
+        Arc::new(startup::containerizer(&config, &options, address, isolation, &modules)?);
     let oversubscription =
         oversubscription.with_modules(&config.oversubscription, &modules, containerizer.clone())?;
     let health = Arc::new(Health::new(&config, &options));

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use agent_config::Config;
+use agent_config::Options;
 use agent_containers::container::user::SwitchUser;
 use agent_containers::containerizer::mesos::MesosContainerizer;
 use agent_containers::download::client::HttpClient;
@@ -157,6 +158,7 @@ pub(super) fn volume_directories(config: &Config, state: &State) -> Arc<VolumeDi
 
 pub(super) fn containerizer(
     config: &Config,
+    options: &Options,
     address: SocketAddr,
     mut isolation: Isolation,
     modules: &AgentModules,
@@ -186,7 +188,7 @@ pub(super) fn containerizer(
         SwitchUser::new(config.switch_user),
         secrets,
         fetcher,
-        images,
+        images.with_mirrors(options.docker_registry_mirrors.clone()),
     ))
 }
 

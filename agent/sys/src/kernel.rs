@@ -441,6 +441,14 @@ pub fn limit_blocks(directory: &impl AsFd, project: u32, blocks: u64) -> io::Res
     control_quotas(directory, QuotaCommand::SetLimits, project, &mut quota)
 }
 
+/// Returns whether the kernel has `quotactl_fd(2)`.
+pub fn has_quotactl_fd() -> bool {
+    // A pipe has no quotas, so the call only fails.
+    !io::pipe()
+        .and_then(|(pipe, _)| project_quotas(&pipe))
+        .is_err_and(|error| is_unimplemented(&error))
+}
+
 /// Calls quotactl(2). `data` must be at least as large as the command's structure.
 fn control_quotas<T>(
     directory: &impl AsFd,

@@ -10,6 +10,7 @@ use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 use super::agent_change::{AgentAction, Change, Drain, Gone};
 use super::agent_held::{AgentGiveUp, AgentHeld};
 use super::agent_list::AgentList;
+use super::agent_load_images::LoadImages;
 use super::agent_show::AgentShow;
 use super::agent_stop_containers::StopContainers;
 use crate::daemon::{self, ParentWatch};
@@ -111,6 +112,7 @@ enum Verb {
     /// Mark an agent permanently gone: its tasks become terminal and it cannot reregister
     Gone(Gone),
     StopContainers(StopContainers),
+    LoadImages(LoadImages),
 }
 
 impl Agent {
@@ -125,6 +127,7 @@ impl Agent {
             Some(Verb::Reactivate(change)) => return change.run(AgentAction::Reactivate),
             Some(Verb::Gone(gone)) => return gone.run(),
             Some(Verb::StopContainers(stop)) => return stop.run(),
+            Some(Verb::LoadImages(load)) => return load.run(),
             None => {}
         }
         let (config, options) =
@@ -139,6 +142,10 @@ impl Agent {
             .flat_map(|(config, options)| agent::check_with(config, options))
             .map(Into::into)
             .collect()
+    }
+
+    pub(super) fn notices(&self) -> Vec<String> {
+        self.config.0.iter().flat_map(|(config, _)| agent::notices(config)).collect()
     }
 
     pub(super) fn log_file(&self) -> Option<PathBuf> {

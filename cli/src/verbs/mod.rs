@@ -4,6 +4,7 @@ mod agent;
 mod agent_change;
 mod agent_held;
 mod agent_list;
+mod agent_load_images;
 mod agent_show;
 mod agent_stop_containers;
 mod completions;
@@ -190,7 +191,11 @@ pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
     if has_invalid_flags {
         return Err(clap::Error::raw(ErrorKind::ValueValidation, report.message()));
     }
-    Ok(Arguments { report, ..parsed? })
+    let parsed = parsed?;
+    if let Verb::Agent(agent) = &parsed.verb {
+        report.notices.extend(agent.notices());
+    }
+    Ok(Arguments { report, ..parsed })
 }
 
 impl Verb {

@@ -15,7 +15,11 @@ const LOADED: &str = "loaded";
 
 /// Stores a possibly compressed archive in an agent's work directory, and returns the names of its images. The agent
 /// may be running.
-pub fn load(work_dir: &Path, archive: impl Read) -> Result<Vec<String>, ImageError> {
+pub fn load(work_dir: &Path, archive: impl Read) -> io::Result<Vec<String>> {
+    store(work_dir, archive).map_err(io::Error::other)
+}
+
+fn store(work_dir: &Path, archive: impl Read) -> Result<Vec<String>, ImageError> {
     let images = work_dir.join(IMAGES);
     let staging =
         StagingDirectory { directory: images.join(PARTIAL).join(Uuid::new_v4().to_string()) };

@@ -7,6 +7,7 @@ pub(crate) mod docker;
 mod external;
 mod filesystem;
 pub mod gpu;
+pub mod kernel_support;
 pub(crate) mod linux;
 mod log_rotation;
 pub mod module;

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use agent_config::Config;
+use agent_config::Options;
 use agent_config::docker::{DockerFlags, DockerUser};
 use agent_config::isolation::{IsolatorKind, LauncherKind};
 use agent_shim::cgroups::{Cgroups, Subsystem, files};
@@ -29,6 +30,7 @@ use super::filesystem::linux::LinuxFilesystem;
 use super::filesystem::posix::PersistentVolumes;
 use super::filesystem::strict::Strict;
 use super::gpu::nvidia::Gpus;
+use super::kernel_support;
 use super::linux::capabilities::LinuxCapabilities;
 use super::linux::nnp::NoNewPrivileges;
 use super::linux::seccomp::Seccomp;
@@ -102,7 +104,10 @@ const ISOLATORS: &[Entry] = &[
     Entry::Always(|it| Box::new(PersistentVolumes::new(it.config, Arc::clone(&it.volumes)))),
     Entry::Always(|it| Box::new(SandboxPaths::new(&it.config.work_dir))),
     Entry::Always(|it| {
-        Box::new(HostPaths { creatable: it.config.docker.host_path_volume_force_creation.clone() })
+        Box::new(HostPaths {
+            creatable: it.config.docker.host_path_volume_force_creation.clone(),
+            allows_agent_directories: it.options.allow_agent_host_paths,
+        })
     }),
     Entry::IfNeeded(|it| {
         it.config.has_mounts().then(|| Box::new(DockerVolumes::new(it.config)) as _)
@@ -127,6 +132,7 @@ enum Entry {
 /// The inputs of the isolators' constructors.
 struct BuildContext<'a> {
     config: &'a Config,
+    options: &'a Options,
     cgroups: Option<&'a Arc<Cgroups>>,
     uses_linux_launcher: bool,
     limit: Option<Limit>,
@@ -156,6 +162,8 @@ pub struct Isolation {
     pub hidden: AgentDirectories,
     /// Present if containers can have mount namespaces.
     pub(crate) docker: Option<DockerSupport>,
+    /// Why containers cannot have mount namespaces, although the flags imply them.
+    pub(crate) mounts_error: Option<String>,
 }
 
 /// The settings that the containerizer needs to provision DOCKER containers and Docker volumes.
@@ -185,6 +193,7 @@ impl Isolation {
     /// warning otherwise. `limit` is the default open file limit of containers.
     pub fn choose(
         config: &Config,
+        options: &Options,
         cgroups: &Result<Arc<Cgroups>, String>,
         limit: Option<Limit>,
         volumes: Arc<VolumeDirectories>,
@@ -194,6 +203,7 @@ impl Isolation {
             .map_err(|why| IsolationError { what: "--resources".to_owned(), why })?;
         let mut context = BuildContext {
             config,
+            options,
             cgroups: cgroups.as_ref().ok(),
             uses_linux_launcher,
             limit,
@@ -201,7 +211,7 @@ impl Isolation {
             enabled: Vec::new(),
         };
         let wanted = [config.isolation.wanted(), config.implied_isolators()].concat();
-        let mut isolators = Vec::new();
+        let (mut isolators, mut mounts_error) = (Vec::new(), None);
         for entry in ISOLATORS {
             match *entry {
                 Entry::Always(build) => isolators.push(build(&context)),
@@ -215,7 +225,7 @@ impl Isolation {
                     };
                     let built = match requires.filter(|it| !is_met(it)) {
                         Some(missing) => Err(format!("requires the isolator {missing}")),
-                        None => build_optional(kind, config, cgroups, &hidden),
+                        None => build_optional(kind, config, options, cgroups, &hidden),
                     };
                     match built {
                         Ok(isolator) => {
@@ -228,7 +238,12 @@ impl Isolation {
                                 why,
                             });
                         }
-                        Err(why) => warn(&kind, &why),
+                        Err(why) => {
+                            warn(&kind, &why);
+                            if kind == IsolatorKind::FileSystem {
+                                mounts_error = Some(why);
+                            }
+                        }
                     }
                 }
             }
@@ -249,7 +264,7 @@ impl Isolation {
         tracing::info!(isolators = names.join(","), "isolators enabled");
         let docker =
             context.enabled.contains(&IsolatorKind::FileSystem).then(|| DockerSupport::new(config));
-        Ok(Self { isolators, optional: context.enabled, hidden, docker })
+        Ok(Self { isolators, optional: context.enabled, hidden, docker, mounts_error })
     }
 
     pub(crate) fn has(&self, kind: IsolatorKind) -> bool {
@@ -313,13 +328,15 @@ fn inherited_limits(
 fn build_optional(
     kind: IsolatorKind,
     config: &Config,
+    options: &Options,
     cgroups: &Result<Arc<Cgroups>, String>,
     hidden: &AgentDirectories,
 ) -> Result<Box<dyn Isolator>, String> {
+    kernel_support::check(kind)?;
     let flags = &config.isolation;
     let cgroups = cgroups.clone();
     Ok(match kind {
-        IsolatorKind::FileSystem => Box::new(LinuxFilesystem::new(config, hidden)?),
+        IsolatorKind::FileSystem => Box::new(LinuxFilesystem::new(config, options, hidden)?),
         IsolatorKind::Strict => Box::new(Strict { work_dir: config.work_dir.clone() }),
         IsolatorKind::OwnIpc => Box::new(IpcNamespace::new(&config.linux, &config.work_dir)?),
         IsolatorKind::Network => Box::new(Networks::new(&config.network, &config.work_dir)?),
@@ -331,12 +348,15 @@ fn build_optional(
         IsolatorKind::Seccomp => Box::new(Seccomp::new(&config.linux)?),
         IsolatorKind::NoNewPrivileges => Box::new(NoNewPrivileges),
         IsolatorKind::OwnPids => Box::new(PidNamespace::new(&config.linux)?),
-        IsolatorKind::Disk => Box::new(Disk::new(
-            config.runtime_dir(),
-            config.work_dir.clone(),
-            flags.container_disk_watch_interval,
-            flags.enforce_container_disk_quota,
-        )),
+        IsolatorKind::Disk => Box::new(
+            Disk::new(
+                config.runtime_dir(),
+                config.work_dir.clone(),
+                flags.container_disk_watch_interval,
+                flags.enforce_container_disk_quota,
+            )
+            .ignoring_docker(options.docker_ignore_disk_quota),
+        ),
         IsolatorKind::Xfs => Box::new(Xfs::new(config)?),
         IsolatorKind::Cpu => {
             let cgroups = cgroups?;

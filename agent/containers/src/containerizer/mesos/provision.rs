@@ -80,7 +80,10 @@ impl Components {
 
     async fn get_image(&self, request: ImageRequest<'_>, id: &str) -> Result<Image, LaunchError> {
         if !self.isolation.has(IsolatorKind::FileSystem) {
-            let why = "images require the isolator filesystem/linux or --containerizers=docker,mesos, and a root agent".to_owned();
+            let why = match &self.isolation.mounts_error {
+Some(cause) => format!("images require the isolator filesystem/linux, which is unavailable: {cause}"),
+None => "images require the isolator filesystem/linux or --containerizers=docker,mesos, and a root agent".to_owned(),
+};
             let source = IsolateError::Refused(why);
             return Err(LaunchError::Isolate { isolator: "mesos", source });
         }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use agent_config::Config;
 use agent_config::isolation::IsolatorKind;
+use agent_config::options::{Options, VisibleSandboxes};
 use agent_model::environment;
 use agent_model::launch::IsolateError;
 use agent_shim::container::filesystem::{FileSystem, SHARED_MEMORY, Tmpfs};
@@ -27,6 +28,7 @@ use protocol::v1::volume::Mode;
 use super::cgroup_mounts::CgroupMounts;
 use super::hidden::HiddenDirectories;
 use super::image_changes;
+use super::sandboxes;
 use crate::container::{Container, namespaces};
 use crate::images;
 use crate::isolators::Isolator;
@@ -42,11 +44,16 @@ pub(crate) struct LinuxFilesystem {
     cgroups: CgroupMounts,
     /// Whether `--isolation` names this isolator. Otherwise it handles only containers that need it.
     is_selected: bool,
+    visible_sandboxes: Option<VisibleSandboxes>,
 }
 
 impl LinuxFilesystem {
     /// Fails if the host cannot provide mount namespaces.
-    pub(crate) fn new(config: &Config, hidden: &AgentDirectories) -> Result<Self, String> {
+    pub(crate) fn new(
+        config: &Config,
+        options: &Options,
+        hidden: &AgentDirectories,
+    ) -> Result<Self, String> {
         namespaces::check("mnt")?;
         namespaces::check_root()?;
         let hidden = HiddenDirectories::new(hidden.clone()).map(Arc::new);
@@ -65,6 +72,7 @@ impl LinuxFilesystem {
             work_dir: config.work_dir.clone(),
             cgroups,
             is_selected,
+            visible_sandboxes: options.visible_sandboxes,
         })
     }
 
@@ -105,6 +113,11 @@ impl Isolator for LinuxFilesystem {
         };
         if file_system.is_image() {
             file_system.add_tmpfs(Path::new(SHARED_MEMORY), Tmpfs::default());
+        }
+        let scope = self.visible_sandboxes.filter(|_| !file_system.is_image());
+        match sandboxes::visible_ancestor(&self.work_dir, &container.sandbox, scope) {
+            Some(ancestor) => file_system.bind(ancestor, ancestor, false),
+            None => sandboxes::disable_local_shuffle(&mut spec.environment),
         }
         let inside = container.sandbox_inside();
         file_system.bind(&container.sandbox, inside, false);

@@ -27,6 +27,8 @@ use crate::isolators::filesystem::linux::MountTarget;
 pub(crate) struct HostPaths {
     /// Directories in which missing paths are created for every container.
     pub(crate) creatable: Vec<PathBuf>,
+    /// Whether root tasks may mount the agent's directories.
+    pub(crate) allows_agent_directories: bool,
 }
 
 impl HostPaths {
@@ -97,17 +99,20 @@ impl Isolator for HostPaths {
                     doing: format!("cannot create host path '{path}'"),
                     source,
                 })?;
-                mount_host_path(container, volume, path, spec)?;
+                let shows_all = self.allows_agent_directories && spec.has_root_authority();
+                mount_host_path(container, volume, path, shows_all, spec)?;
             }
         }
         Ok(())
     }
 }
 
+/// Mounts a host path. With `shows_all`, the agent's directories in it are not hidden.
 fn mount_host_path(
     container: &Container,
     volume: &v1::Volume,
     path: &str,
+    shows_all: bool,
     spec: &mut Spec,
 ) -> Result<(), IsolateError> {
     let reject = |why: &str| Err(IsolateError::Refused(format!("host path '{path}' {why}")));
@@ -122,8 +127,9 @@ fn mount_host_path(
         Err(_) => return reject("does not exist"),
         Ok(source) => source,
     };
-    if spec.file_system.as_ref().is_some_and(|file_system| file_system.hides(&source)) {
-        return reject("is in a private directory of the agent");
+    let is_hidden = spec.file_system.as_ref().is_some_and(|file_system| file_system.hides(&source));
+    if is_hidden && !shows_all {
+        return reject("is in a private directory of the agent (see --allow-agent-host-paths)");
     }
     let failed = |source| IsolateError::Io { doing: format!("cannot inspect '{path}'"), source };
     // The host's `/proc` would expose the files and environment of other containers. A complete proc mount is replaced
@@ -144,7 +150,8 @@ fn mount_host_path(
     let host = volume.source.as_ref().and_then(|source| source.host_path.as_ref());
     let propagation = host.and_then(|host| host.mount_propagation.as_ref());
     if propagation.is_none_or(|propagation| propagation.mode() != Mode::Bidirectional) {
-        return target.mount(&source, spec);
+        // A source that the agent chose is cloned before anything is hidden.
+        return MountTarget { from: from.filter(|_| !shows_all), ..target }.mount(&source, spec);
     }
     if found == MountRelation::Contains {
         return reject("cannot be BIDIRECTIONAL: it contains a proc mount of the host processes");
@@ -158,7 +165,9 @@ fn mount_host_path(
         ));
     }
     // The mounts that hide them in the container would propagate to the host.
-    if spec.file_system.as_ref().is_some_and(|file_system| file_system.hides_in(&source)) {
+    if is_hidden
+        || spec.file_system.as_ref().is_some_and(|file_system| file_system.hides_in(&source))
+    {
         return reject("cannot be BIDIRECTIONAL: it contains the agent's directories");
     }
     match is_shared(&mounts, &source) {
@@ -272,7 +281,12 @@ mod tests {
     fn missing_and_private_paths_are_rejected() {
         check("/etc", None);
         check("/no/such", Some("host path '/no/such' does not exist"));
-        check("/usr/lib", Some("host path '/usr/lib' is in a private directory of the agent"));
+        check(
+            "/usr/lib",
+            Some(
+                "host path '/usr/lib' is in a private directory of the agent (see --allow-agent-host-paths)",
+            ),
+        );
         check("relative", None);
     }
 

@@ -41,6 +41,8 @@ pub(crate) struct Disk {
     work_dir: PathBuf,
     interval: Duration,
     is_enforced: bool,
+    /// Whether DOCKER containers are only measured.
+    ignores_docker: bool,
     containers: Arc<Mutex<HashMap<String, TrackedContainer>>>,
 }
 
@@ -125,7 +127,18 @@ impl Disk {
         interval: Duration,
         is_enforced: bool,
     ) -> Self {
-        Self { runtime_dir, work_dir, interval, is_enforced, containers: Arc::default() }
+        Self {
+            runtime_dir,
+            work_dir,
+            interval,
+            is_enforced,
+            ignores_docker: false,
+            containers: Arc::default(),
+        }
+    }
+
+    pub(crate) fn ignoring_docker(self, ignores_docker: bool) -> Self {
+        Self { ignores_docker, ..self }
     }
 
     /// Locks the map. Poisoning is harmless, because every change is a single call.
@@ -301,12 +314,26 @@ impl Isolator for Disk {
 
     fn watch(&self, container_id: &str) -> Option<BoxFuture<'static, Limitation>> {
         let directory = RuntimeDirectory(self.runtime_dir.join(container_id));
-        let sandbox = directory.read_spec().ok()?.directory;
-        Some(self.scan_periodically(container_id, &sandbox, self.interval))
+        let spec = directory.read_spec().ok()?;
+        if spec.docker.is_none() {
+            return Some(self.scan_periodically(container_id, &spec.directory, self.interval));
+        }
+        let this = Self { is_enforced: self.is_enforced && !self.ignores_docker, ..self.clone() };
+        let explain = |it: Limitation| Limitation {
+            message: format!("{} (see the agent's --docker-ignore-disk-quota)", it.message),
+            ..it
+        };
+        Some(
+            this.scan_periodically(container_id, &spec.directory, self.interval)
+                .map(explain)
+                .boxed(),
+        )
     }
 
     fn watch_fetching(&self, container: &Container) -> Option<BoxFuture<'static, Limitation>> {
-        Some(self.scan_periodically(&container.id, &container.sandbox, FETCHING_INTERVAL))
+        let is_ignored = self.ignores_docker && container.is_docker();
+        (!is_ignored)
+            .then(|| self.scan_periodically(&container.id, &container.sandbox, FETCHING_INTERVAL))
     }
 
     fn usage(&self, container_id: &str, _: &[i32], statistics: &mut v1::ResourceStatistics) {
