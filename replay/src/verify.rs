@@ -91,7 +91,7 @@ impl VerifyError {
 pub fn verify(journal: &Journal) -> Result<VerifyReport, VerifyError> {
     let snapshots = journal.reader.verify_files().map_err(JournalError::from)?;
     let bounds = journal.reader.bounds();
-    let mut checker = Checker::new(journal.oldest()?);
+    let mut checker = Checker::new(journal, journal.oldest()?)?;
     checker.check(&State::default())?;
     let first = checker.next;
     let bases = journal.reader.snapshot_indexes().map_err(JournalError::from)?;
@@ -104,10 +104,10 @@ pub fn verify(journal: &Journal) -> Result<VerifyReport, VerifyError> {
     }
     let mut bases = bases.into_iter().skip_while(move |index| *index < first).peekable();
     let (mut compared, mut term, mut events) = (0, 0, 0);
-    for decoded in journal.decoded(bounds.first..=u64::MAX) {
-        let decoded = match decoded {
+    for decoded in journal.decoded(bounds.first..=u64::MAX).with_scheduler() {
+        let (decoded, scheduled) = match decoded {
             Err(JournalError::Read(ReadError::Gap { last, .. })) => {
-                checker = Checker::new(journal.past_behind(last)?);
+                checker = Checker::new(journal, journal.past_behind(last)?)?;
                 continue;
             }
             decoded => decoded?,
@@ -116,13 +116,18 @@ pub fn verify(journal: &Journal) -> Result<VerifyReport, VerifyError> {
         journal.reader.verify_term(index, own, term).map_err(JournalError::from)?;
         term = own;
         events += decoded.batch.records.iter().map(|it| it.events.len() as u64).sum::<u64>();
+        events += scheduled.iter().map(|it| it.events.len() as u64).sum::<u64>();
         // Entries before the oldest retained snapshot can be read but not applied.
         if index >= checker.next {
             checker.take(&decoded)?;
+            checker.scheduler.apply_records(decoded.batch.at, &scheduled);
         }
         while bases.next_if(|base| *base < index).is_some() {}
         if bases.next_if_eq(&index).is_some() {
             compare(&checker.state, journal.base(index)?, index)?;
+            if journal.scheduler_at(index)? != checker.scheduler {
+                return Err(Found::OtherState { index }.into());
+            }
             compared += 1;
         }
     }
@@ -145,12 +150,14 @@ pub fn verify(journal: &Journal) -> Result<VerifyReport, VerifyError> {
 
 struct Checker {
     state: State,
+    scheduler: scheduler::State,
     next: u64,
 }
 
 impl Checker {
-    fn new(past: Past) -> Self {
-        Self { state: past.state, next: past.index + 1 }
+    fn new(journal: &Journal, past: Past) -> Result<Self, JournalError> {
+        let scheduler = journal.scheduler_at(past.index)?;
+        Ok(Self { state: past.state, scheduler, next: past.index + 1 })
     }
 
     fn take(&mut self, Decoded { place, batch, .. }: &Decoded) -> Result<(), Found> {

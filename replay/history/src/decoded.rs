@@ -6,6 +6,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::{thread, vec};
 
 use ::journal::{Entries, Entry, Kind, ReadError, Reader};
+use scheduler::Record;
 use statemachine::{Batch, Time};
 
 use crate::journal::{Journal, JournalError};
@@ -27,7 +28,8 @@ pub struct Decoded {
     pub batch: Batch,
 }
 
-type Item = Result<Decoded, JournalError>;
+/// An entry, and the built-in scheduler's events in it.
+pub(crate) type Item = Result<(Decoded, Vec<Record>), JournalError>;
 
 /// An iterator over decoded entries. Stops after the first error other than a gap.
 #[derive(Debug)]
@@ -101,9 +103,20 @@ impl Ahead {
 }
 
 impl Iterator for Decoding<'_> {
-    type Item = Item;
+    type Item = Result<Decoded, JournalError>;
 
-    fn next(&mut self) -> Option<Item> {
+    fn next(&mut self) -> Option<Self::Item> {
+        Some(self.next_with_scheduler()?.map(|(decoded, _)| decoded))
+    }
+}
+
+impl Decoding<'_> {
+    /// Pairs each entry with the built-in scheduler's events in it.
+    pub fn with_scheduler(mut self) -> impl Iterator<Item = Item> {
+        std::iter::from_fn(move || self.next_with_scheduler())
+    }
+
+    pub(crate) fn next_with_scheduler(&mut self) -> Option<Item> {
         let next = match self {
             Self::Here(reader, entries) => Some(decode(reader, entries.next()?)),
             Self::Ahead(ahead) => ahead.next(),
@@ -127,13 +140,16 @@ fn decode_chunk(reader: &Reader, start: u64, end: u64) -> Vec<Item> {
 
 fn decode(reader: &Reader, entry: Result<Entry, ReadError>) -> Item {
     let Entry { index, term, kind, payload, .. } = entry?;
-    let batch = match kind {
-        Kind::Normal => Batch::decode(&payload),
-        Kind::Blank | Kind::Membership => Ok(Batch { at: Time(0), records: Vec::new() }),
+    let (batch, records) = match kind {
+        Kind::Normal => {
+            let entry = scheduler::Entry::decode(&payload);
+            let entry = entry.map_err(|source| JournalError::Batch { index, source })?;
+            (entry.cluster, entry.scheduler)
+        }
+        Kind::Blank | Kind::Membership => (Batch { at: Time(0), records: Vec::new() }, Vec::new()),
     };
-    let batch = batch.map_err(|source| JournalError::Batch { index, source })?;
     let committed = reader.bounds().committed.is_some_and(|committed| index <= committed);
-    Ok(Decoded { place: Place { index, term, committed }, kind, batch })
+    Ok((Decoded { place: Place { index, term, committed }, kind, batch }, records))
 }
 
 #[cfg(test)]

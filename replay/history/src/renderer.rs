@@ -3,13 +3,14 @@
 use std::cell::LazyCell;
 use std::sync::Arc;
 
-use statemachine::{Batch, State};
+use scheduler::{Entry, Record};
+use statemachine::{Batch, State, Time};
 
 use crate::facts::{self, Facts};
 use crate::filter::{Field, Filter};
 use crate::line::Line;
-use crate::moment;
 use crate::names::Names;
+use crate::{moment, services};
 
 /// An entry's position in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +40,33 @@ impl LineRenderer {
     /// Renders the next batch, one line per event.
     pub fn tell(&mut self, place: Place, batch: &Batch) -> Vec<Line> {
         self.render_matching(place, batch, &Filter::default())
+    }
+
+    /// Renders the next entry, with the built-in scheduler's events after the cluster's.
+    pub fn render(&mut self, place: Place, entry: &Entry) -> Vec<Line> {
+        let mut lines = self.tell(place, &entry.cluster);
+        lines.extend(self.render_scheduler(place, entry.cluster.at, &entry.scheduler));
+        lines
+    }
+
+    /// Renders the built-in scheduler's events of the batch that was rendered last.
+    pub(crate) fn render_scheduler(
+        &self,
+        place: Place,
+        at: Time,
+        records: &[Record],
+    ) -> impl Iterator<Item = Line> {
+        records.iter().flat_map(move |record| {
+            let time: Arc<str> = moment::text(at).into();
+            record.events.iter().map(move |event| Line {
+                time: Some(Arc::clone(&time)),
+                cause: Some(Arc::clone(&record.cause)),
+                principal: record.principal.as_ref().map(|it| it.0.clone()),
+                origin: record.origin.clone(),
+                facts: services::facts(event, &self.0),
+                ..Line::at(place, event.name())
+            })
+        })
     }
 
     /// Records the ids that a batch assigns, without rendering it.

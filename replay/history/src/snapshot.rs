@@ -86,12 +86,20 @@ impl Journal {
 
 pub(crate) fn decode(mut snapshot: Snapshot) -> Result<Base, JournalError> {
     let index = snapshot.index;
+    let state = State::decode(&state_bytes(&mut snapshot)?);
+    Ok(Base { index, state: state.map_err(|source| JournalError::State { index, source })? })
+}
+
+/// Reads the encoded states of both state machines.
+pub(crate) fn state_bytes(snapshot: &mut Snapshot) -> Result<Vec<u8>, JournalError> {
+    let index = snapshot.index;
     let mut bytes = Vec::new();
     let read = snapshot.content.read_to_end(&mut bytes);
     read.map_err(|source| JournalError::Snapshot { index, source })?;
-    let short = || io::Error::new(io::ErrorKind::UnexpectedEof, "the snapshot is truncated");
-    let state = bytes.get(INDEX_BYTES..).ok_or_else(short);
-    let state = state.map_err(|source| JournalError::Snapshot { index, source })?;
-    let state = State::decode(state).map_err(|source| JournalError::State { index, source })?;
-    Ok(Base { index, state })
+    if bytes.len() < INDEX_BYTES {
+        let source = io::Error::new(io::ErrorKind::UnexpectedEof, "the snapshot is truncated");
+        return Err(JournalError::Snapshot { index, source });
+    }
+    bytes.drain(..INDEX_BYTES);
+    Ok(bytes)
 }

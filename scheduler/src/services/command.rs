@@ -83,6 +83,20 @@ pub struct Decision {
     pub reply: Reply,
 }
 
+/// The cause of the events that the scheduler decides by itself.
+pub const STEP_CAUSE: &str = "Schedule";
+
+/// All causes that the journal records for the scheduler's events.
+pub const CAUSES: &[&str] = &[
+    "ChangeServices",
+    "RollBackDeployment",
+    "CancelDeployment",
+    "PromoteDeployment",
+    "KillInstances",
+    "ResetBackoff",
+    STEP_CAUSE,
+];
+
 impl Command {
     /// Returns the name that the journal records as the cause.
     pub fn name(&self) -> &'static str {

@@ -12,7 +12,7 @@ mod survey;
 
 pub(crate) use change::reverse;
 pub use change::{CHANGE_BYTES_MAX, INSTANCES_MAX, SERVICES_MAX};
-pub use command::{Change, Command, Decision, Definition, Rejection, Reply};
+pub use command::{CAUSES, Change, Command, Decision, Definition, Rejection, Reply, STEP_CAUSE};
 pub use decide::decide;
 pub use plan::Hold;
 pub(crate) use plan::{Plan, plan};

@@ -6,6 +6,7 @@ mod log;
 mod place;
 mod printer;
 mod remote;
+mod services;
 mod show;
 mod source;
 mod state;
@@ -64,6 +65,8 @@ enum Verb {
     Show(show::Show),
     /// Print the cluster state at an index or time
     State(state::State),
+    /// List the services and their instance counts at an index or time
+    Services(services::Services),
     /// Print the state changes between two points
     Diff(diff::Diff),
     /// Step forward and backward through events in an interactive debugger
@@ -90,6 +93,7 @@ impl Verb {
             Self::Log(it) => &it.source,
             Self::Show(it) => &it.source,
             Self::State(it) => &it.source,
+            Self::Services(it) => &it.source,
             Self::Diff(it) => &it.source,
             Self::Step(it) => &it.source,
             Self::Timeline(it) => &it.source,
@@ -125,6 +129,7 @@ impl Verb {
             Self::Log(it) => it.print(),
             Self::Show(it) => read(&|journal| it.print(journal)),
             Self::State(it) => read(&|journal| it.print(journal)),
+            Self::Services(it) => read(&|journal| it.print(journal)),
             Self::Diff(it) => read(&|journal| it.print(journal)),
             Self::Step(it) => it.print(),
             Self::Timeline(it) => read(&|journal| it.print(journal)),

@@ -22,7 +22,7 @@ use http::request::Parts;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use journal::Committed;
-use statemachine::Batch;
+use scheduler::Entry;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
@@ -231,8 +231,8 @@ impl Listener {
 
 fn lines(renderer: &mut LineRenderer, entry: &Committed) -> Result<Vec<Line>, Ended> {
     // Cannot fail: the entry was decoded when it was applied.
-    let batch = Batch::decode(&entry.payload).map_err(|_| Ended)?;
-    Ok(renderer.tell(Place { index: entry.index, term: entry.term, committed: true }, &batch))
+    let decoded = Entry::decode(&entry.payload).map_err(|_| Ended)?;
+    Ok(renderer.render(Place { index: entry.index, term: entry.term, committed: true }, &decoded))
 }
 
 /// Reads applied entries. Skips the journal's internal entries, which contain no events.

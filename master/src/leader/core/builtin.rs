@@ -3,7 +3,7 @@
 use std::fmt;
 
 use scheduler::services::{
-    Command as ServiceCommand, Rejection as ServiceRejection, Reply as ServiceReply,
+    Command as ServiceCommand, Rejection as ServiceRejection, Reply as ServiceReply, STEP_CAUSE,
 };
 use scheduler::{Event as SchedulerEvent, Host, Record, SESSION, Scheduler, View};
 use statemachine::allocator::Allocate;
@@ -11,9 +11,6 @@ use statemachine::{AgentId, Command, Effect, Event, Rejection, Reply};
 
 use super::{Caller, Core, Decided, Input, Iteration};
 use crate::wire::builtin::BuiltinWire;
-
-/// The cause of the events that the scheduler decides by itself.
-const STEP_CAUSE: &str = "Schedule";
 
 /// An input of the leader.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use ::journal::Kind;
 use statemachine::{OfferId, TaskId};
 
-use crate::decoded::{Decoded, Decoding};
+use crate::decoded::{Decoded, Decoding, Item};
 use crate::facts::{Fact, Facts};
 use crate::filter::{Field, Filter};
 use crate::item::rows;
@@ -48,15 +48,16 @@ enum Source<'a> {
 }
 
 impl Iterator for Source<'_> {
-    type Item = Result<Decoded, JournalError>;
+    type Item = Item;
 
     fn next(&mut self) -> Option<Self::Item> {
         match self {
             // Callers report gaps before they read the log.
-            Self::All(entries) => entries.find(|it| !matches!(it, Err(error) if error.is_gap())),
+            Self::All(entries) => std::iter::from_fn(|| entries.next_with_scheduler())
+                .find(|it| !matches!(it, Err(error) if error.is_gap())),
             Self::Found(journal, found) => {
                 let index = found.next()?;
-                journal.decoded(index..=index).next()
+                journal.decoded(index..=index).next_with_scheduler()
             }
         }
     }
@@ -207,8 +208,10 @@ fn unknown_principal(journal: &Journal, asked: &str) -> Result<Option<Unknown>, 
         return Ok(None);
     }
     let mut known = BTreeSet::new();
-    for batch in journal.batches_left(0..=u64::MAX) {
-        known.extend(batch?.1.records.into_iter().filter_map(|record| record.principal));
+    for entry in Source::All(journal.decoded(0..=u64::MAX)) {
+        let (decoded, scheduled) = entry?;
+        known.extend(decoded.batch.records.into_iter().filter_map(|record| record.principal));
+        known.extend(scheduled.into_iter().filter_map(|record| record.principal));
     }
     let known = || known.iter().map(|principal| &*principal.0);
     if known().any(|principal| principal == asked) {
@@ -257,7 +260,7 @@ impl Log<'_> {
         self.place
     }
 
-    fn read(&mut self, entry: &Decoded) {
+    fn read(&mut self, entry: &Decoded, scheduled: &[scheduler::Record]) {
         let Decoded { place, kind, batch } = entry;
         let Bookmark { next, renderer, filter } = &mut self.place;
         if place.index < *next {
@@ -266,6 +269,8 @@ impl Log<'_> {
         }
         if *kind == Kind::Normal {
             self.lines.extend(renderer.render_matching(*place, batch, filter));
+            let lines = renderer.render_scheduler(*place, batch.at, scheduled);
+            self.lines.extend(lines.filter(|line| filter.takes(line)));
         } else {
             self.lines.extend(Some(raft_line(*place, *kind)).filter(|line| filter.takes(line)));
         }
@@ -288,7 +293,7 @@ impl Iterator for Log<'_> {
     fn next(&mut self) -> Option<Self::Item> {
         while self.lines.is_empty() {
             match self.entries.next()? {
-                Ok(entry) => self.read(&entry),
+                Ok((entry, scheduled)) => self.read(&entry, &scheduled),
                 Err(error) => return Some(Err(error)),
             }
         }

@@ -1,0 +1,140 @@
+//! Replays the built-in scheduler's state, and converts its events into facts.
+
+use std::fmt::Display;
+
+use scheduler::model::{Outcome, Scale};
+use scheduler::{Event, State};
+
+use crate::describer::state;
+use crate::facts::{Fact, Facts};
+use crate::journal::{Journal, JournalError};
+use crate::moment;
+use crate::names::Names;
+use crate::snapshot::state_bytes;
+
+impl Journal {
+    /// Returns the built-in scheduler's state after the entry of a [`Past`](crate::Past).
+    ///
+    /// # Errors
+    /// Fails if the journal cannot be read.
+    pub fn scheduler_at(&self, index: u64) -> Result<State, JournalError> {
+        let (mut state, next) = match self.reader.snapshot(index)? {
+            Some(mut snapshot) => {
+                let index = snapshot.index;
+                let state = State::of_snapshot(&state_bytes(&mut snapshot)?);
+                (state.map_err(|source| JournalError::State { index, source })?, index + 1)
+            }
+            None => (State::default(), self.first()),
+        };
+        for entry in self.decoded(next..=index).with_scheduler() {
+            let (decoded, records) = entry?;
+            state.apply_records(decoded.batch.at, &records);
+        }
+        Ok(state)
+    }
+}
+
+#[derive(Default)]
+struct Builder(Facts);
+
+impl Builder {
+    fn text(mut self, name: &'static str, value: impl Display) -> Self {
+        self.0.0.push((name.into(), Fact::Text(value.to_string())));
+        self
+    }
+
+    fn maybe(self, name: &'static str, value: Option<impl Display>) -> Self {
+        match value {
+            Some(value) => self.text(name, value),
+            None => self,
+        }
+    }
+
+    fn number(mut self, name: &'static str, value: impl TryInto<i64>) -> Self {
+        self.0.0.push((name.into(), Fact::Number(value.try_into().unwrap_or(i64::MAX))));
+        self
+    }
+
+    fn list(mut self, name: &'static str, values: impl Iterator<Item = impl Display>) -> Self {
+        let values: Vec<_> = values.map(|it| it.to_string()).collect();
+        self.0.0.extend((!values.is_empty()).then(|| (name.into(), Fact::List(values))));
+        self
+    }
+}
+
+/// Returns the facts of an event. Definitions are left out, because they can hold secrets.
+pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
+    let it = Builder::default().maybe("service", event.service());
+    let it = match event {
+        Event::SchedulerRegistered { framework } => {
+            it.text("framework_id", names.framework(*framework))
+        }
+        Event::GroupDefined { group, dependencies, .. } => {
+            it.text("group", group).list("dependencies", dependencies.iter())
+        }
+        Event::GroupDeleted { group, .. } => it.text("group", group),
+        Event::ServiceDefined { deployment, scale, .. } => match scale {
+            Scale::Count(count) => it.text("deployment", deployment).number("instances", *count),
+            Scale::PerAgent => it.text("deployment", deployment).text("scale", "per-agent"),
+        },
+        Event::ServiceDeleted { .. } | Event::ServiceTerminated { .. } => it,
+        Event::BackoffChanged { backoff, .. } => {
+            it.number("delay_ms", backoff.map_or(0, |it| it.delay_ms))
+        }
+        Event::FailureRecorded { failure, .. } => it
+            .text("task_id", &failure.task)
+            .text("agent_id", names.agent(failure.agent))
+            .text("state", state(failure.state))
+            .text("message", &failure.message),
+        Event::DeploymentStarted { deployment, version, steps, rollback_of } => it
+            .text("deployment", deployment)
+            .text("version", moment::text(*version))
+            .list("services", steps.iter().flatten().map(|it| &it.service))
+            .maybe("rollback_of", *rollback_of),
+        Event::DeploymentAdvanced { deployment }
+        | Event::CanariesPromoted { deployment, .. }
+        | Event::RolloutFinished { deployment, .. } => it.text("deployment", deployment),
+        Event::RolloutProgressed { deployment, healthy, .. } => {
+            it.text("deployment", deployment).number("healthy_instances", *healthy)
+        }
+        Event::DeploymentEnded { deployment, outcome } => {
+            with_outcome(it.text("deployment", deployment), outcome)
+        }
+        Event::InstanceLaunched { instance, .. } => it
+            .text("instance", instance.id)
+            .text("version", moment::text(instance.version))
+            .text("agent_id", names.agent(instance.agent))
+            .list("task_ids", instance.tasks.iter().map(|it| &it.id)),
+        Event::HealthReported { instance, task, is_healthy, cause, .. } => it
+            .text("instance", instance)
+            .text("task_id", task)
+            .text("healthy", is_healthy)
+            .maybe("message", cause.as_ref()),
+        Event::InstanceWithdrawn { instance, stopping, .. } => it
+            .text("instance", instance)
+            .text("reason", format!("{:?}", stopping.cause))
+            .text("until", moment::text(stopping.kill_at)),
+        Event::InstanceTaskEnded { instance, task, state: ended, .. } => {
+            it.text("instance", instance).text("task_id", task).text("state", state(*ended))
+        }
+        Event::InstanceReady { instance, .. }
+        | Event::InstanceStopped { instance, .. }
+        | Event::InstanceRemoved { instance, .. }
+        | Event::ReservationReleased { instance } => it.text("instance", instance),
+    };
+    it.0
+}
+
+fn with_outcome(it: Builder, outcome: &Outcome) -> Builder {
+    match outcome {
+        Outcome::Succeeded => it.text("outcome", "succeeded"),
+        Outcome::Cancelled => it.text("outcome", "cancelled"),
+        Outcome::Failed { service, cause, rollback } => it
+            .text("outcome", "failed")
+            .text("service", service)
+            .text("message", cause)
+            .maybe("successor", *rollback),
+        Outcome::RolledBack(by) => it.text("outcome", "rolled-back").text("successor", by),
+        Outcome::Superseded(by) => it.text("outcome", "superseded").text("successor", by),
+    }
+}
