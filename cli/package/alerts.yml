@@ -71,6 +71,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Containers fail to launch on {{ $labels.instance }}"
+      - alert: MesolithServiceDegraded
+        expr: mesolith_services_instances_healthy < mesolith_services_instances_desired and mesolith_services_deploying == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Service {{ $labels.service }} has only {{ $value }} healthy instances"
+      - alert: MesolithDeploymentStalled
+        expr: mesolith_services_deploying == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Service {{ $labels.service }} has been deploying for 30 minutes"
+      - alert: MesolithDeploymentFailed
+        expr: mesolith_services_deployment_failed == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "The latest deployment of service {{ $labels.service }} failed"
       - alert: MesolithClusterNearlyFull
         expr: mesolith_master_resource_used / mesolith_master_resource_capacity > 0.9
         for: 30m

@@ -1,5 +1,6 @@
 //! The root of the scheduler's state, and its indexes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use statemachine::task::Task;
 use statemachine::{AgentId, FrameworkId, TaskId, TaskKey, Time};
 
-use super::deployment::Deployment;
+use super::deployment::{Deployment, Outcome};
 use super::id::{Path, Uuid};
 use super::service::{Instance, Service};
 
@@ -95,6 +96,25 @@ impl State {
     /// Finds a running or retained deployment.
     pub fn deployment(&self, id: Uuid) -> Option<&Arc<Deployment>> {
         self.deployments.get(&id).or_else(|| self.finished.iter().rev().find(|it| it.id == id))
+    }
+
+    /// Returns the services whose latest deployment failed, not counting its automatic rollback.
+    pub fn failed_services(&self) -> BTreeSet<Path> {
+        let mut failed = BTreeSet::new();
+        for deployment in &self.finished {
+            match &deployment.outcome {
+                Some((_, Outcome::Failed { service, .. })) => {
+                    failed.insert(service.clone());
+                }
+                Some((_, Outcome::Succeeded)) if deployment.rollback_of.is_none() => {
+                    for action in deployment.actions() {
+                        failed.remove(&action.service);
+                    }
+                }
+                _ => {}
+            }
+        }
+        failed
     }
 
     /// Finds the instance that a task of the scheduler's framework belongs to.

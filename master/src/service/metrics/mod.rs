@@ -5,6 +5,7 @@ mod cluster;
 mod frameworks;
 mod host;
 mod roles;
+mod services;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -15,6 +16,7 @@ use crate::auth::Permissions;
 
 use crate::config::clock;
 use crate::quorum::leadership::LeaderStatus;
+use crate::service::builtin::Snapshot;
 use crate::service::master::Master;
 
 /// Collects all metrics. Only the leader reports cluster gauges, so that values can be summed across masters; counters
@@ -30,6 +32,7 @@ pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
         frameworks::add(&mut metrics, state, &master.counters);
     }
     add_unhealthy_agents(&mut metrics, master, state);
+    services::add(&mut metrics, &Snapshot::latest(master));
     let leads = matches!(master.leadership.now(), LeaderStatus::Leading(_));
     if !leads {
         metrics.clear_gauges();
