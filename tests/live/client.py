@@ -31,13 +31,13 @@ class Ledger:
     def __init__(self, info):
         self.info = info
         # Whether a launch was sent, whatever its result.
-        self.asked = False
+        self.launch_sent = False
         # (state, uuid, reason), oldest first, each uuid once.
         self.updates = []
         # The message of the latest update.
         self.message = None
         # (state, reason) of the updates that the master generated, which have no UUID.
-        self.answers = []
+        self.master_updates = []
         self.acknowledged = set()
 
     @property
@@ -161,12 +161,12 @@ class Client(Scheduler):
         by_state = {state: len(ids) if len(ids) > 5 else ids for state, ids in states.items()}
         return f"tasks {by_state}, {len(self.queue)} queued, last errors {self.errors[-3:]}"
 
-    def ask(self):
+    def reconcile(self):
         """Reconciles all launched tasks that are not terminal."""
         with self.changed:
-            asked = [task.info for task in self.tasks.values() if task.asked and not task.ended]
-            if asked:
-                self.call(self.driver.reconcileTasks, asked)
+            infos = [task.info for task in self.tasks.values() if task.launch_sent and not task.ended]
+            if infos:
+                self.call(self.driver.reconcileTasks, infos)
 
     # Callbacks of pymesos.
 
@@ -178,7 +178,7 @@ class Client(Scheduler):
             self.offers.clear()
             self.changed.notify_all()
             if self.registrations > 1:
-                self.ask()
+                self.reconcile()
 
     def reregistered(self, driver, master_info):
         self.registered(driver, {"value": driver.framework_id}, master_info)
@@ -208,7 +208,7 @@ class Client(Scheduler):
             return
         for task_id in launched:
             self.tasks[task_id].info["agent_id"] = offer["agent_id"]
-            self.tasks[task_id].asked = True
+            self.tasks[task_id].launch_sent = True
         infos = [self.tasks[task_id].info for task_id in launched]
         self.call(driver.launchTasks, [offer["id"]], infos, {"refuse_seconds": 0})
 
@@ -225,7 +225,7 @@ class Client(Scheduler):
                 # Ignore duplicates, and updates for terminal tasks: the master can report an acknowledged
                 # terminal task as unknown.
                 if uuid is None:
-                    task.answers.append((status["state"], status.get("reason")))
+                    task.master_updates.append((status["state"], status.get("reason")))
                 known = uuid is not None and any(uuid == known for _, known, _ in task.updates)
                 if not known and not task.ended:
                     task.updates.append((status["state"], uuid, status.get("reason")))

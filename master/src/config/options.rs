@@ -21,11 +21,13 @@ pub struct Options {
     #[command(flatten)]
     pub dns: DnsFlags,
     /// Memory for all requests in flight, at least 128MB. Above it, the largest and oldest requests are aborted
-    #[arg(long, help_heading = "Network", env = "MESOLITH_MAX_REQUEST_MEMORY", value_name = "SIZE", default_value = "256MB", value_parser = size_text::parse)]
+    #[arg(long, help_heading = "Network", env = "MESOLITH_MAX_REQUEST_MEMORY", value_name = "SIZE",
+          default_value = "256MB", value_parser = size_text::parse)]
     #[serde(serialize_with = "super::listing::size")]
     pub max_request_memory: u64,
     /// Disconnect a scheduler whose host acknowledges no TCP traffic for this long
-    #[arg(long, help_heading = "Network", env = "MESOLITH_SCHEDULER_CONNECTION_TIMEOUT", value_name = "DURATION", default_value = "1mins", value_parser = duration_text::parse)]
+    #[arg(long, help_heading = "Network", env = "MESOLITH_SCHEDULER_CONNECTION_TIMEOUT", value_name = "DURATION",
+          default_value = "1mins", value_parser = duration_text::parse)]
     pub scheduler_connection_timeout: Duration,
 }
 

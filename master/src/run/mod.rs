@@ -167,7 +167,13 @@ async fn run_master(
         () = reloads => Ok(()),
         () = config.allowlists.watch() => Ok(()),
         () = quorum_auth.run() => Ok(()),
-        failed = join_and_serve((&config, &options, &threads), (&connect_options, access, modules), identity, (join_state, join_updates), &services) => failed,
+        failed = join_and_serve(
+            (&config, &options, &threads),
+            (&connect_options, access, modules),
+            identity,
+            (join_state, join_updates),
+            &services,
+        ) => failed,
     };
     served.abort();
     // The port is free only after the aborted task has ended.

@@ -254,7 +254,12 @@ fn pod_is_one_task_group_with_a_volume() {
 fn acls_restrict_the_role_the_user_and_views() {
     let mut api = Api::new();
     api.apply("POST /apps", json!({"id": "secret", "cmd": "serve"}));
-    let only = |objects: &str, value: &str| json!([{"principals": {"type": "ANY"}, objects: {"values": [value]}}, {"principals": {"type": "ANY"}, objects: {"type": "NONE"}}]);
+    let only = |objects: &str, value: &str| {
+        json!([
+            {"principals": {"type": "ANY"}, objects: {"values": [value]}},
+            {"principals": {"type": "ANY"}, objects: {"type": "NONE"}},
+        ])
+    };
     let acls = json!({"run_tasks": only("users", "www"), "view_tasks": only("users", "www"), "register_frameworks": only("roles", "web")});
     api.permissions = Rights::new(
         Some(acls.to_string().parse::<protocol::access::Acls>().expect("valid").into()),

@@ -72,7 +72,7 @@ def launch_tasks(client, marks, rng, stop):
 def reconcile_periodically(client, stop):
     """Reconciles all tasks periodically, because calls and updates may have been lost."""
     while not stop.wait(RECONCILE_SECONDS):
-        client.ask()
+        client.reconcile()
 
 
 def inject(cluster, seed, count):

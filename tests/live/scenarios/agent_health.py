@@ -55,7 +55,7 @@ def run(mesolith: str, rng: random.Random) -> None:
             client.wait("a new subscription", lambda: client.registrations > registrations)
             client.run(name, "true")
             time.sleep(3)
-            assert not client.tasks[name].asked, "an unhealthy agent was offered"
+            assert not client.tasks[name].launch_sent, "an unhealthy agent was offered"
 
             on_host(repair)
             client.wait_state(name, "TASK_FINISHED")

@@ -74,9 +74,9 @@ def check_invalid_group(client):
     client.wait("an offer", lambda: client.offers)
     launch(client, {"good": "true", "too-large": "true"}, cpus={"too-large": 100_000})
     for task_id in ("good", "too-large"):
-        client.wait("TASK_ERROR", lambda it=task_id: client.tasks[it].answers)
+        client.wait("TASK_ERROR", lambda it=task_id: client.tasks[it].master_updates)
         expected = ("TASK_ERROR", "REASON_TASK_GROUP_INVALID")
-        assert client.tasks[task_id].answers[-1] == expected, client.tasks[task_id].answers
+        assert client.tasks[task_id].master_updates[-1] == expected, client.tasks[task_id].master_updates
 
 
 def launch(client, commands, cpus=None):
@@ -95,7 +95,7 @@ def launch(client, commands, cpus=None):
         ]
         for info in infos:
             client.tasks[info["task_id"]["value"]] = Ledger(info)
-            client.tasks[info["task_id"]["value"]].asked = True
+            client.tasks[info["task_id"]["value"]].launch_sent = True
     executor = {
         "type": "DEFAULT",
         "executor_id": {"value": EXECUTOR},

@@ -56,7 +56,7 @@ class Watcher(Client):
                 "agent_id": offer["agent_id"],
             }
             self.tasks[task_id] = Ledger(info)
-            self.tasks[task_id].asked = True
+            self.tasks[task_id].launch_sent = True
             self.call(self.driver.launchTasks, [offer["id"]], [info], {"refuse_seconds": 0})
 
 

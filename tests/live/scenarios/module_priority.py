@@ -47,7 +47,7 @@ def compete(cluster: Cluster, high: Client, low: Client) -> None:
         """DRF would give the freed slot to the low framework, which has nothing."""
         high.wait_state(name, "TASK_FINISHED", TIMEOUT)
         wait("the slot to be taken", lambda: len(running(high) + running(low)) == SLOTS)
-        assert not any(task.asked for task in low.tasks.values()), low.summary()
+        assert not any(task.launch_sent for task in low.tasks.values()), low.summary()
 
     cpus = get(cluster.agents["agent-1"]["address"], "/state")["resources"]["cpus"] / SLOTS
     for number in range(10):

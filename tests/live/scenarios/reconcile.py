@@ -23,12 +23,12 @@ def reconcile(client, task_ids, expected):
     """Reconciles these tasks, or all, and waits for exactly the expected states."""
     answers = {}
     with client.changed:
-        known = {task_id: len(task.answers) for task_id, task in client.tasks.items()}
+        known = {task_id: len(task.master_updates) for task_id, task in client.tasks.items()}
         assert client.call(client.driver.reconcileTasks, [client.tasks[it].info for it in task_ids])
 
     def complete():
         for task_id, task in client.tasks.items():
-            for state, reason in task.answers[known[task_id] :]:
+            for state, reason in task.master_updates[known[task_id] :]:
                 assert reason == "REASON_RECONCILIATION", reason
                 answers[task_id] = state
         return answers.keys() >= expected.keys()

@@ -94,12 +94,12 @@ fn is_top(name: &str) -> bool {
 #[test]
 fn documents_name_only_what_exists() {
     let mut missing = Vec::new();
-    let mut documents = documents();
     // Metric names look like paths, and have their own test.
-    documents.retain(|document| !document.ends_with("docs/reference/metrics.md"));
-    for document in &documents {
+    let metrics = lines(&root().join("docs/reference/metrics.md")).join("\n");
+    let exists = |path: &&str| root().join(path).exists() || metrics.contains(&format!("`{path}`"));
+    for document in &documents() {
         for (number, line) in lines(document).iter().enumerate() {
-            for path in paths(line).into_iter().filter(|path| !root().join(path).exists()) {
+            for path in paths(line).into_iter().filter(|path| !exists(path)) {
                 missing.push(format!("{}:{}: {path}", shown(document), number + 1));
             }
         }

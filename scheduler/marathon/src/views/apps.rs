@@ -115,7 +115,10 @@ pub(crate) fn app(context: Context<'_>, service: &Service, embed: Embed) -> Valu
     }
     if embed.task_stats {
         let current = &service.current;
-        let stats = |filter: &dyn Fn(&Instance) -> bool| json!({"stats": {"counts": self::counts(context, instances().filter(|it| filter(it)))}});
+        let stats = |filter: &dyn Fn(&Instance) -> bool| {
+            let counts = self::counts(context, instances().filter(|it| filter(it)));
+            json!({"stats": {"counts": counts}})
+        };
         let all = json!({
             "totalSummary": stats(&|_| true),
             "withLatestConfig": stats(&|it| !service.is_outdated(it, current)),
@@ -175,7 +178,10 @@ pub(crate) fn queue_entry(
     };
     let explanation =
         status.demand.filter(|_| explains).map(|it| explain(context.view, &it)).unwrap_or_default();
-    let rejection = |it: &scheduler::placement::Rejected| json!({"reason": rejection_name(&it.obstacle), "declined": it.agents, "processed": explanation.agents});
+    let rejection = |it: &scheduler::placement::Rejected| {
+        let reason = rejection_name(&it.obstacle);
+        json!({"reason": reason, "declined": it.agents, "processed": explanation.agents})
+    };
     let rejections: Value = explanation.rejected.iter().map(rejection).collect();
     Some(json!({
         "app": definition(service, &service.current, false),

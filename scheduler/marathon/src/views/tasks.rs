@@ -74,7 +74,10 @@ pub(crate) fn task(context: Context<'_>, service: &Service, instance: &Instance)
         task.set("region", &*domain.region);
         task.set("zone", &*domain.zone);
     }
-    let volume = |it: &scheduler::model::Volume| json!({"runSpecId": service.id.as_str(), "containerPath": &*it.name, "persistenceId": format!("{name}#{}", it.name)});
+    let volume = |it: &scheduler::model::Volume| {
+        let id = format!("{name}#{}", it.name);
+        json!({"runSpecId": service.id.as_str(), "containerPath": &*it.name, "persistenceId": id})
+    };
     task.set("localVolumes", spec.needs.volumes.iter().map(volume).collect::<Value>());
     task
 }

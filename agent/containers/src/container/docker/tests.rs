@@ -34,7 +34,8 @@ fn invalid_and_unsupported_parameters_are_rejected_by_name() {
                  tmpfs=/mnt/mesos/sandbox/a tmpfs=/a:suid tmpfs=/a:size=0 tmpfs=/a:size=m tmpfs=/a:size=99999999999g \
                  memory=nan memory=-5 cpus=inf ulimit=nofile=2:1 ulimit=moon=1 cap-add=MOON device=null volume=a:b \
                  volume=/a:/b:moon mount=type=bind,src=a,dst=/b sysctl=net/../vm=1 sysctl=net..a=1 pid=container:a \
-                 net=container:a publish=a publish=host:1:2 publish=1-3:1-2 gpus=all runtime=nvidia dns=a workdir=a stop-signal=MOON init=yes env==a \
+                 net=container:a publish=a publish=host:1:2 publish=1-3:1-2 gpus=all runtime=nvidia \
+                 dns=a workdir=a stop-signal=MOON init=yes env==a \
                  security-opt=apparmor=custom ip=10.0.0.1";
     for case in cases.split(' ') {
         let error = translated(parameters(case), &[]).expect_err(case);
