@@ -39,6 +39,9 @@ struct Options {
     /// Tasks that each scheduler must complete.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=1000))]
     tasks: u32,
+    /// Also deploy and change services with the built-in scheduler.
+    #[arg(long, conflicts_with_all = ["bugs", "plan"])]
+    services: bool,
     /// Plant each bug in turn, and report which invariant detects it and how quickly.
     #[arg(long, conflicts_with_all = ["hours", "plan", "write"])]
     bugs: bool,
@@ -151,8 +154,12 @@ fn run_seeds(options: &Options) -> Result<u64, PlanError> {
         schedulers: options.schedulers,
         tasks: options.tasks,
     };
+    let generate = |seed| {
+        let plan = Plan::generate(seed, shape);
+        if options.services { plan.with_services() } else { plan }
+    };
     if let Some(path) = &options.write {
-        return Plan::generate(first, shape).write(path).map(|()| 0);
+        return generate(first).write(path).map(|()| 0);
     }
     print_line(format_args!("seeds from {first}, {shape:?}"));
     let mut totals = Totals::default();
@@ -162,7 +169,7 @@ fn run_seeds(options: &Options) -> Result<u64, PlanError> {
     };
     while !enough(&totals) {
         let seed = first.wrapping_add(totals.runs);
-        let plan = Plan::generate(seed, shape);
+        let plan = generate(seed);
         let outcome = run(&plan, options.bug, options.trace);
         outcome.trace.iter().for_each(|line| print_line(format_args!("{line}")));
         report(&plan, &outcome);

@@ -8,6 +8,7 @@ use statemachine::task::Task;
 use statemachine::{AgentId, State};
 
 use crate::bug::Bug;
+use crate::client::deployer;
 use crate::plan::{Plan, Shape};
 use crate::trace::Trace;
 use crate::world::World;
@@ -127,10 +128,11 @@ fn until(world: &mut World, done: impl Fn(&World) -> bool) {
 fn is_finished(world: &World) -> bool {
     let state = world.env.oracle.state();
     !state.tasks.values().any(|task| is_waiting(state, task))
-        && reservations(state).next().is_none()
+        && reservations(state).all(is_of_service)
         && state.operations.values().all(|it| !is_reachable(state, it.agent))
         && world.schedulers.iter().all(crate::client::Scheduler::is_done)
         && world.quorum_operator.is_done()
+        && deployer::unfinished(world.env.oracle.services.state(), state).is_none()
 }
 
 /// Returns the dynamic reservations on reachable agents, which their schedulers must eventually release.
@@ -138,6 +140,10 @@ fn reservations(state: &State) -> impl Iterator<Item = &Resource> {
     let agents = state.agents.values().filter(|agent| agent.is_reachable());
     let resources = agents.flat_map(|agent| agent.total.iter());
     resources.filter(|resource| resource.dynamic_reservation().is_some())
+}
+
+fn is_of_service(resource: &Resource) -> bool {
+    resource.dynamic_reservation().is_some_and(|it| &*it.role == deployer::ROLE)
 }
 
 fn is_reachable(state: &State, agent: AgentId) -> bool {
@@ -156,11 +162,12 @@ fn unfinished(world: &World) -> String {
     let pending = state.tasks.values().filter(|task| is_waiting(state, task));
     let pending = pending.map(|task| format!("{:?} waits for an acknowledgement", task.key));
     let leader = world.quorum.leader().map(|leader| leader.id);
-    let reservations = reservations(state).map(|resource| format!("{resource} is still reserved"));
+    let reservations = reservations(state).filter(|it| !is_of_service(it)).map(|resource| format!("{resource} is still reserved"));
     let operations = state.operations.keys();
     let operations = operations.map(|key| format!("operation {} is still pending", key.operation));
+    let service = deployer::unfinished(world.env.oracle.services.state(), state);
     let texts: Vec<_> =
-        missing.chain(pending).chain(reservations).chain(operations).take(5).collect();
+        missing.chain(service).chain(pending).chain(reservations).chain(operations).take(5).collect();
     format!("leader {leader:?}; {}", texts.join("; "))
 }
 
@@ -170,6 +177,8 @@ fn is_empty(world: &World) -> bool {
         agent.tasks() == 0 && agent.containers.running() == 0 && agent.executors() == 0
     };
     state.tasks.is_empty()
+        && world.env.oracle.services.state().services.is_empty()
+        && !reservations(state).any(is_of_service)
         && state.executors.is_empty()
         && state.offers.is_empty()
         && state.agents.values().all(|it| !it.is_reachable() || it.lingering.is_empty())
@@ -188,7 +197,9 @@ fn left_over(world: &World) -> String {
     });
     let agents: Vec<_> = agents.collect();
     format!(
-        "{} tasks, {} executors, {} offers; {}",
+        "{} services, {} reservations, {} tasks, {} executors, {} offers; {}",
+        world.env.oracle.services.state().services.len(),
+        reservations(state).count(),
         state.tasks.len(),
         state.executors.len(),
         state.offers.len(),

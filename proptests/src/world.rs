@@ -5,7 +5,7 @@ use statemachine::cluster::FeatureLevel;
 
 use crate::act;
 use crate::bug::Bug;
-use crate::client::{Agent, Operator, QuorumOperator, Scheduler};
+use crate::client::{Agent, Operator, QuorumOperator, Scheduler, deployer};
 use crate::cluster::Quorum;
 use crate::environment::Environment;
 use crate::plan::Plan;
@@ -114,6 +114,9 @@ impl World {
                 let leader = self.quorum.leader().map(|leader| leader.id);
                 self.operator.tick(leader, &mut self.env);
                 self.quorum_operator.tick(&mut self.quorum, &mut self.env);
+                if self.schedulers.iter().all(|it| it.leaving) {
+                    deployer::remove_all(&self.quorum, &mut self.env);
+                }
                 self.quorum.check_level(&mut self.env);
                 if self.quorum.is_settled(&self.env) {
                     self.check_liveness();

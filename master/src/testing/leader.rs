@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use journal::{Journal, runtime};
+use protocol::access::Rights;
 use protocol::rpc::ConnectOptions;
 use statemachine::cluster::FeatureLevel;
 use statemachine::{Command, Session, Settings};
 use tokio::sync::mpsc;
 
+use crate::auth::Permissions;
+use crate::frontends::marathon::writer;
 use crate::leader::{
     Caller, Decided, Inbox, Outgoing, Release, ReplyTo, Shell, WINDOW_BATCHES, inbox, lead,
 };
@@ -88,6 +91,12 @@ impl LeaderLoop {
     pub fn submit(&self, term: u64, command: Command, ticket: Option<u64>) {
         let ticket = ticket.map_or(ReplyTo::Discard, |number| ReplyTo::Scheduler(Session(number)));
         let _ = self.inbox.submit(term, (command, 0), Caller::default(), ticket).now_or_never();
+    }
+
+    /// Queues a write request of Marathon's API, unless the inbox is full. The response is discarded.
+    pub fn change_services(&self, term: u64, request: marathon::api::Request) {
+        let write = writer(request, Permissions(Rights::ALL), marathon::Options::default());
+        let _ = self.inbox.transact(term, 0, Caller::default(), write).now_or_never();
     }
 }
 

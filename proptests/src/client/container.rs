@@ -7,7 +7,7 @@ use agent_model::keys::ExecutorKey;
 use protocol::v1;
 use protocol::v1::executor::call::Subscribe;
 
-/// The name of a task that runs until it is killed.
+/// Ends the name of a task that runs until it is killed.
 pub(crate) const SERVICE: &str = "service";
 /// The default executor of all task groups.
 pub(crate) const POD: &str = "pod";

@@ -3,6 +3,7 @@
 mod agent;
 mod connection;
 pub(crate) mod container;
+pub mod deployer;
 mod operator;
 mod quorum_operator;
 mod scheduler;

@@ -211,6 +211,13 @@ impl Master {
         }
     }
 
+    /// Queues a write request of Marathon's API, if this master leads.
+    pub fn change_services(&self, request: marathon::api::Request) {
+        if let Some((term, services)) = self.term().zip(self.services.as_ref()) {
+            services.leader.change_services(term, request);
+        }
+    }
+
     pub(super) fn handle(&mut self, report: Report, env: &mut Environment) {
         let id = self.id;
         match report {
@@ -225,16 +232,18 @@ impl Master {
                 }
                 self.restart(env);
             }
-            Report::Applied { previous, entry, after } => {
+            Report::Applied { previous, entry, after, services } => {
                 let known = env.oracle.committed();
                 env.oracle.applied(previous, &entry, &after.state);
+                env.oracle.record(env.oracle.services.agrees(entry.index, &services));
                 if env.oracle.committed() > known {
                     let events = env.oracle.newest.join(" ");
                     env.note(format_args!("entry {} is committed: {events}", entry.index));
                     check_time(after.state.cluster.now, env);
                 }
             }
-            Report::Restored(snapshot) => {
+            Report::Restored(snapshot, services) => {
+                env.oracle.record(env.oracle.services.agrees(snapshot.index, &services));
                 env.note(format_args!("master {id} loads snapshot {}", snapshot.index));
                 env.oracle.restored(snapshot.index as usize, &snapshot.state);
             }

@@ -22,6 +22,7 @@ impl Machine for ObservedReplica {
             previous,
             entry: entry.clone(),
             after: self.reader.load(),
+services: Box::new(self.reader.scheduler()),
         });
         Ok(())
     }
@@ -32,7 +33,7 @@ impl Machine for ObservedReplica {
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), ApplyError> {
         self.replica.restore(from)?;
-        self.reporter.send(Report::Restored(self.reader.load()));
+        self.reporter.send(Report::Restored(self.reader.load(), Box::new(self.reader.scheduler())));
         Ok(())
     }
 }

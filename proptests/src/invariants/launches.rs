@@ -28,6 +28,16 @@ impl Launches {
     }
 }
 
+/// Checks that a task of a stateful instance starts while no earlier one runs. Their ids differ in the last part.
+pub fn alone<'a>(task: &str, running: impl Iterator<Item = &'a String>) -> Result<(), Violation> {
+    let instance = task.rsplit_once('.').map(|(it, _)| it).filter(|it| it.contains(".instance-"));
+    let mut twins = running.filter(|it| instance.is_some_and(|prefix| it.starts_with(prefix)));
+    let twin = twins.next();
+    require(twin.is_none(), "a stateful instance never runs twice", || {
+        format!("{task} starts beside {twin:?}")
+    })
+}
+
 /// Checks that the CPUs of an agent's running tasks, including those of removed frameworks, fit its capacity: nothing
 /// runs on resources that the master counts as free.
 pub fn fits(agent: u8, runs: Scalar, has: Scalar) -> Result<(), Violation> {

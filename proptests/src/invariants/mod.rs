@@ -13,6 +13,7 @@ mod limits;
 mod operator_settings;
 pub mod reads;
 mod removals;
+pub mod services;
 pub mod streams;
 pub mod suppression;
 pub mod time;
@@ -20,7 +21,7 @@ pub mod updates;
 pub mod volumes;
 
 use journal::Committed;
-use statemachine::{Batch, Event, State, Time};
+use statemachine::{Event, State, Time};
 
 use crate::cluster::{EPOCH_MS, Node, Output};
 use crate::sim_event::Generation;
@@ -69,6 +70,8 @@ pub struct Oracle {
     pub time: time::JournalTime,
     /// Volumes that may be deleted.
     pub volumes: volumes::Volumes,
+    /// The built-in scheduler.
+    pub services: services::Services,
     removals: removals::Removals,
     fairness: fairness::Fairness,
     agreement: agreement::Agreement,
@@ -177,7 +180,8 @@ impl Oracle {
     /// Applies an entry for the first time, and checks each of its events.
     fn check(&mut self, entry: &Committed, index: usize) -> State {
         let mut after = self.agreement.state().clone();
-        let Ok(batch) = Batch::decode(&entry.payload) else { return after };
+        let Ok(decoded) = scheduler::Entry::decode(&entry.payload) else { return after };
+        let (batch, initial) = (&decoded.cluster, after.clone());
         if batch.at < after.cluster.now && !batch.records.is_empty() {
             let text = format!("{} after {}", batch.at, after.cluster.now);
             self.fail("time in the journal never runs backwards", text);
@@ -195,6 +199,11 @@ impl Oracle {
             }
             self.record(limits::decided(&record.cause, &decided_on, &after));
         }
+        for event in decoded.scheduler.iter().flat_map(|record| &record.events) {
+            self.newest.push(event.name());
+            let finding = self.services.event((entry.index, batch.at), event, [&initial, &after]);
+            self.record(finding);
+        }
         let broken = statemachine::invariants::check(&after).into_iter().next();
         self.record(broken.map_or(Ok(()), Err));
         after
@@ -203,6 +212,11 @@ impl Oracle {
     fn event(&mut self, transition: &Transition<'_>, index: usize) {
         self.events += 1;
         self.updates.event(transition, index);
+        if let Event::TaskAcknowledged(it) = transition.event
+            && Some(it.key.framework) == self.services.state().framework
+        {
+            self.updates.confirmed(it.update);
+        }
         let findings = [
             forward::event(transition),
             conserved::event(transition),

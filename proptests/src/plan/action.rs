@@ -2,11 +2,42 @@
 
 use serde::{Deserialize, Serialize};
 
+/// A request of Marathon's API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub enum ServiceChange {
+    /// Creates the service, or deploys a new command.
+    Update {
+        /// The instance count.
+        instances: u8,
+    },
+    /// Changes only the instance count.
+    Scale {
+        /// The instance count.
+        instances: u8,
+    },
+    /// Replaces all instances.
+    Restart,
+    /// Kills all tasks at once.
+    KillTasks,
+    /// Reverses a running deployment.
+    RollBack,
+    /// Deletes the service.
+    Remove,
+}
+
 /// A fault or operator action. `pick` chooses among the targets that exist at the time, and every fault heals by
 /// itself, so any subset of a plan is a valid plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Action {
+    /// A user changes a service of the built-in scheduler.
+    ChangeService {
+        /// Selects the service, and with it the kind of definition.
+        pick: u8,
+        /// The request.
+        change: ServiceChange,
+    },
     /// The leader's process dies.
     CrashLeader {
         /// The time until it restarts.
@@ -294,6 +325,7 @@ impl Action {
             Self::SetClock { ahead_ms, .. } => ahead_ms,
             Self::MaintainMachine { notice_ms, for_ms, .. } => notice_ms.max(for_ms),
             Self::RetireAgent { .. }
+            | Self::ChangeService { .. }
             | Self::CrashExecutor { .. }
             | Self::BreakStream { .. }
             | Self::TakeOver { .. }

@@ -6,7 +6,7 @@ mod generate;
 
 use serde::{Deserialize, Serialize};
 
-pub use action::Action;
+pub use action::{Action, ServiceChange};
 pub use file::{PlanError, STEPS_MAX};
 
 /// One run.

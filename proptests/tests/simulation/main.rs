@@ -7,5 +7,6 @@ mod members;
 mod mutations;
 mod regressions;
 mod seeds;
+mod services;
 
 use proptests::bug::SHAPE;

@@ -106,12 +106,18 @@ async fn serve(
         Ok(body) => body,
         Err(error) => return Ok(respond(error.into())),
     };
-    let options = master.builtin.marathon.clone();
-    let write = move |transaction: &mut Transaction<'_>| {
-        api::write(&mut Writer { transaction, permissions, options }, &request)
-    };
+    let write = writer(request, permissions, master.builtin.marathon.clone());
     let response = master.inbox.transact(term, body.len(), caller::operator(parts), write).await;
     response.map(respond).map_err(|_| ApiError::OutcomeUnknown)
+}
+
+/// Returns the transaction that decides a write request.
+pub(crate) fn writer(
+    request: Request,
+    permissions: Permissions,
+    options: marathon::Options,
+) -> impl FnOnce(&mut Transaction<'_>) -> api::Response {
+    move |transaction| api::write(&mut Writer { transaction, permissions, options }, &request)
 }
 
 fn context<'a>(

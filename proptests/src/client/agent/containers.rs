@@ -125,6 +125,8 @@ impl Agent {
     }
 
     fn run_task(&mut self, id: &str, task: &v1::TaskInfo, env: &mut Environment) {
+        let running = self.containers.all.values().flat_map(|it| it.cpus.keys());
+        env.oracle.record(launches::alone(&task.task_id.value, running));
         let Some(container) = self.containers.all.get_mut(id) else { return };
         let (framework, task_id) =
             (container.executor.framework_id.as_str(), task.task_id.value.as_str());
@@ -141,7 +143,7 @@ impl Agent {
             Some(_) => exit(status, None),
             None => ContainerEvent::Finish(task_id.to_owned(), state),
         };
-        if task.name != SERVICE {
+        if !task.name.ends_with(SERVICE) {
             self.schedule(id, TASK_MS_MAX, end, env);
         }
         let used = self.containers.all.values().flat_map(|it| it.cpus.values()).sum();

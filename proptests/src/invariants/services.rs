@@ -1,0 +1,127 @@
+//! The built-in scheduler keeps an update's capacity limits, never moves a stateful instance, and has the same state on
+//! every master.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use scheduler::model::{Instance, Scale, Service, StopCause, Uuid};
+use scheduler::{Event, State};
+use statemachine::{TaskState, Time};
+
+use super::{Violation, require};
+
+/// The scheduler's committed states.
+#[derive(Debug, Default)]
+pub struct Services {
+    state: State,
+    /// The state after each entry that changed it.
+    history: BTreeMap<u64, State>,
+    /// The stateful instances whose data may be deleted.
+    discarded: BTreeSet<Uuid>,
+}
+
+/// The cluster's states before and after an entry.
+type Clusters<'a> = [&'a statemachine::State; 2];
+
+impl Services {
+    /// Returns the newest committed state.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Returns whether a volume belongs to an instance of a removed service.
+    pub fn may_delete(&self, volume: &str) -> bool {
+        self.discarded.iter().any(|it| volume.contains(&it.to_string()))
+    }
+
+    /// Checks a replica's state after an entry.
+    pub fn agrees(&self, index: u64, replica: &State) -> Result<(), Violation> {
+        let expected = self.history.range(..=index).next_back().map(|(_, it)| it);
+        require(
+            expected.map_or_else(|| replica.is_unused(), |it| it == replica),
+            "all masters have the same services",
+            || format!("states differ at entry {index}"),
+        )
+    }
+
+    pub(super) fn event(
+        &mut self,
+        (index, at): (u64, Time),
+        event: &Event,
+        clusters: Clusters<'_>,
+    ) -> Result<(), Violation> {
+        let service = event.service().and_then(|id| self.state.services.get(id)).cloned();
+        let finding = match (event, service) {
+            (Event::InstanceLaunched { instance, .. }, Some(service)) => {
+                stays(&service, instance).and_then(|()| self.launched(&service, clusters))
+            }
+            (Event::InstanceWithdrawn { instance, stopping, .. }, Some(service))
+                if stopping.cause == StopCause::Outdated =>
+            {
+                self.replaced(&service, *instance, clusters)
+            }
+            (Event::InstanceRemoved { instance, .. }, Some(service)) if service.is_removed => {
+                self.discarded.insert(*instance);
+                Ok(())
+            }
+            _ => Ok(()),
+        };
+        scheduler::apply(&mut self.state, at, event);
+        self.history.insert(index, self.state.clone());
+        finding
+    }
+
+    fn launched(&self, service: &Service, clusters: Clusters<'_>) -> Result<(), Violation> {
+        let Some((_, ceiling)) = limits(service) else { return Ok(()) };
+        let is_reachable = |it: &&_| self.is_always(it, clusters, |it| it != TaskState::Unreachable);
+        let existing = service.instances.values().map(|it| &**it).filter(is_reachable).count();
+        require(existing < ceiling, "an update stays within its maximum capacity", || {
+            format!("{} launches beside {existing} instances", service.id)
+        })
+    }
+
+    fn replaced(
+        &self,
+        service: &Service,
+        instance: Uuid,
+        clusters: Clusters<'_>,
+    ) -> Result<(), Violation> {
+        let Some((floor, _)) = limits(service) else { return Ok(()) };
+        let was_serving = service.instances.get(&instance).is_some_and(|it| {
+            it.accepts_traffic() && self.is_always(it, clusters, |it| it == TaskState::Running)
+        });
+        let serving = service.instances.values().filter(|it| it.accepts_traffic()).count();
+        require(!was_serving || serving > floor, "an update keeps its minimum capacity", || {
+            format!("{} stops one of {serving} serving instances", service.id)
+        })
+    }
+
+    /// Returns whether the instance's task exists and meets a condition, both before and after the entry.
+    fn is_always(
+        &self,
+        instance: &Instance,
+        clusters: Clusters<'_>,
+        condition: impl Fn(TaskState) -> bool,
+    ) -> bool {
+        instance.tasks.first().is_some_and(|task| {
+            // A task that this entry launched is only in the later state.
+            let [before, after] = clusters.map(|it| self.state.task(it, &task.id));
+            before.is_none_or(|it| condition(it.state)) && after.is_some_and(|it| condition(it.state))
+        })
+    }
+}
+
+/// Returns the limits of the running update of a service with a fixed count.
+fn limits(service: &Service) -> Option<(usize, usize)> {
+    let target = service.active_rollout().and(service.target())?;
+    let Scale::Count(count) = target.scale else { return None };
+    Some(target.spec.update.limits(count as usize, target.spec.needs.is_stateful()))
+}
+
+fn stays(service: &Service, launched: &Instance) -> Result<(), Violation> {
+    let earlier = service.instances.get(&launched.id);
+    require(
+        earlier.is_none_or(|it| it.is_stopped() && it.agent == launched.agent),
+        "a stateful instance restarts only on its agent, after it has stopped",
+        || format!("{launched:?} follows {earlier:?}"),
+    )
+}
