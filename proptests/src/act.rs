@@ -57,7 +57,9 @@ fn act(world: &mut World, action: Action) {
         | Action::HoldFeatureLevel { .. }
         | Action::FlipBits { .. } => to_master(world, action),
         Action::StepClock { pick, offset_s, for_ms } => step_clock(world, pick, offset_s, for_ms),
-        Action::ChangeService { pick, change } => deployer::change(pick, change, &world.quorum, &mut world.env),
+        Action::ChangeService { pick, change } => {
+            deployer::change(pick, change, &world.quorum, &mut world.env)
+        }
         Action::Latency { round_trip_ms } => world.quorum.set_round_trip(round_trip_ms.into()),
         Action::Restore { after_ms } => {
             world.quorum.back_up(&world.env);

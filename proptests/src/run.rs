@@ -162,12 +162,19 @@ fn unfinished(world: &World) -> String {
     let pending = state.tasks.values().filter(|task| is_waiting(state, task));
     let pending = pending.map(|task| format!("{:?} waits for an acknowledgement", task.key));
     let leader = world.quorum.leader().map(|leader| leader.id);
-    let reservations = reservations(state).filter(|it| !is_of_service(it)).map(|resource| format!("{resource} is still reserved"));
+    let reservations = reservations(state)
+        .filter(|it| !is_of_service(it))
+        .map(|resource| format!("{resource} is still reserved"));
     let operations = state.operations.keys();
     let operations = operations.map(|key| format!("operation {} is still pending", key.operation));
     let service = deployer::unfinished(world.env.oracle.services.state(), state);
-    let texts: Vec<_> =
-        missing.chain(service).chain(pending).chain(reservations).chain(operations).take(5).collect();
+    let texts: Vec<_> = missing
+        .chain(service)
+        .chain(pending)
+        .chain(reservations)
+        .chain(operations)
+        .take(5)
+        .collect();
     format!("leader {leader:?}; {}", texts.join("; "))
 }
 

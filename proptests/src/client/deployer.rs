@@ -56,7 +56,8 @@ pub fn unfinished(scheduler: &scheduler::State, cluster: &State) -> Option<Strin
     let agents = cluster.agents.keys().filter(|it| active(it)).count();
     // A stateful instance waits for its agent, however long that takes.
     let is_satisfiable = |service: &&std::sync::Arc<Service>| {
-        agents > 0 && service.instances.values().all(|it| it.reservation.is_none() || active(&it.agent))
+        agents > 0
+            && service.instances.values().all(|it| it.reservation.is_none() || active(&it.agent))
     };
     scheduler.services.values().filter(is_satisfiable).find_map(|service| {
         let desired = match service.current.scale {
@@ -76,14 +77,23 @@ pub fn unfinished(scheduler: &scheduler::State, cluster: &State) -> Option<Strin
 
 fn definition(pick: u8) -> Value {
     let (name, mut app) = match pick % 5 {
-        0 => ("surging", json!({"upgradeStrategy": {"minimumHealthCapacity": 1, "maximumOverCapacity": 0.5}})),
-        1 => ("tight", json!({"upgradeStrategy": {"minimumHealthCapacity": 0.5, "maximumOverCapacity": 0}})),
+        0 => (
+            "surging",
+            json!({"upgradeStrategy": {"minimumHealthCapacity": 1, "maximumOverCapacity": 0.5}}),
+        ),
+        1 => (
+            "tight",
+            json!({"upgradeStrategy": {"minimumHealthCapacity": 0.5, "maximumOverCapacity": 0}}),
+        ),
         2 => {
             let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 10}});
             ("stateful", json!({"container": {"type": "MESOS", "volumes": [volume]}}))
         }
         3 => ("daemon", json!({"perAgent": true})),
-        _ => ("impatient", json!({"unreachableStrategy": {"inactiveAfterSeconds": 1, "expungeAfterSeconds": 10}})),
+        _ => (
+            "impatient",
+            json!({"unreachableStrategy": {"inactiveAfterSeconds": 1, "expungeAfterSeconds": 10}}),
+        ),
     };
     let common = json!({
         "id": format!("{GROUP}/{name}"), "role": ROLE, "cpus": 0.1, "mem": 16,

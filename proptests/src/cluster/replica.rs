@@ -22,7 +22,7 @@ impl Machine for ObservedReplica {
             previous,
             entry: entry.clone(),
             after: self.reader.load(),
-services: Box::new(self.reader.scheduler()),
+            services: Box::new(self.reader.scheduler()),
         });
         Ok(())
     }

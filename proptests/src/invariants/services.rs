@@ -72,7 +72,8 @@ impl Services {
 
     fn launched(&self, service: &Service, clusters: Clusters<'_>) -> Result<(), Violation> {
         let Some((_, ceiling)) = limits(service) else { return Ok(()) };
-        let is_reachable = |it: &&_| self.is_always(it, clusters, |it| it != TaskState::Unreachable);
+        let is_reachable =
+            |it: &&_| self.is_always(it, clusters, |it| it != TaskState::Unreachable);
         let existing = service.instances.values().map(|it| &**it).filter(is_reachable).count();
         require(existing < ceiling, "an update stays within its maximum capacity", || {
             format!("{} launches beside {existing} instances", service.id)
@@ -105,7 +106,8 @@ impl Services {
         instance.tasks.first().is_some_and(|task| {
             // A task that this entry launched is only in the later state.
             let [before, after] = clusters.map(|it| self.state.task(it, &task.id));
-            before.is_none_or(|it| condition(it.state)) && after.is_some_and(|it| condition(it.state))
+            before.is_none_or(|it| condition(it.state))
+                && after.is_some_and(|it| condition(it.state))
         })
     }
 }

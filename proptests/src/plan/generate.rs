@@ -55,7 +55,8 @@ impl Plan {
         for pick in 0..5 {
             let change = ServiceChange::Update { instances: 3 };
             let after_ms = if pick == 4 { 4_000 } else { 0 };
-            self.steps.insert(first, Step { after_ms, action: Action::ChangeService { pick, change } });
+            self.steps
+                .insert(first, Step { after_ms, action: Action::ChangeService { pick, change } });
         }
         self
     }

@@ -8,15 +8,22 @@ const SHAPE: Shape = Shape { masters: 3, agents: 3, schedulers: 1, tasks: 2 };
 fn generated_plans_keep_the_invariants() {
     for seed in 0..3 {
         let outcome = run(&Plan::generate(seed, SHAPE).with_services(), None, false);
-        let again = format!("--services --seed {seed} --seeds 1 --agents 3 --schedulers 1 --tasks 2");
+        let again =
+            format!("--services --seed {seed} --seeds 1 --agents 3 --schedulers 1 --tasks 2");
         assert_eq!(outcome.violation, None, "cargo run -p proptests -- {again}");
     }
 }
 
 #[test]
 fn updates_of_every_kind_continue_after_a_failover() {
-    let update = |pick| Action::ChangeService { pick, change: ServiceChange::Update { instances: 3 } };
-    let updates = |after_ms| (0..5).map(move |pick| Step { after_ms: if pick == 0 { after_ms } else { 0 }, action: update(pick) });
+    let update =
+        |pick| Action::ChangeService { pick, change: ServiceChange::Update { instances: 3 } };
+    let updates = |after_ms| {
+        (0..5).map(move |pick| Step {
+            after_ms: if pick == 0 { after_ms } else { 0 },
+            action: update(pick),
+        })
+    };
     let crash = Step { after_ms: 300, action: Action::CrashLeader { down_ms: 2_000 } };
     let steps = updates(5_000).chain(updates(5_000)).chain([crash]).collect();
     let outcome = run(&Plan { seed: 1, shape: SHAPE, steps }, None, true);

@@ -68,7 +68,9 @@ impl Agent {
             }
             Effect::Volumes(volumes) => {
                 for (volume, generation) in std::mem::replace(&mut self.volumes, volumes) {
-                    if self.volumes.get(&volume) != Some(&generation) && !env.oracle.services.may_delete(&volume.id) {
+                    if self.volumes.get(&volume) != Some(&generation)
+                        && !env.oracle.services.may_delete(&volume.id)
+                    {
                         env.oracle.record(env.oracle.volumes.deleted(self.number, &volume.id));
                     }
                 }
