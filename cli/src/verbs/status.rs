@@ -184,7 +184,7 @@ impl fmt::Display for Report {
                 ("Masters", &self.masters.as_ref().map(list).unwrap_or_default()),
                 ("Agents", &list(&self.agents)),
                 ("Frameworks", &list(&self.frameworks)),
-                ("Tasks", &(list(&self.tasks) + &unhealthy)),
+                ("Tasks", &list(&self.tasks).replace("running", &format!("running{unhealthy}"))),
                 ("Completed", &list(&self.completed_tasks)),
             ],
         )?;

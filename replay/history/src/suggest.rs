@@ -58,8 +58,8 @@ impl Unknown {
             let hosts = rows.iter().filter(|row| row.get("hostname").is_some());
             let hosts: BTreeMap<_, _> =
                 hosts.map(|row| (text(row, "hostname"), text(row, "agent_id"))).collect();
-            let named = near(name, hosts.keys().map(String::as_str));
-            similar = named.iter().map(|host| format!("{} ({host})", hosts[host])).collect();
+            let matches = near(name, hosts.keys().map(String::as_str));
+            similar = matches.iter().map(|host| format!("{} ({host})", hosts[host])).collect();
         }
         if matches!(field, Field::Framework | Field::Task) && similar.is_empty() {
             similar = near(name, names);

@@ -188,10 +188,11 @@ pub(crate) fn id_of_name(
     at: Moment,
 ) -> Result<Option<String>, WhyError> {
     let state = journal.past(at)?.state;
-    let (named, names) = (ids_named(&state, Field::Task, name), Names::of(&state));
+    let (candidates, names) = (ids_named(&state, Field::Task, name), Names::of(&state));
     let matches = placements::tasks(&state).filter(|task| {
         let id = task.key.framework;
-        named.contains(&*task.key.task) && is_selected(&state, id, &names.framework(id), framework)
+        candidates.contains(&*task.key.task)
+            && is_selected(&state, id, &names.framework(id), framework)
     });
     let (completed, active): (Vec<_>, Vec<_>) = matches.partition(|it| it.state.is_terminal());
     let matches = if active.is_empty() { completed } else { active };
