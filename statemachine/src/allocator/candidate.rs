@@ -89,7 +89,7 @@ fn unused(agent: &Agent, free: Option<&Quantities>) -> Quantities {
 /// An agent and its free resources during an allocation cycle.
 pub(super) struct CandidateAgent<'a> {
     pub(super) agent: &'a Agent,
-    /// Whether the agent is withheld from frameworks without GPU_RESOURCES.
+    /// Whether the agent is withheld from frameworks without `GPU_RESOURCES`.
     has_gpus: bool,
     /// Whether the agent is in a different region than the masters.
     is_remote: bool,

@@ -183,7 +183,7 @@ impl<T: Trace> Search<'_, '_, T> {
                 if is_deferred { Err(Obstacle::Turn) } else { Ok((location, fit)) }
             });
             fit.map_err(|obstacle| {
-                self.trace.passed_over(self.candidate.agent.id, (id, role), obstacle)
+                self.trace.passed_over(self.candidate.agent.id, (id, role), obstacle);
             })
             .ok()
         })

@@ -50,7 +50,7 @@ fn only(world: &mut World, framework: FrameworkId) -> Status {
     Status::clone(status)
 }
 
-/// Returns the numbers of AGENT_ADDED and AGENT_REMOVED events sent to operators.
+/// Returns the numbers of `AGENT_ADDED` and `AGENT_REMOVED` events sent to operators.
 fn operator_events(world: &mut World) -> (usize, usize) {
     let sent = world.sent();
     let count = |message: &OperatorMessage| {

@@ -52,7 +52,7 @@ mod tests {
     use crate::testing::{World, command_task, resources};
     use crate::{Directive, Effect, FrameworkId, FrameworkMessage, Session, UpdateId};
 
-    /// Loses an agent after it has sent TASK_RUNNING with the latest state TASK_FINISHED, and only the former has been
+    /// Loses an agent after it has sent `TASK_RUNNING` with the latest state `TASK_FINISHED`, and only the former has been
     /// acknowledged.
     fn check(mark_unreachable: impl Fn(&mut World, AgentId, Session)) {
         let mut world = World::new();

@@ -11,7 +11,7 @@ use crate::types::id::AgentId;
 const STEPS_MAX: usize = 8;
 
 /// A key whose first component is an agent id.
-pub(super) trait AgentKey: Ord {
+pub(crate) trait AgentKey: Ord {
     /// Returns the agent's smallest key.
     fn first(agent: AgentId) -> Self;
     fn agent(&self) -> AgentId;

@@ -15,7 +15,7 @@ fn set_estimate(world: &mut World, agent: AgentId, text: &str) {
     world.must(Oversubscribe { agent, session, estimate: revocable(&resources(text)) });
 }
 
-/// Subscribes a framework with the REVOCABLE_RESOURCES capability.
+/// Subscribes a framework with the `REVOCABLE_RESOURCES` capability.
 fn revocable_framework(world: &mut World) -> FrameworkId {
     let mut subscribe = world.subscription(None, &["a"]);
     let capabilities = subscribe.description.capabilities;

@@ -197,7 +197,7 @@ impl Accept {
                 Operation::Launch(tasks) => launch::launch(draft, &mut accepted, tasks),
                 Operation::LaunchGroup(group) => launch_group(draft, &mut accepted, group),
                 Operation::Convert(request, id) => {
-                    convert(draft, &mut accepted, request, id.as_ref())
+                    convert(draft, &mut accepted, request, id.as_ref());
                 }
             }
         }
