@@ -47,6 +47,7 @@ impl LeaderLoop {
             journal,
             committed,
             settings,
+            extra_settings: statemachine::ExtraSettings::default(),
             features,
             leadership: status.clone(),
             requests,
