@@ -121,7 +121,7 @@ mod tests {
         match expected {
             Ok(()) => assert_eq!(found, Ok(()), "{}", path.display()),
             Err(message) => {
-                assert!(found.is_err_and(|it| it.contains(message)), "{}", path.display())
+                assert!(found.is_err_and(|it| it.contains(message)), "{}", path.display());
             }
         }
     }

@@ -113,17 +113,15 @@ impl Effects {
             }
             Effect::LaunchStandalone(container) => {
                 let container_id = container.id.clone();
-                self.start_client_container(
-                    container_id,
-                    self.containerizer.launch((*container).into()),
-                );
+                let started = self.containerizer.launch((*container).into());
+                self.start_client_container(container_id, started);
             }
             Effect::AwaitClientStart { container_id, has_limits } => {
                 let started = self.containerizer.wait_for_start(&container_id, has_limits);
                 self.start_client_container(container_id, started);
             }
             Effect::AwaitClient { container_id, has_limits } => {
-                self.wait_for_guest(container_id, has_limits);
+                self.wait_for_client(container_id, has_limits);
             }
             Effect::RespondToClient(reply, response) => drop(reply.send(response)),
             Effect::Discard { container_id, with_sandbox, executor_sandbox } => {
@@ -135,9 +133,7 @@ impl Effects {
             }
             Effect::Await(executor, container_id) => self.wait(executor, container_id),
             Effect::Kill { container_id, grace } => self.containerizer.kill(&container_id, grace),
-            Effect::Update { container_id, share } => {
-                self.containerizer.update(&container_id, &share);
-            }
+            Effect::Update { container_id: id, share } => self.containerizer.update(&id, &share),
             Effect::Share { container_id, share } => {
                 self.containerizer.share(&container_id, &share);
             }
@@ -149,7 +145,7 @@ impl Effects {
                 });
             }
             Effect::SendToExecutor { executor, stream, event } => {
-                self.send_to_executor(executor, &stream, *event)
+                self.send_to_executor(executor, &stream, *event);
             }
             Effect::Supersede(stream) => stream.outlet.supersede(),
             Effect::Reprocess(message) => drop(self.inputs.try_send(Input::Directive(message))),
@@ -240,11 +236,11 @@ impl Effects {
         }));
     }
 
-    fn wait_for_guest(&self, container_id: String, has_limits: bool) {
+    fn wait_for_client(&self, container_id: String, has_limits: bool) {
         let ended = if has_limits {
             self.containerizer.wait(&container_id)
         } else {
-            self.containerizer.wait_for_guest(&container_id)
+            self.containerizer.wait_for_client(&container_id)
         };
         self.submit(ended.map(|exit| Input::ClientExited { container_id, exit }));
     }

@@ -77,23 +77,19 @@ impl Health {
             let run = move || (directories.iter().find_map(|it| probe.run(it)), guard);
             tokio::task::spawn_blocking(run).await.ok()
         };
-        let (found, _guard) = match timeout(PROBE_TIMEOUT, probing).await {
-            Ok(probed) => probed.map(|(found, guard)| (found, Some(guard)))?,
-            Err(_) => {
-                let message = format!(
-                    "the disk of the work or runtime directory did not respond within {PROBE_TIMEOUT:?}"
-                );
-                (Some(fault("DISK_UNRESPONSIVE", message)), None)
-            }
+        let (found, _guard) = if let Ok(probed) = timeout(PROBE_TIMEOUT, probing).await {
+            probed.map(|(found, guard)| (found, Some(guard)))?
+        } else {
+            let message = format!(
+                "the disk of the work or runtime directory did not respond within {PROBE_TIMEOUT:?}"
+            );
+            (Some(fault("DISK_UNRESPONSIVE", message)), None)
         };
         if *self.fault.borrow() != found {
-            match &found {
-                Some(it) => tracing::error!(
-                    cause = it.cause,
-                    "cannot run tasks: {}; pausing offers",
-                    it.message
-                ),
-                None => tracing::info!("the disks are usable again; resuming offers"),
+            if let Some(HealthFault { cause, message }) = &found {
+                tracing::error!(cause, "cannot run tasks: {message}; pausing offers");
+            } else {
+                tracing::info!("the disks are usable again; resuming offers");
             }
             self.fault.send_replace(found.clone());
         }

@@ -91,7 +91,7 @@ impl Transition<'_> {
             let subject = Subject { key, task: &task, container_id };
             match kind {
                 CheckKind::Health => {
-                    self.apply_health_result(subject, result.is_healthy(), &description)
+                    self.apply_health_result(subject, result.is_healthy(), &description);
                 }
                 CheckKind::General => self.apply_general_result(subject, result),
             }

@@ -13,7 +13,6 @@ use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
 };
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::abi::{self, Abi};
 
@@ -113,7 +112,7 @@ impl Profile {
     pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
         let profile: Self = serde_json::from_slice(text).map_err(|error| error.to_string())?;
         // Other unknown keys are ignored, but this one would drop every rule.
-        let keys: BTreeMap<String, IgnoredAny> = serde_json::from_slice(text).unwrap_or_default();
+        let keys: serde_json::Map<_, _> = serde_json::from_slice(text).unwrap_or_default();
         match keys.keys().find(|key| *key != "syscalls" && is_misspelling(key, "syscalls")) {
             Some(key) if profile.syscalls.is_none() => {
                 Err(format!("unknown key '{key}'; did you mean 'syscalls'?"))
