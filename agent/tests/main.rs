@@ -5,6 +5,7 @@
 mod access;
 mod bridge;
 mod checks;
+mod cluster_dns;
 mod command_tasks;
 mod containment;
 mod crashes;

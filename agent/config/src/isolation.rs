@@ -81,7 +81,7 @@ pub struct IsolationFlags {
 }
 
 /// The parsed value of `--isolation`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Isolators {
     text: String,
     optional: Vec<IsolatorKind>,
@@ -250,8 +250,13 @@ impl IsolationFlags {
         if replaces_default {
             named.chain(optional).collect()
         } else {
-            IsolatorKind::CGROUPS.to_vec()
+            IsolatorKind::CGROUPS.into_iter().chain(named).collect()
         }
+    }
+
+    /// Adds an isolator that another flag needs, as if `--isolation` named it, but without replacing the default list.
+    pub fn require(&mut self, kind: IsolatorKind) {
+        self.isolation.get_or_insert_default().optional.push(kind);
     }
 
     /// Returns whether `--isolation` includes `cgroups/all`.

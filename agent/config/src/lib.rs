@@ -2,6 +2,7 @@
 
 mod access;
 pub mod bandwidth;
+pub mod cluster_dns;
 mod compat;
 pub mod dns;
 pub mod docker;

@@ -2,6 +2,7 @@
 
 use clap::{Args, ValueEnum};
 
+use crate::cluster_dns::ClusterDnsFlags;
 use crate::listing::{Listed, choice, listed_as, sorted};
 
 /// Further flags of an agent. [`Config`](crate::Config) cannot gain fields without breaking the programs that construct
@@ -59,6 +60,10 @@ pub struct Options {
         help_heading = "Docker containers and volumes"
     )]
     pub allow_agent_host_paths: bool,
+
+    /// Name resolution in containers.
+    #[command(flatten)]
+    pub cluster_dns: ClusterDnsFlags,
 }
 
 /// The values of `--visible-sandboxes`.

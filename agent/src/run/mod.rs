@@ -2,6 +2,7 @@
 
 mod address;
 pub(crate) mod check;
+mod cluster_dns;
 pub(crate) mod error;
 pub(crate) mod host_shutdown;
 mod listen;
@@ -74,6 +75,7 @@ async fn run_agent(
 ) -> Result<(), RunError> {
     let unregister_signal = signal(SignalKind::user_defined1()).map_err(RunError::Signal)?;
     startup::reset_inherited_state();
+    cluster_dns::require_mount_namespaces(&mut config, &options.cluster_dns);
     let security = Arc::new(Security::load::<RunError>(startup::security_sources(&config))?);
     let (tls, reloads) = (security.connect_options().tls, Arc::clone(&security).watch());
     let (listener, port, address) = listen::port(&config).await?;
@@ -100,6 +102,7 @@ async fn run_agent(
         startup::raise_open_files(),
         Arc::clone(&volumes),
     )?;
+    let (_resolver, known_masters) = cluster_dns::start(&config, &options.cluster_dns)?;
     let containerizer =
         Arc::new(startup::containerizer(&config, &options, address, isolation, &modules)?);
     let oversubscription =
@@ -158,7 +161,8 @@ async fn run_agent(
         Arc::clone(&health),
         RecoveryFence::load(&config.work_dir),
     )
-    .with_zookeeper(config.master.zookeeper());
+    .with_zookeeper(config.master.zookeeper())
+    .reporting_masters_to(known_masters);
     let ended = tokio::select! {
         ended = event_loop.run() => match ended? {
             StopReason::Left => Ok(()),

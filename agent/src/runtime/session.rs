@@ -13,7 +13,7 @@ use protocol::agents::{FromAgent, ToAgent, Welcome, from_agent, to_agent};
 use protocol::recovery_term::RecoveryTerm;
 use protocol::rpc::{self, ConnectOptions};
 use rand::RngExt;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -60,6 +60,8 @@ pub(crate) struct Session {
     options: ConnectOptions,
     /// Masters in the order in which they are tried.
     candidates: VecDeque<String>,
+    /// The configured masters, and those that the latest leader listed.
+    known_masters: watch::Sender<Vec<String>>,
     backoff: Backoff,
     modules: Arc<AgentModules>,
     health: Arc<Health>,
@@ -107,6 +109,7 @@ impl Session {
             candidates: masters.iter().cloned().collect(),
             configured: masters,
             detector: None,
+            known_masters: watch::Sender::default(),
             options,
             backoff: Backoff::new(backoff_max),
             modules,
@@ -123,6 +126,11 @@ impl Session {
             self.detector = Some(zookeeper::Detector::spawn(url));
         }
         self
+    }
+
+    /// Sends the addresses of all masters to `known_masters` after each registration.
+    pub(crate) fn reporting_masters_to(self, known_masters: watch::Sender<Vec<String>>) -> Self {
+        Self { known_masters, ..self }
     }
 
     /// Moves a newly published leader to the front of the candidates. Waits only for the first leader: after that, the
@@ -301,6 +309,7 @@ impl Session {
             self.fence.record(recovery).await;
         }
         tracing::info!(master, term, "registered with the leader");
+        self.known_masters.send_replace([&self.configured[..], &masters[..]].concat());
         while let Ok(Some(mut message)) = timeout(ping_timeout, next(&mut inbound)).await {
             self.modules.before_directive(&mut message).await;
             self.submit(Input::Directive(Box::new(message))).await?;

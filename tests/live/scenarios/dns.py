@@ -71,7 +71,7 @@ def wait_for_leader(cluster: Cluster) -> str:
 
 def check_names(cluster: Cluster) -> None:
     for query in ["web.live.mesos", "+tcp WEB.Live.mesos", "web.live.slave.mesos", "leader.mesos", "slave.mesos"]:
-        expect(cluster, query, rf"(?s)flags: qr aa.*\s5\s+IN\s+A\s+{HOST}\n")
+        expect(cluster, query, rf"(?s)flags: qr aa.*\s3\s+IN\s+A\s+{HOST}\n")
     expect(cluster, "+short _http._web._tcp.live.mesos SRV", r"^0 1 8080 web-\w{5}-s0\.live\.mesos\.\n$")
     target = dig(cluster, "master-1", "+short _web._tcp.live.mesos SRV").split()[-1]
     expect(cluster, f"+short {target}", f"^{HOST}\n$")

@@ -27,6 +27,7 @@ use agent_shim::container::spec::Spec;
 use futures::future::BoxFuture;
 use protocol::v1;
 
+pub use self::network::cluster_dns::Resolver;
 use crate::container::{Container, RunningParent};
 
 /// Enforces one limit or namespace. Every method must be idempotent, because it may be called again after an agent

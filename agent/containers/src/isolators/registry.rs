@@ -39,6 +39,7 @@ use super::namespaces::ipc::IpcNamespace;
 use super::namespaces::pid::PidNamespace;
 use super::namespaces::uts::Hostname;
 use super::network::bandwidth::Bandwidth;
+use super::network::cluster_dns::ClusterDns;
 use super::network::cni::Networks;
 use super::network::etc_files::EtcFiles;
 use super::network::port_mapping::PortMapping;
@@ -101,6 +102,7 @@ const ISOLATORS: &[Entry] = &[
     }),
     // The rest depend on whether `filesystem/linux` gave the container a mount namespace.
     Entry::Always(|it| Box::new(EtcFiles { runtime_dir: it.config.runtime_dir() })),
+    Entry::IfNeeded(|it| Some(Box::new(ClusterDns::new(it.config, &it.options.cluster_dns)?))),
     Entry::Always(|it| Box::new(PersistentVolumes::new(it.config, Arc::clone(&it.volumes)))),
     Entry::Always(|it| Box::new(SandboxPaths::new(&it.config.work_dir))),
     Entry::Always(|it| {

@@ -39,7 +39,7 @@ impl Index {
         for change in before.tasks.diff(&after.tasks) {
             match change {
                 DiffItem::Add(_, task) | DiffItem::Update { new: (_, task), .. } => {
-                    self.insert(task)
+                    self.insert(task);
                 }
                 DiffItem::Remove(key, _) => self.remove(key),
             }

@@ -84,7 +84,7 @@ impl EtcFiles {
 }
 
 /// Reads a file with a size limit, because root in the container can write to it.
-fn read(hosts: &Path) -> io::Result<Vec<u8>> {
+pub(super) fn read(hosts: &Path) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
     if let Ok(file) = File::open(hosts)
         && file.take(HOSTS_BYTES_MAX).read_to_end(&mut text)? as u64 == HOSTS_BYTES_MAX

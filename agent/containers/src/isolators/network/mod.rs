@@ -1,6 +1,7 @@
 //! The `network/*` isolators.
 
 pub(crate) mod bandwidth;
+pub(crate) mod cluster_dns;
 pub(crate) mod cni;
 pub(crate) mod etc_files;
 mod kernel;
