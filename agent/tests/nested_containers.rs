@@ -322,14 +322,7 @@ fn used(agent: &AgentProcess, own: &str) -> Value {
     found.expect("the container is listed")["resource_statistics"].clone()
 }
 
-/// The parent's check keeps running throughout.
-#[tokio::test(flavor = "multi_thread")]
-async fn nested_containers_can_have_their_own_limits() {
-    if !support::cgroups::is_available() {
-        return;
-    }
-    let work = tempfile::tempdir().expect("a temporary directory");
-    let master = FakeMaster::start().await;
+fn all_cgroup_isolators() -> String {
     let mut isolation =
         "--isolation=cgroups/all,cgroups/devices,cgroups/cpuset,cgroups/blkio".to_owned();
     // Few v1 hosts mount a `perf_event` hierarchy.
@@ -339,6 +332,18 @@ async fn nested_containers_can_have_their_own_limits() {
     {
         isolation.push_str(",cgroups/perf_event");
     }
+    isolation
+}
+
+/// The parent's check keeps running throughout.
+#[tokio::test(flavor = "multi_thread")]
+async fn nested_containers_can_have_their_own_limits() {
+    if !support::cgroups::is_available() {
+        return;
+    }
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let master = FakeMaster::start().await;
+    let isolation = all_cgroup_isolators();
     let flags = [&isolation, "--cgroups_enable_cfs"];
     let mut agent = AgentProcess::start_with(&master, work.path(), &flags);
     master.wait_connected(1).await;
