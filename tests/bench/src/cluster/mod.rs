@@ -11,6 +11,7 @@ mod processes;
 mod recovery;
 mod scale;
 mod scheduler;
+mod services;
 mod spread;
 mod state;
 mod ui;
@@ -36,6 +37,10 @@ pub(crate) enum Benchmark {
     Scale(scale::Scale),
     /// Master restart time
     Recovery(recovery::Recovery),
+    /// Latencies of the built-in scheduler, with a real agent
+    Services(services::Latency),
+    /// Start time, memory and idle cost of many services
+    ServicesScale(services::Size),
     /// One member of the journal benchmark
     #[command(hide = true)]
     JournalMember(appends::JournalMember),
@@ -66,6 +71,8 @@ async fn dispatch(benchmark: Benchmark) {
         Benchmark::Ui(ui) => ui.run().await,
         Benchmark::Scale(scale) => scale.run().await,
         Benchmark::Recovery(recovery) => recovery.run().await,
+        Benchmark::Services(latency) => latency.run().await,
+        Benchmark::ServicesScale(size) => size.run().await,
         Benchmark::Master(config) => masters::serve(*config).await,
     }
 }

@@ -61,10 +61,10 @@ impl Processes {
 }
 
 /// A real agent process, killed on drop.
-struct Agent(Child);
+pub(crate) struct Agent(Child);
 
 impl Agent {
-    fn start(program: &Path, masters: &[String], dir: &Path, tasks: u64) -> Self {
+    pub(crate) fn start(program: &Path, masters: &[String], dir: &Path, tasks: u64) -> Self {
         let free = TcpListener::bind("127.0.0.1:0").expect("a port");
         let port = free.local_addr().expect("bound").port();
         drop(free);

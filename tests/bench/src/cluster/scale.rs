@@ -62,7 +62,7 @@ impl Scale {
 }
 
 /// Returns the anonymous resident memory of a process, in bytes.
-fn memory(process: u32) -> f64 {
+pub(crate) fn memory(process: u32) -> f64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
     let connection = status
         .lines()

@@ -5,6 +5,7 @@ use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
+use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -112,6 +113,20 @@ impl Pipeline {
 /// Returns the status of a GET.
 pub(crate) async fn get(address: &str, path: &str) -> Option<u16> {
     Connection::open(address).await?.status(("GET", path), &[], Vec::new()).await
+}
+
+/// Sends a JSON request, without a body if it is null, and returns the status and the JSON response.
+pub(crate) async fn request(
+    address: &str,
+    target: (&str, &str),
+    body: &Value,
+) -> Option<(u16, Value)> {
+    let headers = [("content-type", "application/json")];
+    let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
+    let response = Connection::open(address).await?.send(target, &headers, body).await?;
+    let status = response.status().as_u16();
+    let bytes = response.into_body().collect().await.ok()?.to_bytes();
+    Some((status, serde_json::from_slice(&bytes).unwrap_or_default()))
 }
 
 /// Returns the status of an operator API call.
