@@ -18,6 +18,8 @@ const LAYERS: &[(&str, &str)] = &[
         "allocator cgroups container executable runtime_directory switchboard exec_in_container fork_server supervisor entry",
     ),
     ("statemachine", "types model allocator events commands codec invariants api"),
+    ("scheduler", "model event codec host placement services engine"),
+    ("scheduler/marathon", "json error schema definition task views events api"),
     ("journal", "runtime types storage reader raft service"),
     ("libmesos", "runtime transport state executor scheduler java"),
     ("master", "config auth telemetry wire views quorum leader sessions service frontends run"),

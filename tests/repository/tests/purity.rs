@@ -60,6 +60,13 @@ fn the_core_has_no_io_clock_or_randomness() {
 }
 
 #[test]
+fn the_scheduler_has_no_io_clock_or_randomness() {
+    check("scheduler", &["tokio", "rand", "getrandom", "hyper", "prost", "nix", "tracing"]);
+    check("scheduler", &crates_except(&["statemachine"]));
+    check("marathon", &crates_except(&["statemachine", "protocol"]));
+}
+
+#[test]
 fn the_journal_does_not_depend_on_mesos_types() {
     check("journal", &["prost", "tonic", "axum", "hyper"]);
     check("journal", &crates_except(&["journal"]));
