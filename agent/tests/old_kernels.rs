@@ -37,7 +37,7 @@ async fn check_and_kill(master: &FakeMaster, container: &serde_json::Value) {
     checked.health_check = protocol::json::from_slice(check.to_string().as_bytes()).ok();
     master.launch(checked).await;
     let healthy = master.wait_for("a health check", |it| {
-        it.statuses("checked").into_iter().find(|it| it.healthy())
+        it.statuses("checked").into_iter().find(protocol::v1::TaskStatus::healthy)
     });
     assert_eq!(healthy.await.state(), TaskRunning);
     master.kill("checked", Some(Duration::ZERO)).await;

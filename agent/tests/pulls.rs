@@ -258,7 +258,7 @@ async fn a_docker_task_pulls_with_its_own_login_despite_a_registry_directory() {
         launch_error(&master, with_config("helper", json!({ "credsStore": "vault" }))).await;
     assert!(error.contains("helpers in a task's Docker config are ignored"), "{error}");
     server.take_requests();
-    let login = with_config("login", json!({ server.address.to_string(): { "auth": "YTpi" } }));
+    let login = with_config("login", json!({ server.address.clone(): { "auth": "YTpi" } }));
     assert_eq!(output_of(&master, work.path(), login).await, "pulled\n");
     let anonymous = server
         .take_requests()

@@ -103,11 +103,6 @@ pub fn parse_options(text: &str) -> Result<u32, String> {
     count.ok_or_else(|| "'rotate N' requires a number up to 1000".to_owned())
 }
 
-/// Returns the logrotate directives that have no effect.
-pub fn ignored_directives(text: &str) -> Vec<&str> {
-    directives(text).filter(|it| !it.starts_with(ROTATE)).collect()
-}
-
 fn directives(text: &str) -> impl DoubleEndedIterator<Item = &str> {
     text.lines().map(str::trim).filter(|line| !line.is_empty())
 }
@@ -125,7 +120,7 @@ mod tests {
             (parse_options("compress\n rotate 5"), parse_options("compress")),
             (Ok(5), Ok(1))
         );
-        assert_eq!(ignored_directives("rotate 5\ncompress"), ["compress"]);
+
         for invalid in ["", "9", "rotate -1", "rotate 1001"] {
             parse_options(invalid).expect_err(invalid);
         }

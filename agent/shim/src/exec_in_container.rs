@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use agent_model::launch::Process;
 use agent_sys::kernel;
 use agent_sys::process;
-use agent_sys::process::ProcessExt;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::set_child_subreaper;
 use nix::sys::signal::{Signal, kill};
@@ -128,14 +127,14 @@ fn run_below_reaper(
     first: Process,
     agent: &OwnedFd,
 ) -> Result<io::Result<Option<i32>>, String> {
-    let (mut reader, writer) = io::pipe().map_err(context("cannot create a pipe"))?;
+    let (mut results, writer) = io::pipe().map_err(context("cannot create a pipe"))?;
     let reaper = join::start_reaped_check(spec, first, &writer.into())?;
     let mut status = [0; 4];
-    let pipe = reader.as_fd().try_clone_to_owned();
+    let pipe = results.as_fd().try_clone_to_owned();
     let status = pipe.and_then(|pipe| {
         while !wait_readable([agent, &pipe], PollTimeout::NONE)? {}
         let has_exited =
-            wait_readable([&pipe], PollTimeout::ZERO)? && reader.read_exact(&mut status).is_ok();
+            wait_readable([&pipe], PollTimeout::ZERO)? && results.read_exact(&mut status).is_ok();
         Ok(has_exited.then(|| i32::from_le_bytes(status)))
     });
     let started = Instant::now();

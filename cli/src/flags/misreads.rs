@@ -23,7 +23,7 @@ const DNS_KEYS: [&str; 4] = ["nameservers", "domain", "search", "options"];
 /// Returns the notices for one flag's value.
 type Check = fn(&str) -> Vec<String>;
 
-const CHECKS: [(&str, Check); 11] = [
+const CHECKS: [(&str, Check); 13] = [
     ("acls", obsolete_acl_fields),
     ("allowed-devices", device_keys),
     ("bounding-capabilities", ignored::<v1::CapabilityInfo>),
@@ -33,6 +33,8 @@ const CHECKS: [(&str, Check); 11] = [
     ("domain", ignored::<v1::DomainInfo>),
     ("effective-capabilities", ignored::<v1::CapabilityInfo>),
     ("firewall-rules", unknown_endpoints),
+    ("logrotate-stderr-options", logrotate_directives),
+    ("logrotate-stdout-options", logrotate_directives),
     ("network-cni-config-dir", duplicate_networks),
     ("resources", ignored::<v1::Resource>),
 ];
@@ -44,6 +46,12 @@ pub(super) fn check(settings: &mut Settings<'_>) {
             settings.notice(&setting.origin, notice);
         }
     }
+}
+
+fn logrotate_directives(text: &str) -> Vec<String> {
+    let lines = text.lines().map(str::trim);
+    let ignored = lines.filter(|it| !it.is_empty() && !it.starts_with("rotate "));
+    ignored.map(|it| format!("ignoring the logrotate directive '{it}'")).collect()
 }
 
 /// Warns about shell syntax in a flag file, whose content is taken literally.

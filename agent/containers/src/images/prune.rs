@@ -91,7 +91,7 @@ impl Images {
             match self.remove_all_but(kept).await {
                 Ok(count) => removed += count,
                 Err(error) => {
-                    tracing::warn!(error = error_chain(&error), "cannot remove unused images")
+                    tracing::warn!(error = error_chain(&error), "cannot remove unused images");
                 }
             }
             if has_space() {
@@ -149,7 +149,7 @@ impl Images {
         for (entry, image) in self.stored() {
             match image {
                 Some(image) if kept.contains(&*entry.file_name().to_string_lossy()) => {
-                    needed.extend(image.layers)
+                    needed.extend(image.layers);
                 }
                 // Keeps the name: all its layers stay, and removing it would only force another pull.
                 Some(image) if image.layers.iter().all(|layer| in_use.contains(layer)) => {}

@@ -121,7 +121,11 @@ impl Images {
         for mirror in self.mirrors.iter().filter(|_| is_on_hub) {
             match self.pull_from(mirror, &on_mirror, logins.clone(), pull, partial).await {
                 Err(error) => {
-                    tracing::warn!(mirror, error = error_chain(&error), "cannot pull from a mirror")
+                    tracing::warn!(
+                        mirror,
+                        error = error_chain(&error),
+                        "cannot pull from a mirror"
+                    );
                 }
                 found => return found,
             }

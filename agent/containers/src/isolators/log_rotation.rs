@@ -46,7 +46,7 @@ fn variable<T>(
     let variable =
         container.command.environment.as_ref()?.variables.iter().rfind(|it| it.name == name)?;
     let warn = |error: &String| {
-        tracing::warn!(container_id = container.id, name, error, "ignoring invalid variable")
+        tracing::warn!(container_id = container.id, name, error, "ignoring invalid variable");
     };
     parse(variable.value()).inspect_err(warn).ok()
 }

@@ -47,7 +47,9 @@ pub(crate) fn start_session(
         ends.take()?;
         namespaces::join(spec, container)
     };
-    start(spec, &Vec::from_iter(ends.descriptors()), enter, || exec_as_session_leader(spec, ends))
+    start(spec, &ends.descriptors().collect::<Vec<_>>(), enter, || {
+        exec_as_session_leader(spec, ends)
+    })
 }
 
 /// Starts a container in the PID namespace of another, whose init process is `other`.
@@ -67,7 +69,9 @@ pub(crate) fn start_sharing_pids(
         setns(pids, CloneFlags::CLONE_NEWPID).map_err(context("cannot join the PID namespace"))?;
         ends.take()
     };
-    start(spec, &Vec::from_iter(ends.descriptors()), enter, || exec_as_session_leader(spec, ends))
+    start(spec, &ends.descriptors().collect::<Vec<_>>(), enter, || {
+        exec_as_session_leader(spec, ends)
+    })
 }
 
 /// Starts a check in a container, with this process's standard streams.

@@ -33,10 +33,10 @@ impl LogOptions {
     pub(super) fn add(&mut self, key: &str, value: &str) -> bool {
         match (key, value.split_once('=')) {
             ("log-driver", _) => {
-                self.driver = ["journald", "syslog"].contains(&value).then(|| value.into())
+                self.driver = ["journald", "syslog"].contains(&value).then(|| value.into());
             }
             ("log-opt", option) => {
-                self.options.extend(option.map(|(name, value)| (name.into(), value.into())))
+                self.options.extend(option.map(|(name, value)| (name.into(), value.into())));
             }
             _ => return false,
         }

@@ -47,7 +47,7 @@ pub(super) fn initialize() {
             );
         }
         Err(error) => {
-            tracing::warn!(%error, "cannot run nvidia-smi; GPUs without a device node are not offered")
+            tracing::warn!(%error, "cannot run nvidia-smi; GPUs without a device node are not offered");
         }
     }
 }

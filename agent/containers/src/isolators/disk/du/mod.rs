@@ -109,7 +109,7 @@ impl Quota {
         source.is_some_and(|source| source.r#type() == Type::Mount)
     }
 
-    pub(crate) fn to_statistics(self, used: Option<u64>) -> v1::DiskStatistics {
+    pub(crate) fn into_statistics(self, used: Option<u64>) -> v1::DiskStatistics {
         let disk = self.disk.unwrap_or_default();
         v1::DiskStatistics {
             source: disk.source,
@@ -354,7 +354,7 @@ impl Isolator for Disk {
                 statistics.disk_limit_bytes = Some(quota.bytes);
                 statistics.disk_used_bytes
             };
-            statistics.disk_statistics.push(quota.to_statistics(used));
+            statistics.disk_statistics.push(quota.into_statistics(used));
         }
     }
 

@@ -277,7 +277,7 @@ impl Isolator for Xfs {
             let used = projects::used(&directory, project).ok();
             match quota {
                 Some(quota) if quota.disk.is_some() => {
-                    statistics.disk_statistics.push(quota.to_statistics(used));
+                    statistics.disk_statistics.push(quota.into_statistics(used));
                 }
                 quota => {
                     statistics.disk_limit_bytes = quota.map(|quota| quota.bytes);
@@ -289,7 +289,7 @@ impl Isolator for Xfs {
         for (directory, quota) in quotas.into_iter().filter(|(_, quota)| quota.is_whole_disk()) {
             let disk = statvfs(&directory).ok();
             let used = disk.map(|it| (it.blocks() - it.blocks_free()) * it.fragment_size());
-            statistics.disk_statistics.push(quota.to_statistics(used));
+            statistics.disk_statistics.push(quota.into_statistics(used));
         }
     }
 
