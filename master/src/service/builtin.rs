@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use scheduler::View;
-use statemachine::Settings;
+use statemachine::{Settings, Time};
 use tokio::sync::Semaphore;
 
 use super::master::Master;
-use crate::config::{Config, Options, clock};
+use crate::config::{Config, Options};
 use crate::quorum::replica::Machines;
 use crate::wire::builtin::BuiltinWire;
 
@@ -27,6 +27,7 @@ pub(crate) struct Builtin {
 pub(crate) struct Snapshot {
     pub(crate) machines: Arc<Machines>,
     settings: Settings,
+    now: Time,
 }
 
 impl Builtin {
@@ -40,17 +41,12 @@ impl Snapshot {
     pub(crate) fn latest(master: &Master) -> Self {
         let whitelist = master.config.allowlists.whitelist.as_ref().map(|it| it.hosts.get());
         let settings = Settings { whitelist, ..master.builtin.settings.clone() };
-        Self { machines: master.committed.machines(), settings }
+        Self { machines: master.committed.machines(), settings, now: master.now() }
     }
 
     pub(crate) fn view(&self) -> View<'_> {
         let cluster = &self.machines.cluster.state;
-        View {
-            cluster,
-            settings: &self.settings,
-            now: clock::wall().max(cluster.cluster.now),
-            wire: &BuiltinWire,
-        }
+        View { cluster, settings: &self.settings, now: self.now, wire: &BuiltinWire }
     }
 }
 

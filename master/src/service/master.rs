@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 use history::JournalError;
 use journal::{Journal, ReadError};
@@ -13,7 +14,7 @@ use tokio::sync::Semaphore;
 
 use crate::auth::Access;
 use crate::auth::rate_limit::Admission;
-use crate::config::{Config, Options, listing};
+use crate::config::{Config, Options, clock, listing};
 use crate::leader::{AgentFaults, Caller, Inbox, SubmitError};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
@@ -62,6 +63,13 @@ pub(crate) struct Master {
 }
 
 impl Master {
+    /// Returns the time for reads: the cluster's time, but not before the last committed entry.
+    pub(crate) fn now(&self) -> Time {
+        let last_entry = self.committed.load().state.cluster.now;
+        let cluster = self.journal.clock().now(UNIX_EPOCH + Duration::from_millis(last_entry.0));
+        cluster.map_or_else(clock::wall, clock::unix_time).max(last_entry)
+    }
+
     /// Submits a command, and waits until its result is committed.
     pub(crate) async fn execute(
         &self,

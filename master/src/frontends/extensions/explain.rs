@@ -7,7 +7,6 @@ use http::Response;
 use http::request::Parts;
 use statemachine::Context;
 
-use crate::config::clock;
 use crate::config::quantities;
 use crate::frontends::http::body::{ApiError, Body, json};
 use crate::frontends::http::route::parameter;
@@ -40,8 +39,9 @@ pub(crate) async fn handle(
         _ => None,
     };
     let unhealthy = master.agent_faults.list(snapshot.state());
+    let now = master.now();
     let write = move || {
-        let context = Context { now: clock::wall(), seed: 0, principal: None, settings };
+        let context = Context { now, seed: 0, principal: None, settings };
         let mut explanation = history::explain(shared.state(), &context, &question);
         if let Some(allocator) = allocator {
             allocator.annotate(&mut explanation, reasons.as_deref());

@@ -16,7 +16,6 @@ use serde_json::{Value, json};
 use statemachine::Principal;
 use tokio::sync::{OwnedSemaphorePermit, broadcast};
 
-use crate::config::clock;
 use crate::frontends::http::body::{ApiError, Body, boxed};
 use crate::frontends::http::caller;
 use crate::quorum::replica::Applied;
@@ -63,7 +62,7 @@ pub(super) fn subscribe(
     let fields = json!({"remoteAddress": caller::operator(parts).origin.as_deref()});
     let attached = subscription.encode(&[marathon::events::event(
         "event_stream_attached",
-        clock::wall(),
+        master.now(),
         fields,
     )]);
     let first = futures::stream::iter([attached.unwrap_or(Bytes::from_static(b"\r\n"))]);

@@ -8,7 +8,6 @@ use http::{Request, Response};
 use serde_json::json;
 
 use super::proxy;
-use crate::config::clock;
 use crate::frontends::extensions::unhealthy;
 use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::{caller, leader};
@@ -25,7 +24,7 @@ pub(super) fn own(master: &Master, parts: &Parts) -> Response<Body> {
         "masters": master.addresses(),
         "principal": caller::authenticated(parts),
         "read_only": false,
-        "now": clock::wall(),
+        "now": master.now(),
     });
     body::json(status.to_string())
 }
