@@ -6,18 +6,11 @@ use statemachine::cluster::FeatureLevel;
 use crate::act;
 use crate::bug::Bug;
 use crate::client::{Agent, Operator, QuorumOperator, Scheduler, deployer};
-use crate::cluster::Quorum;
+use crate::cluster::{AGENT_TIMEOUT_MS, OFFER_TIMEOUT_MS, Quorum, RECONNECT_TIMEOUT_MS};
 use crate::environment::Environment;
 use crate::plan::Plan;
 use crate::sim_event::{End, Endpoint, Request, SimEvent, ToClient};
 use crate::trace::Trace;
-
-/// The offer timeout.
-pub const OFFER_TIMEOUT_MS: u64 = 8_000;
-/// How long an agent may be disconnected.
-pub const AGENT_TIMEOUT_MS: u64 = 15_000;
-/// How long a new leader waits for frameworks to resubscribe.
-pub const RECONNECT_TIMEOUT_MS: u64 = 5_000;
 
 /// The cluster and its environment.
 #[derive(Debug)]

@@ -7,20 +7,16 @@ use protocol::agents::from_agent;
 use statemachine::cluster::FeatureLevel;
 use statemachine::{Session, Time};
 
-use super::Node;
 use super::disk::{Power, SimulatedDisk};
 use super::frontend::{Frontend, Output};
 use super::process::{Process, Report, Services};
+use super::{EPOCH_MS, Node};
 use crate::bug::Bug;
 use crate::environment::Environment;
 use crate::executor::lock;
 use crate::invariants::reads;
 use crate::sim_event::{End, Endpoint, Generation, OPERATOR, Request, SimEvent, ToClient};
 
-/// The cluster's id.
-pub const CLUSTER: &str = "c";
-/// The Unix time at which a run starts.
-pub const EPOCH_MS: u64 = 1_800_000_000_000;
 /// Interval between two health checks.
 const TICK_MS: u64 = 250;
 

@@ -1,5 +1,6 @@
 //! Simulated masters: the real journal, replica and leader loop on a simulated disk and network.
 
+mod constants;
 mod disk;
 mod frontend;
 mod master;
@@ -8,12 +9,12 @@ mod quorum;
 mod replica;
 mod transport;
 
+pub use constants::{
+    AGENT_TIMEOUT_MS, CLUSTER, EPOCH_MS, Node, OFFER_TIMEOUT_MS, RECONNECT_TIMEOUT_MS,
+};
 pub use frontend::Output;
-pub use master::{CLUSTER, EPOCH_MS, Master};
+pub use master::Master;
 pub use quorum::Quorum;
-
-/// Number of a master in the simulation. As text, it is also the master's address.
-pub type Node = u8;
 
 /// A membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use statemachine::framework::FrameworkDisconnected;
 use statemachine::{AgentId, Event, FrameworkId, OfferId, Time};
 
 use super::{Transition, Violation, require};
-use crate::world::{AGENT_TIMEOUT_MS, OFFER_TIMEOUT_MS, RECONNECT_TIMEOUT_MS};
+use crate::cluster::{AGENT_TIMEOUT_MS, OFFER_TIMEOUT_MS, RECONNECT_TIMEOUT_MS};
 
 /// How late a deadline may fire under a stable leader.
 const LATE_MS: u64 = 2_000;

@@ -3,6 +3,7 @@
 
 pub mod accounted;
 mod agreement;
+mod check;
 mod conserved;
 mod deadlines;
 mod fairness;
@@ -23,25 +24,11 @@ pub mod volumes;
 use journal::Committed;
 use statemachine::{Event, State, Time};
 
+use self::check::require;
 use crate::cluster::{EPOCH_MS, Node, Output};
 use crate::sim_event::Generation;
 
-pub use statemachine::invariants::Violation;
-
-/// One committed event, with the state before and after it.
-#[derive(Clone, Copy, Debug)]
-pub struct Transition<'a> {
-    /// When it was decided.
-    pub at: Time,
-    /// The command that caused it.
-    pub cause: &'a str,
-    /// The event.
-    pub event: &'a Event,
-    /// The state before it.
-    pub before: &'a State,
-    /// The state after it.
-    pub after: &'a State,
-}
+pub use check::{Transition, Violation};
 
 /// All invariants, and the first violation.
 #[derive(Debug, Default)]
@@ -233,13 +220,4 @@ impl Oracle {
             self.record(finding);
         }
     }
-}
-
-/// Returns a violation unless `holds`.
-fn require(
-    holds: bool,
-    invariant: &'static str,
-    text: impl FnOnce() -> String,
-) -> Result<(), Violation> {
-    if holds { Ok(()) } else { Err(Violation { invariant, text: text() }) }
 }

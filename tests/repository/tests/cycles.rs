@@ -15,6 +15,8 @@ use crate::tree::{check, files, lines, root, shown};
 const CYCLE_FILES_MAX: usize = 15;
 /// The maximum length of a chain of re-exports. It also ends the resolution of `use name::name`.
 const RE_EXPORTS_MAX: usize = 8;
+/// The attributes of test-only items.
+const TEST_ONLY: [&str; 2] = ["[cfg(test)]", r#"[cfg(any(test,feature="testing"))]"#];
 
 /// The segments of a path. The crate root is the empty path.
 type Segments = Vec<String>;
@@ -38,17 +40,23 @@ impl Crate {
         self.scan(module, source.parse().expect("Rust source"));
     }
 
-    /// Collects the paths of a module, outside `#[cfg(test)]` items.
+    /// Collects the paths of a module, outside test-only items.
     fn scan(&mut self, module: &[String], stream: TokenStream) {
         let tokens: Vec<_> = stream.into_iter().collect();
         let mut rest = &tokens[..];
         while !rest.is_empty() {
             rest = match rest {
-                [TokenTree::Group(attribute), item @ ..]
-                    if attribute.to_string().replace(' ', "") == "[cfg(test)]" =>
-                {
+                [attribute, item @ ..] if TEST_ONLY.contains(&compact(attribute).as_str()) => {
                     let length = item.iter().take_while(|token| !ends_item(token)).count();
                     item.get(length + 1..).unwrap_or_default()
+                }
+                // A restricted visibility names a module without importing it.
+                [keyword, TokenTree::Group(_), rest @ ..] if is(keyword, "pub") => rest,
+                // An exported macro is named through the crate root.
+                [attribute, _, _, name, rest @ ..] if compact(attribute) == "[macro_export]" => {
+                    let path = [&["crate".to_owned()], module].concat();
+                    self.imports.insert((Vec::new(), name.to_string()), path);
+                    rest
                 }
                 [keyword, name, TokenTree::Group(body), rest @ ..] if is(keyword, "mod") => {
                     let inline = [module, &[name.to_string()]].concat();
@@ -118,6 +126,13 @@ impl Crate {
     }
 }
 
+/// Returns an attribute's text without spaces, or an empty string for any other token.
+fn compact(token: &TokenTree) -> String {
+    let is_attribute =
+        matches!(token, TokenTree::Group(it) if it.delimiter() == Delimiter::Bracket);
+    if is_attribute { token.to_string().replace(' ', "") } else { String::new() }
+}
+
 fn ends_item(token: &TokenTree) -> bool {
     is(token, ";") || matches!(token, TokenTree::Group(it) if it.delimiter() == Delimiter::Brace)
 }
@@ -185,13 +200,14 @@ fn import_cycles_are_small() {
 }
 
 #[test]
-fn cycles_are_found_through_re_exports_and_not_through_tests() {
+fn cycles_follow_re_exports_and_ignore_tests_and_visibilities() {
     let sources = [
-        ("", "mod a; mod b; mod d; pub use b::c::{Item as Renamed, Other};"),
-        ("a", "use crate::{Renamed, d::{self}}; pub fn f() { d::g(); }"),
+        ("", "mod a; mod b; mod d; mod e; pub use b::c::{Item as Renamed, Other};"),
+        ("a", "use crate::{Renamed, d::{self}}; pub fn f() { d::g(); crate::m!(); }"),
         ("b", "pub mod c;"),
         ("b c", "pub struct Item; mod inline { fn h() { super::super::super::a::f(); } }"),
         ("d", "use std::fmt; #[cfg(test)] mod tests { use crate::a::f; }"),
+        ("e", "#[macro_export] macro_rules! m { () => {} } pub(in crate::a) fn i() {}"),
     ];
     let mut example = Crate::default();
     for (module, source) in sources {

@@ -201,7 +201,7 @@ impl Log {
     fn follow(&self, dir: &Path, bookmark: Bookmark, printer: &mut Printer) -> anyhow::Result<()> {
         let mut has_missed = false;
         match self.follow_on(dir, bookmark, printer, &mut has_missed) {
-            Err(error) if !super::is_closed_pipe(&error) => Err(error),
+            Err(error) if !super::failure::is_closed_pipe(&error) => Err(error),
             _ if has_missed => Err(Missed.into()),
             _ => Ok(()),
         }

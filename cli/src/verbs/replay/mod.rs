@@ -2,6 +2,7 @@
 
 mod compare;
 mod diff;
+mod failure;
 mod log;
 mod place;
 mod printer;
@@ -18,13 +19,13 @@ mod what_if;
 mod why;
 mod why_not;
 
-use std::io::{self, ErrorKind};
 use std::panic;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use replay::{Journal, JournalError, PastError, Unknown, VerifyError, WhatIfError, WhyError};
+use replay::{Journal, JournalError, Unknown, VerifyError};
 
+use self::failure::{is_closed_pipe, journal_error};
 use self::remote::Remote;
 pub(super) use self::remote::supply_dir;
 use self::source::Source;
@@ -180,22 +181,6 @@ fn silence_redb_panics() {
             default(panic);
         }
     }));
-}
-
-fn is_closed_pipe(error: &anyhow::Error) -> bool {
-    error.downcast_ref().is_some_and(|error: &io::Error| error.kind() == ErrorKind::BrokenPipe)
-}
-
-/// Returns the journal error behind a failure, if any.
-fn journal_error(error: &anyhow::Error) -> Option<&JournalError> {
-    let past = match (error.downcast_ref(), error.downcast_ref()) {
-        (Some(WhyError::Past(past)), _) | (_, Some(WhatIfError::Past(past))) => Some(past),
-        _ => error.downcast_ref(),
-    };
-    match past {
-        Some(PastError::Journal(error)) => Some(error),
-        _ => error.downcast_ref(),
-    }
 }
 
 fn exit_code(error: &anyhow::Error) -> u8 {

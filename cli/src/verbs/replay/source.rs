@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use replay::{Journal, JournalError};
 
-use super::journal_error;
+use super::failure::journal_error;
 use crate::say::{chain, say};
 
 #[derive(Debug, Args)]

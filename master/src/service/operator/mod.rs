@@ -2,6 +2,7 @@
 
 pub(crate) mod agents;
 mod change;
+mod error;
 pub(crate) mod held;
 pub(crate) mod log_file;
 pub(crate) mod maintenance;
@@ -22,29 +23,10 @@ use super::master::Master;
 use crate::auth::Permissions;
 
 pub(crate) use change::Change;
+pub(crate) use error::OperatorError;
 pub(crate) use query::query;
 pub(crate) use subscribe::{Subscription, subscribe};
 pub(crate) use validate::check;
-
-/// A failed operator call.
-#[derive(Debug)]
-pub(crate) enum OperatorError {
-    Invalid(String),
-    Forbidden(String),
-    NotFound(String),
-    Unsupported(String),
-    Unavailable(String),
-    /// The state machine rejected the command.
-    Rejected(Rejection),
-    /// The call may or may not have been committed.
-    LeadershipLost,
-}
-
-impl From<Rejection> for OperatorError {
-    fn from(rejection: Rejection) -> Self {
-        Self::Rejected(rejection)
-    }
-}
 
 /// Changes this master's log verbosity temporarily.
 pub(crate) fn set_logging_level(

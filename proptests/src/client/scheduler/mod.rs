@@ -19,10 +19,9 @@ use self::behavior::description;
 use self::call::Awaited;
 use self::ledger::Ledger;
 use super::Connection;
-use crate::cluster::EPOCH_MS;
+use crate::cluster::{EPOCH_MS, OFFER_TIMEOUT_MS};
 use crate::environment::Environment;
 use crate::sim_event::{Endpoint, Generation, Request, SimEvent, ToClient};
-use crate::world::OFFER_TIMEOUT_MS;
 
 /// The interval between two checks of the timers.
 const TICK_MS: u64 = 500;

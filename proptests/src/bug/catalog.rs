@@ -1,0 +1,152 @@
+//! The planted bugs, and the invariants that may detect each.
+
+macro_rules! bugs {
+    ($($(#[$doc:meta])* $name:ident: $($invariant:literal)|+;)*) => {
+        /// A planted bug.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Bug {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Bug {
+            /// All bugs.
+            pub const ALL: &[Self] = &[$(Self::$name,)*];
+
+            /// Returns the name by which production code refers to it.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)*
+                }
+            }
+
+            /// Returns the prefixes of the invariants that may detect it; an empty prefix matches any.
+            pub fn detected_by(self) -> &'static [&'static str] {
+                match self {
+                    $(Self::$name => &[$($invariant),+],)*
+                }
+            }
+        }
+    };
+}
+
+bugs! {
+    // the journal
+    /// The leader sends before the batch is committed.
+    SendBeforeCommit: "effects follow the commit";
+    /// Calls receive 202 as soon as they arrive.
+    AnswerOnReceipt: "an accepted launch is in the journal";
+    /// A member loses its vote in a crash.
+    VoteForgotten: "nothing panics" | "a term has one leader" | "committed entries";
+    /// Followers acknowledge entries before they are durable.
+    AnswerBeforeSync: "committed entries" | "replicas are equal";
+    /// A member with a full disk acknowledges entries that it could not write.
+    FullDiskConfirmed: "committed entries" | "replicas are equal";
+    /// Commits to the tail are not synced.
+    SyncSkipped: "a master restarts" | "committed entries";
+    /// A restarted leader resumes its term.
+    LeaderResumesTerm: "a term has one leader" | "committed entries" | "effects follow the commit";
+    /// Heartbeats time out after 40 ms, so a round trip of 45 ms leaves the cluster without a leader.
+    ShortHeartbeatDeadline: "the quorum recovers";
+    /// The leader raises the feature level without probing its peers.
+    LevelRaisedEarly: "every member supports";
+    /// A snapshot omits part of the state.
+    SnapshotIncomplete: "a snapshot is the state";
+    /// A replica skips every tenth entry.
+    ReplicaSkipsEvents: "replicas are equal" | "the applied state";
+    /// A leader serves reads however long its majority has been silent.
+    StaleReads: "reads are never stale" | "decisions are never stale";
+    /// A leader uses its own clock without comparing it.
+    OwnClockTrusted: "one wrong clock";
+    // deadlines
+    /// Deadlines are lost at a leader change, on every replica.
+    DeadlinesForgotten: "deadlines";
+    /// A disconnected framework is removed at once, whatever its failover timeout.
+    FailoverTimeoutLost: "deadlines fire once and never early";
+    /// A disconnected agent is marked unreachable at once.
+    AgentTimeoutLost: "deadlines fire once and never early";
+    /// Offers are rescinded at once.
+    OfferTimeoutLost: "deadlines fire once and never early";
+    /// Agents that time out are never marked unreachable.
+    AgentsNeverLost: "deadlines fire in time";
+    // offers
+    /// The offers of one cycle are recorded twice.
+    OffersRepeated: "resources" | "offers never overlap";
+    /// A rescinded offer can still be accepted.
+    RescindedOfferStands: "offers" | "deadlines";
+    /// Declines lose their offer filter.
+    FilterLost: "offer filters";
+    /// SUPPRESS is accepted and has no effect.
+    SuppressForgotten: "suppressed roles";
+    /// A framework that declined is offered again before those that received no offer.
+    TurnsForgotten: "no framework starves";
+    /// Offers that a quota limited are extended to all free resources.
+    LimitNotHeld: "quota limits are never exceeded";
+    /// A resubscribed scheduler does not receive its outstanding offers.
+    OffersNotRetold: "outstanding offers are delivered";
+    /// A new leader restarts the offer IDs.
+    IdsStartAnew: "ids are never reused";
+    // reservations
+    /// UNRESERVE is accepted and has no effect.
+    UnreserveForgotten: "everything finishes";
+    /// An operation is applied twice.
+    OperationAppliedTwice: "resources" | "offers never overlap";
+    /// The reservations of a removed agent still count.
+    ReservationLeaked: "resources";
+    /// Acknowledgements of operations are dropped.
+    OperationAcknowledgementLost: "everything finishes";
+    // operators
+    /// A new leader offers agents that were deactivated or drained.
+    DrainForgotten: "operator settings";
+    /// A new leader loses all quotas.
+    QuotasForgotten: "operator settings";
+    /// A new leader loses the list of gone agents.
+    GoneForgotten: "operator settings";
+    // tasks and their updates
+    /// The master acknowledges updates to agents before their framework has.
+    AcknowledgedByMaster: "no update is acknowledged" | "every update";
+    /// An acknowledged update is resent.
+    UpdateToldAgain: "acknowledged updates are not resent";
+    /// The terminal update of a task with an executor is not recorded.
+    EndLost: "everything finishes";
+    /// A running task is recorded as staging.
+    StateGoesBack: "task states only move forward";
+    /// Pending kills are not resent to a reregistered agent.
+    KillsNotOwed: "everything finishes";
+    /// Pending launches are not resent to a reregistered agent.
+    LaunchesNotOwed: "everything finishes" | "nothing is left";
+    /// Framework shutdowns are not resent to a reregistered agent.
+    ShutdownsNotOwed: "everything finishes" | "nothing is left" | "no agent runs more";
+    /// The resources of a removed framework count as free while its processes still run.
+    LingeringForgotten: "no agent runs more than it has";
+    // streams
+    /// The end of a stream is not detected.
+    StreamEndUnheard: "closed streams";
+    /// Calls from superseded schedulers are accepted.
+    StaleCallTaken: "superseded streams";
+    /// A framework that was removed may subscribe again.
+    FrameworkReturns: "removal is permanent" | "lingering";
+    // agents
+    /// Restored masters do not adopt an agent, and the agent deletes the volumes that they omit.
+    VolumeLostAfterRestore: "only DESTROY";
+    /// An agent launches its running tasks again after a restart.
+    LaunchesForgotten: "no task is launched twice" | "nothing is left";
+    /// An agent does not resend unacknowledged updates after it reconnects.
+    UpdatesForgotten: "everything finishes" | "nothing is left" | "every update";
+    /// An agent drops the next update together with the acknowledged one.
+    UpdateSkipped: "every update reaches its framework";
+    /// A restarted agent does not recover its running containers.
+    ContainersForgotten: "no agent runs more than it has";
+    /// An agent reports a framework as stopped before its processes have exited.
+    StoppedTooEarly: "no agent runs more than it has";
+}
+
+impl std::str::FromStr for Bug {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let found = Self::ALL.iter().find(|bug| format!("{bug:?}") == name);
+        found
+            .copied()
+            .ok_or_else(|| format!("unknown bug; --bugs runs and lists all {}", Self::ALL.len()))
+    }
+}
