@@ -61,7 +61,8 @@ pub struct Framework {
     /// first, and at most [`UNHEARD_MAX`].
     #[serde(rename = "x", default, skip_serializing_if = "Vector::is_empty")]
     pub unheard: Vector<(AgentId, ExecutorId, i32)>,
-    /// Outcomes of tasks and operations that are stored nowhere else: oldest first, and at most [`OUTCOMES_MAX`](crate::framework::OUTCOMES_MAX).
+    /// Outcomes of tasks and operations that are stored nowhere else: oldest first, and at most
+    /// [`OUTCOMES_MAX`](crate::framework::OUTCOMES_MAX).
     #[serde(rename = "a", default, skip_serializing_if = "Vector::is_empty")]
     pub outcomes: Vector<Outcome>,
     /// The newest offer that it has accepted or declined while it had [outcomes](Self::outcomes).
