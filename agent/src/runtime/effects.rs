@@ -104,7 +104,10 @@ impl Effects {
             }
             Effect::LaunchNested(client) => {
                 let container_id = client.id.clone();
-                self.start_client_container(container_id, self.containerizer.launch_guest(*client));
+                self.start_client_container(
+                    container_id,
+                    self.containerizer.launch_client(*client),
+                );
             }
             Effect::LaunchExecutorChild(container, owner) => {
                 let container_id = container.id.clone();

@@ -34,7 +34,7 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
     ) -> BoxFuture<'static, Result<Process, LaunchError>>;
 
     /// Launches a nested container.
-    fn launch_guest(
+    fn launch_client(
         &self,
         nested_launch: NestedLaunch,
     ) -> BoxFuture<'static, Result<Process, LaunchError>>;
@@ -48,7 +48,7 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
     /// Waits for a running container to terminate, even if a previous agent process launched it.
     fn wait(&self, container_id: &str) -> BoxFuture<'static, Exit>;
     /// Waits for a nested container that shares its parent's cgroups. Only the parent's limits are monitored.
-    fn wait_for_guest(&self, container_id: &str) -> BoxFuture<'static, Exit>;
+    fn wait_for_client(&self, container_id: &str) -> BoxFuture<'static, Exit>;
     /// Sends SIGTERM, and SIGKILL after the grace period. Cancels a launch in progress.
     fn kill(&self, container_id: &str, grace: Duration);
     /// Sends a signal to the program of a running container.

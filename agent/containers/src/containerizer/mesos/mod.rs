@@ -161,7 +161,7 @@ impl Containerizer for MesosContainerizer {
         self.start(container, owner)
     }
 
-    fn launch_guest(
+    fn launch_client(
         &self,
         mut nested_launch: NestedLaunch,
     ) -> BoxFuture<'static, Result<Process, LaunchError>> {
@@ -210,7 +210,7 @@ impl Containerizer for MesosContainerizer {
         async move { parts.wait(&id).await }.boxed()
     }
 
-    fn wait_for_guest(&self, container_id: &str) -> BoxFuture<'static, Exit> {
+    fn wait_for_client(&self, container_id: &str) -> BoxFuture<'static, Exit> {
         self.parts.launcher.wait(container_id)
     }
 
