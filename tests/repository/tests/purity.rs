@@ -113,6 +113,7 @@ fn the_agent_core_has_no_io_clock_or_randomness() {
 fn client_libraries_depend_only_on_the_protocol() {
     check("zookeeper", &crates_except(&["protocol"]));
     check("libmesos", &crates_except(&["protocol"]));
+    check("dns", &crates_except(&["protocol"]));
 }
 
 #[test]

@@ -112,7 +112,7 @@ impl Isolator for ClusterDns {
             Ok(target) if spec.network.is_some() => file_system.bind_own_file(&file, &target),
             Ok(target) => file_system.bind(&file, &target, true),
             Err(error) => {
-                tracing::warn!(%error, "--cluster-dns has no effect without /etc/resolv.conf")
+                tracing::warn!(%error, "--cluster-dns has no effect without /etc/resolv.conf");
             }
         }
         Ok(())
