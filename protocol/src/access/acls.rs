@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use serde::de::{DeserializeOwned, Error as _};
@@ -26,10 +27,15 @@ const ENDPOINTS: [&str; 7] = [
     "/monitor/statistics",
 ];
 
+/// The ACL that limits the priorities of services and jobs.
+pub(super) const USE_PRIORITIES: &str = "use_priorities";
+
 /// Parsed ACLs.
 #[derive(Clone, Debug, Eq)]
 pub struct Acls {
     entries: BTreeMap<Action, Vec<Entry>>,
+    /// The entries of `use_priorities`, whose objects are numbers and ranges.
+    priorities: Vec<Entry>,
     /// Whether a request that matches no entry is allowed.
     permissive: bool,
     /// The source text.
@@ -128,6 +134,20 @@ impl Acls {
         self.permissive
     }
 
+    /// Returns whether `principal` may give a service or job this priority. Only positive ones are restricted.
+    pub fn allow_priority(&self, principal: Option<&str>, priority: i32) -> bool {
+        let contains =
+            |text: &String| priority_range(text).is_some_and(|it| it.contains(&priority));
+        let covering = self.priorities.iter().find(|Entry { principals, objects }| {
+            principals.covers(principal)
+                && (objects.r#type != Kind::Some || objects.values.iter().any(contains))
+        });
+        priority <= 0
+            || covering.map_or(self.permissive, |it| {
+                it.principals.r#type != Kind::None && it.objects.r#type != Kind::None
+            })
+    }
+
     /// Lists the obsolete fields that these ACLs set without effect, as `action.field`.
     pub fn obsolete_fields(&self) -> Vec<String> {
         let lists: Value = serde_json::from_str(&self.text).unwrap_or_default();
@@ -147,6 +167,7 @@ impl Acls {
         let mut lists: Map<String, Value> = serde_json::from_str(text).map_err(AclsError::Json)?;
         let permissive = lists.remove("permissive").map(boolean).transpose();
         let permissive = permissive.map_err(AclsError::Json)?.unwrap_or(true);
+        let priorities = read_priorities(lists.remove(USE_PRIORITIES).unwrap_or_default())?;
         let mut entries = BTreeMap::<_, Vec<Entry>>::new();
         for (name, list) in lists {
             let action = Action::find(&name).ok_or(AclsError::Unknown(name))?;
@@ -162,7 +183,7 @@ impl Acls {
         if let Some(fallback) = entries.get(&Action::MarkAgentsGone).cloned() {
             entries.entry(Action::ChangeQuorum).or_insert(fallback);
         }
-        Ok(Self { entries, permissive, text: text.to_owned(), path: None })
+        Ok(Self { entries, priorities, permissive, text: text.to_owned(), path: None })
     }
 }
 
@@ -205,6 +226,34 @@ impl Entity {
         let matches = |value: &String| name.is_some_and(|name| is_within(name, value));
         self.r#type != Kind::Some || self.values.iter().any(matches)
     }
+}
+
+fn read_priorities(list: Value) -> Result<Vec<Entry>, AclsError> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Given {
+        principals: Entity,
+        priorities: Entity,
+    }
+    let read = |entry: Value| {
+        let Given { principals, priorities } =
+            Given::deserialize(entry).map_err(|it| it.to_string())?;
+        match priorities.values.iter().find(|it| priority_range(it).is_none()) {
+            Some(text) => Err(format!("'{text}' is not a priority or a range such as 1..100")),
+            None => Ok(Entry { principals, objects: priorities }),
+        }
+    };
+    let entries = repeated::<_, Value>(list).map_err(AclsError::Json)?.into_iter().zip(1..);
+    let located = |(entry, number)| {
+        read(entry).map_err(|fault| AclsError::Entry { action: USE_PRIORITIES, number, fault })
+    };
+    entries.map(located).collect()
+}
+
+/// Parses `7` or the inclusive range `1..100`.
+fn priority_range(text: &str) -> Option<RangeInclusive<i32>> {
+    let (low, high) = text.split_once("..").unwrap_or((text, text));
+    Some(low.parse().ok()?..=high.parse().ok()?).filter(|it| !it.is_empty())
 }
 
 /// Reads a boolean that may be quoted, as Mesos does.

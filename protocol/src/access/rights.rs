@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::acls::USE_PRIORITIES;
 use super::{Acls, Action};
 use crate::v1::{CommandInfo, TaskInfo};
 
@@ -44,11 +45,23 @@ impl Rights {
         if self.may_all(action) { Ok(()) } else { Err(self.denial(action, None)) }
     }
 
+    /// Checks that the principal may give a service or job this priority.
+    pub fn check_priority(&self, priority: i32) -> Result<(), String> {
+        let principal = self.principal.as_deref();
+        if self.acls.as_ref().is_none_or(|acls| acls.allow_priority(principal, priority)) {
+            return Ok(());
+        }
+        Err(self.named_denial((USE_PRIORITIES, "priorities"), Some(&priority.to_string())))
+    }
+
     fn denial(&self, action: Action, object: Option<&str>) -> String {
+        self.named_denial((action.name(), action.objects()), object)
+    }
+
+    fn named_denial(&self, (name, objects): (&str, &str), object: Option<&str>) -> String {
         let principal = self.principal.as_ref();
         let principal = principal
             .map_or("without a principal".to_owned(), |principal| format!("as '{principal}'"));
-        let (name, objects) = (action.name(), action.objects());
         let object = object.map_or_else(|| "all".to_owned(), |object| format!("'{object}'"));
         format!("Not authorized {principal}: '{name}' does not allow it for {objects} {object}")
     }
