@@ -2,7 +2,7 @@
 
 use scheduler::model::{Scale, Service};
 use serde_json::{Value, json};
-use statemachine::{State, TaskState};
+use statemachine::{AgentId, State, TaskState};
 
 use crate::cluster::Quorum;
 use crate::environment::Environment;
@@ -52,7 +52,7 @@ pub fn remove_all(quorum: &Quorum, env: &mut Environment) {
 
 /// Describes a service that could run as defined, but does not yet.
 pub fn unfinished(scheduler: &scheduler::State, cluster: &State) -> Option<String> {
-    let active = |agent| cluster.agents.get(agent).is_some_and(|it| it.is_active());
+    let active = |agent: &AgentId| cluster.agents.get(agent).is_some_and(|it| it.is_active());
     let agents = cluster.agents.keys().filter(|it| active(it)).count();
     // A stateful instance waits for its agent, however long that takes.
     let is_satisfiable = |service: &&std::sync::Arc<Service>| {
