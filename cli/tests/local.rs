@@ -332,11 +332,11 @@ fn events_are_shown_from_any_index_and_as_they_happen() {
 
     let words = ["events", "--follow", "--event", "TaskLaunched", "--master", &master];
     let mut follower = mesolith(&words).stdout(Stdio::piped()).spawn().expect("can be run");
-    let mut followed = BufReader::new(follower.stdout.take().expect("a pipe"));
+    let mut stream = BufReader::new(follower.stdout.take().expect("a pipe"));
     let (done, is_done) = std::sync::mpsc::channel();
     let reader = std::thread::spawn(move || {
         let mut line = String::new();
-        followed.read_line(&mut line).expect("text");
+        stream.read_line(&mut line).expect("text");
         // The receiver is gone if the test has failed.
         let _ = done.send(());
         line

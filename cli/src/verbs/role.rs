@@ -262,10 +262,10 @@ mod tests {
             limits: quantities("cpus:2").expect("quantities"),
         };
         let status = QuotaStatus { configs: vec![known], ..QuotaStatus::default() };
-        let sent = set.quota(&GetQuota { status }).update_quota.expect("a quota");
-        let sent = &sent.quota_configs[0];
-        assert_eq!(sent.guarantees, quantities(guarantees).expect("quantities"), "{set:?}");
-        assert_eq!(sent.limits, quantities(limits).expect("quantities"), "{set:?}");
+        let config = set.quota(&GetQuota { status }).update_quota.expect("a quota");
+        let config = &config.quota_configs[0];
+        assert_eq!(config.guarantees, quantities(guarantees).expect("quantities"), "{set:?}");
+        assert_eq!(config.limits, quantities(limits).expect("quantities"), "{set:?}");
     }
 
     #[test]
