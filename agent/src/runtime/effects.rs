@@ -104,10 +104,8 @@ impl Effects {
             }
             Effect::LaunchNested(client) => {
                 let container_id = client.id.clone();
-                self.start_client_container(
-                    container_id,
-                    self.containerizer.launch_client(*client),
-                );
+                let started = self.containerizer.launch_client(*client);
+                self.start_client_container(container_id, started);
             }
             Effect::LaunchExecutorChild(container, owner) => {
                 let container_id = container.id.clone();
