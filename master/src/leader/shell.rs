@@ -117,11 +117,8 @@ impl Shell {
             return Ok(());
         }
         let state = self.committed.state();
-        let clock = tokio::select! {
-            biased;
-            _ = leadership.changed() => return Ok(()),
-            clock = Clock::start(self.journal.clock(), state.cluster.now) => clock,
-        };
+        let clock = self.start_clock(state.cluster.now, leadership).await;
+        let Some(clock) = clock else { return Ok(()) };
         tracing::info!(term, events = %state.cluster.events, "this master leads");
         let lead = self.first_command(term);
         let (features, journal) = (self.features.clone(), self.journal.clone());
@@ -171,10 +168,7 @@ impl Shell {
                     tick.set(runtime::sleep(TICK));
                     if !leader.clock.adjust() { return Ok(()) }
                     leader.core.follow_whitelist(self.whitelist.as_ref());
-                    let due = deferred.take_due(leader.core.state(), leader.clock.now());
-                    if !due.is_empty() || leader.core.is_due(leader.clock.now()) {
-                        leader.turn(due.into_iter().map(internal)).await?;
-                    }
+                    leader.decide_due(&mut deferred).await?;
                 }
                 more = self.take(&mut batch, &mut pacer, leader.core.in_flight()), if !leader.core.is_full() => {
                     more?;
@@ -187,6 +181,15 @@ impl Shell {
                     leader.turn(of_this_term.map(|request| request.into_work(term_start))).await?;
                 }
             }
+        }
+    }
+
+    /// Waits for the cluster's time, unless leadership changes first.
+    async fn start_clock(&self, last_entry: Time, leadership: &mut Watch) -> Option<Clock> {
+        tokio::select! {
+            biased;
+            _ = leadership.changed() => None,
+            clock = Clock::start(self.journal.clock(), last_entry) => Some(clock),
         }
     }
 
@@ -325,6 +328,15 @@ impl LeaderTerm {
             Some(release) => self.release(release).await,
             None => Ok(()),
         }
+    }
+
+    /// Runs an iteration if a deadline or a deferred reconciliation is due.
+    async fn decide_due(&mut self, deferred: &mut DeferredReconciliations) -> Result<(), Closed> {
+        let due = deferred.take_due(self.core.state(), self.clock.now());
+        if due.is_empty() && !self.core.is_due(self.clock.now()) {
+            return Ok(());
+        }
+        self.turn(due.into_iter().map(internal)).await
     }
 
     fn start_allocation(&mut self) {
