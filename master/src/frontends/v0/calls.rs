@@ -14,6 +14,9 @@ use crate::auth::Realm;
 use crate::service::scheduler::{self, CallError, Client, Pending};
 use crate::wire::convert;
 
+/// A larger call is committed before the next is read, so that it stays charged to the memory budget while it is queued.
+const PIPELINED_BYTES_MAX: usize = 64 << 10;
+
 impl From<CallError> for Reject {
     fn from(error: CallError) -> Self {
         match error {
@@ -77,13 +80,16 @@ impl Connection {
         }
     }
 
-    /// Queues a call without waiting for its commit, so that pipelined calls share journal batches.
+    /// Queues a call. A small one is not awaited, so that pipelined calls share journal batches.
     pub(super) async fn call(&self, pid: &Pid, call: Call, bytes: usize) -> Result<(), Reject> {
         let Some(session) = self.session(pid)? else {
             self.leader_term().await?;
             return Err(self.not_subscribed(&call.framework_id.unwrap_or_default()));
         };
         let Some(pending) = self.submit(&session, call, bytes).await? else { return Ok(()) };
+        if bytes > PIPELINED_BYTES_MAX {
+            return Ok(pending.committed().await?);
+        }
         let frontend = self.frontend.clone();
         tokio::spawn(async move {
             let Err(error) = pending.committed().await else { return };
