@@ -32,13 +32,17 @@ pub(crate) fn code(state: TaskState, message: &str) -> u8 {
     }
 }
 
-/// Extracts the exit code from a status message.
+/// Extracts the exit code from a status message. The task's own outcome comes last: a failed health check's may
+/// precede it.
 pub(crate) fn reported(message: &str) -> Option<u8> {
-    if let Some((_, status)) = message.split_once("exited with status ") {
+    const EXITED: &str = "exited with status ";
+    const SIGNALLED: &str = "terminated with signal ";
+    let outcome = &message[message.rfind(EXITED).max(message.rfind(SIGNALLED))?..];
+    if let Some(status) = outcome.strip_prefix(EXITED) {
         let digits = status.split(|c: char| !c.is_ascii_digit()).next()?;
         return digits.parse().ok();
     }
-    let (_, signal) = message.split_once("terminated with signal ")?;
+    let signal = outcome.strip_prefix(SIGNALLED)?;
     let named = SIGNALS.iter().find(|(name, _)| signal.starts_with(name));
     named.map(|(_, number)| exit::SIGNALLED + number)
 }
@@ -67,5 +71,15 @@ mod tests {
         check(TaskState::TaskFailed, "Command exited with status 256", 125);
         check(TaskState::TaskKilled, "Command terminated with signal Terminated", 125);
         check(TaskState::TaskError, "", 125);
+    }
+
+    #[test]
+    fn exit_status_of_a_health_check_is_not_the_tasks() {
+        let check = "Killed after 3 consecutive failed health checks: command exited with status 7";
+        assert_eq!(
+            reported(&format!("{check}; Command terminated with signal Terminated")),
+            Some(143)
+        );
+        assert_eq!(reported(&format!("{check}; Command exited with status 0")), Some(0));
     }
 }

@@ -71,7 +71,7 @@ def check_health(shell: Shell, port: int) -> None:
     assert (shown["healthy"], shown["health_check"], shown["framework_name"]) == (False, f"TCP port {port}", "mesolith execute"), shown
     assert cause in shell.run("task", "show", "killed").stdout
     ending = shell.json("replay", "why", "frontend")["ending"]
-    assert "because its health checks failed" in ending and "refused" in ending.lower(), ending
+    assert "because its health checks failed" in ending and ending.lower().count("refused") == 1, ending
 
     for offset, task_id in enumerate(("web-1", "web-2")):
         shell.spawn("execute", "--task", replica(task_id, port + offset, 1_000_000))

@@ -202,7 +202,7 @@ function TaskView(detail: Detail): VNode {
       {task.health === "unhealthy" && (
         <p class="notice bad">
           <b>{task.phase === "active" ? "The task is failing its health check." : "The task failed its last health check."}</b>{" "}
-          {task.health_message}
+          {sentence(task.health_message?.replace(/^Health check failed: /, "") ?? "")}
         </p>
       )}
       <Properties

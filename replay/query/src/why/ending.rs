@@ -146,7 +146,8 @@ impl Ending {
         let message = message_suffix(last);
         // An executor need not repeat the health check's message in its terminal update.
         let check = self.health_failure.as_deref().map(message_suffix).unwrap_or_default();
-        let is_new = !message.contains(check.trim_start_matches(": "));
+        let is_new = !message
+            .contains(check.trim_start_matches(": ").trim_start_matches("Health check failed: "));
         let check = if is_new { format!("; last health check{check}") } else { String::new() };
         format!("{name} after {runtime}, because {}{message}{check}", self.cause(last))
     }
@@ -272,8 +273,9 @@ mod tests {
         for last_message in ["Terminated", &format!("Terminated; {CAUSE}")] {
             let mut ending = Ending::default();
             let reason = Reason::TASK_HEALTH_CHECK_STATUS_UPDATED;
-            ending.note(at, &unhealthy(TaskState::Running, reason, CAUSE));
-            assert!(ending.words(at).ends_with(&format!("; it is unhealthy: {CAUSE}")));
+            let failure = format!("Health check failed: {CAUSE}");
+            ending.note(at, &unhealthy(TaskState::Running, reason, &failure));
+            assert!(ending.words(at).ends_with(&format!("; it is unhealthy: {failure}")));
             ending.note(at, &unhealthy(TaskState::Killed, Reason::RECONCILIATION, last_message));
             let text = ending.words(at);
             assert!(text.contains("because its health checks failed: Terminated"), "{text}");
