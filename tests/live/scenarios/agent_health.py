@@ -11,6 +11,7 @@ from cluster import free_ports
 from daemons import cli, get, start, wait, workspace
 
 LOOPBACK = "--ip=127.0.0.1"
+MASTER_FLAGS = [LOOPBACK, "--authenticate-agents", "--credentials=credentials"]
 
 
 def run(mesolith: str, rng: random.Random) -> None:
@@ -20,9 +21,10 @@ def run(mesolith: str, rng: random.Random) -> None:
         port = free_ports(2)
         address, work_dir = f"127.0.0.1:{port}", root / str(port + 1)
         work_dir.mkdir()
-        master = start(root, port, mesolith, "master", LOOPBACK)
+        (root / "credentials").write_text("agent secret")
+        master = start(root, port, mesolith, "master", *MASTER_FLAGS)
         own_disk = ["unshare", "--mount", "sh", "-c", f'mount -t tmpfs -o size=256m tmpfs {work_dir} && exec "$@"', "sh"]
-        flags = [LOOPBACK, f"--master={address}", "--hostname=localhost", "--resources=cpus:1;mem:512;disk:100"]
+        flags = [LOOPBACK, f"--master={address}", "--credential=credentials", "--hostname=localhost", "--resources=cpus:1;mem:512;disk:100"]
         agent = start(root, port + 1, *own_disk, mesolith, "agent", *flags)
 
         def on_host(script: str) -> None:
@@ -50,7 +52,7 @@ def run(mesolith: str, rng: random.Random) -> None:
             registrations = client.registrations
             master.kill()
             master.wait()
-            master = start(root, port, mesolith, "master", LOOPBACK)
+            master = start(root, port, mesolith, "master", *MASTER_FLAGS)
             wait("the repeated report", lambda: causes() == [cause])
             client.wait("a new subscription", lambda: client.registrations > registrations)
             client.run(name, "true")

@@ -126,4 +126,4 @@ def run_tls(mesolith: str, rng: random.Random) -> None:
         assert skip in (root / f"{port + 1}.log").read_text()
         start(root, port + 1, *agent, skip)
         context = ssl.create_default_context(cafile=root / "master")
-        wait("the agent", lambda: json.loads(request(HTTPSConnection("127.0.0.1", port, context=context), "/slaves")[1])["slaves"])
+        wait("the agent", lambda: '"active":true' in request(HTTPSConnection("127.0.0.1", port, context=context), "/slaves")[1])
