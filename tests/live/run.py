@@ -120,8 +120,8 @@ SCENARIOS = {
     "crashes": crashes.run,
     "faults": faults.run,
 }
-# These need software that CI does not install, and run only when named.
-ON_REQUEST = {"native-v0": drivers.run_native}
+# These need root or software that CI does not install, and run only when named.
+ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated}
 
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)

@@ -18,10 +18,17 @@ def run_fine(mesolith: str, rng: random.Random) -> None:
     assert len(finished) >= 6, f"each Spark task is a Mesos task: {tasks}"
 
 
-def run_job(mesolith: str, coarse: bool) -> list[dict]:
+def run_isolated(mesolith: str, rng: random.Random) -> None:
+    """Two executors shuffle on one agent, although filesystem/linux hides their sandboxes from each other. Needs root."""
+    two_executors = {"cores.max": 2, "executor.cores": 1}
+    tasks = run_job(mesolith, True, "spark_shuffle.py", two_executors, MESOLITH_ISOLATION="filesystem/linux")
+    assert len(tasks) == 2, f"expected two Spark executors: {tasks}"
+
+
+def run_job(mesolith: str, coarse: bool, job: str = "spark_job.py", overrides: dict | None = None, **variables: str) -> list[dict]:
     """Runs the job, which checks its own result, and returns the Mesos tasks."""
     packages = python_package("pyspark==3.5.9")
-    with published_cluster(mesolith) as faults:
+    with published_cluster(mesolith, **variables) as faults:
         cluster = faults.cluster
         settings = {
             "mesos.coarse": str(coarse).lower(),
@@ -36,11 +43,11 @@ def run_job(mesolith: str, coarse: bool) -> list[dict]:
             "local.dir": cluster.directory,
             "ui.enabled": "false",
             "ui.showConsoleProgress": "false",
-        }
+        } | (overrides or {})
         options = [word for name, value in settings.items() for word in ("--conf", f"spark.{name}={value}")]
         master = faults.zookeeper.url() if coarse else ",".join(cluster.addresses())
         faults.run(
-            *(sys.executable, str(HERE / "spark_job.py"), f"mesos://{master}", "live"),
+            *(sys.executable, str(HERE / job), f"mesos://{master}", "live"),
             PYTHONPATH=str(packages),
             PYSPARK_PYTHON=sys.executable,
             PYSPARK_SUBMIT_ARGS=shlex.join([*options, "pyspark-shell"]),

@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use agent_config::image_reference::Reference;
+use agent_model::error_text::error_chain;
 use agent_sys::disk_space::SpaceCheckedWriter;
 use uuid::Uuid;
 
@@ -39,7 +40,12 @@ fn store(work_dir: &Path, archive: impl Read) -> Result<Vec<String>, ImageError>
         writer.flush().and_then(|()| file.sync_all())
     };
     copy().map_err(failed("copy the archive to", &images))?;
-    let names = local::tags(&draft)?;
+    let names = local::tags(&draft).map_err(|error| {
+        ImageError::Fetch(format!(
+            "this is not the output of `docker save`: {}",
+            error_chain(&error)
+        ))
+    })?;
     if names.is_empty() {
         return Err(ImageError::Fetch(
             "the archive has no tagged image; save images by name, not by id".to_owned(),
