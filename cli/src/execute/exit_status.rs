@@ -65,6 +65,13 @@ mod tests {
     }
 
     #[test]
+    fn exit_code_of_a_health_check_is_not_the_tasks() {
+        let check = "Killed after a failed health check: command exited with status 7";
+        assert_eq!(reported(&format!("{check}; Command terminated with signal Killed")), Some(137));
+        assert_eq!(reported(&format!("{check}; Command exited with status 2")), Some(2));
+    }
+
+    #[test]
     fn task_without_an_exit_status_maps_to_125() {
         check(TaskState::TaskFailed, "fetching http://x/y: connection refused", 125);
         check(TaskState::TaskFailed, "Command exited with status", 125);

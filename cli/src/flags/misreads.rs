@@ -180,6 +180,7 @@ mod tests {
                 "did you mean 'role'?",
             ),
             ("resources", "cpus:1", ""),
+            ("logrotate-stdout-options", "rotate 5\ncompress", "'compress'"),
             (
                 "default-container-info",
                 r#"{"type":"MESOS","volume":[]}"#,
