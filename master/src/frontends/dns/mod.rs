@@ -84,7 +84,9 @@ impl Discovery {
         let (began, status, machines) =
             (Instant::now(), self.journal.status(), self.committed.machines());
         let committed = &machines.cluster;
-        let has_caught_up = status.leader.is_some()
+        // `status.leader` does not suffice, because it survives a restart.
+        let has_leader = self.journal.lease().holds() || self.journal.heard().leader().is_some();
+        let has_caught_up = has_leader
             && committed.state.cluster.term >= status.term
             && status.applied >= status.committed;
         if view.updated_at.is_none() && !has_caught_up {
