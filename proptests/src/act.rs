@@ -58,7 +58,7 @@ fn act(world: &mut World, action: Action) {
         | Action::FlipBits { .. } => to_master(world, action),
         Action::StepClock { pick, offset_s, for_ms } => step_clock(world, pick, offset_s, for_ms),
         Action::ChangeService { pick, change } => {
-            deployer::change(pick, change, &world.quorum, &mut world.env)
+            deployer::change(pick, change, &world.quorum, &mut world.env);
         }
         Action::Latency { round_trip_ms } => world.quorum.set_round_trip(round_trip_ms.into()),
         Action::Restore { after_ms } => {
