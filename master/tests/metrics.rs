@@ -167,7 +167,10 @@ async fn metrics_have_mesos_names_and_are_documented() {
             "{name} is not in docs/reference/metrics.md"
         );
     }
-    for it in documented.iter().filter(|it| !it.name.starts_with("master/task_")) {
+    // These exist only for a task outcome that has occurred, or an agent that is unhealthy.
+    let is_conditional =
+        |name: &str| name.starts_with("master/task_") || name.starts_with("master/agent/");
+    for it in documented.iter().filter(|it| !is_conditional(it.name)) {
         assert!(
             found.keys().any(|name| matches_pattern(it.name, name)),
             "{} is not there",
