@@ -56,9 +56,10 @@ test("the proxy reads the sandbox and usage of a task in a group", async () => {
 
 test("the timeline, changes and a task's story survive pruning", async () => {
   await until(async () => (await cluster.api("timeline")).complete);
+  const roles = [..."abcd"].map((letter) => letter.repeat(250));
   let weight = 1;
   await until(async () => {
-    for (let i = 0; i < 25; i++) await cluster.call("UPDATE_WEIGHTS", { weight_infos: [{ role: "r".repeat(1000), weight: ++weight }] });
+    for (let i = 0; i < 25; i++) await cluster.call("UPDATE_WEIGHTS", { weight_infos: roles.map((role) => ({ role, weight: ++weight })) });
     return (await cluster.api("log", { order: "desc", limit: 1 })).first > launch + 1;
   });
   // Pruning may continue between two requests.
