@@ -121,8 +121,9 @@ impl Services {
                 active.pin();
                 handoff.move_to_raft().await;
             }
-            let request =
-                request.map(|it| GrpcUpload::admitted(it, Class::Raft, rpc::MAX_FRAME_BYTES));
+            // The other calls can be anonymous, and must not evict Raft's.
+            let class = if is_raft(path) { Class::Raft } else { Class::Authenticated };
+            let request = request.map(|it| GrpcUpload::admitted(it, class, rpc::MAX_FRAME_BYTES));
             return grpc(self.quorum.clone().oneshot(request).await);
         }
         let is_agents = path.starts_with("/mesolith.agents.");

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use tonic::Status;
 
+use super::decoded_size::{DECODED_BYTES_MAX, is_bounded};
 use super::{ChargedBuffer, UNAUTHENTICATED_BYTES_MAX, Upload};
 use crate::sessions::budget::{Class, Evicted};
 
@@ -22,6 +23,7 @@ pub(crate) struct GrpcUpload {
     partial: ChargedBuffer,
     message_bytes_max: usize,
     is_admitted: bool,
+    is_from_agent: bool,
     has_message: bool,
 }
 
@@ -31,7 +33,14 @@ impl GrpcUpload {
         let mut partial = upload.buffer(class);
         // Charges the call itself until its first message. The first poll reports an eviction.
         let _ = partial.replace(Vec::new());
-        Self { upload, partial, message_bytes_max, is_admitted: true, has_message: false }
+        Self {
+            upload,
+            partial,
+            message_bytes_max,
+            is_admitted: true,
+            is_from_agent: class == Class::Agent,
+            has_message: false,
+        }
     }
 
     /// Wraps the body of a call that has failed authentication.
@@ -60,6 +69,9 @@ impl GrpcUpload {
             self.partial.overhead = 0;
             (self.partial.replace(Vec::new()).map_err(evicted)?.into(), rest)
         };
+        if self.is_from_agent {
+            check_decoded_sizes(&complete)?;
+        }
         if !complete.is_empty() && !std::mem::replace(&mut self.has_message, true) {
             self.partial.overhead = 0;
             self.upload.received(self.is_admitted);
@@ -67,6 +79,20 @@ impl GrpcUpload {
         self.partial.replace(rest).map_err(evicted)?;
         Ok(complete)
     }
+}
+
+fn check_decoded_sizes(mut messages: &[u8]) -> Result<(), Status> {
+    while let Some((&[_, length @ ..], rest)) = messages.split_first_chunk::<HEADER_BYTES>()
+        && let Some((message, rest)) = rest.split_at_checked(u32::from_be_bytes(length) as usize)
+    {
+        if !is_bounded(message) {
+            return Err(Status::out_of_range(format!(
+                "the decoded message would exceed {DECODED_BYTES_MAX} bytes"
+            )));
+        }
+        messages = rest;
+    }
+    Ok(())
 }
 
 /// Returns the length of the complete messages at the start of `data`, and the total length of the next message as far

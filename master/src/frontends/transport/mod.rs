@@ -4,6 +4,7 @@
 //! Received bytes are charged to their connection until a request takes them, and to that request afterwards.
 
 mod buffer;
+mod decoded_size;
 mod grpc;
 mod pending;
 mod socket;
