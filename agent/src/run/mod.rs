@@ -138,6 +138,7 @@ async fn run_agent(
         cgroups.as_deref().ok(),
         &containerizer,
     )?;
+    containerizer.watch_disk(options.min_free_disk.unwrap_or(0));
     let estimate = oversubscription.estimate(&event_loop.data);
     event_loop.decide(|transition| transition.estimated(estimate))?;
     let pruned = gc::prune_images(&config, containerizer.clone());

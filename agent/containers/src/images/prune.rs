@@ -22,7 +22,7 @@ const LOW_SPACE_PERCENT: u64 = 15;
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Images {
-    /// Records the layers of recovered containers, and starts to remove unused images whenever disk space is low.
+    /// Records the layers of recovered containers.
     pub fn recover(&self, runtime_dir: &Path, containers: &BTreeSet<String>) {
         for id in containers {
             let spec = RuntimeDirectory(runtime_dir.join(id)).read_spec();
@@ -30,7 +30,6 @@ impl Images {
                 file_system.images().for_each(|image| self.mark_used(id, &image.layers));
             }
         }
-        tokio::spawn(self.clone().watch_disk());
     }
 
     /// Marks layers as used by a container until it is released.
@@ -48,12 +47,15 @@ impl Images {
         self.remove_all_but(self.name_files(kept)?).await.map(drop)
     }
 
-    async fn watch_disk(self) {
+    /// Removes unused images whenever disk space is low, and well before it falls to `reserved_bytes`.
+    pub(crate) async fn watch_disk(self, reserved_bytes: u64) {
         let has_space = || {
             let Ok(disk) = statvfs(&self.directory) else { return true };
             let [free, all] =
                 [disk.blocks_available(), disk.blocks()].map(|it| it * disk.fragment_size());
-            free >= LOW_SPACE_BYTES.min(all / 100 * LOW_SPACE_PERCENT)
+            free >= LOW_SPACE_BYTES
+                .min(all / 100 * LOW_SPACE_PERCENT)
+                .max(reserved_bytes.saturating_add(reserved_bytes / 4))
                 && disk.files_available() >= disk.files() / 20
         };
         loop {

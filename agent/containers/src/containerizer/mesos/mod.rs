@@ -137,6 +137,11 @@ impl MesosContainerizer {
             isolator.recover(known);
         }
     }
+
+    /// Starts to remove unused images before free disk space falls to `reserved_bytes`. Call it after [`Self::recover`].
+    pub fn watch_disk(&self, reserved_bytes: u64) {
+        tokio::spawn(self.parts.images.clone().watch_disk(reserved_bytes));
+    }
 }
 
 impl Containerizer for MesosContainerizer {
