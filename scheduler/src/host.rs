@@ -11,7 +11,7 @@ use statemachine::task::Task;
 use statemachine::{AgentId, Command, FrameworkId, Rejection, Reply, Role, Settings, Time};
 
 use crate::event::Event;
-use crate::model::{Instance, Path, Spec, Uuid, Version};
+use crate::model::{Attempt, Instance, Job, Path, Run, Spec, Uuid, Version};
 
 /// The cluster at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -65,8 +65,25 @@ pub trait Wire: Debug + Sync {
         launch: &Launch<'_>,
     ) -> Result<Operation, String>;
 
+    /// Builds the LAUNCH of a job's task, or returns why its definition is unusable.
+    fn launch_job(
+        &self,
+        cluster: &statemachine::State,
+        launch: &JobLaunch<'_>,
+    ) -> Result<Operation, String>;
+
     /// Returns whether a task's latest status passes the readiness check of `spec`.
     fn is_ready(&self, spec: &Spec, task: &Task) -> bool;
+}
+
+/// A job's task that is about to be launched.
+#[derive(Clone, Copy, Debug)]
+pub struct JobLaunch<'a> {
+    pub framework: FrameworkId,
+    pub job: &'a Job,
+    pub run: &'a Run,
+    pub attempt: &'a Attempt,
+    pub resources: &'a Resources,
 }
 
 /// An instance that is about to be launched.

@@ -10,7 +10,8 @@
 //! - `event`, `codec`: the facts that change it, and their stored form.
 //! - `host`: what the scheduler requires of the master.
 //! - [`placement`]: constraints and resource matching.
-//! - [`services`]: commands, and the level-triggered plan for one service.
+//! - [`preemption`]: the choice of tasks to evict.
+//! - [`services`], [`jobs`]: commands, and the level-triggered plan for one service or job.
 //! - `engine`: the leader's [`Scheduler`], which tracks what changed and executes the plans.
 #![forbid(unsafe_code)]
 
@@ -18,8 +19,10 @@ mod codec;
 mod engine;
 mod event;
 mod host;
+pub mod jobs;
 pub mod model;
 pub mod placement;
+pub mod preemption;
 pub mod services;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -29,5 +32,5 @@ mod tests;
 pub use codec::{Entry, EntryWriter, Record};
 pub use engine::{Options, SESSION, Scheduler};
 pub use event::{Event, apply};
-pub use host::{Host, Launch, View, Wire};
+pub use host::{Host, JobLaunch, Launch, View, Wire};
 pub use model::State;

@@ -17,13 +17,15 @@ use statemachine::{
     TaskState, UpdateId, framework_capability,
 };
 
+use crate::jobs;
 use crate::model::{
-    Amounts, BackoffPolicy, Instance, Kind, Needs, Path, Scale, Spec, TaskPolicy,
-    UnreachablePolicy, UpdatePolicy, Uuid,
+    Amounts, BackoffPolicy, Instance, JobSpec, Kind, Missed, Needs, Overlap, Path, RetryPolicy,
+    Scale, Spec, TaskPolicy, Trigger, UnreachablePolicy, UpdatePolicy, Uuid,
 };
 use crate::services::{self, Change, Definition, Rejection, Reply};
 use crate::{
-    Entry, EntryWriter, Event, Host, Launch, Options, Record, Scheduler, State, View, Wire,
+    Entry, EntryWriter, Event, Host, JobLaunch, Launch, Options, Record, Scheduler, State, View,
+    Wire,
 };
 
 /// Renders tasks without any payload.
@@ -79,6 +81,21 @@ impl Wire for PlainWire {
         let id = format!("{}.{}", instance.id, instance.incarnation).into();
         let executor = ExecutorSpec { id, resources, payload: Bytes::new() };
         Ok(Operation::LaunchGroup(GroupSpec { executor, tasks, fault: None }))
+    }
+
+    fn launch_job(
+        &self,
+        _cluster: &statemachine::State,
+        launch: &JobLaunch<'_>,
+    ) -> Result<Operation, String> {
+        Ok(Operation::Launch(vec![TaskSpec {
+            id: launch.attempt.task.clone(),
+            agent: Some(launch.attempt.agent),
+            resources: launch.resources.clone(),
+            executor: None,
+            payload: Bytes::new(),
+            fault: None,
+        }]))
     }
 
     fn is_ready(&self, _spec: &Spec, task: &Task) -> bool {
@@ -183,7 +200,12 @@ impl Harness {
     /// # Panics
     /// If the command is rejected.
     pub fn call(&mut self, command: impl Into<Command>) {
-        let (_, events) = self.host.call(command.into()).expect("the command is accepted");
+        let mut command = command.into();
+        if let Command::Allocate(cycle) = &mut command {
+            self.scheduler.exclude_claimed(self.cluster(), cycle);
+        }
+        let command = self.scheduler.annotate(self.cluster(), &command).unwrap_or(command);
+        let (_, events) = self.host.call(command).expect("the command is accepted");
         self.scheduler.observe(&self.host.world.state, &events);
         self.commit(|_, _| ());
     }
@@ -240,6 +262,35 @@ impl Harness {
         }
     }
 
+    /// Decides a command about jobs, and lets the scheduler react.
+    ///
+    /// # Panics
+    /// If the command is rejected.
+    pub fn request_jobs(&mut self, command: &jobs::Command) {
+        self.commit(|scheduler, host| scheduler.decide_jobs(host, command))
+            .expect("the command is accepted");
+    }
+
+    /// Creates or replaces a job.
+    pub fn define_job(&mut self, name: &str, spec: JobSpec) {
+        self.request_jobs(&jobs::Command::Change {
+            defined: vec![(name.into(), Arc::new(spec))],
+            deleted: Vec::new(),
+        });
+    }
+
+    /// Defines a job and starts a run.
+    pub fn start_job(&mut self, name: &str, spec: JobSpec) {
+        self.define_job(name, spec);
+        self.request_jobs(&jobs::Command::Start { job: name.into(), arguments: None });
+    }
+
+    /// Returns the tasks of a job's active runs.
+    pub fn job_tasks(&self, name: &str) -> Vec<TaskId> {
+        let runs = self.state().jobs.get(name).into_iter().flat_map(|it| it.active.values());
+        runs.flat_map(|it| it.running.values()).map(|it| it.task.clone()).collect()
+    }
+
     /// Advances the clock, fires the deadlines, and runs a full allocation.
     pub fn pass_ms(&mut self, milliseconds: u64) {
         self.host.world.now = self.host.world.now.after_ms(milliseconds);
@@ -258,8 +309,14 @@ impl Harness {
     /// # Panics
     /// If the task is unknown.
     pub fn report(&mut self, task: &TaskId, state: TaskState, healthy: Option<bool>) {
-        let reason = healthy.map(|_| Reason::TASK_HEALTH_CHECK_STATUS_UPDATED);
         let known = self.state().task(self.cluster(), task).expect("the task exists").clone();
+        self.report_task(&known, state, healthy);
+    }
+
+    /// Like [`Self::report`], for a task of any framework.
+    pub fn report_task(&mut self, known: &Task, state: TaskState, healthy: Option<bool>) {
+        let (task, reason) =
+            (&known.key.task, healthy.map(|_| Reason::TASK_HEALTH_CHECK_STATUS_UPDATED));
         let status = Status {
             source: Source::Executor,
             reason,
@@ -334,6 +391,25 @@ pub fn definition(id: &str, spec: Spec, scale: Scale) -> Definition {
     Definition { id: path(id), spec: Arc::new(spec), scale, restart: false }
 }
 
+/// Builds a manual job without retries, whose task is like that of [`spec`].
+pub fn job_spec() -> JobSpec {
+    JobSpec {
+        task: Arc::new(spec(0)),
+        trigger: Trigger::Manual,
+        is_suspended: false,
+        count: 1,
+        parallelism: 1,
+        retry: RetryPolicy { retries: 0, delay_ms: None, factor_permille: 1000 },
+        time_limit_ms: None,
+        unreachable_ms: 900_000,
+        overlap: Overlap::Skip,
+        missed: Missed::Latest,
+        lateness_ms: 60_000,
+        is_soft_error: false,
+        definition: Bytes::new(),
+    }
+}
+
 /// Builds the spec of an app with 1 CPU and 100 MB, and Marathon's defaults.
 pub fn spec(fingerprint: u64) -> Spec {
     let amounts = Amounts { cpus: Scalar(1000), mem: Scalar(100_000), ..Amounts::default() };
@@ -351,6 +427,7 @@ pub fn spec(fingerprint: u64) -> Spec {
         }),
         tasks: vec![TaskPolicy { name: "_app".into(), user: None, max_health_failures: None }],
         has_readiness_check: false,
+        is_exclusive: false,
         priority: 0,
         dependencies: Vec::new(),
         service_ports: Vec::new(),

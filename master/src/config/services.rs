@@ -1,8 +1,10 @@
 //! The flags of the built-in scheduler.
 
+use std::time::Duration;
+
 use clap::Args;
 
-const HEADING: &str = "Services";
+const HEADING: &str = "Services and jobs";
 
 /// The flags of the built-in scheduler.
 #[derive(Clone, Debug, Args, serde::Serialize)]
@@ -13,9 +15,14 @@ pub struct ServiceFlags {
           value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub services_framework_name: String,
 
-    /// Role of services whose definition names none
+    /// Role of services and jobs whose definition names none
     #[arg(long, help_heading = HEADING, env = "MESOLITH_SERVICES_ROLE", value_name = "ROLE", default_value = "*", value_parser = role)]
     pub services_role: String,
+
+    /// Delay before the failed task of a job is retried, unless the job sets its own
+    #[arg(long, help_heading = HEADING, env = "MESOLITH_FAILURE_RETRY", value_name = "DURATION", default_value = "1mins",
+          value_parser = protocol::duration_text::parse)]
+    pub failure_retry: Duration,
 }
 
 fn role(text: &str) -> Result<String, protocol::role::RoleError> {
@@ -26,6 +33,7 @@ impl ServiceFlags {
     pub(crate) fn scheduler(&self) -> scheduler::Options {
         let mut options = scheduler::Options::default();
         options.framework_name = self.services_framework_name.as_str().into();
+        options.failure_retry_ms = self.failure_retry.as_millis().try_into().unwrap_or(u64::MAX);
         options
     }
 

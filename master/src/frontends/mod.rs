@@ -2,6 +2,7 @@
 
 pub(crate) mod agent_health;
 pub(crate) mod agents;
+pub(crate) mod chronos;
 pub(crate) mod classic;
 pub(crate) mod dns;
 pub(crate) mod extensions;

@@ -11,6 +11,7 @@ use statemachine::{Command, Session, Settings};
 use tokio::sync::mpsc;
 
 use crate::auth::Permissions;
+use crate::frontends::chronos;
 use crate::frontends::marathon::writer;
 use crate::leader::{
     Caller, Decided, Inbox, Outgoing, Release, ReplyTo, Shell, WINDOW_BATCHES, inbox, lead,
@@ -97,6 +98,13 @@ impl LeaderLoop {
     /// Queues a write request of Marathon's API, unless the inbox is full. The response is discarded.
     pub fn change_services(&self, term: u64, request: marathon::api::Request) {
         let write = writer(request, Permissions(Rights::ALL), marathon::Options::default());
+        let _ = self.inbox.transact(term, 0, Caller::default(), write).now_or_never();
+    }
+
+    /// Like [`Self::change_services`], for Chronos's API.
+    pub fn change_jobs(&self, term: u64, request: marathon::api::Request) {
+        let write =
+            chronos::writer(request, Permissions(Rights::ALL), marathon::Options::default());
         let _ = self.inbox.transact(term, 0, Caller::default(), write).now_or_never();
     }
 }

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use protocol::v1::framework_info::{Capability, capability::Type};
 use protocol::v1::{self, FrameworkInfo};
 use scheduler::model::{Path, Spec, Uuid};
-use scheduler::{Launch, Wire};
+use scheduler::{JobLaunch, Launch, Wire};
 use statemachine::agent::Agent;
 use statemachine::framework::Description;
 use statemachine::offer::Operation;
 use statemachine::task::Task;
-use statemachine::{Role, State, agent_capability, framework_capability};
+use statemachine::{AgentId, FrameworkId, Role, State, agent_capability, framework_capability};
 
 use super::convert;
 use super::validate::ValidationContext;
@@ -62,26 +62,42 @@ impl Wire for BuiltinWire {
     }
 
     fn launch(&self, cluster: &State, launch: &Launch<'_>) -> Result<Operation, String> {
-        let framework =
-            cluster.frameworks.get(&launch.framework).ok_or("the framework is not subscribed")?;
-        let agent = cluster.agents.get(&launch.instance.agent).ok_or("the agent is unknown")?;
         let role = &launch.version.spec.needs.role;
         let operation = marathon::task::operation(cluster, launch, |it| {
             convert::resources::write(it, Some(role))
         });
-        let context = ValidationContext {
-            wire_id: &framework.wire_id,
-            // The API authorized the principal that submitted the definition.
-            permissions: &Permissions::default(),
-            user: &framework.description.user,
-            role,
-            has_limits: agent.description.capabilities.has(agent_capability::TASK_RESOURCE_LIMITS),
-        };
-        convert::operation::read(cluster, context, operation)
-            .ok_or_else(|| "the operation is unknown".into())
+        validate(cluster, (launch.framework, launch.instance.agent), role, operation)
+    }
+
+    fn launch_job(&self, cluster: &State, launch: &JobLaunch<'_>) -> Result<Operation, String> {
+        let role = &launch.job.spec.task.needs.role;
+        let operation = chronos::task::operation(cluster, launch, |it| {
+            convert::resources::write(it, Some(role))
+        });
+        validate(cluster, (launch.framework, launch.attempt.agent), role, operation)
     }
 
     fn is_ready(&self, spec: &Spec, task: &Task) -> bool {
         marathon::task::is_ready(spec, task)
     }
+}
+
+fn validate(
+    cluster: &State,
+    (framework, agent): (FrameworkId, AgentId),
+    role: &Role,
+    operation: v1::offer::Operation,
+) -> Result<Operation, String> {
+    let framework = cluster.frameworks.get(&framework).ok_or("the framework is not subscribed")?;
+    let agent = cluster.agents.get(&agent).ok_or("the agent is unknown")?;
+    let context = ValidationContext {
+        wire_id: &framework.wire_id,
+        // The API authorized the principal that submitted the definition.
+        permissions: &Permissions::default(),
+        user: &framework.description.user,
+        role,
+        has_limits: agent.description.capabilities.has(agent_capability::TASK_RESOURCE_LIMITS),
+    };
+    convert::operation::read(cluster, context, operation)
+        .ok_or_else(|| "the operation is unknown".into())
 }

@@ -25,7 +25,7 @@ pub fn event_names() -> impl Iterator<Item = &'static str> {
 
 /// Returns the names of all commands.
 pub fn cause_names() -> impl Iterator<Item = &'static str> {
-    Command::NAMES.iter().chain(scheduler::services::CAUSES).copied()
+    Command::NAMES.iter().chain(scheduler::services::CAUSES).chain(scheduler::jobs::CAUSES).copied()
 }
 
 /// One line of the event log. Its JSON form is a flat object of these fields and the facts.

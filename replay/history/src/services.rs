@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use scheduler::model::{Outcome, Scale};
+use scheduler::model::{AttemptEnd, Eviction, Outcome, Scale, Verdict};
 use scheduler::{Event, State};
 
 use crate::describer::state;
@@ -63,8 +63,9 @@ impl Builder {
 }
 
 /// Returns the facts of an event. Definitions are left out, because they can hold secrets.
+#[expect(clippy::too_many_lines, reason = "one short arm per event")]
 pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
-    let it = Builder::default().maybe("service", event.service());
+    let it = Builder::default().maybe("service", event.service()).maybe("job", event.job());
     let it = match event {
         Event::SchedulerRegistered { framework } => {
             it.text("framework_id", names.framework(*framework))
@@ -77,7 +78,11 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             Scale::Count(count) => it.text("deployment", deployment).number("instances", *count),
             Scale::PerAgent => it.text("deployment", deployment).text("scale", "per-agent"),
         },
-        Event::ServiceDeleted { .. } | Event::ServiceTerminated { .. } => it,
+        Event::ServiceDeleted { .. }
+        | Event::ServiceTerminated { .. }
+        | Event::JobDeleted { .. }
+        | Event::JobTerminated { .. }
+        | Event::JobMarkedSuccessful { .. } => it,
         Event::BackoffChanged { backoff, .. } => {
             it.number("delay_ms", backoff.map_or(0, |it| it.delay_ms))
         }
@@ -121,8 +126,55 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         | Event::InstanceStopped { instance, .. }
         | Event::InstanceRemoved { instance, .. }
         | Event::ReservationReleased { instance } => it.text("instance", instance),
+        Event::JobDefined { next, .. } => it.maybe("next", next.map(moment::text)),
+        Event::SlotsSkipped { skip, next, .. } => it
+            .text("due", moment::text(skip.first))
+            .number("slots", skip.count)
+            .text("reason", if skip.is_overlap { "Overlap" } else { "Missed" })
+            .maybe("next", next.map(moment::text)),
+        Event::RunCreated { run, cause, due, next, .. } => it
+            .number("run", *run)
+            .text("reason", format!("{cause:?}"))
+            .text("due", moment::text(*due))
+            .maybe("next", next.map(moment::text)),
+        Event::RunStopped { run, outcome, .. } | Event::RunEnded { run, outcome, .. } => {
+            it.number("run", *run).text("outcome", format!("{outcome:?}").to_lowercase())
+        }
+        Event::AttemptLaunched { run, attempt, .. } => it
+            .number("run", *run)
+            .number("array_index", attempt.index)
+            .text("task_id", &attempt.task)
+            .text("agent_id", names.agent(attempt.agent)),
+        Event::AttemptEnded { run, index, task, end, .. } => with_end(
+            it.number("run", *run).number("array_index", *index).text("task_id", task),
+            end,
+        ),
+        Event::PreemptibilitySet { role, priority } => it
+            .text("role", role)
+            .text("preemptible", priority.is_some())
+            .maybe("priority", *priority),
+        Event::TasksPreempted { eviction } => with_eviction(it, eviction, names),
+        Event::ClaimReleased { agent } => it.text("agent_id", names.agent(*agent)),
     };
     it.0
+}
+
+fn with_end(it: Builder, end: &AttemptEnd) -> Builder {
+    let it = it.text("state", state(end.state)).text("message", &end.message);
+    match end.verdict {
+        Verdict::Succeeded => it.text("outcome", "succeeded"),
+        Verdict::Failed => it.text("outcome", "failed"),
+        Verdict::Displaced => it.text("outcome", "displaced"),
+        Verdict::Retry(at) => it.text("outcome", "retry").text("until", moment::text(at)),
+    }
+}
+
+fn with_eviction(it: Builder, eviction: &Eviction, names: &Names) -> Builder {
+    it.text("claimant", &eviction.claimant)
+        .text("role", &eviction.role)
+        .text("priority", eviction.priority)
+        .text("agent_id", names.agent(eviction.agent))
+        .list("task_ids", eviction.victims.iter().map(|it| &it.task.task))
 }
 
 fn with_outcome(it: Builder, outcome: &Outcome) -> Builder {

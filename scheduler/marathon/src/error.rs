@@ -85,6 +85,9 @@ impl From<Rejection> for Error {
                 let path = if field == "volumes" { "container/volumes" } else { field };
                 Self::invalid(format!("/{path}"), format!("{id}: {cause}"))
             }
+            Rejection::InvalidJob { job, field, cause } => {
+                Self::invalid(format!("/{field}"), format!("job '{job}': {cause}"))
+            }
             Rejection::Conflict(cause) => Self::Conflict(cause),
             Rejection::FeatureLevel => Self::Unavailable(rejection.to_string()),
         }
@@ -93,14 +96,14 @@ impl From<Rejection> for Error {
 
 /// Collects the problems of the documents in one request.
 #[derive(Debug, Default)]
-pub(crate) struct Report {
-    pub(crate) errors: Vec<FieldError>,
+pub struct Report {
+    pub errors: Vec<FieldError>,
     /// The paths of unknown fields.
-    pub(crate) ignored: Vec<String>,
+    pub ignored: Vec<String>,
 }
 
 impl Report {
-    pub(crate) fn error(&mut self, path: impl Into<String>, message: impl Into<String>) {
+    pub fn error(&mut self, path: impl Into<String>, message: impl Into<String>) {
         if self.errors.len() < DETAILS_MAX {
             self.errors.push(FieldError { path: path.into(), message: message.into() });
         }
@@ -113,7 +116,7 @@ impl Report {
     }
 
     /// Fails if any error was reported.
-    pub(crate) fn check(&mut self) -> Result<(), Error> {
+    pub fn check(&mut self) -> Result<(), Error> {
         if self.errors.is_empty() {
             Ok(())
         } else {

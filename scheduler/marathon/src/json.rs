@@ -9,7 +9,7 @@ use statemachine::Time;
 /// The last millisecond of the year 9999, the limit of RFC 3339.
 const LAST_MS: u64 = 253_402_300_799_999;
 
-pub(crate) trait Fields {
+pub trait Fields {
     fn text(&self) -> &str;
     fn number(&self) -> f64;
     fn flag(&self) -> bool;
@@ -72,7 +72,7 @@ pub(crate) fn document(spec: &Spec) -> Value {
 }
 
 /// Formats a time as Marathon does: `2020-01-02T03:04:05.678Z`.
-pub(crate) fn timestamp(time: Time) -> String {
+pub fn timestamp(time: Time) -> String {
     let time = UNIX_EPOCH + Duration::from_millis(time.0.min(LAST_MS));
     humantime::format_rfc3339_millis(time).to_string()
 }
@@ -80,4 +80,17 @@ pub(crate) fn timestamp(time: Time) -> String {
 pub(crate) fn parse_timestamp(text: &str) -> Option<Time> {
     let time = humantime::parse_rfc3339(text).ok()?;
     Some(Time(time.duration_since(UNIX_EPOCH).ok()?.as_millis() as u64))
+}
+
+/// Serializes `{key: [items]}`, or a bare list, one item at a time. A whole tree would take ten times the memory.
+pub fn list(key: Option<&str>, items: impl Iterator<Item = Value>) -> Vec<u8> {
+    let mut bytes = key.map_or_else(|| "[".to_owned(), |key| format!("{{\"{key}\":[")).into_bytes();
+    for (index, item) in items.enumerate() {
+        if index > 0 {
+            bytes.push(b',');
+        }
+        bytes.extend(item.to_string().into_bytes());
+    }
+    bytes.extend(if key.is_some() { &b"]}"[..] } else { b"]" });
+    bytes
 }

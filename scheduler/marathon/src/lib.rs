@@ -15,12 +15,14 @@ pub mod api;
 mod definition;
 mod error;
 pub mod events;
-mod json;
-mod schema;
+pub mod json;
+pub mod schema;
 pub mod task;
 #[cfg(test)]
 mod tests;
 mod views;
 
-pub use error::{Error, FieldError};
+pub use definition::read_app;
+pub use error::{Error, FieldError, Report};
+pub use views::evictions::victims;
 pub use views::{Context, Options};

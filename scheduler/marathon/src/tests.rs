@@ -310,3 +310,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_group_with_a_wrong_id_deletes_nothing_and_its_pods_are_deployed() {
+    let mut api = Api::new();
+    let pod = json!({"id": "p", "containers": [{"name": "a", "resources": {"cpus": 0.1, "mem": 32}, "exec": {"command": {"shell": "a"}}}]});
+    api.apply(
+        "PUT /groups/g",
+        json!({"id": "g", "apps": [{"id": "a", "cmd": "a"}], "pods": [pod]}),
+    );
+    for (route, id) in [("PUT /groups", json!(2024)), ("PUT /groups/g", json!("/other"))] {
+        assert_eq!(api.send(route, json!({"id": id, "apps": [], "groups": []})).0, 422);
+    }
+    assert_eq!((api.harness.serving("g/a"), api.harness.serving("g/p")), (1, 1));
+}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use statemachine::{AgentId, Event as ClusterEvent, TaskId, Time};
 
 use crate::event::Event;
-use crate::model::{Owner, Path, State, Uuid, Version};
+use crate::model::{Owner, Path, State, Uuid, Version, Workload};
 use crate::placement::Demand;
 
 /// The interval at which all waiting instances search again, to notice changes that have no event.
@@ -20,41 +20,53 @@ pub(super) struct Agenda {
     /// The tasks that may have an unprocessed update.
     pub(super) tasks: BTreeSet<TaskId>,
     pub(super) deployments: BTreeSet<Uuid>,
-    pub(super) services: BTreeSet<Path>,
+    pub(super) workloads: BTreeSet<Workload>,
     /// The agents that may have more resources available.
     pub(super) agents: BTreeSet<AgentId>,
-    pub(super) waiting: BTreeMap<Path, Waiting>,
+    pub(super) waiting: BTreeMap<Workload, Waiting>,
     /// The keys of `waiting` that must search all agents.
-    pub(super) searches: BTreeSet<Path>,
+    pub(super) searches: BTreeSet<Workload>,
     /// The services that depend on the set of agents.
     pub(super) per_agent: BTreeSet<Path>,
     /// Whether the roles that need offers may have changed.
     pub(super) roles: bool,
-    timers: BTreeSet<(Time, Path)>,
-    timer_of: BTreeMap<Path, Time>,
+    timers: BTreeSet<(Time, Workload)>,
+    timer_of: BTreeMap<Workload, Time>,
     searched_at: Time,
 }
 
-/// The waiting instances of one service.
+/// The waiting instances of one service, or tasks of one job.
 #[derive(Debug)]
 pub(super) struct Waiting {
-    pub(super) version: Arc<Version>,
+    /// `None` for a job.
+    pub(super) version: Option<Arc<Version>>,
     pub(super) demand: Demand,
     pub(super) since: Time,
     /// Whether the last search found no agent.
     pub(super) is_blocked: bool,
     /// Whether offers that were declined earlier may suit it.
     pub(super) needs_revive: bool,
+    /// The earliest time at which it evicts tasks.
+    pub(super) preempts_at: Time,
 }
 
 impl Agenda {
     pub(super) fn everything(state: &State) -> Self {
         Self {
-            subscription: state.framework.is_some() || !state.services.is_empty(),
+            subscription: state.framework.is_some()
+                || !state.services.is_empty()
+                || !state.jobs.is_empty(),
             tasks: state.owners.keys().cloned().collect(),
             deployments: state.deployments.keys().copied().collect(),
-            services: state.services.keys().cloned().collect(),
-            agents: state.releases.values().map(|release| release.agent).collect(),
+            workloads: services(state)
+                .chain(state.jobs.keys().cloned().map(Workload::Job))
+                .collect(),
+            agents: state
+                .releases
+                .values()
+                .map(|release| release.agent)
+                .chain(state.claims.keys().copied())
+                .collect(),
             ..Self::default()
         }
     }
@@ -64,7 +76,7 @@ impl Agenda {
             || self.roles
             || !self.tasks.is_empty()
             || !self.deployments.is_empty()
-            || !self.services.is_empty()
+            || !self.workloads.is_empty()
             || !self.agents.is_empty()
             || !self.searches.is_empty()
             || self.timers.first().is_some_and(|(at, _)| *at <= now)
@@ -76,9 +88,9 @@ impl Agenda {
     }
 
     pub(super) fn fire_timers(&mut self, now: Time) {
-        while let Some((_, service)) = self.timers.first().filter(|(at, _)| *at <= now).cloned() {
-            self.set_timer(&service, None);
-            self.services.insert(service);
+        while let Some((_, workload)) = self.timers.first().filter(|(at, _)| *at <= now).cloned() {
+            self.set_timer(&workload, None);
+            self.workloads.insert(workload);
         }
         if self.is_search_due(now) {
             self.searched_at = now;
@@ -86,41 +98,42 @@ impl Agenda {
         }
     }
 
-    pub(super) fn set_timer(&mut self, service: &Path, at: Option<Time>) {
-        if let Some(earlier) = self.timer_of.remove(service) {
-            self.timers.remove(&(earlier, service.clone()));
+    pub(super) fn set_timer(&mut self, workload: &Workload, at: Option<Time>) {
+        if let Some(earlier) = self.timer_of.remove(workload) {
+            self.timers.remove(&(earlier, workload.clone()));
         }
         if let Some(at) = at {
-            self.timer_of.insert(service.clone(), at);
-            self.timers.insert((at, service.clone()));
+            self.timer_of.insert(workload.clone(), at);
+            self.timers.insert((at, workload.clone()));
         }
     }
 
-    /// Replaces the waiting instances of a service. An unchanged demand keeps the result of its search.
+    /// Replaces the waiting instances of a workload. An unchanged demand keeps the result of its search.
     pub(super) fn set_waiting(
         &mut self,
-        service: &Path,
-        launch: Option<(Arc<Version>, Demand)>,
+        workload: &Workload,
+        launch: Option<(Option<Arc<Version>>, Demand)>,
         now: Time,
     ) {
-        let earlier = self.waiting.remove(service);
+        let earlier = self.waiting.remove(workload);
         let Some((version, demand)) = launch else {
-            self.searches.remove(service);
+            self.searches.remove(workload);
             self.roles |= earlier.is_some();
             return;
         };
         let is_changed = earlier.as_ref().is_none_or(|it| it.demand != demand);
         if is_changed {
-            self.searches.insert(service.clone());
+            self.searches.insert(workload.clone());
         }
         let waiting = Waiting {
             version,
             demand,
             since: earlier.as_ref().map_or(now, |it| it.since),
             is_blocked: earlier.as_ref().is_some_and(|it| it.is_blocked),
+            preempts_at: earlier.as_ref().map_or(Time(0), |it| it.preempts_at),
             needs_revive: is_changed || earlier.is_some_and(|it| it.needs_revive),
         };
-        self.waiting.insert(service.clone(), waiting);
+        self.waiting.insert(workload.clone(), waiting);
     }
 
     fn search_all(&mut self) {
@@ -129,11 +142,19 @@ impl Agenda {
 
     /// Notes a scheduler event that is about to be applied to `state`.
     pub(super) fn note_event(&mut self, state: &State, event: &Event) {
-        self.services.extend(event.service().cloned());
+        self.workloads.extend(event.workload());
         let services_of =
             |id: &Uuid| state.deployments.get(id).into_iter().flat_map(|it| it.steps.iter());
         match event {
-            Event::ServiceDefined { .. } => self.subscription = true,
+            Event::ServiceDefined { .. } | Event::JobDefined { .. } => self.subscription = true,
+            Event::RunEnded { job, .. } | Event::JobMarkedSuccessful { job } => {
+                self.workloads.extend(state.children_of(job).cloned().map(Workload::Job));
+            }
+            Event::PreemptibilitySet { .. } => {
+                self.waiting.values_mut().for_each(|it| it.preempts_at = Time(0));
+                self.search_all();
+            }
+            Event::ClaimReleased { agent } => self.agents.extend([*agent]),
             Event::DeploymentStarted { deployment, .. }
             | Event::RolloutFinished { deployment, .. } => {
                 self.deployments.insert(*deployment);
@@ -142,11 +163,14 @@ impl Agenda {
                 self.deployments.insert(*deployment);
                 let started = state.deployments.get(deployment).map_or(0, |it| it.started_steps);
                 let actions = services_of(deployment).nth(started).into_iter().flatten();
-                self.services.extend(actions.map(|action| action.service.clone()));
+                self.workloads.extend(actions.map(|it| Workload::Service(it.service.clone())));
             }
             Event::DeploymentEnded { deployment, .. } => {
-                self.services
-                    .extend(services_of(deployment).flatten().map(|it| it.service.clone()));
+                self.workloads.extend(
+                    services_of(deployment)
+                        .flatten()
+                        .map(|it| Workload::Service(it.service.clone())),
+                );
             }
             Event::ServiceTerminated { service } => {
                 let rollout = state.services.get(service).and_then(|it| it.rollout);
@@ -170,12 +194,10 @@ impl Agenda {
     ) {
         let mut agent_changed = |agent: AgentId| {
             self.agents.insert(agent);
-            self.services.extend(self.per_agent.iter().cloned());
+            self.workloads.extend(self.per_agent.iter().cloned().map(Workload::Service));
             let tasks = cluster.agents.get(&agent).into_iter().flat_map(|it| &it.tasks);
             for task in tasks.filter(|it| Some(it.framework) == state.framework) {
-                if let Some(Owner::Instance(service, _)) = state.owners.get(&task.task) {
-                    self.services.insert(service.clone());
-                }
+                self.workloads.extend(state.owners.get(&task.task).map(Owner::workload));
             }
         };
         match event {
@@ -191,7 +213,7 @@ impl Agenda {
             ClusterEvent::AgentDraining(it) => agent_changed(it.id),
             ClusterEvent::AgentGone(it) => {
                 agent_changed(it.id);
-                self.services.extend(self.waiting.keys().cloned());
+                self.workloads.extend(self.waiting.keys().cloned());
             }
             ClusterEvent::TaskUpdated(it) => {
                 if Some(it.key.framework) == state.framework {
@@ -207,7 +229,7 @@ impl Agenda {
             ClusterEvent::MaintenanceScheduled(_)
             | ClusterEvent::MachinesDowned(_)
             | ClusterEvent::MachinesUpped(_) => {
-                self.services.extend(state.services.keys().cloned());
+                self.workloads.extend(services(state));
                 self.search_all();
             }
             ClusterEvent::FrameworkRemoved(it) if Some(it.id) == state.framework => {
@@ -217,4 +239,8 @@ impl Agenda {
             _ => {}
         }
     }
+}
+
+fn services(state: &State) -> impl Iterator<Item = Workload> {
+    state.services.keys().cloned().map(Workload::Service)
 }

@@ -8,13 +8,14 @@ use statemachine::{Reason, Status, TaskId, TaskState};
 use super::Step;
 use crate::event::Event;
 use crate::host::Launch;
-use crate::model::{Instance, InstanceTask, Path, Uuid, Version};
+use crate::model::{Instance, InstanceTask, Path, Uuid, Version, Workload};
 use crate::placement::Allocation;
 
-/// An instance that was matched with an offer.
+/// An instance, or a job's task, that was matched with an offer.
 pub(super) struct Placement {
-    pub(super) service: Path,
-    pub(super) version: Arc<Version>,
+    pub(super) workload: Workload,
+    /// `None` for a job.
+    pub(super) version: Option<Arc<Version>>,
     pub(super) allocation: Allocation,
     /// The stateful instance, if it returns to its reservation.
     pub(super) pinned: Option<Uuid>,
@@ -23,10 +24,27 @@ pub(super) struct Placement {
 impl Step<'_> {
     pub(super) fn accept(&mut self, offer: &Offer, placements: Vec<Placement>) {
         let (mut operations, mut launched) = (Vec::new(), Vec::new());
-        for placement in placements {
-            let service = placement.service.clone();
-            let (instance, error) = self.prepare(offer, placement, &mut operations);
-            launched.push((service, Arc::new(instance), error));
+        for Placement { workload, version, allocation, pinned } in placements {
+            match (workload, version) {
+                (Workload::Service(service), Some(version)) => {
+                    let (instance, error) = self.prepare(
+                        offer,
+                        (&service, &version),
+                        (allocation, pinned),
+                        &mut operations,
+                    );
+                    launched.extend(instance.tasks.iter().map(|it| (it.id.clone(), error.clone())));
+                    self.record(&Event::InstanceLaunched { service, instance: Arc::new(instance) });
+                }
+                (Workload::Job(name), _) => {
+                    let Some((task, operation)) = self.prepare_attempt(offer, &name, &allocation)
+                    else {
+                        continue;
+                    };
+                    launched.push((task, operation.map(|it| operations.push(it)).err()));
+                }
+                (Workload::Service(_), None) => {}
+            }
         }
         let text = self.host.view().cluster.offer_text(offer.id).into();
         let offers = vec![OfferReference { id: Some(offer.id), text }];
@@ -36,14 +54,11 @@ impl Step<'_> {
             Ok((_, events)) => (events, None),
             Err(rejection) => (Vec::new(), Some(rejection.to_string())),
         };
-        for (service, instance, error) in launched {
-            self.record(&Event::InstanceLaunched { service, instance: instance.clone() });
-            for task in instance.tasks.iter().map(|it| &it.id) {
-                if self.scheduler.state.task(self.host.view().cluster, task).is_none() {
-                    let cause = error.as_deref().or(rejection.as_deref()).unwrap_or_default();
-                    let status = self.rejection_of(task, &events, cause);
-                    self.end_task(task, &status);
-                }
+        for (task, error) in &launched {
+            if self.scheduler.state.task(self.host.view().cluster, task).is_none() {
+                let cause = error.as_deref().or(rejection.as_deref()).unwrap_or_default();
+                let status = self.rejection_of(task, &events, cause);
+                self.end_task(task, &status);
             }
         }
     }
@@ -67,13 +82,13 @@ impl Step<'_> {
     fn prepare(
         &mut self,
         offer: &Offer,
-        placement: Placement,
+        (service, version): (&Path, &Version),
+        (mut allocation, pinned): (Allocation, Option<Uuid>),
         operations: &mut Vec<Operation>,
     ) -> (Instance, Option<String>) {
-        let Placement { service, version, mut allocation, pinned } = placement;
         let (seed, view) = (self.host.random(), self.host.view());
         let earlier =
-            pinned.and_then(|id| self.scheduler.state.services.get(&service)?.instances.get(&id));
+            pinned.and_then(|id| self.scheduler.state.services.get(service)?.instances.get(&id));
         let id = pinned.unwrap_or_else(|| Uuid::new(seed, view.now));
         let incarnation = earlier.map_or(1, |it| it.incarnation.saturating_add(1));
         let (spec, name) = (&version.spec, format!("{}{id}", service.task_prefix()));
@@ -82,7 +97,7 @@ impl Step<'_> {
         if spec.needs.is_stateful() && reservation.is_none() {
             let framework =
                 view.cluster.frameworks.get(&offer.framework).map_or("", |it| &it.wire_id);
-            let labels = view.wire.reservation_labels(framework, &service, id);
+            let labels = view.wire.reservation_labels(framework, service, id);
             let (reserved, volumes) = allocation.reserve(&spec.needs, &labels, &name);
             conversions = vec![Operation::reserve(Ok(reserved)), Operation::create(Ok(volumes))];
             reservation = Some(labels);
@@ -107,8 +122,8 @@ impl Step<'_> {
         };
         let launch = Launch {
             framework: offer.framework,
-            service: &service,
-            version: &version,
+            service,
+            version,
             instance: &instance,
             tasks: &allocation.tasks,
             executor: allocation.executor.as_ref(),

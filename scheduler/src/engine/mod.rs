@@ -3,6 +3,8 @@
 //! Only the state is replicated. A new leader starts by reconsidering everything.
 
 mod agenda;
+mod claims;
+mod jobs;
 mod launch;
 mod offers;
 mod reservations;
@@ -20,7 +22,7 @@ use statemachine::{Session, Time};
 use self::agenda::Agenda;
 use crate::event::{Event, apply};
 use crate::host::Host;
-use crate::model::State;
+use crate::model::{State, Workload};
 use crate::services::{self, Command, Rejection, Reply};
 
 /// The session of the scheduler's framework. No stream has it, so the master drops its messages.
@@ -35,11 +37,13 @@ const ROUNDS_MAX: usize = 4;
 pub struct Options {
     /// The name of its framework.
     pub framework_name: Arc<str>,
+    /// The delay before a job's failed task is retried, unless the job has its own.
+    pub failure_retry_ms: u64,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { framework_name: "marathon".into() }
+        Self { framework_name: "marathon".into(), failure_retry_ms: 60_000 }
     }
 }
 
@@ -74,6 +78,24 @@ impl Scheduler {
         Ok(decision.reply)
     }
 
+    /// Decides a request about jobs, and records its events.
+    pub fn decide_jobs(
+        &mut self,
+        host: &mut dyn Host,
+        command: &crate::jobs::Command,
+    ) -> Result<(), Rejection> {
+        let view = host.view();
+        if view.cluster.cluster.feature_level < FeatureLevel::SCHEDULER {
+            return Err(Rejection::FeatureLevel);
+        }
+        let events = crate::jobs::decide(&self.state, view.now, command)?;
+        let mut step = Step { scheduler: self, host };
+        for event in &events {
+            step.record(event);
+        }
+        Ok(())
+    }
+
     /// Rejects a client's command that would take over or remove the scheduler's framework while it is in use.
     pub fn protect(
         &self,
@@ -90,7 +112,8 @@ impl Scheduler {
                 ))
             }
             Command::Teardown(it) if it.framework == own.id && self.has_workloads() => {
-                let cause = "cannot tear down the built-in scheduler: remove its services first";
+                let cause =
+                    "cannot tear down the built-in scheduler: remove its services and jobs first";
                 Err(Rejection::Conflict(cause.into()))
             }
             _ => Ok(()),
@@ -132,7 +155,7 @@ impl Scheduler {
     }
 
     fn has_workloads(&self) -> bool {
-        !self.state.services.is_empty()
+        !self.state.services.is_empty() || !self.state.jobs.is_empty()
     }
 }
 
@@ -153,11 +176,15 @@ impl Step<'_> {
                 self.process_update(&task);
             } else if let Some(deployment) = agenda.deployments.pop_first() {
                 self.advance_deployment(deployment);
-            } else if let Some(service) = agenda.services.pop_first() {
-                self.supervise(&service);
+            } else if let Some(workload) = agenda.workloads.pop_first() {
+                match &workload {
+                    Workload::Service(id) => self.supervise(id),
+                    Workload::Job(name) => self.supervise_job(name),
+                }
             } else {
                 let agents = std::mem::take(&mut agenda.agents);
                 self.release_reservations(&agents);
+                self.settle_claims();
                 self.request_offers(&agents);
                 self.use_offers();
                 return;

@@ -12,7 +12,7 @@ use super::Step;
 use super::agenda::Waiting;
 use super::launch::Placement;
 use crate::host::View;
-use crate::model::Path;
+use crate::model::Workload;
 
 /// The maximum number of instances that one round places.
 const LAUNCHES_MAX: usize = 2000;
@@ -55,7 +55,7 @@ impl Step<'_> {
             matcher.place(id, waiting);
             if matcher.placed > before {
                 waiting.needs_revive = true;
-                agenda.services.insert(id.clone());
+                agenda.workloads.insert(id.clone());
                 agenda.searches.insert(id.clone());
             }
         }
@@ -96,8 +96,8 @@ struct Matcher<'a> {
 }
 
 impl Matcher<'_> {
-    /// Places a service's instances, each on an offer with the lowest penalty that suits it.
-    fn place(&mut self, service: &Path, waiting: &mut Waiting) {
+    /// Places a workload's instances, each on an offer with the lowest penalty that suits it.
+    fn place(&mut self, id: &Workload, waiting: &mut Waiting) {
         let mut level = Some(0);
         while let Some(allowed) = level {
             let (before, mut higher) = (self.placed, None::<u32>);
@@ -106,7 +106,7 @@ impl Matcher<'_> {
                     return;
                 }
                 self.next = (self.next + 1) % self.matches.len();
-                if let Some(penalty) = self.try_next(service, waiting, allowed) {
+                if let Some(penalty) = self.try_next(id, waiting, allowed) {
                     higher = Some(higher.map_or(penalty, |it| it.min(penalty)));
                 }
             }
@@ -117,7 +117,7 @@ impl Matcher<'_> {
     }
 
     /// Places one instance on the next offer if it fits. Returns the offer's penalty if that exceeds `allowed`.
-    fn try_next(&mut self, service: &Path, waiting: &mut Waiting, allowed: u32) -> Option<u32> {
+    fn try_next(&mut self, id: &Workload, waiting: &mut Waiting, allowed: u32) -> Option<u32> {
         let (it, demand) = (&mut self.matches[self.next], &mut waiting.demand);
         if it.offer.role != demand.needs.role
             || it.placements.len() >= LAUNCHES_PER_OFFER_MAX
@@ -134,8 +134,8 @@ impl Matcher<'_> {
         let (allocation, rest, pinned) = demand.fit(self.view, agent, &it.pool, seed).ok()?;
         demand.place(self.view, agent.id, pinned);
         (it.quantities, it.pool) = (Quantities::of(&rest), rest);
-        let (service, version) = (service.clone(), waiting.version.clone());
-        it.placements.push(Placement { service, version, allocation, pinned });
+        let (workload, version) = (id.clone(), waiting.version.clone());
+        it.placements.push(Placement { workload, version, allocation, pinned });
         self.placed += 1;
         None
     }

@@ -2,6 +2,7 @@
 //!
 //! The allocator still decides which framework receives them. The search only avoids offers that would be declined.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use statemachine::agent::Agent;
@@ -10,6 +11,7 @@ use statemachine::{AgentId, Role};
 
 use super::Step;
 use crate::host::View;
+use crate::model::State;
 use crate::placement::{Demand, available, available_quantities, exceeded_limit};
 
 /// The number of agents that the searches of one round visit before the rest is deferred.
@@ -21,27 +23,36 @@ impl Step<'_> {
         self.unblock(changed);
         let (mut candidates, mut refreshed) = (BTreeSet::new(), BTreeSet::<Role>::new());
         let (mut visits, mut has_searched) = (0, false);
+        let mut blocked = Vec::new();
         while visits < VISITS_MAX
             && let Some(id) = self.scheduler.agenda.searches.pop_first()
         {
-            let (seed, view, agenda) =
-                (self.host.random(), self.host.view(), &mut self.scheduler.agenda);
+            let (seed, view) = (self.host.random(), self.host.view());
+            let (state, agenda) = (&self.scheduler.state, &mut self.scheduler.agenda);
             let Some(waiting) = agenda.waiting.get_mut(&id) else { continue };
-            let found = search(view, &waiting.demand, seed, &mut visits);
+            let found = search((state, view), &waiting.demand, seed, &mut visits);
             has_searched = true;
             if waiting.is_blocked != found.is_empty() {
                 waiting.is_blocked = found.is_empty();
                 waiting.needs_revive = true;
-                agenda.services.insert(id);
+                agenda.workloads.insert(id.clone());
+            }
+            if found.is_empty() && !state.preemptible.is_empty() {
+                blocked.push((Reverse(waiting.demand.priority), waiting.since, id));
             }
             if !found.is_empty() && std::mem::take(&mut waiting.needs_revive) {
                 refreshed.insert(waiting.demand.needs.role.clone());
                 candidates.extend(found);
             }
         }
+        blocked.sort();
+        for (.., id) in blocked {
+            self.preempt(&id);
+        }
         if std::mem::take(&mut self.scheduler.agenda.roles) || has_searched {
             self.update_suppression(&refreshed);
         }
+        candidates.retain(|it| !self.scheduler.state.claims.contains_key(it));
         if candidates.is_empty() {
             return;
         }
@@ -76,10 +87,18 @@ fn suits(view: View<'_>, demand: &Demand, agent: &Agent, quantities: &Quantities
 }
 
 /// Finds a few more suitable agents than instances wait, from a random position, and the best ones first.
-fn search(view: View<'_>, demand: &Demand, seed: u64, visits: &mut usize) -> Vec<AgentId> {
+fn search(
+    (state, view): (&State, View<'_>),
+    demand: &Demand,
+    seed: u64,
+    visits: &mut usize,
+) -> Vec<AgentId> {
     let agents = &view.cluster.agents;
     let mut found: Vec<(u32, AgentId)> = Vec::new();
-    let is_suitable = |agent: &Agent| suits(view, demand, agent, &available_quantities(agent));
+    let is_suitable = |agent: &Agent| {
+        suits(view, demand, agent, &available_quantities(agent))
+            && !state.claims.contains_key(&agent.id)
+    };
     let pinned = demand.pinned.iter().filter_map(|it| agents.get(&it.agent));
     found.extend(pinned.filter(|it| is_suitable(it)).map(|it| (0, it.id)));
     *visits += demand.pinned.len() + 1;

@@ -10,7 +10,7 @@ use super::{SESSION, Step};
 use crate::event::Event;
 
 impl Step<'_> {
-    /// Subscribes after an election, and when a changed service has a new role.
+    /// Subscribes after an election, and when a changed workload has a new role.
     pub(super) fn subscribe(&mut self) {
         if !std::mem::take(&mut self.scheduler.agenda.subscription) {
             return;
@@ -19,8 +19,8 @@ impl Step<'_> {
         let is_allowed = |role: &&Role| {
             &***role == "*" || view.settings.roles.as_ref().is_none_or(|it| it.contains(*role))
         };
-        let changed = self.scheduler.agenda.services.iter().filter_map(|id| state.services.get(id));
-        let mut changed_roles = changed.map(|it| &it.current.spec.needs.role).filter(is_allowed);
+        let changed = self.scheduler.agenda.workloads.iter().filter_map(|id| state.spec_of(id));
+        let mut changed_roles = changed.map(|it| &it.needs.role).filter(is_allowed);
         let is_current = match &framework {
             Some(it) => {
                 it.session() == Some(SESSION)
@@ -32,8 +32,8 @@ impl Step<'_> {
             return;
         }
         let versions = state.services.values().flat_map(|it| it.versions.values());
-        let roles: BTreeSet<&Role> =
-            versions.map(|it| &it.spec.needs.role).filter(is_allowed).collect();
+        let specs = versions.map(|it| &it.spec).chain(state.jobs.values().map(|it| &it.spec.task));
+        let roles: BTreeSet<&Role> = specs.map(|it| &it.needs.role).filter(is_allowed).collect();
         let roles: Vec<Role> = roles.into_iter().take(ROLES_MAX).cloned().collect();
         let user = if view.settings.root_submissions { "" } else { "nobody" };
         let subscribe = Subscribe {

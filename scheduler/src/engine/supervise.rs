@@ -8,7 +8,7 @@ use statemachine::{TaskId, TaskKey, Time};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Instance, Outcome, Path, Rollout, Scale, Service, Uuid};
+use crate::model::{Instance, Outcome, Path, Rollout, Scale, Service, Uuid, Workload};
 use crate::services::{Hold, Plan, plan, reverse, status, withdrawal};
 
 impl Step<'_> {
@@ -24,11 +24,11 @@ impl Step<'_> {
     }
 
     pub(super) fn supervise(&mut self, id: &Path) {
-        let now = self.now();
+        let (now, key) = (self.now(), &Workload::Service(id.clone()));
         let (state, agenda) = (&self.scheduler.state, &mut self.scheduler.agenda);
         let Some(service) = state.services.get(id).cloned() else {
-            agenda.set_waiting(id, None, now);
-            agenda.set_timer(id, None);
+            agenda.set_waiting(key, None, now);
+            agenda.set_timer(key, None);
             agenda.per_agent.remove(id);
             return;
         };
@@ -41,13 +41,17 @@ impl Step<'_> {
         } else {
             agenda.per_agent.remove(id);
         }
-        let is_blocked = agenda.waiting.get(id).is_some_and(|it| it.is_blocked);
+        let is_blocked = agenda.waiting.get(key).is_some_and(|it| it.is_blocked);
         let mut plan = plan(state, self.host.view(), &service, is_blocked);
-        agenda.set_waiting(id, plan.launch.take(), now);
+        agenda.set_waiting(
+            key,
+            plan.launch.take().map(|(version, demand)| (Some(version), demand)),
+            now,
+        );
         self.stop_instances(&service, &plan);
         let deadline =
             service.active_rollout().and_then(|it| self.follow_rollout(&service, it, &plan));
-        self.scheduler.agenda.set_timer(id, plan.wake.into_iter().chain(deadline).min());
+        self.scheduler.agenda.set_timer(key, plan.wake.into_iter().chain(deadline).min());
         if plan.is_converged {
             self.kill_orphans(id);
         }

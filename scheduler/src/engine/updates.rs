@@ -7,7 +7,7 @@ use statemachine::{Reason, Status, TaskId, TaskState};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Backoff, Failure, Instance, Service, StopCause, Stopping};
+use crate::model::{Backoff, Failure, Instance, Service, StopCause, Stopping, Workload};
 use crate::placement::reserved_by;
 use crate::services::{Condition, condition};
 
@@ -77,7 +77,7 @@ impl Step<'_> {
         if is_ready {
             self.record(&Event::InstanceReady { service, instance });
         } else {
-            self.scheduler.agenda.services.insert(service);
+            self.scheduler.agenda.workloads.insert(Workload::Service(service));
         }
     }
 
@@ -96,7 +96,10 @@ impl Step<'_> {
     }
 
     pub(super) fn end_task(&mut self, id: &TaskId, status: &Status) {
-        let Some((owner, instance)) = self.instance_of(id) else { return };
+        let Some((owner, instance)) = self.instance_of(id) else {
+            self.end_attempt(id, status);
+            return;
+        };
         if instance.tasks.iter().any(|it| it.id == *id && it.ended.is_some()) {
             return;
         }
@@ -170,7 +173,11 @@ impl Step<'_> {
         let is_rejected = instance.launched_at == now && status.update.is_none();
         let is_own_fault =
             !matches!(state, TaskState::Killed | TaskState::Gone | TaskState::GoneByOperator);
-        let is_current = service.target().is_some_and(|it| !service.is_outdated(instance, it));
+        // Beside canaries, the previous version is launched too.
+        let has_canaries = service.current.spec.update.canaries > 0
+            && service.active_rollout().is_some_and(|it| !it.is_promoted);
+        let is_current =
+            has_canaries || service.target().is_some_and(|it| !service.is_outdated(instance, it));
         // Instances that fail together count as one failure.
         let is_delayed = service.backoff.is_some_and(|it| it.pending(now).is_some());
         if is_delayed || !(is_rejected || is_own_fault && is_current) {
@@ -191,6 +198,6 @@ impl Step<'_> {
     }
 }
 
-fn truncated(message: &str) -> Arc<str> {
+pub(super) fn truncated(message: &str) -> Arc<str> {
     message.char_indices().nth(MESSAGE_CHARS_MAX).map_or(message, |(end, _)| &message[..end]).into()
 }

@@ -8,8 +8,9 @@ use statemachine::{TaskId, Time};
 
 use super::Event;
 use crate::model::{
-    Action, Deployment, FINISHED_DEPLOYMENTS_MAX, Instance, InstanceTask, Outcome, Path, Phase,
-    Release, Rollout, Scale, Service, Spec, State, Uuid, VERSIONS_MAX, Version,
+    Action, Deployment, EVICTIONS_MAX, Eviction, FINISHED_DEPLOYMENTS_MAX, Instance, InstanceTask,
+    Outcome, Path, Phase, Release, Rollout, Scale, Service, Spec, State, Uuid, VERSIONS_MAX,
+    Version,
 };
 
 /// Applies one event that was decided at `at`. Leaders, followers, restarts and replay all use this function.
@@ -95,6 +96,44 @@ impl State {
                 self.releases.insert(removed.id, Release { agent: removed.agent, labels });
             }
             Event::ReservationReleased { instance } => drop(self.releases.remove(instance)),
+            Event::JobDefined { job, spec, next } => self.define_job(job, at, spec, *next),
+            Event::JobDeleted { job } => self.delete_job(job)?,
+            Event::JobTerminated { job } => drop(self.jobs.remove(job)),
+            Event::JobMarkedSuccessful { job } => self.count_success(job, at)?,
+            Event::SlotsSkipped { job, skip, next } => self.skip_slots(job, *skip, *next)?,
+            Event::RunCreated { job, run, cause, due, arguments, next } => {
+                self.create_run(job, (*run, *cause, *due), arguments.clone(), *next)?;
+            }
+            Event::RunStopped { job, run, outcome } => {
+                self.run_mut(job, *run)?.stopping = Some(*outcome);
+            }
+            Event::RunEnded { job, run, outcome } => self.end_run(job, *run, at, *outcome)?,
+            Event::AttemptLaunched { job, run, attempt } => {
+                self.launch_attempt(job, *run, attempt)?;
+            }
+            Event::AttemptEnded { job, run, index, end, .. } => {
+                self.end_attempt(job, (*run, *index), end)?;
+            }
+            Event::PreemptibilitySet { role, priority } => {
+                self.preemptible.remove(role);
+                self.preemptible.insert(role.clone(), (*priority)?);
+            }
+            Event::TasksPreempted { eviction } => self.claim(eviction)?,
+            Event::ClaimReleased { agent } => drop(self.claims.remove(agent)),
+        }
+        Some(())
+    }
+
+    fn claim(&mut self, eviction: &Arc<Eviction>) -> Option<()> {
+        self.claims.insert(eviction.agent, eviction.clone());
+        self.evictions.push_back(eviction.clone());
+        self.index_victims(eviction);
+        let oldest =
+            (self.evictions.len() > EVICTIONS_MAX).then(|| self.evictions.pop_front())??;
+        for victim in &oldest.victims {
+            if self.victims.get(&victim.task) == Some(&oldest) {
+                self.victims.remove(&victim.task);
+            }
         }
         Some(())
     }

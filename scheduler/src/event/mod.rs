@@ -1,15 +1,17 @@
 //! The scheduler's events. The journal stores them by name, so a variant or field is never renamed.
 
 mod apply;
+mod jobs;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use statemachine::{FrameworkId, TaskId, TaskState, Time};
+use statemachine::{AgentId, FrameworkId, Role, TaskId, TaskState, Time};
 
 pub use self::apply::apply;
 use crate::model::{
-    Action, Backoff, Failure, Instance, Outcome, Path, Scale, Spec, Stopping, Uuid,
+    Action, Attempt, AttemptEnd, Backoff, Eviction, Failure, Instance, JobName, JobSpec, Outcome,
+    Path, RunCause, RunOutcome, Scale, Skip, Spec, Stopping, Uuid, Workload,
 };
 
 macro_rules! events {
@@ -98,6 +100,40 @@ events! {
     InstanceRemoved { service: Path, instance: Uuid },
     /// The reservation of a removed instance no longer exists.
     ReservationReleased { instance: Uuid },
+    /// A job was created or changed. `next` is its next slot.
+    JobDefined { job: JobName, spec: Arc<JobSpec>, next: Option<Time> },
+    /// A job was deleted. Its runs were stopped just before.
+    JobDeleted { job: JobName },
+    /// The last run of a deleted job has ended.
+    JobTerminated { job: JobName },
+    /// An operator counted a success without a run.
+    JobMarkedSuccessful { job: JobName },
+    /// Slots before `next` did not run.
+    SlotsSkipped { job: JobName, skip: Skip, next: Option<Time> },
+    /// A run waits for its tasks to be launched. If its cause is the schedule, it uses up the slot `due`.
+    RunCreated {
+        job: JobName,
+        run: u64,
+        cause: RunCause,
+        due: Time,
+        arguments: Option<Arc<str>>,
+        /// The slot that follows `due`.
+        next: Option<Time>,
+    },
+    /// A run launches nothing more, and its tasks will be killed.
+    RunStopped { job: JobName, run: u64, outcome: RunOutcome },
+    /// A run has no tasks left.
+    RunEnded { job: JobName, run: u64, outcome: RunOutcome },
+    /// A job's task was launched in this entry.
+    AttemptLaunched { job: JobName, run: u64, attempt: Attempt },
+    /// A job's task terminated, or was abandoned on an unreachable agent.
+    AttemptEnded { job: JobName, run: u64, index: u32, task: TaskId, end: AttemptEnd },
+    /// An operator made a role preemptible, or with `None` ended that.
+    PreemptibilitySet { role: Role, priority: Option<i32> },
+    /// Tasks are evicted, and their agent is claimed.
+    TasksPreempted { eviction: Arc<Eviction> },
+    /// A claimed agent can be offered again.
+    ClaimReleased { agent: AgentId },
 }
 
 impl Event {
@@ -119,13 +155,32 @@ impl Event {
             | Self::InstanceTaskEnded { service, .. }
             | Self::InstanceStopped { service, .. }
             | Self::InstanceRemoved { service, .. } => Some(service),
-            Self::SchedulerRegistered { .. }
-            | Self::GroupDefined { .. }
-            | Self::GroupDeleted { .. }
-            | Self::DeploymentStarted { .. }
-            | Self::DeploymentAdvanced { .. }
-            | Self::DeploymentEnded { .. }
-            | Self::ReservationReleased { .. } => None,
+            _ => None,
         }
+    }
+
+    /// Returns the job that the event is about.
+    pub fn job(&self) -> Option<&JobName> {
+        match self {
+            Self::JobDefined { job, .. }
+            | Self::JobDeleted { job }
+            | Self::JobTerminated { job }
+            | Self::JobMarkedSuccessful { job }
+            | Self::SlotsSkipped { job, .. }
+            | Self::RunCreated { job, .. }
+            | Self::RunStopped { job, .. }
+            | Self::RunEnded { job, .. }
+            | Self::AttemptLaunched { job, .. }
+            | Self::AttemptEnded { job, .. } => Some(job),
+            _ => None,
+        }
+    }
+
+    /// Returns the service or job that the event is about.
+    pub fn workload(&self) -> Option<Workload> {
+        self.service()
+            .cloned()
+            .map(Workload::Service)
+            .or_else(|| self.job().cloned().map(Workload::Job))
     }
 }

@@ -128,6 +128,8 @@ pub enum StopCause {
     Removed,
     /// One task of the pod failed.
     TaskFailed,
+    /// More urgent work needs its resources.
+    Preempted,
 }
 
 /// The current launch delay.

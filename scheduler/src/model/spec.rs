@@ -17,6 +17,8 @@ pub struct Spec {
     pub tasks: Vec<TaskPolicy>,
     /// Whether an instance must pass a readiness check before it receives traffic.
     pub has_readiness_check: bool,
+    /// Whether it has an external volume that only one instance at a time may use.
+    pub is_exclusive: bool,
     /// Waiting instances are placed in descending order of priority.
     pub priority: i32,
     /// The services and groups that are deployed first.

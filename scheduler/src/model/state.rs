@@ -4,14 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use imbl::{OrdMap, Vector};
+use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 use statemachine::task::Task;
-use statemachine::{AgentId, FrameworkId, TaskId, TaskKey, Time};
+use statemachine::{AgentId, FrameworkId, Role, TaskId, TaskKey, Time};
 
 use super::deployment::{Deployment, Outcome};
+use super::eviction::{Eviction, Workload};
 use super::id::{Path, Uuid};
+use super::job::{Job, JobName, JobSpec};
 use super::service::{Instance, Service};
+use super::spec::Spec;
 
 /// The number of ended deployments whose outcome is retained.
 pub const FINISHED_DEPLOYMENTS_MAX: usize = 1000;
@@ -35,6 +38,20 @@ pub struct State {
     pub finished: Vector<Arc<Deployment>>,
     /// The reservations of removed instances that still exist on their agents.
     pub releases: OrdMap<Uuid, Release>,
+    /// Includes [removed](Job::is_removed) jobs.
+    pub jobs: OrdMap<JobName, Arc<Job>>,
+    /// The roles whose tasks may be evicted, with the priority of other frameworks' tasks in them.
+    pub preemptible: OrdMap<Role, i32>,
+    /// The evictions whose freed resources are not used yet.
+    pub claims: OrdMap<AgentId, Arc<Eviction>>,
+    /// The latest evictions, oldest first.
+    pub evictions: Vector<Arc<Eviction>>,
+    /// The latest eviction of each victim in `evictions`. Derived.
+    #[serde(skip)]
+    pub victims: OrdMap<TaskKey, Arc<Eviction>>,
+    /// Pairs of a job and one that runs after it. Derived.
+    #[serde(skip)]
+    pub children: OrdSet<(JobName, JobName)>,
     /// The owner of each task. Derived.
     #[serde(skip)]
     pub owners: OrdMap<TaskId, Owner>,
@@ -56,6 +73,18 @@ pub struct Group {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
     Instance(Path, Uuid),
+    /// A job, the number of its run, and the index.
+    Attempt(JobName, u64, u32),
+}
+
+impl Owner {
+    /// Returns the service or job.
+    pub fn workload(&self) -> Workload {
+        match self {
+            Self::Instance(service, _) => Workload::Service(service.clone()),
+            Self::Attempt(job, ..) => Workload::Job(job.clone()),
+        }
+    }
 }
 
 /// A reservation whose volumes must be destroyed.
@@ -69,12 +98,37 @@ pub struct Release {
 impl State {
     /// Returns whether the scheduler was never used.
     pub fn is_unused(&self) -> bool {
-        self.framework.is_none() && self.version == Time(0)
+        self.framework.is_none() && self.version == Time(0) && self.preemptible.is_empty()
     }
 
     /// Returns a service unless it is removed.
     pub fn service(&self, id: &Path) -> Option<&Arc<Service>> {
         self.services.get(id).filter(|service| !service.is_removed)
+    }
+
+    /// Returns a job unless it is removed.
+    pub fn job(&self, name: &str) -> Option<&Arc<Job>> {
+        self.jobs.get(name).filter(|job| !job.is_removed)
+    }
+
+    /// Iterates over the jobs that run after a job.
+    pub fn children_of<'a>(&'a self, parent: &'a JobName) -> impl Iterator<Item = &'a JobName> {
+        let pairs = self.children.range((parent.clone(), JobName::default())..);
+        pairs.take_while(move |(it, _)| it == parent).map(|(_, child)| child)
+    }
+
+    /// Returns the current definition of a workload's tasks.
+    pub fn spec_of(&self, workload: &Workload) -> Option<&Arc<Spec>> {
+        match workload {
+            Workload::Service(id) => Some(&self.services.get(id)?.current.spec),
+            Workload::Job(name) => Some(&self.jobs.get(name)?.spec.task),
+        }
+    }
+
+    /// Returns the priority of other frameworks' tasks in a role, if it or an ancestor is preemptible.
+    pub fn preemptible_priority(&self, role: &Role) -> Option<i32> {
+        let marked = self.preemptible.iter().filter(|(it, _)| role.is_within(it));
+        marked.max_by_key(|(it, _)| it.len()).map(|(_, priority)| *priority)
     }
 
     /// Iterates over the services below a group that are not removed.
@@ -119,7 +173,7 @@ impl State {
 
     /// Finds the instance that a task of the scheduler's framework belongs to.
     pub fn instance_of(&self, task: &TaskId) -> Option<(&Arc<Service>, &Arc<Instance>)> {
-        let Owner::Instance(service, instance) = self.owners.get(task)?;
+        let Owner::Instance(service, instance) = self.owners.get(task)? else { return None };
         let service = self.services.get(service)?;
         Some((service, service.instances.get(instance)?))
     }
@@ -143,6 +197,27 @@ impl State {
                 self.index_tasks(&service.id, instance);
             }
         }
+        for job in self.jobs.clone().values() {
+            if !job.is_removed {
+                self.link_job(&job.name, &job.spec);
+            }
+            for run in job.active.values() {
+                let owner = |index: &u32| Owner::Attempt(job.name.clone(), run.number, *index);
+                self.owners
+                    .extend(run.running.iter().map(|(index, it)| (it.task.clone(), owner(index))));
+            }
+        }
+        for eviction in &self.evictions.clone() {
+            self.index_victims(eviction);
+        }
+    }
+
+    pub(crate) fn link_job(&mut self, name: &JobName, spec: &JobSpec) {
+        self.children.extend(spec.parents().iter().map(|it| (it.clone(), name.clone())));
+    }
+
+    pub(crate) fn index_victims(&mut self, eviction: &Arc<Eviction>) {
+        self.victims.extend(eviction.victims.iter().map(|it| (it.task.clone(), eviction.clone())));
     }
 
     pub(crate) fn index_tasks(&mut self, service: &Path, instance: &Instance) {

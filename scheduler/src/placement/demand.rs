@@ -75,7 +75,7 @@ impl Demand {
         self.takes_new(agent) || self.pinned.iter().any(|it| it.agent == agent)
     }
 
-    fn takes_new(&self, agent: AgentId) -> bool {
+    pub(crate) fn takes_new(&self, agent: AgentId) -> bool {
         self.count > 0 && self.agents.as_ref().is_none_or(|agents| agents.contains(&agent))
     }
 

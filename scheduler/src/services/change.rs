@@ -181,6 +181,13 @@ impl<'a> Builder<'a> {
             |steps| Event::DeploymentStarted { deployment: id, version, steps, rollback_of };
         let mut after = state.clone();
         [started(Vec::new())].iter().chain(&events).for_each(|event| apply(&mut after, now, event));
+        if after.services.len() > SERVICES_MAX.max(state.services.len())
+            || after.groups.len() > SERVICES_MAX.max(state.groups.len())
+        {
+            return Err(Rejection::Conflict(format!(
+                "the cluster can have at most {SERVICES_MAX} services, and as many groups"
+            )));
+        }
         let groups = events.iter().filter_map(|event| match event {
             Event::GroupDefined { group, .. } => Some(group),
             _ => None,
@@ -218,6 +225,13 @@ fn check_definition(
         Scale::Count(count) if count > INSTANCES_MAX => {
             return Err(invalid(id, "instances", format!("must be at most {INSTANCES_MAX}")));
         }
+        Scale::Count(2..) | Scale::PerAgent if spec.is_exclusive => {
+            return Err(invalid(
+                id,
+                "instances",
+                "must be at most 1 with an external volume that is not shared",
+            ));
+        }
         Scale::PerAgent if needs.is_stateful() => {
             return Err(invalid(
                 id,
@@ -246,13 +260,6 @@ fn check_definition(
 
 /// Checks that no path names both a service and a group with members.
 fn check_tree(state: &State, id: &Path) -> Result<(), Rejection> {
-    if state.services.len().max(state.groups.len()) > SERVICES_MAX && state.service(id).is_some() {
-        return Err(invalid(
-            id,
-            "id",
-            format!("exceeds the limit of {SERVICES_MAX} services or groups"),
-        ));
-    }
     let is_service = state.service(id).is_some();
     if !is_service && !state.groups.contains_key(id) {
         return Ok(());

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use statemachine::Time;
+use statemachine::{Role, Time};
 
 use crate::event::Event;
-use crate::model::{Path, Scale, Spec, Uuid};
+use crate::model::{JobName, Path, Scale, Spec, Uuid};
 
 /// A request about services.
 #[derive(Clone, Debug)]
@@ -22,6 +22,8 @@ pub enum Command {
     Kill { instances: Vec<(Path, Uuid)>, wipe: bool },
     /// Ends a service's launch delay.
     ResetBackoff(Path),
+    /// Makes a role preemptible, with the priority of other frameworks' tasks in it. `None` ends that.
+    SetPreemptible { role: Role, priority: Option<i32> },
 }
 
 /// Changes that are deployed together.
@@ -68,6 +70,9 @@ pub enum Rejection {
     /// `field` of the service or group `id` conflicts with the state.
     #[error("invalid {field} of {id}: {cause}")]
     Invalid { id: Path, field: &'static str, cause: String },
+    /// `field` of a job conflicts with the state.
+    #[error("invalid {field} of job '{job}': {cause}")]
+    InvalidJob { job: JobName, field: &'static str, cause: String },
     /// The request does not apply in the current state.
     #[error("{0}")]
     Conflict(String),
@@ -94,6 +99,7 @@ pub const CAUSES: &[&str] = &[
     "PromoteDeployment",
     "KillInstances",
     "ResetBackoff",
+    "SetPreemptible",
     STEP_CAUSE,
 ];
 
@@ -107,6 +113,7 @@ impl Command {
             Self::Promote(_) => "PromoteDeployment",
             Self::Kill { .. } => "KillInstances",
             Self::ResetBackoff(_) => "ResetBackoff",
+            Self::SetPreemptible { .. } => "SetPreemptible",
         }
     }
 }

@@ -36,6 +36,9 @@ pub fn decide(
             instances,
             if *wipe { StopCause::Wiped } else { StopCause::Requested },
         )?,
+        Command::SetPreemptible { role, priority } => {
+            vec![Event::PreemptibilitySet { role: role.clone(), priority: *priority }]
+        }
         Command::ResetBackoff(id) => {
             vec![Event::BackoffChanged { service: find(state, id)?.id.clone(), backoff: None }]
         }

@@ -120,6 +120,7 @@ impl<'a> Planner<'a> {
             let current = self.select(|it| it.standing == Standing::Current);
             self.withdraw(&current[..surplus], StopCause::Surplus);
         }
+        self.retire_stopped(desired);
         let canaries = self.canaries(desired);
         self.replace_outdated(floor, canaries);
         self.plan_launches(desired, ceiling, canaries, vacant);
@@ -142,8 +143,35 @@ impl<'a> Planner<'a> {
             Standing::Outdated | Standing::Unhealthy | Standing::Leaving => false,
         };
         let present = self.count(|it| it.is_healthy || is_excused(it));
-        self.plan.is_converged =
-            present >= desired && self.members.iter().all(|it| is_settled(it) || is_excused(it));
+        self.plan.is_converged = present >= desired
+            && canaries.is_none()
+            && self.members.iter().all(|it| is_settled(it) || is_excused(it) || it.is_stranded());
+    }
+
+    /// Returns the stopped stateful instances that were not scaled down.
+    fn returning(&self) -> Vec<Member<'a>> {
+        let is_returning = |it: &&Member<'a>| {
+            it.standing == Standing::Stopped && !it.is_surplus() && !self.is_discarded(it)
+        };
+        self.members.iter().filter(is_returning).copied().collect()
+    }
+
+    /// Scales down stateful instances that are stopped already. Otherwise one of them could later start in place of an
+    /// instance with newer data.
+    fn retire_stopped(&mut self, desired: usize) {
+        let mut returning = self.returning();
+        let is_withdrawn =
+            |it: &Member<'_>| self.plan.withdraw.contains(&(it.instance.id, StopCause::Surplus));
+        if returning.is_empty() {
+            return;
+        }
+        let kept = self.count(|it| !it.is_surplus() && !self.is_discarded(it) && !is_withdrawn(it));
+        let is_usable = |it: &Member<'_>| {
+            self.view.cluster.agents.get(&it.instance.agent).is_some_and(|it| it.is_active())
+        };
+        returning.sort_by_key(|it| (is_usable(it), it.instance.launched_at));
+        let retired = returning.iter().take(kept.saturating_sub(desired));
+        self.plan.withdraw.extend(retired.map(|it| (it.instance.id, StopCause::Surplus)));
     }
 
     /// Stops the instances of a per-agent service that are on the wrong agents. Returns the desired number of
@@ -176,7 +204,7 @@ impl<'a> Planner<'a> {
     /// Returns the number of new instances at which the update pauses, if it does.
     fn canaries(&self, desired: usize) -> Option<usize> {
         let rollout = self.service.active_rollout().filter(|it| !it.is_promoted)?;
-        let previous = self.service.versions.get(&rollout.previous?)?;
+        let previous = self.service.versions.get(&self.service.stable.and(rollout.previous)?)?;
         let is_update = previous.spec.fingerprint != self.target.spec.fingerprint
             && previous.scale != Scale::Count(0);
         let canaries = (self.target.spec.update.canaries as usize).min(desired);
@@ -243,7 +271,10 @@ impl<'a> Planner<'a> {
             canaries.and_then(|_| self.service.versions.get(&self.service.rollout?.previous?));
         let mut version = self.target;
         let missing = if is_replaced_in_place(self.target) {
-            let missing = vacant.as_ref().map_or(desired.saturating_sub(existing), BTreeSet::len);
+            // An instance that cannot be stopped must not keep the others from restarting.
+            let room = (desired + self.count(Member::is_stranded)).saturating_sub(existing);
+            let missing = desired.saturating_sub(existing).max(room.min(self.returning().len()));
+            let missing = vacant.as_ref().map_or(missing, BTreeSet::len);
             match canaries.zip(previous) {
                 Some((canaries, _)) if current < canaries => missing.min(canaries - current),
                 Some((_, previous)) => {
@@ -259,11 +290,12 @@ impl<'a> Planner<'a> {
             } else {
                 desired
             };
-            if outdated < kept {
-                version = previous;
-                kept - outdated
+            // Canaries go first, because they may correct a version that cannot run.
+            if current < canaries {
+                canaries - current
             } else {
-                canaries.saturating_sub(current)
+                version = previous;
+                kept.saturating_sub(outdated)
             }
         } else {
             let missing = desired.saturating_sub(current);

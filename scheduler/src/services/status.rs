@@ -5,8 +5,12 @@ use std::collections::BTreeMap;
 use super::plan::{Hold, plan};
 use crate::event::{Event, apply};
 use crate::host::View;
-use crate::model::{Path, Service, State};
+use crate::model::{Eviction, Path, Service, State, Workload};
 use crate::placement::{Demand, Explanation, explain, simulate};
+use crate::preemption::select;
+
+/// The maximum number of evictions in the forecast of one service.
+const FORECAST_EVICTIONS_MAX: usize = 100;
 
 /// The progress of a service towards its definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,6 +77,8 @@ pub struct Forecast {
     pub stops: usize,
     /// Why the others do not fit.
     pub explanation: Option<Explanation>,
+    /// The first evictions that would make room for them.
+    pub evictions: Vec<Eviction>,
 }
 
 /// Predicts the first steps of the deployment that `events` start, in its order. Nothing is changed.
@@ -93,8 +99,15 @@ pub fn forecast(state: &State, view: View<'_>, events: &[Event]) -> Vec<Forecast
         let before = View { cluster: &cluster, ..view };
         let plan = plan(&state, before, service, false);
         let (service, desired) = (id.clone(), plan.desired);
-        let mut forecast =
-            Forecast { service, desired, launches: 0, fitting: 0, stops, explanation: None };
+        let mut forecast = Forecast {
+            service,
+            desired,
+            launches: 0,
+            fitting: 0,
+            stops,
+            explanation: None,
+            evictions: Vec::new(),
+        };
         if let Some((_, mut demand)) = plan.launch {
             let mut pools = BTreeMap::new();
             forecast.launches = demand.len();
@@ -106,7 +119,15 @@ pub fn forecast(state: &State, view: View<'_>, events: &[Event]) -> Vec<Forecast
                 }
             }
             if !demand.is_empty() {
-                let explanation = explain(View { cluster: &cluster, ..view }, &demand);
+                let after = View { cluster: &cluster, ..view };
+                let explanation = explain(after, &demand);
+                forecast.evictions = select(
+                    &state,
+                    after,
+                    &Workload::Service(id.clone()),
+                    &demand,
+                    demand.count.min(FORECAST_EVICTIONS_MAX),
+                );
                 forecast.explanation = Some(Explanation { limit, ..explanation });
             }
         }

@@ -3,7 +3,7 @@
 use statemachine::{TaskState, Time};
 
 use crate::host::View;
-use crate::model::{Instance, Scale, Service, State, Version};
+use crate::model::{Instance, Scale, Service, State, StopCause, Version};
 use crate::placement::maintenance_period;
 
 /// The least advanced state among an instance's tasks. Instances are stopped in this order.
@@ -73,6 +73,20 @@ pub(super) struct Member<'a> {
     pub(super) is_healthy: bool,
 }
 
+impl Member<'_> {
+    /// Returns whether it was scaled down.
+    pub(super) fn is_surplus(&self) -> bool {
+        self.instance.stopping.is_some_and(|it| it.cause == StopCause::Surplus)
+    }
+
+    /// Returns whether it is a stateful instance that was scaled down, but cannot be stopped until its agent returns.
+    pub(super) fn is_stranded(&self) -> bool {
+        self.is_surplus()
+            && self.instance.reservation.is_some()
+            && matches!(self.condition, Condition::Unreachable(_))
+    }
+}
+
 /// The earliest future time at which a plan may change by itself.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timer {
@@ -92,7 +106,9 @@ impl Timer {
 
 /// Returns whether an old instance must stop before its successor can start.
 pub(super) fn is_replaced_in_place(version: &Version) -> bool {
-    version.spec.needs.is_stateful() || version.scale == Scale::PerAgent
+    version.spec.needs.is_stateful()
+        || version.spec.is_exclusive
+        || version.scale == Scale::PerAgent
 }
 
 pub(super) fn survey<'a>(

@@ -5,7 +5,7 @@ use proptest::test_runner::RngSeed;
 use statemachine::TaskState;
 
 use super::{AGENT, fingerprints, outcome, reason};
-use crate::model::{Outcome, Scale, Spec, VERSIONS_MAX};
+use crate::model::{Outcome, Scale, Spec, UpdatePolicy, VERSIONS_MAX};
 use crate::services::{Change, Command, Rejection, decide, forecast};
 use crate::testing::{Harness, definition, path, spec};
 
@@ -205,4 +205,17 @@ fn dry_run_counts_the_instances_that_fit() {
     let [it] = &forecast(harness.state(), view, &events)[..] else { panic!("one service") };
     assert_eq!((it.launches, it.fitting), (6, 4));
     assert!(it.explanation.as_ref().is_some_and(|it| it.to_string().contains("short of cpus")));
+}
+
+#[test]
+fn a_version_that_never_fitted_is_corrected_without_canaries() {
+    let mut harness = Harness::new(&[AGENT]);
+    let small = Spec { update: UpdatePolicy { canaries: 1, ..spec(1).update }, ..spec(1) };
+    let huge = super::with_needs(Spec { fingerprint: 2, ..small.clone() }, |it| {
+        it.tasks[0].cpus.0 *= 1000
+    });
+    harness.deploy("web", huge, Scale::Count(2));
+    let deployment = harness.deploy("web", small, Scale::Count(2));
+    harness.run(3, |_| ());
+    assert_eq!(outcome(&harness, deployment), Some(Outcome::Succeeded));
 }

@@ -1,7 +1,10 @@
 //! Tests of the scheduler on a cluster's state machine.
 
 mod deployments;
+mod golden;
+mod jobs;
 mod placement;
+mod preemption;
 mod stateful;
 mod supervision;
 

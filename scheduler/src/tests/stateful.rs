@@ -1,11 +1,13 @@
 //! Instances with persistent volumes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use statemachine::TaskState;
 use statemachine::resources::{Resources, Scalar};
 
-use super::{AGENT, fingerprints, with_needs};
-use crate::model::{DiskType, Port, Scale, Spec, Volume};
+use super::{AGENT, fingerprints, outcome, with_needs};
+use crate::model::{DiskType, Instance, Outcome, Port, Scale, Spec, Uuid, Volume};
 use crate::services::{Change, Command, Rejection};
 use crate::testing::{Harness, definition, path, spec};
 
@@ -102,5 +104,41 @@ fn volumes_cannot_change() {
             harness.request(&Command::Change(change)),
             Err(Rejection::Invalid { .. })
         ));
+    }
+}
+
+/// Starts two stateful instances on two agents, and returns them.
+fn pair() -> (Harness, Spec, [Arc<Instance>; 2]) {
+    let mut harness = Harness::new(&["cpus:1;mem:1024;disk:1000"; 2]);
+    let spec = database(1, 100);
+    harness.deploy("db", spec.clone(), Scale::Count(2));
+    harness.run(3, |_| ());
+    let instances = harness.instances("db").try_into().expect("two instances");
+    (harness, spec, instances)
+}
+
+fn running(harness: &Harness) -> Vec<Uuid> {
+    harness.instances("db").iter().filter(|it| it.accepts_traffic()).map(|it| it.id).collect()
+}
+
+#[test]
+fn an_instance_that_was_down_at_a_scale_down_never_replaces_the_survivor() {
+    for down in 0..2 {
+        let (mut harness, spec, instances) = pair();
+        harness.host.world.disconnect(instances[down].agent);
+        harness.pass_ms(700_000);
+        let deployment = harness.deploy("db", spec.clone(), Scale::Count(1));
+        harness.run(5, |_| ());
+        assert_eq!(outcome(&harness, deployment), Some(Outcome::Succeeded));
+        harness.report(&instances[1 - down].tasks[0].id, TaskState::Killed, None);
+        harness.run(5, |_| ());
+        assert_eq!(running(&harness), [instances[1 - down].id], "unreachable");
+
+        let (mut harness, spec, instances) = pair();
+        harness.report(&instances[down].tasks[0].id, TaskState::Failed, None);
+        harness.deploy("db", spec, Scale::Count(1));
+        harness.report(&instances[1 - down].tasks[0].id, TaskState::Killed, None);
+        harness.run(5, |_| ());
+        assert_eq!(running(&harness), [instances[1 - down].id], "stopped");
     }
 }

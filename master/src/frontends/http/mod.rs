@@ -135,6 +135,7 @@ async fn dispatch(
         Route::Backup => Box::pin(backup::handle(master, parts)).await,
         Route::Events => events::handle(master, parts).await,
         Route::Marathon => Ok(Box::pin(marathon::handle(master, parts, body)).await),
+        Route::Chronos => Ok(Box::pin(super::chronos::handle(master, parts, body)).await),
         Route::Ping => Ok(marathon::ping()),
         Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),
         Route::Files(endpoint) => files::handle(master, endpoint, parts).await,

@@ -18,6 +18,7 @@ pub(crate) enum Route {
     Events,
     Ready,
     Backup,
+    Chronos,
     /// Marathon's API, and its liveness check.
     Marathon,
     Ping,
@@ -79,6 +80,8 @@ const ROUTES: &[(&str, Route)] = &[
     ("events", Route::Events),
     ("ready", Route::Ready),
     ("backup", Route::Backup),
+    ("scheduler", Route::Chronos),
+    ("v1/scheduler", Route::Chronos),
     ("v2", Route::Marathon),
     ("ping", Route::Ping),
     ("ui", Route::Ui),
@@ -140,7 +143,7 @@ impl Route {
             Self::Scheduler => Realm::Scheduler,
             // The backup handler has stricter rules of its own.
             Self::Ready | Self::Backup | Self::Ping => return None,
-            Self::Marathon => Realm::Services,
+            Self::Marathon | Self::Chronos => Realm::Services,
             Self::Prometheus | Self::Explain | Self::Unhealthy | Self::Events | Self::Files(_) => {
                 Realm::ReadOnly
             }

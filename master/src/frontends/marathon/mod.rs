@@ -22,15 +22,15 @@ use crate::service::builtin::{self, Snapshot};
 use crate::service::master::Master;
 
 const DEPLOYMENT_HEADER: &str = "marathon-deployment-id";
-const NO_LEADER: &str = "No leader is available; retry later";
+pub(super) const NO_LEADER: &str = "No leader is available; retry later";
 
 pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> Response<Body> {
-    let decoded = route::decode(parts.uri.path());
-    let path = decoded.split_once("/v2").map_or("", |(_, path)| path).to_owned();
+    let request = request_of(parts, "/v2");
     let result = match master.leadership.now() {
-        LeaderStatus::Leading(term) => serve(master, term, parts, path, &body).await,
+        LeaderStatus::Leading(term) => serve(master, term, parts, request, body).await,
         LeaderStatus::Following(address) => {
-            let media_type = if is_event_stream(&path) { events::MEDIA_TYPE } else { proxy::JSON };
+            let media_type =
+                if is_event_stream(&request.path) { events::MEDIA_TYPE } else { proxy::JSON };
             let response = proxy::forward(master, &address, parts, body).await;
             response.map(|it| relay(master, it, media_type))
         }
@@ -42,6 +42,14 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
         }
         other => other.into_response(),
     })
+}
+
+/// Converts a request without its body. The path starts after `prefix`.
+pub(super) fn request_of(parts: &Parts, prefix: &str) -> Request {
+    let decoded = route::decode(parts.uri.path());
+    let path = decoded.split_once(prefix).map_or("", |(_, path)| path).to_owned();
+    let query = route::pairs(parts.uri.query().unwrap_or_default()).collect();
+    Request { method: parts.method.to_string(), path, query, ..Request::default() }
 }
 
 /// Responds to `/ping`, with which clients find a live server.
@@ -77,13 +85,10 @@ async fn serve(
     master: &Arc<Master>,
     term: u64,
     parts: &Parts,
-    path: String,
-    body: &[u8],
+    request: Request,
+    body: Bytes,
 ) -> Result<Response<Body>, ApiError> {
     let is_read = parts.method == Method::GET || parts.method == Method::HEAD;
-    let query = route::pairs(parts.uri.query().unwrap_or_default()).collect();
-    let mut request =
-        Request { method: parts.method.to_string(), path, query, ..Request::default() };
     let permissions = caller::permissions(master, parts);
     match (request.path.trim_matches('/'), is_read) {
         ("events", true) => return events::subscribe(master, parts, &request),
@@ -102,12 +107,13 @@ async fn serve(
         let response = builtin::read(master, read).await;
         return response.map(respond).ok_or_else(|| ApiError::Unavailable(NO_LEADER.into()));
     }
-    request.body = match Request::parse_body(body) {
-        Ok(body) => body,
-        Err(error) => return Ok(respond(error.into())),
+    let (bytes, options) = (body.len(), master.builtin.marathon.clone());
+    // A parsed body is many times larger, so only the leader's current request has one.
+    let write = move |transaction: &mut Transaction<'_>| match Request::parse_body(&body) {
+        Ok(body) => writer(Request { body, ..request }, permissions, options)(transaction),
+        Err(error) => error.into(),
     };
-    let write = writer(request, permissions, master.builtin.marathon.clone());
-    let response = master.inbox.transact(term, body.len(), caller::operator(parts), write).await;
+    let response = master.inbox.transact(term, bytes, caller::operator(parts), write).await;
     response.map(respond).map_err(|_| ApiError::OutcomeUnknown)
 }
 
@@ -120,7 +126,7 @@ pub(crate) fn writer(
     move |transaction| api::write(&mut Writer { transaction, permissions, options }, &request)
 }
 
-fn context<'a>(
+pub(super) fn context<'a>(
     master: &'a Master,
     snapshot: &'a Snapshot,
     permissions: &'a Permissions,
@@ -144,10 +150,10 @@ fn respond(api::Response { status, deployment, body }: api::Response) -> Respons
     response
 }
 
-struct Writer<'a, 'b> {
-    transaction: &'a mut Transaction<'b>,
-    permissions: Permissions,
-    options: marathon::Options,
+pub(super) struct Writer<'a, 'b> {
+    pub(super) transaction: &'a mut Transaction<'b>,
+    pub(super) permissions: Permissions,
+    pub(super) options: marathon::Options,
 }
 
 impl api::Transaction for Writer<'_, '_> {

@@ -54,6 +54,14 @@ impl Transaction<'_> {
         self.host.begin(command.name(), self.caller.clone());
         self.scheduler.decide(self.host, command)
     }
+
+    pub(crate) fn decide_jobs(
+        &mut self,
+        command: &scheduler::jobs::Command,
+    ) -> Result<(), ServiceRejection> {
+        self.host.begin(command.name(), self.caller.clone());
+        self.scheduler.decide_jobs(self.host, command)
+    }
 }
 
 trait RecordingHost: Host {
@@ -157,7 +165,9 @@ impl<T> Host for IterationHost<'_, T> {
 
     fn allocate(&mut self, agents: Vec<AgentId>) {
         if self.core.delegation.is_none() {
-            self.core.decide(self.turn, &Allocate::of(agents).into(), Caller::default(), None);
+            let mut cycle = Allocate::of(agents);
+            self.core.faults.exclude(&self.core.state, &mut cycle);
+            self.core.decide(self.turn, &cycle.into(), Caller::default(), None);
         }
     }
 

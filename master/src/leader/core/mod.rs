@@ -257,6 +257,7 @@ impl<T> Core<T> {
         if allocate.agents.is_none() {
             self.next_allocation = turn.now.after_ms(self.settings.allocation_interval_ms);
         }
+        self.scheduler.exclude_claimed(&self.state, &mut allocate);
         let unhealthy = self.faults.exclude(&self.state, &mut allocate);
         if !unhealthy.is_empty() {
             self.make_only_inverse_offers(turn, Allocate::of(unhealthy));
@@ -309,6 +310,8 @@ impl<T> Core<T> {
             settings: self.settings.clone(),
         };
         let recorded = turn.records.len();
+        let annotated = self.scheduler.annotate(&self.state, command);
+        let command = annotated.as_ref().unwrap_or(command);
         let allowed = self.scheduler.protect(&self.state, command);
         let decision = allowed
             .and_then(|()| decide_with(&mut self.state, &context, self.extra_settings, command));

@@ -4,6 +4,7 @@
 mod cluster;
 mod frameworks;
 mod host;
+mod jobs;
 mod roles;
 mod services;
 
@@ -32,7 +33,9 @@ pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
         frameworks::add(&mut metrics, state, &master.counters);
     }
     add_unhealthy_agents(&mut metrics, master, state);
-    services::add(&mut metrics, &Snapshot::latest(master));
+    let builtin = Snapshot::latest(master);
+    services::add(&mut metrics, &builtin);
+    jobs::add(&mut metrics, &builtin.machines.scheduler);
     let leads = matches!(master.leadership.now(), LeaderStatus::Leading(_));
     if !leads {
         metrics.clear_gauges();

@@ -178,7 +178,13 @@ impl Ending {
                 let group_failure = self.group_failure.as_ref().filter(|(at, _)| *at <= status.at);
                 let unhealthy =
                     (status.healthy == Some(false)).then_some("its health checks failed");
-                let known = self.kill_request().or_else(|| reason.map(str::to_owned));
+                // The master requests the kill of a preempted task in the name of its framework.
+                let is_preempted =
+                    status.reason.and_then(describer::reason) == Some("REASON_CONTAINER_PREEMPTED");
+                let known = self
+                    .kill_request()
+                    .filter(|_| !is_preempted)
+                    .or_else(|| reason.map(str::to_owned));
                 let known = known.or_else(|| group_failure.map(|(_, what)| what.clone()));
                 known.unwrap_or_else(|| unhealthy.unwrap_or(unknown).to_owned())
             }
@@ -205,7 +211,7 @@ fn describe_reason(name: &str) -> Option<&'static str> {
         "REASON_CONTAINER_LIMITATION" => "it exceeded a container limit",
         "REASON_CONTAINER_LIMITATION_DISK" => "it exceeded its disk limit",
         "REASON_CONTAINER_LIMITATION_MEMORY" => "it exceeded its memory limit",
-        "REASON_CONTAINER_PREEMPTED" => "its revocable resources were preempted",
+        "REASON_CONTAINER_PREEMPTED" => "it was preempted",
         "REASON_CONTAINER_UPDATE_FAILED" => "its container could not be updated",
         "REASON_EXECUTOR_REGISTRATION_TIMEOUT" => "its executor did not register in time",
         "REASON_EXECUTOR_REREGISTRATION_TIMEOUT" => "its executor did not reregister in time",
@@ -290,7 +296,7 @@ mod tests {
             let mut ending = Ending::default();
             ending.note(Time(1), &Arc::new(Status::by_master(state, reason, "", Time(1))));
             let text = ending.words(Time(1));
-            assert!(text.ends_with("because its revocable resources were preempted"), "{text}");
+            assert!(text.ends_with("because it was preempted"), "{text}");
         }
     }
 }

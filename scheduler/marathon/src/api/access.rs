@@ -7,6 +7,27 @@ use scheduler::model::{Path, Spec, StopCause};
 use crate::error::Error;
 use crate::views::Context;
 
+/// Checks that the principal may act on tasks of this role and these users.
+pub fn authorize_use(context: Context<'_>, spec: &Spec) -> Result<(), Error> {
+    let check =
+        |action, object| context.permissions.check(action, Some(object)).map_err(Error::Forbidden);
+    check(Action::RegisterFrameworks, &spec.needs.role)?;
+    context.users(spec).try_for_each(|user| check(Action::RunTasks, user))
+}
+
+/// Checks that the principal may start tasks of this definition.
+pub fn authorize_definition(context: Context<'_>, spec: &Spec) -> Result<(), Error> {
+    authorize_use(context, spec)?;
+    if !context.view.settings.root_submissions
+        && context.users(spec).any(|it| matches!(it, "root" | "0"))
+    {
+        return Err(Error::Forbidden(
+            "Tasks may not run as root (--root-submissions=false)".into(),
+        ));
+    }
+    context.permissions.check_priority(spec.priority).map_err(Error::Forbidden)
+}
+
 /// Authorizes the events of a decision. The principal must be allowed to run both the current and the new definition
 /// of every service that it affects.
 pub(super) fn authorize(context: Context<'_>, events: &[Event]) -> Result<(), Error> {
@@ -15,10 +36,7 @@ pub(super) fn authorize(context: Context<'_>, events: &[Event]) -> Result<(), Er
     let check = |action, object: &str| {
         context.permissions.check(action, Some(object)).map_err(Error::Forbidden)
     };
-    let may_run = |spec: &Spec| {
-        check(Action::RegisterFrameworks, &spec.needs.role)?;
-        context.users(spec).try_for_each(|user| check(Action::RunTasks, user))
-    };
+    let may_run = |spec: &Spec| authorize_use(context, spec);
     // The scheduler has no principal, so its reservations and volumes have none.
     let may_destroy = |id: &Path| {
         if current(id).is_some_and(|it| it.needs.is_stateful()) {
@@ -27,24 +45,24 @@ pub(super) fn authorize(context: Context<'_>, events: &[Event]) -> Result<(), Er
         }
         Ok::<_, Error>(())
     };
+    let changes_groups = events
+        .iter()
+        .any(|it| matches!(it, Event::GroupDefined { .. } | Event::GroupDeleted { .. }));
+    if changes_groups && events.iter().all(|it| it.service().is_none()) {
+        check(Action::RegisterFrameworks, &context.options.default_role)?;
+    }
     for event in events {
         event.service().and_then(current).map_or(Ok(()), may_run)?;
         match event {
             Event::ServiceDefined { service, spec, .. } => {
                 let Some(spec) = spec.as_deref().or(current(service)) else { continue };
-                may_run(spec)?;
-                if !context.view.settings.root_submissions
-                    && context.users(spec).any(|it| matches!(it, "root" | "0"))
-                {
-                    return Err(Error::Forbidden(
-                        "Tasks may not run as root (--root-submissions=false)".into(),
-                    ));
-                }
+                authorize_definition(context, spec)?;
                 if spec.needs.is_stateful() {
                     check(Action::ReserveResources, &spec.needs.role)?;
                     check(Action::CreateVolumes, &spec.needs.role)?;
                 }
             }
+            Event::PreemptibilitySet { role, .. } => check(Action::UpdateQuotas, role)?,
             Event::ServiceDeleted { service, .. } => may_destroy(service)?,
             Event::InstanceWithdrawn { service, stopping, .. }
                 if stopping.cause == StopCause::Wiped =>

@@ -17,11 +17,7 @@ const FIELDS: [&str; 8] =
 pub(super) fn define(converter: &mut Converter<'_>, base: &Path) -> Result<Intent, Error> {
     let (state, body) = (converter.context.state, &converter.request.body);
     let is_creation = converter.request.method == "POST";
-    // A PUT to a group's own path may repeat its name.
-    let id = match body["id"].as_str().filter(|_| is_creation || base.is_root()) {
-        Some(text) => base.join(text).map_err(|error| Error::invalid("/id", error.to_string()))?,
-        None => base.clone(),
-    };
+    let id = group_id(base, &body["id"], is_creation)?;
     let exists = id.is_root() || state.groups.contains_key(&id);
     if is_creation && state.services_in(&id).next().is_some() {
         return Err(Error::Conflict(format!(
@@ -54,6 +50,24 @@ pub(super) fn define(converter: &mut Converter<'_>, base: &Path) -> Result<Inten
     converter.deploy(change, if is_creation { 201 } else { 200 }, Body::Deployment)
 }
 
+/// Resolves the id of the document. A wrong one must not fall back to `base`, whose apps would be deleted.
+fn group_id(base: &Path, given: &Value, is_creation: bool) -> Result<Path, Error> {
+    let text = match given {
+        Value::Null => return Ok(base.clone()),
+        Value::String(text) => text,
+        _ => return Err(Error::invalid("/id", "must be a string")),
+    };
+    if is_creation || base.is_root() {
+        return base.join(text).map_err(|error| Error::invalid("/id", error.to_string()));
+    }
+    // A PUT to a group's own path may repeat it, in full or relative to an enclosing group.
+    let is_same =
+        base.ancestors().chain([base.clone()]).any(|it| it.join(text).is_ok_and(|it| it == *base));
+    is_same
+        .then(|| base.clone())
+        .ok_or_else(|| Error::invalid("/id", format!("must be {base}, as in the URL")))
+}
+
 /// Replaces the apps, groups and dependencies that a document lists. The length of a path limits the recursion.
 fn replace(
     converter: &mut Converter<'_>,
@@ -69,7 +83,7 @@ fn replace(
     for (field, _) in group.entries().filter(|(field, _)| !FIELDS.contains(&field.as_str())) {
         report.ignore(format!("{path}/{field}"));
     }
-    for field in ["apps", "groups", "dependencies"]
+    for field in ["apps", "pods", "groups", "dependencies"]
         .into_iter()
         .filter(|it| !group[*it].is_null() && !group[*it].is_array())
     {
@@ -99,11 +113,14 @@ fn replace(
     change.groups.push((id.clone(), dependencies));
 
     let mut listed = BTreeSet::new();
-    for (index, app) in group["apps"].items().iter().enumerate() {
-        let definition =
-            converter.reader.read(Kind::App, app, id, &format!("{path}/apps({index})"));
-        listed.extend(definition.iter().flat_map(|it| it.id.ancestors().chain([it.id.clone()])));
-        change.services.extend(definition);
+    for (kind, field) in [(Kind::App, "apps"), (Kind::Pod, "pods")] {
+        for (index, it) in group[field].items().iter().enumerate() {
+            let definition =
+                converter.reader.read(kind, it, id, &format!("{path}/{field}({index})"));
+            listed
+                .extend(definition.iter().flat_map(|it| it.id.ancestors().chain([it.id.clone()])));
+            change.services.extend(definition);
+        }
     }
     for (index, child) in group["groups"].items().iter().enumerate() {
         let path = format!("{path}/groups({index})");
@@ -118,6 +135,17 @@ fn replace(
                 .error(format!("{path}/id"), format!("must be a valid id within {id}")),
         }
     }
+    delete_omitted(state, id, group, &listed, change);
+}
+
+/// Deletes the apps and groups that a group's lists omit. Marathon's clients know no pods, so those stay.
+fn delete_omitted(
+    state: &scheduler::State,
+    id: &Path,
+    group: &Value,
+    listed: &BTreeSet<Path>,
+    change: &mut Change,
+) {
     let is_omitted =
         |member: &&Path| member.parent().as_ref() == Some(id) && !listed.contains(*member);
     if group["apps"].is_array() {

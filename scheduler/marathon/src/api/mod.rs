@@ -14,10 +14,14 @@ use scheduler::model::Uuid;
 use scheduler::services::{Command, Rejection, Reply};
 use serde_json::Value;
 
+pub use self::access::{authorize_definition, authorize_use};
 pub use self::read::read;
 pub use self::write::write;
 use crate::error::Error;
 use crate::views::Context;
+
+/// Bounds the memory of a parsed body to about 200 MB. A typical definition has 20 objects and lists.
+const CONTAINERS_MAX: usize = 150_000;
 
 /// An HTTP request.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +60,10 @@ impl Request {
         if bytes.is_empty() {
             return Ok(Value::Null);
         }
+        let count = |wanted: &[u8]| bytes.iter().filter(|it| wanted.contains(it)).count();
+        if count(b"{[") > CONTAINERS_MAX || count(b",") > 10 * CONTAINERS_MAX {
+            return Err(Error::BadRequest("The request has too many values; split it".into()));
+        }
         serde_json::from_slice(bytes)
             .map_err(|error| Error::BadRequest(format!("Invalid JSON: {error}")))
     }
@@ -66,7 +74,7 @@ impl Request {
     }
 
     /// Reads a boolean parameter. A wrong value is an error, because `dryRun=yes` must not deploy.
-    fn flag(&self, name: &str, default: bool) -> Result<bool, Error> {
+    pub fn flag(&self, name: &str, default: bool) -> Result<bool, Error> {
         match self.parameters(name).last().map(str::to_ascii_lowercase).as_deref() {
             None => Ok(default),
             Some("true" | "") => Ok(true),

@@ -105,6 +105,7 @@ fn extension(context: Context<'_>, route: Route) -> Result<Vec<u8>, Error> {
                 service.ok_or_else(|| Error::NotFound(format!("Service '{id}' does not exist")))?,
             )
         }
+        Route::Preemption => crate::views::evictions::preemption(context),
         Route::Outcomes => {
             let ended = state.finished.iter().rev().filter(|it| context.may_view_deployment(it));
             return Ok(list(

@@ -33,6 +33,8 @@ pub(super) enum Route {
     Outcomes,
     Outcome(Uuid),
     Promote(Uuid),
+    Preemption,
+    Preemptible(String),
 }
 
 impl Route {
@@ -67,6 +69,8 @@ impl Route {
             ["mesolith", "deployments"] => Self::Outcomes,
             ["mesolith", "deployments", text] => Self::Outcome(deployment(text)?),
             ["mesolith", "deployments", text, "promote"] => Self::Promote(deployment(text)?),
+            ["mesolith", "preemption"] => Self::Preemption,
+            ["mesolith", "preemption", "roles", role @ ..] => Self::Preemptible(role.join("/")),
             _ => return Err(unknown()),
         })
     }

@@ -8,9 +8,15 @@ use super::route::Route;
 use super::{Request, Response, Transaction, access, groups, kill, services};
 use crate::definition::{Reader, ServicePorts, of_version};
 use crate::error::{Error, Report};
-use crate::json::timestamp;
+use crate::json::{Fields, timestamp};
+use crate::schema::{Absent, Field, Rule, normalize};
 use crate::views::apps::Embed;
 use crate::views::{Context, apps, changes, pods};
+
+const PREEMPTIBLE_ROLES_MAX: usize = 1000;
+const ROLE_BYTES_MAX: usize = 1024;
+const PREEMPTIBLE: Rule =
+    Rule::Object(&[Field("priority", Rule::Integer(-1_000_000, 1_000_000), Absent::Or("0"))]);
 
 /// A converted request.
 pub(super) struct Intent {
@@ -124,8 +130,38 @@ impl Converter<'_> {
             }
             ("POST", Route::Promote(id)) => simple(Command::Promote(id), 204, Body::Empty),
             ("DELETE", Route::Delay(id)) => simple(Command::ResetBackoff(id), 204, Body::Empty),
+            ("PUT" | "DELETE", Route::Preemptible(role)) => {
+                simple(self.preemptible(&role)?, 204, Body::Empty)
+            }
             _ => Err(Error::MethodNotAllowed),
         }
+    }
+
+    fn preemptible(&mut self, role: &str) -> Result<Command, Error> {
+        protocol::role::validate(role)
+            .map_err(|error| Error::invalid("/role", error.to_string()))?;
+        let roles = &self.context.state.preemptible;
+        if self.request.method == "DELETE" {
+            let role = role.into();
+            return if roles.contains_key(&role) {
+                Ok(Command::SetPreemptible { role, priority: None })
+            } else {
+                Err(Error::NotFound(format!("Role '{role}' is not marked as preemptible")))
+            };
+        }
+        if role.len() > ROLE_BYTES_MAX || roles.len() >= PREEMPTIBLE_ROLES_MAX {
+            let cause = format!(
+                "at most {PREEMPTIBLE_ROLES_MAX} roles of {ROLE_BYTES_MAX} bytes can be marked"
+            );
+            return Err(Error::invalid("/role", cause));
+        }
+        let body = Some(&self.request.body)
+            .filter(|it| !it.is_null())
+            .cloned()
+            .unwrap_or_else(|| json!({}));
+        let priority =
+            normalize(PREEMPTIBLE, &body, "", &mut self.reader.report)["priority"].number() as i32;
+        Ok(Command::SetPreemptible { role: role.into(), priority: Some(priority) })
     }
 
     /// Completes a change with the request's `force` parameter, whose default is the change's own value.

@@ -118,6 +118,24 @@ impl Reader<'_> {
     }
 }
 
+/// Reads an app that only describes a task, for another API.
+pub fn read_app(
+    state: &scheduler::State,
+    settings: &statemachine::Settings,
+    default_role: &str,
+    app: &Value,
+) -> (Option<Arc<Spec>>, Report) {
+    let mut reader = Reader {
+        state,
+        settings,
+        default_role,
+        ports: ServicePorts::default(),
+        report: Report::default(),
+    };
+    let definition = reader.read(Kind::App, app, &Path::root(), "");
+    (definition.map(|it| it.spec), reader.report)
+}
+
 /// Hashes the fields that running tasks depend on.
 fn fingerprint(mut document: Value) -> u64 {
     for field in IN_PLACE_FIELDS {

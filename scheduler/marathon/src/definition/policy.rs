@@ -120,7 +120,6 @@ pub(super) fn spec(
     let is_checked = has_readiness_check || tasks.iter().any(|it| it.max_health_failures.is_some());
     let duration = |field: &str| extensions.get(field).map(Fields::milliseconds);
     let capacity = |field: &str| (policy["upgradeStrategy"][field].number() * 1e6).round() as u32;
-    // An external volume can be attached only once, so the old instance must stop first.
     let is_exclusive =
         Storage::of(shape.document["container"]["volumes"].items()) == Storage::External;
     let unreachable = &policy["unreachableStrategy"];
@@ -129,6 +128,7 @@ pub(super) fn spec(
         needs: Arc::new(needs(shape, path, report)),
         tasks,
         has_readiness_check,
+        is_exclusive,
         priority: extensions["priority"].number() as i32,
         dependencies: policy["dependencies"]
             .items()
@@ -137,8 +137,8 @@ pub(super) fn spec(
             .collect(),
         service_ports: shape.endpoints.iter().filter_map(|it| it.service).collect(),
         update: UpdatePolicy {
-            minimum_healthy_ppm: if is_exclusive { 0 } else { capacity("minimumHealthCapacity") },
-            maximum_surge_ppm: if is_exclusive { 0 } else { capacity("maximumOverCapacity") },
+            minimum_healthy_ppm: capacity("minimumHealthCapacity"),
+            maximum_surge_ppm: capacity("maximumOverCapacity"),
             canaries: extensions["canaries"].number() as u32,
             minimum_ready_ms: duration("minimumReadySeconds").unwrap_or(if is_checked {
                 0

@@ -15,7 +15,7 @@ const ITEMS_MAX: usize = 1000;
 
 /// The type and range of a value.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Rule {
+pub enum Rule {
     Text,
     /// Text, or a number or boolean that is converted to text, as YAML files have them.
     Scalar,
@@ -36,10 +36,10 @@ pub(crate) enum Rule {
 
 /// A field's name, its rule, and what happens if it is absent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Field(pub(crate) &'static str, pub(crate) Rule, pub(crate) Absent);
+pub struct Field(pub &'static str, pub Rule, pub Absent);
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Absent {
+pub enum Absent {
     Optional,
     Required,
     /// This JSON is used instead.
@@ -47,7 +47,7 @@ pub(crate) enum Absent {
 }
 
 /// Returns the normalized value. Problems are added to `report`, and read as absent.
-pub(crate) fn normalize(rule: Rule, value: &Value, path: &str, report: &mut Report) -> Value {
+pub fn normalize(rule: Rule, value: &Value, path: &str, report: &mut Report) -> Value {
     let expected = match (rule, value) {
         (Rule::Text | Rule::Scalar, Value::String(text)) if text.contains('\0') => {
             "must not contain a NUL character".into()

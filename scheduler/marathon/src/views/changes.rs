@@ -78,6 +78,7 @@ pub(crate) fn dry_run(context: Context<'_>, events: &[Event], ignored: &[String]
             entry.set("stops", it.stops);
             entry.set("launches", it.launches);
             entry.set("fitting", it.fitting);
+            entry.set("evicts", super::evictions::victims(context, &it.evictions));
             entry.set("reason", it.explanation.as_ref().map(ToString::to_string));
         }
         entry

@@ -5,6 +5,7 @@
 pub(crate) mod apps;
 pub(crate) mod changes;
 pub(crate) mod deployments;
+pub(crate) mod evictions;
 pub(crate) mod groups;
 pub(crate) mod pods;
 pub(crate) mod services;
@@ -15,9 +16,9 @@ use std::sync::Arc;
 use protocol::access::{Action, Rights};
 use scheduler::model::{Deployment, Kind, Path, Service, Spec};
 use scheduler::{State, View};
-use serde_json::Value;
 
 use crate::error::Error;
+pub(crate) use crate::json::list;
 
 /// The master flags that affect the API.
 #[derive(Clone, Debug)]
@@ -59,7 +60,7 @@ impl<'a> Context<'a> {
     }
 
     /// Returns whether the ACLs let the principal view a definition and its tasks.
-    pub(crate) fn may_view(&self, spec: &Spec) -> bool {
+    pub fn may_view(&self, spec: &Spec) -> bool {
         self.permissions.may(Action::ViewFrameworks, Some(self.default_user()))
             && self.users(spec).all(|user| self.permissions.may(Action::ViewTasks, Some(user)))
     }
@@ -90,17 +91,4 @@ impl<'a> Context<'a> {
         let noun = if kind == Kind::App { "App" } else { "Pod" };
         service.ok_or_else(|| Error::NotFound(format!("{noun} '{id}' does not exist")))
     }
-}
-
-/// Serializes `{key: [items]}`, or a bare list, one item at a time. A whole tree would take ten times the memory.
-pub(crate) fn list(key: Option<&str>, items: impl Iterator<Item = Value>) -> Vec<u8> {
-    let mut bytes = key.map_or_else(|| "[".to_owned(), |key| format!("{{\"{key}\":[")).into_bytes();
-    for (index, item) in items.enumerate() {
-        if index > 0 {
-            bytes.push(b',');
-        }
-        bytes.extend(item.to_string().into_bytes());
-    }
-    bytes.extend(if key.is_some() { &b"]}"[..] } else { b"]" });
-    bytes
 }

@@ -1,0 +1,98 @@
+//! Executes the plan of a job, and records the launches and ends of its tasks.
+
+use statemachine::offer::{Offer, Operation};
+use statemachine::{Reason, Status, TaskId, TaskState};
+
+use super::Step;
+use super::updates::truncated;
+use crate::event::Event;
+use crate::host::JobLaunch;
+use crate::jobs::{Ending, demand, end_of, next_attempt, plan};
+use crate::model::{JobName, Owner, Workload};
+use crate::placement::Allocation;
+
+impl Step<'_> {
+    pub(super) fn supervise_job(&mut self, name: &JobName) {
+        let (id, view) = (Workload::Job(name.clone()), self.host.view());
+        let (state, agenda) = (&self.scheduler.state, &mut self.scheduler.agenda);
+        let job = state.jobs.get(name);
+        let plan = job.map(|it| plan(state, view, it)).unwrap_or_default();
+        if plan.events.is_empty() {
+            let launch = job.and_then(|it| demand(view, it)).map(|it| (None, it));
+            agenda.set_waiting(&id, launch, view.now);
+            agenda.set_timer(&id, plan.wake);
+        }
+        for event in &plan.events {
+            self.record(event);
+        }
+        // The master delivers the kill of an abandoned task if its agent returns.
+        for task in plan.kill.iter().chain(&plan.abandon) {
+            self.kill(task);
+        }
+        for task in &plan.abandon {
+            let message = "Its agent is unreachable";
+            let status = Status::by_master(
+                TaskState::Unreachable,
+                Reason::AGENT_REMOVED,
+                message,
+                self.now(),
+            );
+            self.end_attempt(task, &status);
+        }
+    }
+
+    /// Records a job's next attempt. Returns its task, and its operation or why the definition is unusable.
+    pub(super) fn prepare_attempt(
+        &mut self,
+        offer: &Offer,
+        name: &JobName,
+        allocation: &Allocation,
+    ) -> Option<(TaskId, Result<Operation, String>)> {
+        let (job, view) = (self.scheduler.state.jobs.get(name)?, self.host.view());
+        let (run, attempt) = next_attempt(job, offer.agent, view.now)?;
+        let launch = JobLaunch {
+            framework: offer.framework,
+            job,
+            run: &run,
+            attempt: &attempt,
+            resources: allocation.tasks.first()?,
+        };
+        let operation = view.wire.launch_job(view.cluster, &launch);
+        let (task, number) = (attempt.task.clone(), run.number);
+        // A second reference would make the event copy the run.
+        drop(run);
+        self.record(&Event::AttemptLaunched { job: name.clone(), run: number, attempt });
+        Some((task, operation))
+    }
+
+    /// Records the end of a task if it belongs to a job.
+    pub(super) fn end_attempt(&mut self, task: &TaskId, status: &Status) -> Option<()> {
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let Owner::Attempt(name, number, index) = state.owners.get(task)?.clone() else {
+            return None;
+        };
+        let job = state.jobs.get(&name)?;
+        let run = job.active.get(&number)?;
+        let attempt = run.running.get(&index)?;
+        let ending = Ending {
+            at: view.now,
+            state: status.state,
+            reason: status.reason,
+            message: truncated(status.message.as_deref().unwrap_or_default()),
+            is_drained: view
+                .cluster
+                .agents
+                .get(&attempt.agent)
+                .is_some_and(|it| it.drain.is_some()),
+        };
+        let end = end_of(&job.spec, run, attempt, ending, self.scheduler.options.failure_retry_ms);
+        self.record(&Event::AttemptEnded {
+            job: name,
+            run: number,
+            index,
+            task: task.clone(),
+            end,
+        });
+        Some(())
+    }
+}

@@ -1,0 +1,172 @@
+//! Decides the requests that change jobs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use statemachine::Time;
+
+use super::calendar::Calendar;
+use super::trigger::{ACTIVE_RUNS_MAX, stop_runs};
+use crate::event::Event;
+use crate::model::{Job, JobName, JobSpec, Recurrence, RunCause, RunOutcome, State, Trigger};
+use crate::services::{CHANGE_BYTES_MAX, Rejection};
+
+/// The maximum number of jobs.
+pub const JOBS_MAX: usize = 100_000;
+
+/// The causes that the journal records for the commands.
+pub const CAUSES: &[&str] = &["ChangeJobs", "StartJob", "StopJob", "MarkJobSuccessful"];
+
+/// A request about jobs.
+#[derive(Clone, Debug)]
+pub enum Command {
+    /// Creates, replaces and deletes jobs together. Deleting a job stops its runs.
+    Change { defined: Vec<(JobName, Arc<JobSpec>)>, deleted: Vec<JobName> },
+    /// Starts a run, even of a suspended job. It waits for earlier runs unless the job allows overlap.
+    Start { job: JobName, arguments: Option<Arc<str>> },
+    /// Cancels all active runs.
+    Stop(JobName),
+    /// Counts a success without a run, which can start the job's children.
+    MarkSuccessful(JobName),
+}
+
+impl Command {
+    /// Returns the name that the journal records as the cause.
+    pub fn name(&self) -> &'static str {
+        CAUSES[match self {
+            Self::Change { .. } => 0,
+            Self::Start { .. } => 1,
+            Self::Stop(_) => 2,
+            Self::MarkSuccessful(_) => 3,
+        }]
+    }
+}
+
+/// Decides a command without changing the state, so a dry run can use it too.
+pub fn decide(state: &State, now: Time, command: &Command) -> Result<Vec<Event>, Rejection> {
+    let find =
+        |name: &str| state.job(name).ok_or_else(|| Rejection::NotFound(format!("job '{name}'")));
+    match command {
+        Command::Change { defined, deleted } => {
+            let mut events = Vec::new();
+            for name in deleted {
+                events.extend(stop_runs(find(name)?, RunOutcome::Cancelled));
+                events.push(Event::JobDeleted { job: name.clone() });
+            }
+            check_limits(state, defined)?;
+            check_parents(state, defined, deleted)?;
+            for (name, spec) in defined {
+                let earlier = state.jobs.get(name).map(|it| &**it);
+                if earlier.is_none_or(|it| it.is_removed || it.spec != *spec) {
+                    let next = first_slot(earlier, spec, now)
+                        .map_err(|it| invalid(name, "schedule", it))?;
+                    events.push(Event::JobDefined { job: name.clone(), spec: spec.clone(), next });
+                }
+            }
+            Ok(events)
+        }
+        Command::Start { job, arguments } => {
+            let known = find(job)?;
+            if known.active.len() >= ACTIVE_RUNS_MAX {
+                return Err(Rejection::Conflict(format!(
+                    "job '{job}' already has {ACTIVE_RUNS_MAX} active runs"
+                )));
+            }
+            let (job, run, arguments) = (job.clone(), known.totals.runs + 1, arguments.clone());
+            Ok(vec![Event::RunCreated {
+                job,
+                run,
+                cause: RunCause::Manual,
+                due: now,
+                arguments,
+                next: None,
+            }])
+        }
+        Command::Stop(job) => Ok(stop_runs(find(job)?, RunOutcome::Cancelled).collect()),
+        Command::MarkSuccessful(job) => {
+            Ok(vec![Event::JobMarkedSuccessful { job: find(job)?.name.clone() }])
+        }
+    }
+}
+
+fn invalid(job: &JobName, field: &'static str, cause: String) -> Rejection {
+    Rejection::InvalidJob { job: job.clone(), field, cause }
+}
+
+/// Returns the next slot under a new definition. No slot that was handled is returned again, whatever the clock says.
+fn first_slot(earlier: Option<&Job>, spec: &JobSpec, now: Time) -> Result<Option<Time>, String> {
+    let Trigger::Schedule(schedule) = &spec.trigger else { return Ok(None) };
+    let calendar = Calendar::new(schedule)?;
+    let unchanged = earlier.filter(|it| !it.is_removed && it.spec.trigger == spec.trigger);
+    let handled = earlier.map_or(Time(0), |it| it.handled_until);
+    match unchanged {
+        _ if spec.is_suspended => return Ok(None),
+        Some(job) if !job.spec.is_suspended => return Ok(job.next),
+        Some(_) => return Ok(calendar.after(now.max(handled))),
+        None => {}
+    }
+    // Clients write the current time as the start, which is in the past when the request arrives.
+    let from = match schedule.rule {
+        Recurrence::Interval { start, .. } if now.since_ms(start) <= spec.lateness_ms => {
+            Time(start.min(now).0.saturating_sub(1))
+        }
+        _ => now,
+    };
+    let next = calendar.after(from.max(handled));
+    next.map(Some).ok_or_else(|| "it has no time in the future, so it would never fire".into())
+}
+
+fn check_limits(state: &State, defined: &[(JobName, Arc<JobSpec>)]) -> Result<(), Rejection> {
+    let mut names = BTreeSet::new();
+    if let Some((name, _)) = defined.iter().find(|(name, _)| !names.insert(name)) {
+        return Err(invalid(name, "name", "it is defined twice".into()));
+    }
+    let added = names.iter().filter(|it| !state.jobs.contains_key(**it)).count();
+    let size = |spec: &JobSpec| spec.definition.len() + spec.task.definition.len() + 1024;
+    if added > 0 && state.jobs.len() + added > JOBS_MAX {
+        Err(Rejection::Conflict(format!("the cluster can have at most {JOBS_MAX} jobs")))
+    } else if defined.iter().map(|(_, it)| size(it)).sum::<usize>() > CHANGE_BYTES_MAX {
+        Err(Rejection::Conflict("the request changes too many jobs at once; split it".into()))
+    } else {
+        Ok(())
+    }
+}
+
+/// Checks that after the change every parent exists, and that no job depends on itself.
+fn check_parents(
+    state: &State,
+    defined: &[(JobName, Arc<JobSpec>)],
+    deleted: &[JobName],
+) -> Result<(), Rejection> {
+    let changed: BTreeMap<&JobName, &JobSpec> =
+        defined.iter().map(|(name, it)| (name, &**it)).collect();
+    let spec_of = |name: &JobName| {
+        let kept = || state.job(name).filter(|_| !deleted.contains(name)).map(|it| &*it.spec);
+        changed.get(name).copied().or_else(kept)
+    };
+    let orphans = deleted.iter().flat_map(|it| state.children_of(it));
+    // A depth-first search. A job maps to true while it is on the path.
+    let mut visited: BTreeMap<&JobName, bool> = BTreeMap::new();
+    for root in changed.keys().copied().chain(orphans) {
+        let mut path = vec![(root, 0)];
+        while let Some((name, position)) = path.pop() {
+            let parent = spec_of(name).and_then(|it| it.parents().get(position));
+            visited.insert(name, parent.is_some());
+            let Some(parent) = parent else { continue };
+            path.push((name, position + 1));
+            match visited.get(parent) {
+                _ if spec_of(parent).is_none() => {
+                    return Err(invalid(name, "parents", format!("job '{parent}' does not exist")));
+                }
+                Some(true) => {
+                    let cycle = path.iter().map(|(it, _)| &***it).skip_while(|it| **it != **parent);
+                    let cycle = cycle.chain([&**parent]).collect::<Vec<_>>().join(" -> ");
+                    return Err(invalid(root, "parents", format!("they form a cycle: {cycle}")));
+                }
+                Some(false) => {}
+                None => path.push((parent, 0)),
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! Decides whether an index runs again after its task has terminated.
+
+use std::sync::Arc;
+
+use statemachine::{Reason, TaskState, Time};
+
+use crate::model::{Attempt, AttemptEnd, JobSpec, PREEMPTED, Run, Verdict};
+
+/// Growing delays end at one day.
+const DELAY_MAX_MS: u64 = 86_400_000;
+/// The minimum delay after the master rejected a launch. Without it, one step would use up all retries.
+const REJECTION_DELAY_MS: u64 = 1000;
+
+/// What is known about a terminated task.
+#[derive(Clone, Debug)]
+pub(crate) struct Ending {
+    pub(crate) at: Time,
+    pub(crate) state: TaskState,
+    pub(crate) reason: Option<Reason>,
+    pub(crate) message: Arc<str>,
+    /// Whether its agent is draining.
+    pub(crate) is_drained: bool,
+}
+
+pub(crate) fn end_of(
+    spec: &JobSpec,
+    run: &Run,
+    attempt: &Attempt,
+    ending: Ending,
+    default_delay_ms: u64,
+) -> AttemptEnd {
+    let Ending { at, state, reason, mut message, is_drained } = ending;
+    let limit_ms = spec.time_limit_ms.filter(|it| at.since_ms(attempt.launched_at) >= *it);
+    let failure = || {
+        if attempt.failures >= spec.retry.retries {
+            return Verdict::Failed;
+        }
+        let first_ms = spec.retry.delay_ms.unwrap_or(default_delay_ms);
+        let grow = |it: u64, _| {
+            (it.saturating_mul(spec.retry.factor_permille.into()) / 1000)
+                .min(DELAY_MAX_MS.max(first_ms))
+        };
+        let delay_ms = (0..attempt.failures).fold(first_ms, grow);
+        Verdict::Retry(at.after_ms(delay_ms.max(if state == TaskState::Error {
+            REJECTION_DELAY_MS
+        } else {
+            0
+        })))
+    };
+    let verdict = match (state, limit_ms) {
+        (TaskState::Finished, _) => Verdict::Succeeded,
+        _ if run.stopping.is_some() => Verdict::Failed,
+        _ if reason == Some(PREEMPTED) => Verdict::Displaced,
+        (TaskState::Killed, Some(limit_ms)) => {
+            message =
+                format!("Killed after its time limit of {} s", limit_ms as f64 / 1000.0).into();
+            failure()
+        }
+        (TaskState::Killed, None) if is_drained || reason == Some(Reason::AGENT_DRAINING) => {
+            Verdict::Displaced
+        }
+        // As in Chronos, a task that an operator killed is not retried.
+        (TaskState::Killed, None) => Verdict::Failed,
+        _ => failure(),
+    };
+    AttemptEnd { at, state, message, verdict }
+}

@@ -1,0 +1,138 @@
+//! Lists the tasks that may be evicted.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use statemachine::agent::Agent;
+use statemachine::resources::{Quantities, Resources};
+use statemachine::task::Task;
+use statemachine::{Role, TaskState};
+
+use crate::host::View;
+use crate::model::{Instance, Owner, Path, Scale, Service, State, Victim, Workload};
+
+/// A task, or the tasks of a group, which terminate together.
+#[derive(Debug)]
+pub(super) struct Candidate<'a> {
+    tasks: Vec<&'a Task>,
+    pub(super) role: &'a Role,
+    pub(super) priority: i32,
+    pub(super) resources: Resources,
+    /// The service, if this instance counts towards its minimum.
+    serving: Option<&'a Service>,
+}
+
+impl Candidate<'_> {
+    pub(super) fn victims(&self) -> impl Iterator<Item = Victim> {
+        self.tasks.iter().map(|it| Victim {
+            task: it.key.clone(),
+            role: self.role.clone(),
+            priority: self.priority,
+        })
+    }
+}
+
+pub(super) struct Candidates<'a> {
+    state: &'a State,
+    view: View<'a>,
+    claimant: &'a Workload,
+    /// The number of serving instances that earlier evictions of this search take from each service.
+    taken: BTreeMap<&'a Path, usize>,
+}
+
+impl<'a> Candidates<'a> {
+    pub(super) fn new(state: &'a State, view: View<'a>, claimant: &'a Workload) -> Self {
+        Self { state, view, claimant, taken: BTreeMap::new() }
+    }
+
+    /// Returns an agent's candidates in the order of eviction: lowest priority, then largest, then youngest.
+    pub(super) fn on(
+        &self,
+        agent: &Agent,
+        filter: impl Fn(&Candidate<'a>) -> bool,
+    ) -> Vec<Candidate<'a>> {
+        let mut found: Vec<Candidate<'a>> = Vec::new();
+        for task in agent.tasks.iter().filter_map(|it| self.view.cluster.tasks.get(it)) {
+            let group =
+                found.iter_mut().find(|it| task.grouped && it.tasks[0].launched == task.launched);
+            match (group, self.candidate(task).filter(&filter)) {
+                (_, None) => {}
+                (Some(group), Some(_)) => group.tasks.push(task),
+                (None, Some(candidate)) => found.push(candidate),
+            }
+        }
+        for candidate in &mut found {
+            for task in &candidate.tasks {
+                candidate.resources.add_all(&task.resources);
+            }
+        }
+        let total = Quantities::of(&agent.total);
+        found.sort_by_cached_key(|it| {
+            let millionths = (Quantities::of(&it.resources).share_of(&total) * 1e6) as u64;
+            (it.priority, Reverse(millionths), Reverse(it.tasks[0].launched))
+        });
+        found
+    }
+
+    fn candidate(&self, task: &'a Task) -> Option<Candidate<'a>> {
+        let mut priority = self.state.preemptible_priority(&task.role)?;
+        let is_kept = task.resources.iter().any(|it| it.volume_id().is_some() || it.revocable);
+        if is_kept
+            || task.kill.is_some()
+            || task.state.is_terminal()
+            || task.state == TaskState::Unreachable
+        {
+            return None;
+        }
+        let mut serving = None;
+        let is_own = Some(task.key.framework) == self.state.framework;
+        match self.state.owners.get(&task.key.task).filter(|_| is_own) {
+            Some(owner) if owner.workload() == *self.claimant => return None,
+            Some(Owner::Attempt(job, ..)) => {
+                priority = self.state.jobs.get(job)?.spec.task.priority;
+            }
+            Some(Owner::Instance(..)) => {
+                let (service, instance) = self.state.instance_of(&task.key.task)?;
+                if instance.stopping.is_some()
+                    || instance.reservation.is_some()
+                    || service.current.scale == Scale::PerAgent
+                {
+                    return None;
+                }
+                priority = service.current.spec.priority;
+                serving = Some(&**service);
+            }
+            None => {}
+        }
+        Some(Candidate {
+            tasks: vec![task],
+            role: &task.role,
+            priority,
+            resources: Resources::default(),
+            serving,
+        })
+    }
+
+    /// Returns whether the service of the last candidate keeps its minimum without the chosen ones.
+    pub(super) fn can_spare(&self, chosen: &[Candidate<'_>]) -> bool {
+        let Some(service) = chosen.last().and_then(|it| it.serving) else { return true };
+        let Scale::Count(count) = service.current.scale else { return false };
+        let (floor, _) = service.current.spec.update.limits(count as usize, false);
+        let is_serving = |it: &Instance| {
+            let mut tasks =
+                it.tasks.iter().filter_map(|it| self.state.task(self.view.cluster, &it.id));
+            it.accepts_traffic()
+                && tasks.any(|it| it.state == TaskState::Running && it.kill.is_none())
+        };
+        let serving = service.instances.values().filter(|it| is_serving(it)).count();
+        let evicted =
+            chosen.iter().filter(|it| it.serving.is_some_and(|it| it.id == service.id)).count();
+        serving.saturating_sub(evicted + self.taken.get(&service.id).unwrap_or(&0)) >= floor
+    }
+
+    pub(super) fn commit(&mut self, victims: &[Candidate<'a>]) {
+        for service in victims.iter().filter_map(|it| it.serving) {
+            *self.taken.entry(&service.id).or_default() += 1;
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Evictions for priorities and quota guarantees.
+
+use statemachine::quota::{Before, Quota, SetQuotas};
+use statemachine::resources::{Name, Scalar};
+use statemachine::task::Task;
+use statemachine::{FrameworkId, TaskState};
+
+use super::with_needs;
+use crate::model::{JobSpec, PREEMPTED, Scale, Spec, UpdatePolicy};
+use crate::services::Command;
+use crate::testing::{Harness, job_spec, spec};
+
+const AGENT: &str = "cpus:4;mem:4096";
+
+fn allow(harness: &mut Harness, role: &str) {
+    let command = Command::SetPreemptible { role: role.into(), priority: Some(0) };
+    harness.request(&command).expect("accepted");
+}
+
+fn urgent(priority: i32, cpus: i64) -> Spec {
+    with_needs(Spec { priority, ..spec(1) }, |it| it.tasks[0].cpus = Scalar(cpus * 1000))
+}
+
+/// Fills the only agent with the tasks of a framework that keeps asking for offers.
+fn fill(harness: &mut Harness) -> FrameworkId {
+    let framework = harness.host.world.framework(&["batch"]);
+    for (task, cpus) in [("small", 1), ("large", 2), ("young", 1)] {
+        harness.host.world.launch(framework, task, &format!("cpus:{cpus};mem:100"));
+    }
+    framework
+}
+
+fn victims(harness: &Harness) -> Vec<Task> {
+    harness
+        .cluster()
+        .tasks
+        .values()
+        .filter(|it| it.kill.is_some())
+        .map(|it| Task::clone(it))
+        .collect()
+}
+
+fn guarantee(harness: &mut Harness, role: &str, cpus: i64) {
+    let quota =
+        Quota { guarantees: [(Name::Cpus, Scalar(cpus * 1000))].into(), ..Quota::default() };
+    harness.call(SetQuotas {
+        quotas: vec![(role.into(), quota)],
+        force: true,
+        before: Before::Any,
+    });
+}
+
+#[test]
+fn urgent_work_evicts_few_tasks_and_gets_their_resources() {
+    let mut harness = Harness::new(&[AGENT]);
+    let framework = fill(&mut harness);
+    harness.deploy("web", urgent(5, 3), Scale::Count(1));
+    assert_eq!(victims(&harness).len(), 0, "preemption is opt-in");
+    allow(&mut harness, "batch");
+    let chosen = victims(&harness);
+    assert_eq!(chosen.iter().map(|it| &*it.key.task).collect::<Vec<_>>(), ["large", "young"]);
+    harness.report_task(&chosen[0], TaskState::Killed, None);
+    harness.restart_scheduler();
+    harness.pass_ms(1000);
+    assert_eq!(harness.host.world.offers(framework), [], "the agent is claimed");
+    harness.report_task(&chosen[1], TaskState::Killed, None);
+    assert_eq!((harness.instances("web").len(), harness.state().claims.len()), (1, 0));
+    let status = harness.cluster().tasks[&chosen[0].key].pending.clone().expect("an update");
+    assert_eq!(status.reason, Some(PREEMPTED));
+    assert!(
+        status
+            .message
+            .as_deref()
+            .is_some_and(|it| it.contains("service /web") && it.contains("0 is below 5"))
+    );
+}
+
+#[test]
+fn nothing_is_evicted_without_making_room_or_for_an_equal_priority() {
+    for (priority, cpus) in [(5, 5), (0, 1)] {
+        let mut harness = Harness::new(&[AGENT]);
+        fill(&mut harness);
+        allow(&mut harness, "batch");
+        harness.deploy("web", urgent(priority, cpus), Scale::Count(1));
+        assert_eq!(victims(&harness).len(), 0);
+    }
+}
+
+#[test]
+fn a_role_reclaims_its_guarantee_from_the_surplus_of_others() {
+    for (others, expected) in [(0, 2), (3, 1), (4, 0)] {
+        let mut harness = Harness::new(&[AGENT]);
+        allow(&mut harness, "batch");
+        let task = with_needs(spec(1), |it| it.role = "batch".into()).into();
+        harness.start_job("a", JobSpec { task, count: 4, parallelism: 4, ..job_spec() });
+        guarantee(&mut harness, "svc", 2);
+        guarantee(&mut harness, "batch", others);
+        harness.deploy("web", spec(1), Scale::Count(4));
+        harness.run(30, |_| ());
+        assert_eq!(
+            (harness.serving("web"), harness.state().evictions.len()),
+            (expected, expected),
+            "{others}"
+        );
+    }
+}
+
+#[test]
+fn an_evicted_job_keeps_its_retries() {
+    let mut harness = Harness::new(&[AGENT]);
+    allow(&mut harness, "svc");
+    harness.start_job("a", JobSpec { count: 4, parallelism: 4, ..job_spec() });
+    harness.deploy("web", urgent(1, 2), Scale::Count(1));
+    harness.run(3, |_| ());
+    assert_eq!((harness.serving("web"), harness.job_tasks("a").len()), (1, 2));
+    while let Some(task) = harness.job_tasks("a").pop() {
+        harness.report(&task, TaskState::Finished, None);
+    }
+    assert_eq!(harness.state().jobs["a"].totals.successes, 1);
+}
+
+#[test]
+fn a_service_keeps_its_minimum() {
+    let mut harness = Harness::new(&[AGENT]);
+    allow(&mut harness, "svc");
+    let update = UpdatePolicy { minimum_healthy_ppm: 500_000, ..spec(1).update };
+    harness.deploy("cache", Spec { update, ..spec(1) }, Scale::Count(4));
+    harness.run(2, |_| ());
+    harness.deploy("web", urgent(1, 1), Scale::Count(4));
+    harness.run(30, |it| assert!(it.serving("cache") >= 2));
+    assert_eq!((harness.serving("web"), harness.serving("cache")), (2, 2));
+}
