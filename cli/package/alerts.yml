@@ -88,6 +88,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The latest deployment of service {{ $labels.service }} failed"
+      - alert: MesolithJobFailed
+        expr: mesolith_jobs_failures_since_success > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The latest run of job {{ $labels.name }} failed"
+      - alert: MesolithJobSkipped
+        expr: max by (job, name) (increase(mesolith_jobs_slots_missed_total[1h]) + increase(mesolith_jobs_slots_overlapped_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Job {{ $labels.name }} did not run at a scheduled time"
       - alert: MesolithClusterNearlyFull
         expr: mesolith_master_resource_used / mesolith_master_resource_capacity > 0.9
         for: 30m

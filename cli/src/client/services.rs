@@ -1,4 +1,4 @@
-//! The client of `/v2`, the built-in scheduler's API.
+//! The client of the built-in scheduler's APIs.
 
 use std::fmt::Write;
 
@@ -33,7 +33,26 @@ impl Leader {
         path: &str,
         body: &Value,
     ) -> anyhow::Result<ServiceResponse> {
-        let (key, path) = (new_key(), format!("/v2/{path}"));
+        self.builtin(method, format!("/v2/{path}"), body).await
+    }
+
+    /// Sends a request to Mesolith's routes for jobs.
+    pub(crate) async fn jobs(
+        &self,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> anyhow::Result<Value> {
+        Ok(self.builtin(method, format!("/v1/scheduler/mesolith/jobs{path}"), body).await?.body)
+    }
+
+    async fn builtin(
+        &self,
+        method: Method,
+        path: String,
+        body: &Value,
+    ) -> anyhow::Result<ServiceResponse> {
+        let key = new_key();
         let mut headers = vec![("content-type", "application/json")];
         // The key marks the request as a change, whose outcome is unknown without a response.
         headers.extend((method != Method::GET).then_some((IDEMPOTENCY_KEY, key.as_str())));

@@ -9,6 +9,7 @@ mod agent_show;
 mod agent_stop_containers;
 mod completions;
 mod connection;
+mod definitions;
 mod details;
 mod event_filters;
 mod events;
@@ -17,12 +18,14 @@ mod framework_explain;
 mod framework_list;
 mod framework_teardown;
 mod holdings;
+mod job;
 mod local;
 mod maintenance;
 mod man;
 mod master;
 mod migrate;
 mod outcome;
+mod preemption;
 mod quorum;
 mod reference;
 mod replay;
@@ -62,6 +65,7 @@ Examples:
   mesolith local --masters 3 --agents 2             # run a cluster until Ctrl-C
   mesolith execute --cpus 0.5 'sleep 5; date'       # run a task on it
   mesolith service run web -n 3 -- COMMAND          # keep three instances running
+  mesolith job run a --schedule @daily -- COMMAND   # run a command every day
   mesolith status
   mesolith task show ID                             # why did it fail?
   mesolith events --follow                          # stream the cluster's events
@@ -93,6 +97,8 @@ pub(crate) enum Verb {
     Status(status::Status),
     Execute(Box<execute::Execute>),
     Service(service::Service),
+    Job(job::Job),
+    Preemption(preemption::Preemption),
     /// List, inspect and kill tasks, read their logs and run commands in their containers
     #[command(subcommand)]
     Task(Task),
@@ -207,6 +213,8 @@ impl Verb {
             Self::Status(verb) => verb.run(),
             Self::Execute(verb) => verb.run(),
             Self::Service(verb) => verb.run(),
+            Self::Job(verb) => verb.run(),
+            Self::Preemption(verb) => verb.run(),
             Self::Task(Task::List(verb)) => verb.run(),
             Self::Task(Task::Show(verb)) => verb.run(),
             Self::Task(Task::Kill(verb)) => verb.run(),

@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::Args;
 
 use super::deploy::DeployFlags;
-use super::documents::{parse, submissions};
+use super::submissions::submissions;
 use crate::client::Leader;
+use crate::verbs::definitions::{items, read, text};
 
 /// Create or replace services from a file of Marathon apps, pods or groups
 ///
@@ -19,6 +20,10 @@ pub(super) struct Apply {
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
+    /// Confirm that the persistent volumes of the apps that a group omits are destroyed
+    #[arg(long)]
+    destroy_volumes: bool,
+
     #[command(flatten)]
     flags: DeployFlags,
 }
@@ -26,12 +31,21 @@ pub(super) struct Apply {
 impl Apply {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let apply = async {
-            let text = if self.file.as_os_str() == "-" {
-                std::io::read_to_string(std::io::stdin())?
-            } else {
-                protocol::text_file::read(&self.file)?
-            };
-            let submissions = submissions(parse(text.trim_start_matches('\u{feff}'))?)?;
+            let submissions = submissions(read(&self.file)?)?;
+            let may_destroy = self.destroy_volumes || self.flags.dry_run;
+            for group in
+                submissions.iter().filter(|it| it.route.starts_with("groups") && !may_destroy)
+            {
+                let prediction = group.check(leader, self.flags.force).await?;
+                if let Some(it) =
+                    items(&prediction["services"]).iter().find(|it| it["destroysVolumes"] == true)
+                {
+                    bail!(
+                        "it omits {}, whose persistent volumes would be destroyed; pass --destroy-volumes",
+                        text(&it["id"])
+                    );
+                }
+            }
             self.flags.deploy(leader, &submissions).await
         };
         apply.await.with_context(|| format!("cannot apply {}", self.file.display()))

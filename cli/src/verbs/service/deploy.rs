@@ -16,6 +16,7 @@ use crate::client::Leader;
 use crate::exit;
 use crate::plain::plain;
 use crate::say::say;
+use crate::verbs::definitions::{evictions, warn_of_ignored};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the masters may be unreachable while a deployment is followed.
@@ -76,9 +77,7 @@ impl Submission {
     async fn predict(&self, leader: &Leader, force: bool) -> anyhow::Result<Value> {
         let prediction = self.check(leader, force).await?;
         let label = self.label.as_ref().map(|it| format!("{it}: ")).unwrap_or_default();
-        for field in items(&prediction["ignoredFields"]) {
-            say(&format!("warning: {label}ignoring the unknown field {}", text(field)));
-        }
+        warn_of_ignored(&prediction, &label);
         Ok(prediction)
     }
 }
@@ -123,6 +122,7 @@ fn print_prediction(prediction: &Value) -> io::Result<()> {
             "  first step: stop {stops}, launch {launches}, of which {fitting} fit now"
         ));
         lines.extend(service["reason"].as_str().map(|it| format!("  does not fit: {it}")));
+        lines.extend(evictions(service));
         lines.extend(
             (service["destroysVolumes"] == true)
                 .then(|| "  destroys its persistent volumes".to_owned()),

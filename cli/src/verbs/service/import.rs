@@ -1,19 +1,19 @@
 //! `mesolith service import`: copies the definitions of a running Marathon.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use clap::Args;
 use http::Method;
 use serde_json::{Value, json};
 
 use super::deploy::{DeployFlags, Submission};
-use super::documents::{single, submissions};
+use super::submissions::{single, submissions};
 use super::target::{items, set_instances, text};
-use crate::client::{Address, Leader, OtherCluster, ServiceError};
+use crate::client::{Leader, ServiceError};
 use crate::exit;
 use crate::say::{chain, say};
+use crate::verbs::definitions::Source;
 
 const EXAMPLES: &str = "\
 Marathon is not changed, so its instances keep running until you stop them there. Stateful services
@@ -29,17 +29,8 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Import {
-    /// Marathon's URL, such as `http://marathon:8080`
-    #[arg(value_name = "URL")]
-    url: http::Uri,
-
-    /// JSON file with the credential for Marathon: {"principal":"ops","secret":"…"}
-    #[arg(long, value_name = "PATH")]
-    from_credential: Option<PathBuf>,
-
-    /// PEM file with the CA certificates that verify an https URL
-    #[arg(long, value_name = "PATH")]
-    from_ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    source: Source,
 
     /// Import every service with 0 instances
     #[arg(long)]
@@ -63,19 +54,27 @@ impl Inventory {
         if !items(&group["dependencies"]).is_empty() {
             self.groups.push(json!({"id": group["id"], "dependencies": group["dependencies"]}));
         }
-        items(&group["groups"]).iter().for_each(|it| self.add(it));
+        for nested in items(&group["groups"]) {
+            self.add(nested);
+        }
     }
 }
 
 impl Import {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let mut inventory = Inventory::default();
-        inventory.add(&self.read_root_group().await?);
+        let root = self
+            .source
+            .get("/v2/groups?embed=group.groups&embed=group.apps&embed=group.pods&embed=mesolith")
+            .await?;
+        ensure!(root["apps"].is_array(), "the response is not a Marathon group");
+        inventory.add(&root);
         let existing = leader.read_services("mesolith/services").await?;
         let (total, mut accepted, mut is_complete) = (inventory.services.len(), Vec::new(), true);
         for mut service in inventory.services {
             let id = text(&service["id"]).to_owned();
-            if !self.flags.force && items(&existing["services"]).iter().any(|it| it["id"] == id) {
+            let known = items(&existing["services"]).iter().find(|it| it["id"] == id);
+            if !self.flags.force && known.is_some() {
                 say(&format!("skipping {id}: it exists already"));
                 continue;
             }
@@ -83,11 +82,12 @@ impl Import {
                 items(&service["container"]["volumes"]).iter().chain(items(&service["volumes"]));
             let is_stateful =
                 volumes.any(|it| !it["persistent"].is_null() || !it["external"].is_null());
-            if is_stateful && !self.suspended {
+            if is_stateful && !self.suspended && known.is_none() {
                 say(&format!("{id} has volumes, and is imported with 0 instances"));
             }
             if is_stateful || self.suspended {
-                set_instances(&mut service, 0.into());
+                let kept = known.filter(|_| !self.suspended).map(|it| it["desired"].clone());
+                set_instances(&mut service, kept.unwrap_or_else(|| 0.into()));
             }
             let collection = if service.get("containers").is_some() { "pods" } else { "apps" };
             match single(collection, service.clone())?.check(leader, self.flags.force).await {
@@ -107,32 +107,5 @@ impl Import {
         }
         let code = self.flags.deploy(leader, &all).await?;
         Ok(if is_complete { code } else { exit::FAILED.into() })
-    }
-
-    async fn read_root_group(&self) -> anyhow::Result<Value> {
-        let is_tls = self.url.scheme_str() == Some("https");
-        ensure!(
-            is_tls == self.from_ca_file.is_some(),
-            "an https URL and --from-ca-file require each other"
-        );
-        let host = self.url.host().context("the URL has no host")?;
-        let address: Address =
-            format!("{host}:{}", self.url.port_u16().unwrap_or(if is_tls { 443 } else { 80 }))
-                .parse()?;
-        let prefix = self.url.path().trim_end_matches('/');
-        let path = format!(
-            "{prefix}/v2/groups?embed=group.groups&embed=group.apps&embed=group.pods&embed=mesolith"
-        );
-        let other = OtherCluster::load(
-            self.from_ca_file.as_deref(),
-            None,
-            self.from_credential.as_deref(),
-        )?;
-        let (_, root) = other
-            .scope(Leader::among(&[address]).get_json::<Value>(&path))
-            .await
-            .with_context(|| format!("cannot read {}", self.url))?;
-        ensure!(root["apps"].is_array(), "{} did not return a Marathon group", self.url);
-        Ok(root)
     }
 }

@@ -3,11 +3,11 @@
 mod apply;
 mod change;
 mod deploy;
-mod documents;
 mod import;
 mod inspect;
 mod logs;
 mod run;
+mod submissions;
 mod target;
 
 use std::process::ExitCode;

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use super::deploy::{DeployFlags, Submission};
 use super::target::ServiceId;
 use crate::client::Leader;
+use crate::verbs::definitions::{amount, pair};
 
 const EXAMPLES: &str = "\
 Running it again with the same name replaces the definition in a rolling update. The command gets
@@ -89,6 +90,10 @@ pub(super) struct Run {
     #[arg(long)]
     user: Option<String>,
 
+    /// Higher priorities are placed first, and can evict tasks in preemptible roles
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, allow_negative_numbers = true)]
+    priority: i32,
+
     /// Pause an update after this many new instances, until `service promote`
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     canaries: u32,
@@ -103,17 +108,6 @@ pub(super) struct Run {
     /// Shell command. Several words are joined with spaces
     #[arg(last = true, value_name = "COMMAND", required_unless_present = "image")]
     command: Vec<String>,
-}
-
-fn pair(text: &str) -> Result<(String, String), &'static str> {
-    text.split_once('=')
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .ok_or("expected KEY=VALUE")
-}
-
-/// JSON has no NaN or infinity, and would send them as an absent field.
-fn amount(text: &str) -> Result<f64, &'static str> {
-    text.parse().ok().filter(|it: &f64| it.is_finite()).ok_or("expected a number")
 }
 
 impl Run {
@@ -152,6 +146,7 @@ impl Run {
             "healthChecks": self.health_check().into_iter().collect::<Value>(),
             "mesolith": {
                 "perAgent": self.per_agent,
+                "priority": self.priority,
                 "canaries": self.canaries,
                 "deadlineSeconds": self.deadline.as_secs_f64(),
                 "autoRollback": true,

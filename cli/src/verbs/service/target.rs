@@ -7,6 +7,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use crate::client::{Leader, ServiceError};
+pub(super) use crate::verbs::definitions::{items, text};
 
 const PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
 
@@ -73,14 +74,6 @@ pub(super) fn set_instances(definition: &mut Value, count: Value) {
     {
         scaling.insert("instances".into(), count);
     }
-}
-
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-pub(super) fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Formats one entry of a `changes` list.

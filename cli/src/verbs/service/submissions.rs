@@ -1,33 +1,11 @@
-//! Reads definitions from JSON or YAML, and turns them into requests.
+//! Turns definitions into requests.
 
 use anyhow::{Context, bail, ensure};
 use http::Method;
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::deploy::Submission;
 use super::target::ServiceId;
-
-/// Parses one JSON value, or any number of YAML documents.
-pub(super) fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
-    // YAML accepts most of JSON, but its errors would not help with a JSON file.
-    if text.trim_start().starts_with(['{', '[']) {
-        return match serde_json::from_str(text) {
-            Ok(document) => Ok(vec![document]),
-            Err(error) => parse_yaml(text).map_err(|_| error).context("invalid JSON"),
-        };
-    }
-    parse_yaml(text).context("invalid YAML")
-}
-
-fn parse_yaml(text: &str) -> anyhow::Result<Vec<Value>> {
-    let document = |input| {
-        let mut value = serde_norway::Value::deserialize(input)?;
-        value.apply_merge()?;
-        Ok(serde_json::to_value(value)?)
-    };
-    serde_norway::Deserializer::from_str(text).map(document).collect()
-}
 
 /// Builds one request per pod and per group, and one for all apps, so that their dependencies order them.
 pub(super) fn submissions(documents: Vec<Value>) -> anyhow::Result<Vec<Submission>> {
@@ -42,10 +20,10 @@ pub(super) fn submissions(documents: Vec<Value>) -> anyhow::Result<Vec<Submissio
             (Value::Null, _) => {}
             (Value::Array(items), _) => pending.extend(items.drain(..).rev()),
             (Value::Object(fields), Some(key)) if fields.len() == 1 => {
-                pending.extend(fields.remove(key))
+                pending.extend(fields.remove(key));
             }
             (Value::Object(fields), _) if fields.contains_key("containers") => {
-                others.push(single("pods", document)?)
+                others.push(single("pods", document)?);
             }
             (Value::Object(fields), _)
                 if fields.contains_key("apps") || fields.contains_key("groups") =>
@@ -85,7 +63,10 @@ mod tests {
     use super::*;
 
     fn routes(text: &str) -> Vec<String> {
-        let all = submissions(parse(text).expect("valid")).expect("definitions");
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, text).expect("written");
+        let documents = crate::verbs::definitions::read(file.path()).expect("valid");
+        let all = submissions(documents).expect("definitions");
         all.into_iter().map(|it| it.route.replace("?partialUpdate=false", "")).collect()
     }
 
@@ -100,15 +81,5 @@ mod tests {
     fn marathon_responses_are_unwrapped() {
         assert_eq!(routes(r#"{"app": {"id": "/a/b"}}"#), ["apps/a/b"]);
         assert_eq!(routes(r#"{"apps": [{"id": "a"}, {"id": "b"}]}"#), ["apps"]);
-    }
-
-    #[test]
-    fn syntax_errors_name_the_format_and_line() {
-        for (text, expected) in
-            [("{\n\"id\": ]", "invalid JSON"), ("id: a\nid: [b", "invalid YAML")]
-        {
-            let error = format!("{:#}", parse(text).expect_err("invalid"));
-            assert!(error.starts_with(expected) && error.contains("line"), "{error}");
-        }
     }
 }

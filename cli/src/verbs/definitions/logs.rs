@@ -1,0 +1,104 @@
+//! Prints the output of a changing set of tasks.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+
+use protocol::v1::master::call::Type;
+
+use crate::client::{Leader, OutputError, Sandbox};
+use crate::exit;
+use crate::say::{chain, say};
+use crate::verbs::task_find::address;
+use crate::verbs::task_log::sandbox;
+
+/// The position in each task's output.
+pub(crate) struct Logs {
+    /// `None` for a task that the master no longer knows.
+    sandboxes: BTreeMap<String, Option<Sandbox>>,
+    /// The task whose output was printed last.
+    last: String,
+    /// Applies only to the first call.
+    tail: Option<u64>,
+    /// Whether a failed read will be tried again.
+    follows: bool,
+}
+
+impl Logs {
+    pub(crate) fn new(tail: Option<u64>, follows: bool) -> Self {
+        Self { sandboxes: BTreeMap::new(), last: String::new(), tail, follows }
+    }
+
+    /// Prints the new output of these tasks, and the rest of those that the previous call named.
+    pub(crate) async fn print(
+        &mut self,
+        leader: &Leader,
+        framework: &str,
+        tasks: &[&str],
+    ) -> anyhow::Result<ExitCode> {
+        if tasks.iter().any(|id| !self.sandboxes.contains_key(*id)) {
+            self.open(leader, framework, tasks).await?;
+        }
+        let (tail, mut code) = (self.tail.take(), ExitCode::SUCCESS);
+        for (id, sandbox) in &mut self.sandboxes {
+            let copied = match sandbox {
+                Some(sandbox) => copy(sandbox, id, &mut self.last, tail).await.map_err(Some),
+                None => Err(None),
+            };
+            match copied {
+                Ok(()) => {}
+                Err(Some(error @ OutputError::Write(_))) => return Err(error.into()),
+                Err(_) if self.follows => {}
+                Err(error) => {
+                    let cause = error.map_or_else(
+                        || "the master no longer lists the task".into(),
+                        |it| chain(&it.into()),
+                    );
+                    say(&format!("cannot read the log of {id}: {cause}"));
+                    code = exit::FAILED.into();
+                }
+            }
+        }
+        self.sandboxes.retain(|id, _| tasks.contains(&id.as_str()));
+        Ok(code)
+    }
+
+    async fn open(&mut self, leader: &Leader, framework: &str, ids: &[&str]) -> anyhow::Result<()> {
+        let all = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
+        for id in ids {
+            if self.sandboxes.contains_key(*id) {
+                continue;
+            }
+            let mut tasks = all.tasks.iter().chain(&all.completed_tasks);
+            let mut found = None;
+            if let Some(task) =
+                tasks.find(|it| it.framework_id.value == framework && it.task_id.value == *id)
+            {
+                found
+                    .insert(sandbox(address(leader, &task.agent_id.value).await?, task))
+                    .protect_terminal();
+            }
+            self.sandboxes.insert((*id).to_owned(), found);
+        }
+        Ok(())
+    }
+}
+
+/// Copies new output, after a line that names the task if the previous output was another's.
+async fn copy(
+    sandbox: &mut Sandbox,
+    id: &str,
+    last: &mut String,
+    tail: Option<u64>,
+) -> Result<(), OutputError> {
+    if let Some(lines) = tail {
+        sandbox.seek_tail(lines).await?;
+    }
+    if sandbox.has_output().await? {
+        if last != id {
+            say(&format!("==> {id} <=="));
+            id.clone_into(last);
+        }
+        sandbox.copy().await?;
+    }
+    Ok(())
+}

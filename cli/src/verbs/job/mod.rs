@@ -1,0 +1,82 @@
+//! `mesolith job`: runs and manages scheduled and batch jobs on the built-in scheduler.
+
+mod apply;
+mod control;
+mod import;
+mod inspect;
+mod run;
+mod target;
+
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+
+use super::{Masters, block_on};
+
+const EXAMPLES: &str = "\
+Examples:
+  mesolith job run backup --schedule '30 2 * * *' --time-zone Europe/Berlin -- ./backup.sh
+  mesolith job run report --after backup -- ./report.sh
+  mesolith job run resize --count 1000 --parallelism 20 -- './resize $MESOLITH_JOB_INDEX'
+  mesolith job list
+  mesolith job logs backup";
+
+/// Run, schedule and inspect jobs
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Job {
+    #[command(flatten)]
+    masters: Masters,
+
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    Run(Box<run::Define>),
+    Apply(apply::Apply),
+    #[command(visible_alias = "ls")]
+    List(inspect::List),
+    #[command(visible_alias = "history")]
+    Show(inspect::Show),
+    #[command(visible_alias = "log")]
+    Logs(control::ShowLogs),
+    Start(control::Start),
+    /// Cancel the active runs of a job
+    Stop(control::Named),
+    /// Stop starting runs by schedule or after parents
+    Suspend(control::Named),
+    /// Continue a suspended job with its next time; the times in between do not run
+    Resume(control::Named),
+    /// Delete a job and its history, and cancel its active runs
+    #[command(visible_alias = "rm")]
+    Remove(control::Named),
+    Import(import::Import),
+}
+
+impl Job {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let leader = &self.masters.leader();
+        block_on(Box::pin(async {
+            match self.verb {
+                Verb::Run(verb) => verb.run(leader).await.context("cannot run the job"),
+                Verb::Apply(verb) => verb.run(leader).await,
+                Verb::List(verb) => verb.run(leader).await.context("cannot list jobs"),
+                Verb::Show(verb) => verb.run(leader).await.context("cannot show the job"),
+                Verb::Logs(verb) => verb.run(leader).await.context("cannot read the logs"),
+                Verb::Start(verb) => verb.run(leader).await.context("cannot start the job"),
+                Verb::Stop(job) => job.post(leader, "stop").await.context("cannot stop the job"),
+                Verb::Suspend(job) => {
+                    job.post(leader, "suspend").await.context("cannot suspend the job")
+                }
+                Verb::Resume(job) => {
+                    job.post(leader, "resume").await.context("cannot resume the job")
+                }
+                Verb::Remove(job) => job.remove(leader).await.context("cannot remove the job"),
+                Verb::Import(verb) => verb.run(leader).await.context("cannot import from Chronos"),
+            }
+        }))
+    }
+}

@@ -1,0 +1,153 @@
+//! `mesolith job run`: defines a job from flags.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use protocol::duration_text;
+use serde_json::{Value, json};
+
+use super::apply::{define, print};
+use super::control::start;
+use crate::client::Leader;
+use crate::verbs::definitions::{amount, pair};
+
+/// Create or replace a job without a file
+///
+/// With --schedule or --after, it prints the next run times and returns. Otherwise the job runs once, now: the command
+/// waits for it, and exits with 0 if it succeeds.
+#[derive(Debug, Args)]
+pub(super) struct Define {
+    /// Job name
+    #[arg(value_name = "JOB")]
+    name: String,
+
+    /// Cron expression such as '30 2 * * *' or @hourly, or ISO 8601 interval such as R//PT10M
+    #[arg(long, conflicts_with = "after")]
+    schedule: Option<String>,
+
+    /// Time zone of the schedule, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE", requires = "schedule")]
+    time_zone: Option<String>,
+
+    /// Run whenever all of these jobs have succeeded; repeatable
+    #[arg(long, value_name = "JOB", value_delimiter = ',')]
+    after: Vec<String>,
+
+    /// What a scheduled time does while an earlier run is active [default: skip]
+    #[arg(long, value_parser = ["skip", "queue", "replace", "allow"])]
+    overlap: Option<String>,
+
+    /// Which scheduled times run after an outage of the masters [default: latest]
+    #[arg(long, value_parser = ["skip", "latest", "all"])]
+    missed: Option<String>,
+
+    /// Number of tasks per run; each gets its index in `MESOLITH_JOB_INDEX`
+    #[arg(long, value_name = "NUMBER")]
+    count: Option<u32>,
+
+    /// Maximum number of a run's tasks at a time [default: all]
+    #[arg(long, value_name = "NUMBER")]
+    parallelism: Option<u32>,
+
+    /// How often a failed task runs again [default: 2, or 0 for a job that runs now]
+    #[arg(long, value_name = "NUMBER")]
+    retries: Option<u32>,
+
+    /// Delay before the first retry [default: the master's --failure-retry]
+    #[arg(long, value_name = "DURATION", value_parser = duration_text::parse)]
+    retry_delay: Option<Duration>,
+
+    /// Growth of the delay with each further retry [default: 1]
+    #[arg(long, value_name = "FACTOR", value_parser = amount)]
+    retry_factor: Option<f64>,
+
+    /// Kill a task after this long, and count it as failed
+    #[arg(long, value_name = "DURATION", value_parser = duration_text::parse)]
+    time_limit: Option<Duration>,
+
+    /// Higher priorities are placed first, and can evict tasks in preemptible roles [default: 0]
+    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
+    priority: Option<i32>,
+
+    /// CPUs per task
+    #[arg(long, default_value_t = 0.1, value_parser = amount)]
+    cpus: f64,
+
+    /// Memory per task, in MB
+    #[arg(long, value_name = "MB", default_value_t = 128.0, value_parser = amount)]
+    mem: f64,
+
+    /// Disk space per task, in MB
+    #[arg(long, value_name = "MB", default_value_t = 0.0, value_parser = amount)]
+    disk: f64,
+
+    /// GPUs per task
+    #[arg(long)]
+    gpus: Option<u32>,
+
+    /// Docker or OCI image; without a command, its entrypoint runs
+    #[arg(long)]
+    image: Option<String>,
+
+    /// Environment variable; repeatable
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = pair)]
+    env: Vec<(String, String)>,
+
+    /// Placement constraint, such as `rack:LIKE:a.*`; repeatable
+    #[arg(long, value_name = "FIELD:OPERATOR[:VALUE]")]
+    constraint: Vec<String>,
+
+    /// Role of the resources [default: the master's --services-role]
+    #[arg(long)]
+    role: Option<String>,
+
+    /// Unix user that runs the command [default: the agent's]
+    #[arg(long)]
+    user: Option<String>,
+
+    /// Print the number of the run instead of waiting for it
+    #[arg(long, short)]
+    detach: bool,
+
+    /// Print the next run times and whether the tasks fit, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Shell command. Several words are joined with spaces
+    #[arg(last = true, value_name = "COMMAND", required_unless_present = "image")]
+    command: Vec<String>,
+}
+
+impl Define {
+    pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        let response = define(leader, &self.definition(), self.dry_run).await?;
+        if self.runs_now() && !self.dry_run {
+            start(leader, &self.name, "", self.detach).await
+        } else {
+            print(&response)
+        }
+    }
+
+    fn runs_now(&self) -> bool {
+        self.schedule.is_none() && self.after.is_empty()
+    }
+
+    fn definition(&self) -> Value {
+        let seconds = |duration: Option<Duration>| duration.map(|it| it.as_secs_f64());
+        json!({
+            "name": self.name, "command": self.command.join(" "), "runAsUser": self.user,
+            "schedule": self.schedule, "scheduleTimeZone": self.time_zone, "parents": self.after,
+            "cpus": self.cpus, "mem": self.mem, "disk": self.disk,
+            "retries": self.retries.or(self.runs_now().then_some(0)), "maxCompletionTime": seconds(self.time_limit),
+            "container": self.image.as_ref().map(|it| json!({"image": it})),
+            "environmentVariables": self.env.iter().map(|(name, value)| json!({"name": name, "value": value})).collect::<Value>(),
+            "constraints": self.constraint.iter().map(|it| it.splitn(3, ':').collect::<Value>()).collect::<Value>(),
+            "mesolith": {
+                "role": self.role, "priority": self.priority, "gpus": self.gpus, "count": self.count,
+                "parallelism": self.parallelism, "overlap": self.overlap, "missed": self.missed,
+                "retryDelaySeconds": seconds(self.retry_delay), "retryFactor": self.retry_factor,
+            },
+        })
+    }
+}

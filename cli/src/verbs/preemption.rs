@@ -1,0 +1,110 @@
+//! `mesolith preemption`: marks the roles whose tasks can be evicted, and lists evictions.
+
+use std::fmt;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use http::Method;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::definitions::{items, text};
+use super::details::section;
+use super::{Masters, block_on};
+use crate::table::{self, Row};
+
+/// Choose the roles whose tasks yield to more urgent services and jobs
+#[derive(Debug, Args)]
+pub(crate) struct Preemption {
+    #[command(flatten)]
+    masters: Masters,
+
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Let the tasks of a role and its descendants be evicted
+    Allow {
+        /// Role name
+        role: String,
+
+        /// Priority of other frameworks' tasks in the role; services and jobs have their own
+        #[arg(long, value_name = "NUMBER", default_value_t = 0, allow_negative_numbers = true)]
+        priority: i32,
+    },
+    /// Undo `allow` for a role
+    Revoke {
+        /// Role name
+        role: String,
+    },
+    /// List the preemptible roles and the latest evictions
+    #[command(visible_alias = "ls")]
+    List {
+        /// Print JSON instead of text
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+impl Preemption {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let leader = &self.masters.leader();
+        let route = |role: &str| {
+            format!("mesolith/preemption/roles/{}", utf8_percent_encode(role, NON_ALPHANUMERIC))
+        };
+        block_on(Box::pin(async {
+            match self.verb {
+                Verb::Allow { role, priority } => {
+                    let body = json!({"priority": priority});
+                    leader
+                        .services(Method::PUT, &route(&role), &body)
+                        .await
+                        .context("cannot allow preemption")?;
+                }
+                Verb::Revoke { role } => {
+                    leader
+                        .services(Method::DELETE, &route(&role), &Value::Null)
+                        .await
+                        .context("cannot revoke preemption")?;
+                }
+                Verb::List { json } => {
+                    let report = leader
+                        .read_services("mesolith/preemption")
+                        .await
+                        .context("cannot list preemption")?;
+                    table::print_report(&Report(report), json)?;
+                }
+            }
+            Ok(ExitCode::SUCCESS)
+        }))
+    }
+}
+
+#[derive(Serialize)]
+struct Report(Value);
+
+#[derive(Serialize)]
+struct EvictionRow<'a>(&'a Value);
+
+impl Row for EvictionRow<'_> {
+    const HEADINGS: &'static [&'static str] = &["EVICTED", "TASK", "ROLE", "FOR"];
+
+    fn cells(&self) -> Vec<String> {
+        ["at", "taskId", "role", "claimant"].map(|it| text(&self.0[it]).to_owned()).into()
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let roles = items(&self.0["roles"])
+            .iter()
+            .map(|it| format!("{} (priority {})", text(&it["role"]), it["priority"]));
+        let roles = roles.collect::<Vec<_>>().join(", ");
+        write!(f, "Preemptible roles: {}", if roles.is_empty() { "none" } else { &roles })?;
+        section(f, &items(&self.0["evictions"]).iter().map(EvictionRow).collect::<Vec<_>>())
+    }
+}
