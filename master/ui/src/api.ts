@@ -36,8 +36,24 @@ async function send(target: string, init: RequestInit): Promise<Response> {
   const response = await fetch(target, init).catch(() => {
     throw new ApiError(0, "Cannot reach the master.");
   });
-  if (!response.ok) throw new ApiError(response.status, (await response.text()) || response.statusText);
+  if (!response.ok) throw new ApiError(response.status, describe(await response.text()) || response.statusText);
   return response;
+}
+
+/** Extracts the message of an error of the built-in scheduler's APIs. Other errors are plain text. */
+function describe(body: string): string {
+  try {
+    const { message, details }: { message?: string; details?: { path: string; errors: string[] }[] } = JSON.parse(body);
+    return details?.map(({ path, errors }) => `${path}: ${errors.join(", ")}`).join("; ") ?? message ?? body;
+  } catch {
+    return body;
+  }
+}
+
+/** Changes a service or a job. `path` starts with a slash, and may have a query. */
+export async function request(method: string, path: string, body?: object): Promise<void> {
+  await send(`.${path}`, { method, headers: { "Content-Type": "application/json" }, body: body && JSON.stringify(body) });
+  refresh();
 }
 
 export async function post(endpoint: string, params: Params, body: object = {}): Promise<void> {

@@ -10,6 +10,7 @@ import "./styles/base.css";
 import "./styles/layout.css";
 import "./styles/components.css";
 import "./styles/timeline.css";
+import "./styles/builtin.css";
 
 const STATUS_TIMEOUT_MS = 10_000;
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
@@ -133,7 +134,7 @@ addEventListener("hashchange", ({ oldURL, newURL }) => {
   if (oldURL.split("?")[0] !== newURL.split("?")[0]) scrollTo(0, 0);
 });
 addEventListener("keydown", (event) => {
-  if (event.key !== "/" || event.target instanceof HTMLInputElement) return;
+  if (event.key !== "/" || event.target instanceof HTMLInputElement || event.target instanceof HTMLTextAreaElement) return;
   event.preventDefault();
   document.querySelector<HTMLElement>("[type=search]")?.focus();
 });

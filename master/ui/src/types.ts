@@ -61,3 +61,30 @@ export interface Task extends OnAgent, OfFramework, Allocation {
 }
 
 export type Fields = Record<string, string | number | string[]>;
+
+export interface Run {
+  number: number;
+  state: string;
+  cause: string;
+  due: string;
+  startedAt: string | null;
+  endedAt: string | null;
+  count: number;
+  succeeded: number;
+  failed: number;
+}
+
+export interface JobSummary {
+  name: string;
+  state: string;
+  suspended: boolean;
+  schedule: string | null;
+  timeZone: string | null;
+  parents: string[];
+  next: string | null;
+  successes: number;
+  errors: number;
+  missed: number;
+  overlaps: number;
+  runs: Run[];
+}

@@ -6,14 +6,18 @@ import { dateTime, RESOURCES, sentence, title } from "../format";
 import { link, route } from "../router";
 
 const TONES = Object.entries({
-  good: /^(TASK_RUNNING|ACTIVE|LEADER|OFFERED|NEXT|healthy|added)$/,
+  good: /^(TASK_RUNNING|ACTIVE|LEADER|OFFERED|NEXT|healthy|added|serving|succeeded)$/,
   bad: /FAILED|ERROR|LOST|GONE|DROPPED|UNREACHABLE|UNHEALTHY|DOWN|LIMIT|removed/i,
-  warn: /DRAIN|DEACTIVATED|DISCONNECTED|KILLING|REFUSED|GUARANTEES|CONSTRAINTS/,
-  info: /STAGING|STARTING|FINISHED|RECOVERED|FOLLOWER|changed|volume/,
+  warn: /DRAIN|DEACTIVATED|DISCONNECTED|KILLING|REFUSED|GUARANTEES|CONSTRAINTS|degraded|canary|retrying|queued|waiting/,
+  info: /STAGING|STARTING|FINISHED|RECOVERED|FOLLOWER|changed|volume|deploying|running|staging|starting/,
 });
 
+export function tone(state: string): string {
+  return TONES.find(([, pattern]) => pattern.test(state))?.[0] ?? "";
+}
+
 export function Badge({ state }: { state: string }): VNode {
-  return <span class={`badge ${TONES.find(([, pattern]) => pattern.test(state))?.[0] ?? ""}`}>{title(state)}</span>;
+  return <span class={`badge ${tone(state)}`}>{title(state)}</span>;
 }
 
 export function Time({ value }: { value: number | string }): VNode {

@@ -3,15 +3,18 @@ import type { VNode } from "preact";
 import { useEffect } from "preact/hooks";
 import { useCluster } from "../api";
 import { Empty, Header, Load } from "../components/basics";
+import { Present } from "../components/builtin";
 import { Browser, FileView } from "../components/files";
 import { link, type Params, route } from "../router";
 import type { Page, Sample, Task } from "../types";
 import { AgentPage, Agents } from "./agents";
 import { FrameworkPage, Frameworks } from "./frameworks";
 import { Changes, Events } from "./history";
+import { JobPage, Jobs } from "./jobs";
 import { Overview } from "./overview";
 import { Maintenance, Offers, Reservations } from "./resources";
 import { Roles } from "./roles";
+import { ServicePage, Services } from "./services";
 import { TaskPage, Tasks } from "./tasks";
 
 interface Period {
@@ -28,6 +31,26 @@ export const PAGES: { id: string; name: string; group?: string; icon: string; vi
     group: "Cluster",
     icon: "M2 2h5v7H2zM10 2h4v3h-4zM10 8h4v6h-4zM2 12h5v2H2z",
     view: (it) => <Overview {...it} />,
+  },
+  {
+    id: "services",
+    name: "Services",
+    icon: "M8 1.5l6 3.3v6.4l-6 3.3-6-3.3V4.8zM2 4.8l6 3.2 6-3.2M8 8v6.5",
+    view: () => (
+      <Present>
+        <Services />
+      </Present>
+    ),
+  },
+  {
+    id: "jobs",
+    name: "Jobs",
+    icon: "M8 4a5 5 0 100 10A5 5 0 008 4zM8 6.5V9h2M6 1.5h4",
+    view: () => (
+      <Present>
+        <Jobs />
+      </Present>
+    ),
   },
   { id: "frameworks", name: "Frameworks", icon: "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3", view: () => <Frameworks /> },
   { id: "tasks", name: "Tasks", icon: "M2 2h12v12H2zM5 6l2 2-2 2M9 10h2", view: () => <Tasks /> },
@@ -70,6 +93,18 @@ export function CurrentPage(period: Period): VNode {
     if (rest.length % 2 && rest.at(-1) === "browse") return <SandboxRedirect filter={{ agent_id: id, ...tasks }} />;
     return <AgentPage id={id} tasks={tasks} />;
   }
+  if (section === "services" && id)
+    return (
+      <Present>
+        <ServicePage path={[id, ...rest]} />
+      </Present>
+    );
+  if (section === "jobs" && id)
+    return (
+      <Present>
+        <JobPage name={id} />
+      </Present>
+    );
   if (section === "frameworks" && id) return <FrameworkPage id={id} />;
   if (section === "tasks" && rest[0]) return <TaskPage framework={id} task={rest[0]} />;
   if (section === "log")

@@ -1,0 +1,95 @@
+// Creates and changes a service and a job in a browser, through a follower and on a phone.
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import axe from "axe-core";
+import { chromium } from "playwright-core";
+import { Cluster, SECRET, TIMEOUT_MS } from "./cluster.js";
+
+const PHONE = { width: 360, height: 740 };
+const cluster = new Cluster();
+let browser, page, origin;
+
+const see = (text) => page.locator("main").getByText(text).filter({ visible: true }).first().waitFor();
+
+async function act(label, fields = {}) {
+  await page.getByRole("button", { name: label, exact: true }).last().click();
+  for (const [name, value] of Object.entries(fields)) await page.locator(`dialog [name=${name}]`).fill(value);
+  await page.getByRole("button", { name: "Confirm" }).click();
+}
+
+async function change(label, fields) {
+  await act(label, fields);
+  await page.locator("dialog").waitFor({ state: "detached" });
+}
+
+async function checkLayout(name) {
+  assert.equal(await page.evaluate("document.documentElement.scrollWidth"), PHONE.width, name);
+  await page.evaluate(axe.source);
+  const { violations } = await page.evaluate("axe.run({ resultTypes: ['violations'] })");
+  const found = violations.flatMap(({ id, nodes }) => nodes.map((it) => `${name}: ${id}: ${it.html}`));
+  if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/${name}.png`, fullPage: true });
+  assert.deepEqual(found, []);
+}
+
+before(async () => {
+  browser = await chromium.launch({
+    executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
+    args: ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],
+  });
+  page = await browser.newPage({ httpCredentials: { username: "ops", password: SECRET }, viewport: PHONE });
+  page.setDefaultTimeout(TIMEOUT_MS);
+  await cluster.start();
+  await cluster.addAgent("node-1", "cpus:4;mem:4096;disk:1000;ports:[31000-31099]", "rack:a");
+  const leader = await cluster.leader();
+  origin = `http://${cluster.masters.find((it) => it !== leader)}`;
+});
+
+after(async () => {
+  // Tasks outlive their agent.
+  await cluster.cli("agent", "drain", "node-1", "--max-grace-period=0secs", "--wait", `--master=${cluster.masters}`).catch(console.error);
+  await cluster.stop();
+  await browser?.close();
+});
+
+test("a service is created, scaled, edited, rolled back and removed", async () => {
+  await page.goto(`${origin}/#/services`);
+  await act("Create", { id: "Web", cmd: "true" });
+  await see(/\/id: each segment/);
+  await page.getByRole("button", { name: "Cancel" }).click();
+  await change("Create", { id: "/prod/web", cmd: "exec sleep 300 # <b>old</b>" });
+  await see("1 of 1 serving");
+  await change("Scale", { instances: "2" });
+  await see("2 of 2 serving");
+  await checkLayout("service");
+  await change("Edit", { definition: JSON.stringify({ cmd: "true", cpus: 400 }) });
+  await see(/short of cpus/);
+  await page.getByRole("link", { name: "Versions" }).click();
+  await see("<b>old</b>");
+  await change("Roll back");
+  await see("1 of 1 serving");
+  await page.goto(`${origin}/#/services`);
+  await see("Healthy");
+  await checkLayout("services");
+  await page.getByRole("link", { name: "/prod/web" }).click();
+  await change("Remove");
+  await see("No services.");
+});
+
+test("jobs show their next times, runs and dependencies", async () => {
+  await page.goto(`${origin}/#/jobs`);
+  await change("Create", { name: "backup", command: "echo done", schedule: "0 3 1 1 *", zone: "Asia/Tokyo" });
+  await see(/01-01T03:00:00\+09:00/);
+  await page.goto(`${origin}/#/jobs`);
+  await change("Create", { name: "report", command: "true", parents: "backup" });
+  await page.goto(`${origin}/#/jobs/backup`);
+  await see("Asia/Tokyo");
+  await change("Start");
+  await see("1 of 1 succeeded");
+  await change("Suspend");
+  await see("Suspended");
+  await checkLayout("job");
+  await page.goto(`${origin}/#/jobs`);
+  await page.getByRole("link", { name: "report: succeeded" }).waitFor();
+  assert.equal(await page.getByRole("link", { name: /^Run 1: succeeded/ }).count(), 2);
+  await checkLayout("jobs");
+});
