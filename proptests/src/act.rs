@@ -2,7 +2,7 @@
 
 use statemachine::cluster::FeatureLevel;
 
-use crate::client::{Behavior, QuorumOperator, deployer};
+use crate::client::{Behavior, QuorumOperator, deployer, job_owner};
 use crate::cluster::Node;
 use crate::plan::Action;
 use crate::sim_event::{Endpoint, SimEvent};
@@ -59,6 +59,9 @@ fn act(world: &mut World, action: Action) {
         Action::StepClock { pick, offset_s, for_ms } => step_clock(world, pick, offset_s, for_ms),
         Action::ChangeService { pick, change } => {
             deployer::change(pick, change, &world.quorum, &mut world.env);
+        }
+        Action::ChangeJob { pick, change } => {
+            job_owner::change(pick, change, &world.quorum, &mut world.env);
         }
         Action::Latency { round_trip_ms } => world.quorum.set_round_trip(round_trip_ms.into()),
         Action::Restore { after_ms } => {

@@ -39,7 +39,7 @@ struct Options {
     /// Tasks that each scheduler must complete.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=1000))]
     tasks: u32,
-    /// Also deploy and change services with the built-in scheduler.
+    /// Also deploy and change services and jobs with the built-in scheduler.
     #[arg(long, conflicts_with_all = ["bugs", "plan"])]
     services: bool,
     /// Plant each bug in turn, and report which invariant detects it and how quickly.

@@ -8,7 +8,7 @@ use statemachine::task::Task;
 use statemachine::{AgentId, State};
 
 use crate::bug::Bug;
-use crate::client::deployer;
+use crate::client::{deployer, job_owner};
 use crate::plan::{Plan, Shape};
 use crate::trace::Trace;
 use crate::world::World;
@@ -132,7 +132,7 @@ fn is_finished(world: &World) -> bool {
         && state.operations.values().all(|it| !is_reachable(state, it.agent))
         && world.schedulers.iter().all(crate::client::Scheduler::is_done)
         && world.quorum_operator.is_done()
-        && deployer::unfinished(world.env.oracle.services.state(), state).is_none()
+        && unfinished_workload(world).is_none()
 }
 
 /// Returns the dynamic reservations on reachable agents, which their schedulers must eventually release.
@@ -140,6 +140,11 @@ fn reservations(state: &State) -> impl Iterator<Item = &Resource> {
     let agents = state.agents.values().filter(|agent| agent.is_reachable());
     let resources = agents.flat_map(|agent| agent.total.iter());
     resources.filter(|resource| resource.dynamic_reservation().is_some())
+}
+
+fn unfinished_workload(world: &World) -> Option<String> {
+    let (scheduler, cluster) = (world.env.oracle.services.state(), world.env.oracle.state());
+    deployer::unfinished(scheduler, cluster).or_else(|| job_owner::unfinished(scheduler, cluster))
 }
 
 fn is_of_service(resource: &Resource) -> bool {
@@ -167,7 +172,7 @@ fn unfinished(world: &World) -> String {
         .map(|resource| format!("{resource} is still reserved"));
     let operations = state.operations.keys();
     let operations = operations.map(|key| format!("operation {} is still pending", key.operation));
-    let service = deployer::unfinished(world.env.oracle.services.state(), state);
+    let service = unfinished_workload(world);
     let texts: Vec<_> = missing
         .chain(service)
         .chain(pending)
@@ -185,6 +190,7 @@ fn is_empty(world: &World) -> bool {
     };
     state.tasks.is_empty()
         && world.env.oracle.services.state().services.is_empty()
+        && world.env.oracle.services.state().jobs.is_empty()
         && !reservations(state).any(is_of_service)
         && state.executors.is_empty()
         && state.offers.is_empty()

@@ -5,7 +5,7 @@ use statemachine::cluster::FeatureLevel;
 
 use crate::act;
 use crate::bug::Bug;
-use crate::client::{Agent, Operator, QuorumOperator, Scheduler, deployer};
+use crate::client::{Agent, Operator, QuorumOperator, Scheduler, deployer, job_owner};
 use crate::cluster::{AGENT_TIMEOUT_MS, OFFER_TIMEOUT_MS, Quorum, RECONNECT_TIMEOUT_MS};
 use crate::environment::Environment;
 use crate::plan::Plan;
@@ -109,6 +109,7 @@ impl World {
                 self.quorum_operator.tick(&mut self.quorum, &mut self.env);
                 if self.schedulers.iter().all(|it| it.leaving) {
                     deployer::remove_all(&self.quorum, &mut self.env);
+                    job_owner::remove_all(&self.quorum, &self.env);
                 }
                 self.quorum.check_level(&mut self.env);
                 if self.quorum.is_settled(&self.env) {

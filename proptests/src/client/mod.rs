@@ -4,6 +4,7 @@ mod agent;
 mod connection;
 pub(crate) mod container;
 pub mod deployer;
+pub mod job_owner;
 mod operator;
 mod quorum_operator;
 mod scheduler;

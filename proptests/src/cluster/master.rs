@@ -214,6 +214,13 @@ impl Master {
         }
     }
 
+    /// Queues a write request of Chronos's API, if this master leads.
+    pub fn change_jobs(&self, request: marathon::api::Request) {
+        if let Some((term, services)) = self.term().zip(self.services.as_ref()) {
+            services.leader.change_jobs(term, request);
+        }
+    }
+
     pub(super) fn handle(&mut self, report: Report, env: &mut Environment) {
         let id = self.id;
         match report {

@@ -9,6 +9,7 @@ mod deadlines;
 mod fairness;
 pub mod filters;
 mod forward;
+mod jobs;
 pub mod launches;
 mod limits;
 mod operator_settings;

@@ -63,7 +63,7 @@ impl Services {
                 self.discarded.insert(*instance);
                 Ok(())
             }
-            _ => Ok(()),
+            _ => super::jobs::event(&self.state, clusters[1], at, event),
         };
         scheduler::apply(&mut self.state, at, event);
         self.history.insert(index, self.state.clone());

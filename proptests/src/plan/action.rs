@@ -26,11 +26,31 @@ pub enum ServiceChange {
     Remove,
 }
 
+/// A request of Chronos's API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JobChange {
+    /// Defines or resumes the job, and starts a run.
+    Run,
+    /// Cancels its active runs.
+    Stop,
+    /// Suspends its schedule.
+    Suspend,
+    /// Deletes it.
+    Remove,
+}
+
 /// A fault or operator action. `pick` chooses among the targets that exist at the time, and every fault heals by
 /// itself, so any subset of a plan is a valid plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Action {
+    /// A user changes a job of the built-in scheduler.
+    ChangeJob {
+        /// Selects the job, and with it the kind of definition.
+        pick: u8,
+        /// The request.
+        change: JobChange,
+    },
     /// A user changes a service of the built-in scheduler.
     ChangeService {
         /// Selects the service, and with it the kind of definition.
@@ -326,6 +346,7 @@ impl Action {
             Self::MaintainMachine { notice_ms, for_ms, .. } => notice_ms.max(for_ms),
             Self::RetireAgent { .. }
             | Self::ChangeService { .. }
+            | Self::ChangeJob { .. }
             | Self::CrashExecutor { .. }
             | Self::BreakStream { .. }
             | Self::TakeOver { .. }

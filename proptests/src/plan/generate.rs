@@ -1,6 +1,6 @@
 //! Generates the plan for a seed.
 
-use super::{Action, Plan, ServiceChange, Shape, Step};
+use super::{Action, JobChange, Plan, ServiceChange, Shape, Step};
 use crate::rng::Rng;
 
 impl Plan {
@@ -40,7 +40,7 @@ impl Plan {
         Self { seed, shape, steps }
     }
 
-    /// Adds changes of services. Restores are dropped, because they roll definitions back under running instances.
+    /// Adds changes of services and jobs. Restores are dropped, because they roll definitions back under running instances.
     #[must_use]
     pub fn with_services(mut self) -> Self {
         let mut rng = Rng::new(self.seed ^ 0x5e2f_1ce5);
@@ -50,6 +50,13 @@ impl Plan {
             let at = rng.between(first as u64, self.steps.len() as u64) as usize;
             let (pick, change) = (rng.next_u64() as u8, service_change(&mut rng));
             let action = Action::ChangeService { pick, change };
+            self.steps.insert(at, Step { after_ms: rng.below(2_000), action });
+        }
+        for _ in 0..rng.below(16) {
+            let at = rng.between(first as u64, self.steps.len() as u64) as usize;
+            let rare = [JobChange::Stop, JobChange::Suspend, JobChange::Remove];
+            let change = rare.get(rng.below(12) as usize).copied().unwrap_or(JobChange::Run);
+            let action = Action::ChangeJob { pick: rng.next_u64() as u8, change };
             self.steps.insert(at, Step { after_ms: rng.below(2_000), action });
         }
         for pick in 0..5 {

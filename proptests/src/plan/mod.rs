@@ -6,7 +6,7 @@ mod generate;
 
 use serde::{Deserialize, Serialize};
 
-pub use action::{Action, ServiceChange};
+pub use action::{Action, JobChange, ServiceChange};
 pub use file::{PlanError, STEPS_MAX};
 
 /// One run.

@@ -1,6 +1,6 @@
-//! The built-in scheduler deploys services under faults.
+//! The built-in scheduler deploys services and runs jobs under faults.
 
-use proptests::{Action, Plan, ServiceChange, Shape, Step, run};
+use proptests::{Action, JobChange, Plan, ServiceChange, Shape, Step, run};
 
 const SHAPE: Shape = Shape { masters: 3, agents: 3, schedulers: 1, tasks: 2 };
 
@@ -30,4 +30,19 @@ fn updates_of_every_kind_continue_after_a_failover() {
     assert_eq!(outcome.violation, None);
     let launches = outcome.trace.iter().filter(|it| it.contains("launches service_")).count();
     assert_eq!(launches, 5 * 3 * 2, "each instance starts once per version");
+}
+
+#[test]
+fn an_eviction_and_a_schedule_continue_after_a_failover() {
+    let start = |after_ms, pick| Step {
+        after_ms,
+        action: Action::ChangeJob { pick, change: JobChange::Run },
+    };
+    let crash = Step { after_ms: 200, action: Action::CrashMasters { down_ms: 12_000 } };
+    let steps = vec![start(5_000, 1), start(0, 3), start(300, 4), crash, start(20_000, 0)];
+    let outcome = run(&Plan { seed: 1, shape: Shape { agents: 1, ..SHAPE }, steps }, None, true);
+    assert_eq!(outcome.violation, None);
+    for event in ["TasksPreempted", "ClaimReleased", "SlotsSkipped"] {
+        assert!(outcome.trace.iter().any(|it| it.contains(event)), "no {event}");
+    }
 }

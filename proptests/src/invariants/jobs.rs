@@ -1,0 +1,80 @@
+//! Every slot of a schedule runs once or is recorded as skipped, and every eviction is allowed and makes room.
+
+use scheduler::jobs::{COUNTED_SLOTS_MAX, parse_duration_ms};
+use scheduler::model::{Eviction, Job, Recurrence, RunCause, Schedule, Trigger};
+use scheduler::{Event, State};
+use statemachine::Time;
+use statemachine::resources::Quantities;
+
+use super::{Violation, require};
+
+/// Checks an event against the scheduler's state before it, and the cluster's state after its entry.
+pub(super) fn event(
+    state: &State,
+    cluster: &statemachine::State,
+    at: Time,
+    event: &Event,
+) -> Result<(), Violation> {
+    match (event, event.job().and_then(|it| state.jobs.get(it))) {
+        (Event::RunCreated { cause: RunCause::Schedule, due, next, .. }, Some(job)) => {
+            slots(job, at, (*due, 1), *next)
+        }
+        (Event::SlotsSkipped { skip, next, .. }, Some(job)) => {
+            slots(job, at, (skip.first, skip.count), *next)
+        }
+        (Event::AttemptLaunched { run, attempt, .. }, Some(job)) => {
+            let running = job.active.get(run).map(|it| &it.running);
+            let is_free = running.is_some_and(|it| {
+                !it.contains_key(&attempt.index) && it.len() < job.spec.parallelism as usize
+            });
+            require(is_free, "an index has one attempt at a time", || format!("{attempt:?}"))
+        }
+        (Event::TasksPreempted { eviction }, _) => evicted(state, cluster, eviction),
+        _ => Ok(()),
+    }
+}
+
+fn slots(
+    job: &Job,
+    at: Time,
+    (first, count): (Time, u32),
+    next: Option<Time>,
+) -> Result<(), Violation> {
+    let Trigger::Schedule(Schedule { rule: Recurrence::Interval { period, .. }, .. }) =
+        &job.spec.trigger
+    else {
+        return Ok(());
+    };
+    let expected = first.after_ms(parse_duration_ms(period).unwrap_or_default() * u64::from(count));
+    let is_complete = next == Some(expected) || count == COUNTED_SLOTS_MAX && next > Some(expected);
+    let is_next = job.next == Some(first) && first > job.handled_until && first <= at;
+    require(is_next && is_complete, "no slot runs twice or is silently missed", || {
+        format!("{}: {count} from {first} to {next:?}, though {:?} was next", job.name, job.next)
+    })
+}
+
+fn evicted(
+    state: &State,
+    cluster: &statemachine::State,
+    eviction: &Eviction,
+) -> Result<(), Violation> {
+    let has_guarantee = cluster.quotas.keys().any(|it| eviction.role.is_within(it));
+    let is_allowed = eviction.victims.iter().all(|it| {
+        state.preemptible_priority(&it.role).is_some()
+            && (it.priority < eviction.priority || has_guarantee)
+    });
+    require(is_allowed, "only lower priorities in preemptible roles are evicted", || {
+        format!("{eviction:?}")
+    })?;
+    let (Some(agent), Some(spec)) =
+        (cluster.agents.get(&eviction.agent), state.spec_of(&eviction.claimant))
+    else {
+        return Ok(());
+    };
+    let mut room = Quantities::of(&agent.total.without(&agent.used).without(&agent.offered));
+    for task in eviction.victims.iter().filter_map(|it| cluster.tasks.get(&it.task)) {
+        room.add_all(&Quantities::of(&task.resources));
+    }
+    let fits = spec.needs.total().named().all(|(name, needed)| room.get(&name) >= needed);
+    require(fits, "an eviction makes room", || format!("{eviction:?} frees only {room:?}"))
+}
