@@ -66,6 +66,14 @@ impl Agent {
                         None => continue,
                     }
                 }
+                Some(to_agent::Message::Kill(kill)) => {
+                    let task = (kill.framework_id, kill.task_id, self.id.as_str());
+                    from_agent::Message::Update(update(
+                        task,
+                        TaskState::TaskKilled,
+                        uuid::Uuid::new_v4().into(),
+                    ))
+                }
                 _ => continue,
             };
             if self.sender.send(Box::new(FromAgent { message: Some(reply) })).await.is_err() {

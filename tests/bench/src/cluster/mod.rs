@@ -4,6 +4,7 @@ mod agent;
 mod appends;
 mod emulation;
 mod failover;
+mod jobs;
 mod launches;
 mod masters;
 mod population;
@@ -41,6 +42,12 @@ pub(crate) enum Benchmark {
     Services(services::Latency),
     /// Start time, memory and idle cost of many services
     ServicesScale(services::Size),
+    /// Delay of scheduled runs among many jobs
+    Schedules(jobs::Schedules),
+    /// Throughput of an array job on a real agent
+    Array(jobs::Array),
+    /// Start time of an urgent service on a full cluster
+    Preemption(jobs::Preemption),
     /// One member of the journal benchmark
     #[command(hide = true)]
     JournalMember(appends::JournalMember),
@@ -73,6 +80,9 @@ async fn dispatch(benchmark: Benchmark) {
         Benchmark::Recovery(recovery) => recovery.run().await,
         Benchmark::Services(latency) => latency.run().await,
         Benchmark::ServicesScale(size) => size.run().await,
+        Benchmark::Schedules(schedules) => schedules.run().await,
+        Benchmark::Array(array) => array.run().await,
+        Benchmark::Preemption(preemption) => preemption.run().await,
         Benchmark::Master(config) => masters::serve(*config).await,
     }
 }

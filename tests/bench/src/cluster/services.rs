@@ -17,7 +17,7 @@ use crate::cluster::wire::request;
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const IDLE: Duration = Duration::from_secs(15);
 /// Definitions per request.
-const CHUNK: usize = 500;
+pub(crate) const CHUNK: usize = 500;
 
 #[derive(Debug, Args)]
 pub(crate) struct Latency {
@@ -129,7 +129,7 @@ impl Size {
     }
 }
 
-fn app(id: &str, instances: usize) -> Value {
+pub(crate) fn app(id: &str, instances: usize) -> Value {
     json!({
         "id": id, "cmd": "exec sleep 600", "cpus": 0.1, "mem": 32, "instances": instances, "portDefinitions": [],
         "upgradeStrategy": {"minimumHealthCapacity": 1, "maximumOverCapacity": 0},
@@ -138,7 +138,7 @@ fn app(id: &str, instances: usize) -> Value {
 }
 
 /// Sends a change, and retries while the cluster is not ready for it.
-async fn change(leader: &str, method: &str, path: &str, body: &Value) {
+pub(crate) async fn change(leader: &str, method: &str, path: &str, body: &Value) {
     loop {
         match request(leader, (method, path), body).await {
             Some((200..300, _)) => return,
@@ -148,7 +148,7 @@ async fn change(leader: &str, method: &str, path: &str, body: &Value) {
     }
 }
 
-async fn read(leader: &str, path: &str) -> Value {
+pub(crate) async fn read(leader: &str, path: &str) -> Value {
     loop {
         if let Some((200, body)) = request(leader, ("GET", path), &Value::Null).await {
             return body;
@@ -157,7 +157,7 @@ async fn read(leader: &str, path: &str) -> Value {
     }
 }
 
-async fn metric(leader: &str, name: &str) -> f64 {
+pub(crate) async fn metric(leader: &str, name: &str) -> f64 {
     read(leader, "/metrics/snapshot").await[name].as_f64().expect("a metric")
 }
 
@@ -178,6 +178,6 @@ async fn wait_for(leader: &str, condition: impl Fn(&BTreeSet<String>) -> bool) -
     }
 }
 
-fn elapsed_ms(since: Instant) -> f64 {
+pub(crate) fn elapsed_ms(since: Instant) -> f64 {
     since.elapsed().as_secs_f64() * 1000.0
 }
