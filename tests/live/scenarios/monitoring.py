@@ -20,6 +20,7 @@ def run(mesolith: str, rng: random.Random) -> None:
     with Cluster(mesolith, masters=1, agents=1) as cluster, Client(cluster.addresses(), name='a "b"\n', role="eng/webApp") as client:
         cli(mesolith, "role", "set", "eng", "--limit=mem:512", "--master", cluster.addresses()[0])
         cli(mesolith, "service", "run", "idle", "--instances=0", "--master", cluster.addresses()[0], "--", "sleep", "1000")
+        cli(mesolith, "job", "run", "yearly", "--schedule=@yearly", "--master", cluster.addresses()[0], "--", "true")
         client.run("fails", "false")
         client.wait_state("fails", "TASK_FAILED", 90)
         text = ""
