@@ -141,8 +141,10 @@ fn unpersisted_leader(
     core: &JournalContext,
     now: &RaftMetrics<TypeConfig>,
 ) -> Option<(u64, String)> {
-    let node =
-        core.heard.leader_after(now.current_term).filter(|_| now.state == ServerState::Leader)?;
+    let node = core
+        .leader_contact
+        .leader_after(now.current_term)
+        .filter(|_| now.state == ServerState::Leader)?;
     Some((node, now.membership_config.membership().get_node(&node)?.address.clone()))
 }
 
@@ -184,7 +186,7 @@ async fn as_follower(
         return (Leadership::Electing, "an election for a higher term has started");
     };
     // openraft keeps naming a dead leader until another is elected.
-    if core.heard.is_recent() || run.server.elections.has_leader().await {
+    if core.leader_contact.is_recent() || run.server.elections.has_leader().await {
         (
             Leadership::Follower { leader: (id, member.address.clone()) },
             "another member was elected",

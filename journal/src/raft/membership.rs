@@ -157,7 +157,7 @@ pub(crate) async fn transfer(core: &JournalContext, raft: &Raft, node: u64) -> C
     requested.map_err(|error| ChangeError::Stopped(error.to_string()))?;
     let has_moved = || {
         let leader = raft.metrics().borrow_watched().current_leader;
-        leader == Some(node) || core.heard.leader_after(term) == Some(node)
+        leader == Some(node) || core.leader_contact.leader_after(term) == Some(node)
     };
     let deadline = runtime::now() + TRANSFER_TIMEOUT;
     while !has_moved() {

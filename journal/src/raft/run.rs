@@ -44,7 +44,7 @@ pub(crate) struct JournalContext {
     pub(crate) gate: TermGate,
     /// The latest term in which this node began a leadership transfer. Voters do not honor the read lease then.
     pub(crate) transfer_term: AtomicU64,
-    pub(crate) heard: LeaderContact,
+    pub(crate) leader_contact: LeaderContact,
     pub(crate) clock: ClusterClock,
     /// Why this quorum must not run again, once that is known.
     pub(crate) superseded: watch::Sender<Option<String>>,
@@ -186,7 +186,7 @@ impl JournalContext {
             replica: replica.clone(),
             identity,
             split: Divergence::default(),
-            heard: self.heard.clone(),
+            leader_contact: self.leader_contact.clone(),
             elections: Elections::new(&self.config),
             auto_prune: self.network.auto_prune.clone(),
             recovery_term: self.network.recovery_term.clone(),

@@ -126,7 +126,7 @@ impl Journal {
             fault: Fault::default(),
             gate: TermGate::new(),
             transfer_term: AtomicU64::new(0),
-            heard: LeaderContact::default(),
+            leader_contact: LeaderContact::default(),
         });
         let run = core.start(retention::open_store(&core).await?).await?;
         Ok(Self::supervised(core, run, lock))
@@ -207,7 +207,7 @@ impl Journal {
 
     /// Returns the last contact with a leader, which is also tracked while the journal is stopped.
     pub fn heard(&self) -> LeaderContact {
-        self.core.heard.clone()
+        self.core.leader_contact.clone()
     }
 
     /// Watches the index that the state machine has applied.
@@ -343,7 +343,7 @@ impl Journal {
         let run = self.run()?;
         let mut repaired = 0;
         for path in scrub::closed(&run).map_err(invalid)? {
-            repaired += usize::from(scrub::mend(&run, &path).await.map_err(invalid)?);
+            repaired += usize::from(scrub::repair_file(&run, &path).await.map_err(invalid)?);
         }
         Ok(repaired)
     }
@@ -369,7 +369,7 @@ impl Journal {
             }
             Ok(run) => run.server.ask(&request).await,
             Err(error) => {
-                self.core.heard.record_request(&self.identity(), &request);
+                self.core.leader_contact.record_request(&self.identity(), &request);
                 PeerResponse::Refused(error.to_string())
             }
         })
@@ -381,10 +381,11 @@ impl Journal {
             Ok(run) => run.server.append(requests),
             Err(error) => {
                 let error = crate::TransportError(error.to_string());
-                let (heard, identity) = (self.core.heard.clone(), self.identity());
+                let (leader_contact, identity) =
+                    (self.core.leader_contact.clone(), self.identity());
                 let reject = async move {
                     if let Some(Ok(first)) = requests.next().await {
-                        heard.record_append(&identity, &first);
+                        leader_contact.record_append(&identity, &first);
                     }
                     Err(error)
                 };
@@ -416,7 +417,7 @@ impl Journal {
         };
         match &*self.current.borrow() {
             Some(run) => status.fill(run),
-            None => status.members = self.core.heard.members(),
+            None => status.members = self.core.leader_contact.members(),
         }
         status
     }

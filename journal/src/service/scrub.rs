@@ -46,14 +46,14 @@ pub(crate) fn closed(run: &RaftInstance) -> Result<BTreeSet<PathBuf>, OpenError>
 /// Repairs as many of these segments as possible.
 pub(crate) async fn repair_all(run: &RaftInstance, paths: impl IntoIterator<Item = PathBuf>) {
     for path in paths {
-        if let Err(error) = mend(run, &path).await {
+        if let Err(error) = repair_file(run, &path).await {
             tracing::error!(error = %Report(&error), "cannot repair a corrupt segment");
         }
     }
 }
 
 /// Verifies a segment, and rebuilds it from a peer if it is missing or corrupt. Returns whether it was rebuilt.
-pub(crate) async fn mend(run: &RaftInstance, path: &Path) -> Result<bool, OpenError> {
+pub(crate) async fn repair_file(run: &RaftInstance, path: &Path) -> Result<bool, OpenError> {
     // Retention may prune it meanwhile.
-    run.replica.store.mend(path, || Ok(closed(run)?.contains(path))).await
+    run.replica.store.repair_file(path, || Ok(closed(run)?.contains(path))).await
 }

@@ -53,7 +53,7 @@ pub(crate) async fn supervise(
             core.fault.report_raft(&reason);
         }
         let reason = core.fault.get();
-        core.heard
+        core.leader_contact
             .remember(membership::list(&run.raft.metrics().borrow_watched().membership_config));
         let text = reason.as_ref().map_or_else(|| "shut down".into(), ToString::to_string);
         if is_term_over {

@@ -85,7 +85,7 @@ impl<'a> Draft<'a> {
 
     /// Sends a message about the current state to a framework, if it is connected.
     pub fn tell(&mut self, framework: FrameworkId, message: FrameworkMessage) {
-        self.state.tell(framework, message, &mut self.effects);
+        self.state.send(framework, message, &mut self.effects);
     }
 
     /// Sends a directive that follows from the current state to an agent, if it is connected.

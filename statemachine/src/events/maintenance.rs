@@ -92,7 +92,7 @@ impl Apply for InverseOffersMade {
             let before = state.maintenance.inverse.get(&key).copied().unwrap_or_default();
             if let Some(expired) = before.offer {
                 state.maintenance.offers.remove(&expired);
-                state.tell(*framework, FrameworkMessage::InverseRescinded(expired), effects);
+                state.send(*framework, FrameworkMessage::InverseRescinded(expired), effects);
             }
             let inverse = Inverse { offer: Some(id), until: self.until, ..before };
             state.maintenance.inverse.insert(key, inverse);
@@ -102,7 +102,7 @@ impl Apply for InverseOffersMade {
             by_framework.entry(*framework).or_default().push(offer);
         }
         for (framework, offers) in by_framework {
-            state.tell(framework, FrameworkMessage::InverseOffers(offers), effects);
+            state.send(framework, FrameworkMessage::InverseOffers(offers), effects);
         }
     }
 }

@@ -47,7 +47,7 @@ impl Apply for OffersMade {
             by_framework.entry(spec.framework).or_default().push(offer);
         }
         for (framework, offers) in by_framework {
-            state.tell(framework, FrameworkMessage::Offers(offers), effects);
+            state.send(framework, FrameworkMessage::Offers(offers), effects);
         }
     }
 }

@@ -82,7 +82,7 @@ impl Apply for ResourcesConverted {
 impl Apply for OperationRefused {
     fn apply(&self, state: &mut State, _at: Time, effects: &mut Vec<Effect>) {
         state.note_outcome(self.key.framework, Fate::OperationRefused(self.clone()));
-        state.tell(self.key.framework, self.message(), effects);
+        state.send(self.key.framework, self.message(), effects);
     }
 }
 
@@ -114,7 +114,7 @@ impl Apply for OperationsFinished {
             let Some(tracked) = state.operations.get_mut(key) else { continue };
             Arc::make_mut(tracked).finished_at = Some(at);
             let status = tracked.status();
-            state.tell(key.framework, FrameworkMessage::OperationUpdated(status), effects);
+            state.send(key.framework, FrameworkMessage::OperationUpdated(status), effects);
         }
     }
 }

@@ -26,34 +26,34 @@ pub(crate) fn for_framework(
     };
     for tracked in state.operations_of(framework).filter(|it| it.finished_at.is_some()) {
         let update = FrameworkMessage::OperationUpdated(tracked.status());
-        state.tell(framework, update, effects);
+        state.send(framework, update, effects);
     }
     for task in state.tasks_of(framework) {
         if let Some(pending) = &task.pending {
-            state.tell(framework, task.message(pending), effects);
+            state.send(framework, task.message(pending), effects);
         }
     }
     for (agent, executor, status) in &subscribed.unheard {
         let executor = Some((executor.clone(), *status));
-        state.tell(framework, FrameworkMessage::Failed { agent: *agent, executor }, effects);
+        state.send(framework, FrameworkMessage::Failed { agent: *agent, executor }, effects);
     }
     if let Some(since) = since {
         for message in master_generated_updates(state, subscribed, since) {
-            state.tell(framework, message, effects);
+            state.send(framework, message, effects);
         }
     }
     for message in subscribed.unread(state) {
-        state.tell(framework, message, effects);
+        state.send(framework, message, effects);
     }
     // Offers come last, so that a response to one shows that all earlier messages were received.
     let offers: Vec<_> =
         subscribed.offers.iter().filter_map(|offer| state.offers.get(offer)).cloned().collect();
     if !offers.is_empty() {
-        state.tell(framework, FrameworkMessage::Offers(offers), effects);
+        state.send(framework, FrameworkMessage::Offers(offers), effects);
     }
     let inverse = state.inverse_offers(framework);
     if !inverse.is_empty() {
-        state.tell(framework, FrameworkMessage::InverseOffers(inverse), effects);
+        state.send(framework, FrameworkMessage::InverseOffers(inverse), effects);
     }
 }
 
@@ -180,7 +180,7 @@ mod tests {
     use crate::framework::Disconnect;
     use crate::offer::{Decline, Operation};
     use crate::operation::{OperationState, Request};
-    use crate::testing::{World, command_task, reserved, resources, told_states};
+    use crate::testing::{World, command_task, reported_states, reserved, resources};
     use crate::{OfferId, Reason};
 
     const AGENT: AgentId = AgentId(0);
@@ -218,12 +218,12 @@ mod tests {
         let mut again = world.subscription(Some("c-0000"), &["a"]);
         again.description.failover_timeout_ms = 3_600_000;
         let framework = world.subscribe(again);
-        let told = world.told(framework);
-        let operations = told.iter().filter_map(|message| match message {
+        let received = world.received(framework);
+        let operations = received.iter().filter_map(|message| match message {
             FrameworkMessage::OperationUpdated(update) => Some(update.state),
             _ => None,
         });
-        (told_states(&told), operations.collect())
+        (reported_states(&received), operations.collect())
     }
 
     const NOTHING: (Vec<(TaskState, Reason)>, Vec<OperationState>) = (Vec::new(), Vec::new());
@@ -287,8 +287,8 @@ mod tests {
         let rejected = (TaskState::Error, Reason::TASK_INVALID);
         for _ in 0..2 {
             disconnect(&mut world, framework);
-            let told = (vec![rejected], vec![OperationState::Error]);
-            assert_eq!(resubscribe(&mut world), told, "it may have crashed again");
+            let received = (vec![rejected], vec![OperationState::Error]);
+            assert_eq!(resubscribe(&mut world), received, "it may have crashed again");
         }
         world.allocate();
         let offers = world.offers(framework);
@@ -317,7 +317,10 @@ mod tests {
             world.accept(framework, &[offer], operations);
         };
         ask(&mut world, offers[0], "cpus:99");
-        assert_eq!(told_states(&world.told(framework)), [(TaskState::Error, Reason::TASK_INVALID)]);
+        assert_eq!(
+            reported_states(&world.received(framework)),
+            [(TaskState::Error, Reason::TASK_INVALID)]
+        );
         // Both offers were made together, so accepting the second does not show that the rejection was received.
         ask(&mut world, offers[1], "cpus:1");
         world.pass_ms(1);

@@ -131,8 +131,13 @@ impl World {
         std::mem::take(&mut self.effects)
     }
 
-    /// Takes the messages sent to one framework, and drops all other effects.
+    #[doc(hidden)]
     pub fn told(&mut self, framework: FrameworkId) -> Vec<FrameworkMessage> {
+        self.received(framework)
+    }
+
+    /// Takes the messages sent to one framework, and drops all other effects.
+    pub fn received(&mut self, framework: FrameworkId) -> Vec<FrameworkMessage> {
         let sent = self.sent().into_iter();
         sent.filter_map(|effect| match effect {
             Effect::Framework { to, message, .. } if to == framework => Some(message),
@@ -366,8 +371,11 @@ impl World {
     }
 }
 
+#[doc(hidden)]
+pub use self::reported_states as told_states;
+
 /// Returns the state and reason of each task update among the messages.
-pub fn told_states(messages: &[FrameworkMessage]) -> Vec<(TaskState, crate::Reason)> {
+pub fn reported_states(messages: &[FrameworkMessage]) -> Vec<(TaskState, crate::Reason)> {
     let updates = messages.iter().filter_map(|message| match message {
         FrameworkMessage::Updated(update) => {
             Some((update.status.state, update.status.reason.unwrap_or(crate::Reason(0))))

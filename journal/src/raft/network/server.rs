@@ -38,7 +38,7 @@ pub(crate) struct Server {
     pub(crate) replica: Replica,
     pub(crate) identity: Arc<RwLock<Identity>>,
     pub(crate) split: Divergence,
-    pub(crate) heard: LeaderContact,
+    pub(crate) leader_contact: LeaderContact,
     pub(crate) elections: Elections,
     pub(crate) auto_prune: Arc<AtomicBool>,
     pub(crate) recovery_term: Arc<AtomicU64>,
@@ -82,7 +82,7 @@ impl Server {
             PeerRequest::Append(request) => {
                 let mut follow = self.replica.store.downgrade().follow();
                 let request = validate_append(request, hash, &mut follow, &self.split)?;
-                self.heard.note(&request.vote);
+                self.leader_contact.note(&request.vote);
                 self.elections.leader_contact(request.vote).await;
                 let response = self.raft.append_entries(request).await;
                 response.map(PeerResponse::Append).map_err(|error| rejection(&error))
@@ -118,7 +118,7 @@ impl Server {
         // Clone the fields, not the server: an idle stream would keep the files of a stopped journal open.
         let (mut reject, identity) = (Some(reject), self.identity.clone());
         let (mut follow, split) = (self.replica.store.downgrade().follow(), self.split.clone());
-        let heard = self.heard.clone();
+        let leader_contact = self.leader_contact.clone();
         let (auto_prune, recovery_term) = (self.auto_prune.clone(), self.recovery_term.clone());
         let elections = self.elections.clone();
         let opened = requests
@@ -130,7 +130,7 @@ impl Server {
                     validate_append(decoded.message, decoded.hash, &mut follow, &split)
                 });
                 opened
-                    .inspect(|append| heard.note(&append.vote))
+                    .inspect(|append| leader_contact.note(&append.vote))
                     .inspect_err(|error| {
                         if let Some(reject) = reject.take() {
                             // The receiver is gone if the peer closed the connection.

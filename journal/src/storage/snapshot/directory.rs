@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 
 use super::file::{self, SnapshotFile};
 use super::header::Header;
-use super::thinning::{SnapshotSize, spare};
+use super::thinning::{SnapshotSize, select_for_deletion};
 use crate::storage::identity::rename_durably;
 use crate::types::error::OpenError;
 use crate::types::machine::SnapshotSource;
@@ -88,7 +88,7 @@ impl Snapshots {
         Ok(snapshot)
     }
 
-    /// Deletes the old snapshots that [`spare`] selects, for a history that begins at `first`. Snapshots after
+    /// Deletes the old snapshots that [`select_for_deletion`] selects, for a history that begins at `first`. Snapshots after
     /// `closed`, the last entry in a segment, cannot be judged yet and stay. If entries before `contiguous` are
     /// missing, the snapshot from which the rest is replayed stays too.
     pub(crate) fn thin(
@@ -107,8 +107,8 @@ impl Snapshots {
         }
         let sizes: io::Result<Vec<SnapshotSize>> =
             old.iter().map(|((index, _), path)| Ok((*index, fs::metadata(path)?.len()))).collect();
-        let spare = spare(&sizes?, first, since);
-        for (_, path) in old.iter().filter(|((index, _), _)| spare.contains(index)) {
+        let deleted = select_for_deletion(&sizes?, first, since);
+        for (_, path) in old.iter().filter(|((index, _), _)| deleted.contains(index)) {
             fs::remove_file(path)?;
         }
         Ok(())

@@ -6,12 +6,12 @@ pub(crate) type SnapshotSize = (u64, u64);
 /// Selects from `snapshots` (oldest first) those that precede the history's first entry, or that are larger than the
 /// history since the previous retained snapshot. Snapshots therefore never take more space than the history, however
 /// large the state is. `since` returns the bytes of history between two entries.
-pub(crate) fn spare(
+pub(crate) fn select_for_deletion(
     snapshots: &[SnapshotSize],
     first: u64,
     since: impl Fn(u64, u64) -> u64,
 ) -> Vec<u64> {
-    let (mut spare, mut before) = (Vec::new(), None);
+    let (mut deleted, mut before) = (Vec::new(), None);
     for &(index, bytes) in snapshots {
         let is_worth_it = match before {
             None => index + 1 >= first,
@@ -20,10 +20,10 @@ pub(crate) fn spare(
         if is_worth_it {
             before = Some(index);
         } else {
-            spare.push(index);
+            deleted.push(index);
         }
     }
-    spare
+    deleted
 }
 
 #[cfg(test)]
@@ -32,7 +32,7 @@ mod tests {
 
     fn check(snapshots: &[SnapshotSize], first: u64, expected: &[u64]) {
         let ten_bytes_an_entry = |from: u64, to: u64| 10 * (to - from);
-        assert_eq!(spare(snapshots, first, ten_bytes_an_entry), expected);
+        assert_eq!(select_for_deletion(snapshots, first, ten_bytes_an_entry), expected);
     }
 
     #[test]

@@ -132,7 +132,7 @@ impl LogStore {
             Ok(entries) => Ok(entries),
             Err(error) => {
                 let Some(path) = error.segment() else { return Err(error.into()) };
-                self.mend(path, || Ok(true)).await.map_err(ReadError::from)?;
+                self.repair_file(path, || Ok(true)).await.map_err(ReadError::from)?;
                 Ok(self.read_on_thread(range).await??)
             }
         }
@@ -146,7 +146,7 @@ impl LogStore {
 
     /// Verifies the segment at `path`, and rebuilds it if it is missing or corrupt and `is_needed` still holds. Returns
     /// whether it was rebuilt.
-    pub(crate) async fn mend(
+    pub(crate) async fn repair_file(
         &self,
         path: &Path,
         is_needed: impl FnOnce() -> Result<bool, OpenError>,

@@ -223,7 +223,7 @@ fn create(path: &Path, disk: &dyn Disk) -> Result<(), OpenError> {
         }
         _ => {}
     }
-    write_marker::forget(path).map_err(OpenError::io(path))?;
+    write_marker::clear(path).map_err(OpenError::io(path))?;
     let database = disk.open(&temporary).map_err(OpenError::redb(&temporary))?;
     let write = || -> Result<(), redb::Error> {
         let transaction = database.begin_write()?;

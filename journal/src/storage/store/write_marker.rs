@@ -69,7 +69,7 @@ pub(crate) fn read_marker_file(dir: &Path) -> Result<Option<u64>, OpenError> {
 }
 
 /// Deletes the marker file of the tail at `path`, which is about to be created.
-pub(super) fn forget(path: &Path) -> io::Result<()> {
+pub(super) fn clear(path: &Path) -> io::Result<()> {
     match fs::remove_file(path.with_file_name(MARKER_FILE)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         _ => Ok(()),

@@ -6,7 +6,7 @@ use crate::cluster::{FeatureLevel, RaiseFeatureLevel};
 use crate::framework::Disconnect;
 use crate::offer::Operation;
 use crate::operation::{Operate, OperationState, Request};
-use crate::testing::{Restore, World, command_task, reserved, resources, told_states, volume};
+use crate::testing::{Restore, World, command_task, reported_states, reserved, resources, volume};
 use crate::{
     AgentId, Directive, Effect, EventNumber, FrameworkId, FrameworkMessage, Reason, Rejection,
     Reply, State, TaskKey, TaskState,
@@ -228,12 +228,12 @@ fn launches_and_operations_on_stale_offers_are_discarded() {
     world.operate(FRAMEWORK, vec![Operation::Convert(reserve, Some("op".into())), launch]);
     let directive = world.state.operations.values().next().expect("pending").directive;
     adopt(&mut world, &restore);
-    let messages = world.told(FRAMEWORK);
+    let messages = world.received(FRAMEWORK);
     let expected = [
         (TaskState::Dropped, Reason::AGENT_REREGISTERED),
         (TaskState::Running, Reason::RECONCILIATION),
     ];
-    assert_eq!(told_states(&messages), expected);
+    assert_eq!(reported_states(&messages), expected);
     assert!(messages.iter().any(|it| matches!(it, FrameworkMessage::OperationUpdated(it) if it.state == OperationState::Error)));
     assert!(world.state.is_directive_discarded(AGENT, directive));
     assert!(!world.state.is_directive_discarded(AGENT, restore.lost.cluster.events));

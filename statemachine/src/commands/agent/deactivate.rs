@@ -67,8 +67,8 @@ mod tests {
         assert!(is_offered(&mut world, agent));
         world.sent();
         world.must(Deactivate { agent });
-        let told = world.told(framework);
-        assert!(matches!(told[..], [FrameworkMessage::Rescinded(_)]), "{told:?}");
+        let received = world.received(framework);
+        assert!(matches!(received[..], [FrameworkMessage::Rescinded(_)]), "{received:?}");
         assert!(!is_offered(&mut world, agent));
         world.update(framework, "t", TaskState::Running, 1).expect("its tasks run on");
         world.must(Reactivate { agent });

@@ -79,7 +79,7 @@ pub(crate) fn restart_ping_timeouts(draft: &mut Draft<'_>) {
 mod tests {
     use super::*;
     use crate::agent::{Spared, TaskReport};
-    use crate::testing::{World, told_states};
+    use crate::testing::{World, reported_states};
     use crate::{FrameworkId, Reason, RemovalLimit, TaskState};
 
     const PING_TIMEOUT_MS: u64 = 75_000;
@@ -108,7 +108,7 @@ mod tests {
         world.disconnect(agent);
         check_unreachable_after(&mut world, agent, PING_TIMEOUT_MS);
         let unreachable = (TaskState::Unreachable, Reason::AGENT_REMOVED);
-        assert_eq!(told_states(&world.told(framework)), [unreachable]);
+        assert_eq!(reported_states(&world.received(framework)), [unreachable]);
     }
 
     #[test]
@@ -130,7 +130,7 @@ mod tests {
         hello.tasks = vec![TaskReport { framework: wire_id, task, state: TaskState::Running }];
         world.must(hello);
         world.pass_ms(3_600_000);
-        assert_eq!(told_states(&world.told(framework)), []);
+        assert_eq!(reported_states(&world.received(framework)), []);
         assert!(world.state.tasks.values().map(|task| task.state).eq([TaskState::Running]));
     }
 

@@ -49,7 +49,7 @@ pub(crate) fn mark_agent_gone(draft: &mut Draft<'_>, id: AgentId) {
 mod tests {
     use super::*;
     use crate::task::{Question, Reconcile};
-    use crate::testing::{World, told_states};
+    use crate::testing::{World, reported_states};
     use crate::{Directive, Effect, FrameworkId, FrameworkMessage, OperatorMessage};
 
     /// Launches a task `t` on the only agent, then marks the agent gone.
@@ -68,10 +68,10 @@ mod tests {
         (world, framework, agent)
     }
 
-    fn check(aware: bool, unreachable: bool, told: (TaskState, Reason)) {
+    fn check(aware: bool, unreachable: bool, received: (TaskState, Reason)) {
         let (mut world, framework, agent) = gone(aware, unreachable);
         let sent = world.effects.clone();
-        assert_eq!(told_states(&world.told(framework)), [told]);
+        assert_eq!(reported_states(&world.received(framework)), [received]);
         assert!(world.state.agents.is_empty() && world.state.tasks.is_empty());
         let operators = sent.iter().filter_map(|effect| match effect {
             Effect::Operators(message) => Some(message),
@@ -112,8 +112,8 @@ mod tests {
         world.subscribe(again);
         world.sent();
         world.must(MarkGone { agent });
-        let told = told_states(&world.told(framework));
-        assert_eq!(told, [(TaskState::GoneByOperator, Reason::AGENT_REMOVED_BY_OPERATOR)]);
+        let received = reported_states(&world.received(framework));
+        assert_eq!(received, [(TaskState::GoneByOperator, Reason::AGENT_REMOVED_BY_OPERATOR)]);
     }
 
     #[test]
@@ -137,20 +137,20 @@ mod tests {
         world.sent();
         let tasks = vec![Question { task: "t".into(), agent: Some(agent.into()) }];
         world.must(Reconcile { framework, tasks });
-        told_states(&world.told(framework)).into_iter().map(|(state, _)| state).collect()
+        reported_states(&world.received(framework)).into_iter().map(|(state, _)| state).collect()
     }
 
     #[test]
     fn reconciliation_reports_a_gone_agent_until_it_is_pruned() {
-        for (aware, told, later) in [
+        for (aware, received, later) in [
             (true, TaskState::GoneByOperator, TaskState::Unknown),
             (false, TaskState::Lost, TaskState::Lost),
         ] {
             let (mut world, framework, agent) = gone(aware, false);
             let memory_ms = world.settings.agent_memory_ms;
-            assert_eq!(reconcile(&mut world, framework, agent), [told]);
+            assert_eq!(reconcile(&mut world, framework, agent), [received]);
             world.pass_ms(memory_ms - 1);
-            assert_eq!(reconcile(&mut world, framework, agent), [told], "not early");
+            assert_eq!(reconcile(&mut world, framework, agent), [received], "not early");
             world.pass_ms(1);
             assert_eq!(reconcile(&mut world, framework, agent), [later]);
             assert!(world.state.gone_agents.is_empty());

@@ -6,7 +6,7 @@ use crate::types::id::AgentId;
 use crate::types::time::Time;
 
 /// Prunes an agent whose retention period has expired.
-pub(crate) fn forget(draft: &mut Draft<'_>, id: AgentId) {
+pub(crate) fn prune_agent(draft: &mut Draft<'_>, id: AgentId) {
     draft.record(AgentForgotten { id });
 }
 
@@ -31,7 +31,7 @@ fn trim(draft: &mut Draft<'_>, mut agents: Vec<(Time, AgentId)>) {
     agents.sort_unstable();
     let excess = agents.len().saturating_sub(keep);
     for (_, id) in agents.into_iter().take(excess) {
-        forget(draft, id);
+        prune_agent(draft, id);
     }
 }
 
@@ -40,7 +40,7 @@ mod tests {
     use crate::TaskState;
     use crate::agent::MarkGone;
     use crate::task::{Question, Reconcile};
-    use crate::testing::{World, told_states};
+    use crate::testing::{World, reported_states};
 
     #[test]
     fn a_pruned_agent_loses_its_tasks_and_cannot_reregister() {
@@ -57,7 +57,7 @@ mod tests {
         world.sent();
         let tasks = vec![Question { task: "t".into(), agent: Some(agent.into()) }];
         world.must(Reconcile { framework, tasks });
-        assert_eq!(told_states(&world.told(framework))[0].0, TaskState::Unknown);
+        assert_eq!(reported_states(&world.received(framework))[0].0, TaskState::Unknown);
         let back = world.hello(Some(agent), "cpus:4;mem:4096");
         world.ask(back).expect_err("the agent has been pruned");
     }

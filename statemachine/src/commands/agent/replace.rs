@@ -35,7 +35,7 @@ pub(super) fn replace(draft: &mut Draft<'_>, address: &Arc<str>) {
 #[cfg(test)]
 mod tests {
     use crate::agent::Register;
-    use crate::testing::{World, told_states};
+    use crate::testing::{World, reported_states};
     use crate::{AgentId, Directive, Effect, OperatorMessage, Reason, Reply, TaskState};
 
     const AGENT_RESOURCES: &str = "cpus:4;mem:4096";
@@ -62,9 +62,9 @@ mod tests {
         let removed = Effect::Operators(OperatorMessage::AgentRemoved(old));
         assert_eq!(sent.contains(&removed), replaced);
         assert_eq!(world.state.agent_counts.replaced, u64::from(replaced));
-        let told = told_states(&world.told(framework));
+        let received = reported_states(&world.received(framework));
         let lost = replaced.then_some((TaskState::Lost, Reason::AGENT_REMOVED));
-        assert_eq!(told, lost.into_iter().collect::<Vec<_>>());
+        assert_eq!(received, lost.into_iter().collect::<Vec<_>>());
     }
 
     #[test]

@@ -4,7 +4,7 @@ use crate::agent::{Attribute, ExecutorReport, Register, TaskReport, Unregister};
 use crate::framework::Teardown;
 use crate::offer::Decline;
 use crate::quota::{Before, Quota, SetQuotas};
-use crate::testing::{World, plus, reserved, resources, told_states, volume};
+use crate::testing::{World, plus, reported_states, reserved, resources, volume};
 use crate::types::resources::{Name, Scalar};
 use crate::{
     AgentId, Directive, Effect, FrameworkId, FrameworkMessage, OperatorMessage, Reason, Reply,
@@ -41,12 +41,12 @@ fn reregistration(world: &mut World) -> Register {
 
 /// Returns the only status update that the framework received.
 fn only(world: &mut World, framework: FrameworkId) -> Status {
-    let told = world.told(framework);
-    let updates = told.iter().filter_map(|message| match message {
+    let received = world.received(framework);
+    let updates = received.iter().filter_map(|message| match message {
         FrameworkMessage::Updated(update) => Some(&update.status),
         _ => None,
     });
-    let [status] = updates.collect::<Vec<_>>()[..] else { panic!("not one update: {told:?}") };
+    let [status] = updates.collect::<Vec<_>>()[..] else { panic!("not one update: {received:?}") };
     Status::clone(status)
 }
 
@@ -61,7 +61,7 @@ fn operator_events(world: &mut World) -> (usize, usize) {
 
 #[test]
 fn only_partition_aware_frameworks_receive_task_unreachable() {
-    for (aware, told) in [(true, TaskState::Unreachable), (false, TaskState::Lost)] {
+    for (aware, received) in [(true, TaskState::Unreachable), (false, TaskState::Lost)] {
         let (mut world, framework) = running(aware);
         world.allocate();
         world.disconnect(AGENT);
@@ -69,11 +69,11 @@ fn only_partition_aware_frameworks_receive_task_unreachable() {
         world.pass_ms(600_000);
         let sent = world.effects.clone();
         let status = only(&mut world, framework);
-        assert_eq!((status.state, status.reason), (told, Some(Reason::AGENT_REMOVED)));
+        assert_eq!((status.state, status.reason), (received, Some(Reason::AGENT_REMOVED)));
         assert_eq!((status.unreachable_at, status.update), (Some(world.now), None));
         world.effects = sent;
         let failed = FrameworkMessage::Failed { agent: AGENT, executor: None };
-        assert!(world.told(framework).contains(&failed));
+        assert!(world.received(framework).contains(&failed));
     }
 }
 
@@ -105,7 +105,7 @@ fn returning_tasks_rescind_offers_that_exceed_the_quota() {
     let hello = reregistration(&mut world);
     world.sent();
     world.must(hello);
-    assert!(world.told(framework).contains(&FrameworkMessage::Rescinded(offer)));
+    assert!(world.received(framework).contains(&FrameworkMessage::Rescinded(offer)));
     assert!(world.state.offers.is_empty());
 }
 
@@ -121,11 +121,11 @@ fn reservations_and_volumes_survive_a_new_agent_id() {
     let total = hello.checkpointed.clone();
     let Reply::Registered(agent) = world.must(hello.clone()) else { panic!("not registered") };
     assert_eq!(world.state.agents[&agent].total, total);
-    let told = world.sent().into_iter().find_map(|effect| match effect {
+    let received = world.sent().into_iter().find_map(|effect| match effect {
         Effect::Agent { directive: Directive::Resources { total, .. }, .. } => Some(total),
         _ => None,
     });
-    assert_eq!(told, Some(total));
+    assert_eq!(received, Some(total));
     hello.description.resources = resources("cpus:4;mem:4096;disk:63");
     let rejected = world.ask(hello).expect_err("the volume does not fit");
     assert!(rejected.to_string().contains("no longer cover its reservations"), "{rejected}");
@@ -139,9 +139,9 @@ fn tasks_of_a_disconnected_agent_are_not_lost() {
     let offer = world.offers(framework)[0];
     world.sent();
     world.disconnect(AGENT);
-    assert_eq!(world.told(framework), [FrameworkMessage::Rescinded(offer)]);
+    assert_eq!(world.received(framework), [FrameworkMessage::Rescinded(offer)]);
     world.pass_ms(599_999);
-    assert_eq!(world.told(framework), []);
+    assert_eq!(world.received(framework), []);
 }
 
 #[test]
@@ -149,13 +149,13 @@ fn reregistration_sends_updates_only_for_unreachable_tasks() {
     let (mut world, framework) = running(true);
     let hello = reregistration(&mut world);
     world.must(hello);
-    assert_eq!(told_states(&world.told(framework)), [], "a short disconnection");
+    assert_eq!(reported_states(&world.received(framework)), [], "a short disconnection");
     world.lead(2);
     let again = world.subscription(Some("c-0000"), &["*"]);
     world.subscribe(again);
     let hello = reregistration(&mut world);
     world.must(hello);
-    assert_eq!(told_states(&world.told(framework)), [], "a change of leader");
+    assert_eq!(reported_states(&world.received(framework)), [], "a change of leader");
     world.disconnect(AGENT);
     world.pass_ms(600_000);
     world.sent();
@@ -196,7 +196,7 @@ fn a_rebooted_agent_may_shrink_below_what_its_tasks_used() {
     assert!(agent.used.is_empty());
     assert_eq!(agent.total, resources("cpus:0.5;mem:4096"));
     assert!(world.state.tasks.is_empty());
-    assert_eq!(told_states(&world.told(framework)).len(), 1);
+    assert_eq!(reported_states(&world.received(framework)).len(), 1);
 }
 
 #[test]
@@ -307,5 +307,5 @@ fn an_agent_that_does_not_reregister_after_a_failover_becomes_unreachable() {
     assert_eq!(only(&mut world, framework).state, TaskState::Unreachable);
     world.effects = sent;
     let failed = FrameworkMessage::Failed { agent: AGENT, executor: None };
-    assert!(world.told(framework).contains(&failed));
+    assert!(world.received(framework).contains(&failed));
 }

@@ -29,9 +29,9 @@ pub(super) fn mark_unreachable(draft: &mut Draft<'_>, id: AgentId) {
             continue;
         }
         let aware = draft.state().is_partition_aware(key.framework);
-        let told = if aware { TaskState::Unreachable } else { TaskState::Lost };
+        let received = if aware { TaskState::Unreachable } else { TaskState::Lost };
         let mut status =
-            Status::by_master(told, Reason::AGENT_REMOVED, "Agent is unreachable", now);
+            Status::by_master(received, Reason::AGENT_REMOVED, "Agent is unreachable", now);
         status.unreachable_at = Some(now);
         draft.record(TaskUpdated {
             key: key.clone(),
@@ -76,12 +76,12 @@ mod tests {
         world.acknowledge(framework, "t", 1);
         world.sent();
         mark_unreachable(&mut world, agent, session);
-        assert_eq!(told(&mut world, framework), [TaskState::Finished]);
+        assert_eq!(received(&mut world, framework), [TaskState::Finished]);
         assert!(world.state.tasks.is_empty(), "nothing is left to wait for");
     }
 
-    fn told(world: &mut World, framework: FrameworkId) -> Vec<TaskState> {
-        let messages = world.told(framework).into_iter();
+    fn received(world: &mut World, framework: FrameworkId) -> Vec<TaskState> {
+        let messages = world.received(framework).into_iter();
         messages
             .filter_map(|message| match message {
                 FrameworkMessage::Updated(update) => Some(update.status.state),
@@ -131,14 +131,14 @@ mod tests {
             matches!(effect, Effect::Agent { directive: Directive::Launch(..), .. })
         };
         assert!(!sent.iter().any(launches), "its resources are free for others: {sent:?}");
-        assert_eq!(told(&mut world, framework), states[1..]);
+        assert_eq!(received(&mut world, framework), states[1..]);
         assert!(world.state.tasks.is_empty());
         world.allocate();
         assert_eq!(world.state.agents[&agent].offered, world.state.agents[&agent].total);
         let question = Question { task: "t".into(), agent: Some(agent.into()) };
         world.sent();
         world.must(Reconcile { framework, tasks: vec![question] });
-        assert_eq!(told(&mut world, framework), states[..1]);
+        assert_eq!(received(&mut world, framework), states[..1]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Fires expired deadlines.
 
 use super::history::prune_history;
-use crate::commands::agent::prune::forget;
+use crate::commands::agent::prune::prune_agent;
 use crate::commands::agent::removal_limits::Expiry;
 use crate::commands::draft::{Decide, Draft, Reply};
 use crate::commands::framework::disconnect::mark_absent;
@@ -42,7 +42,7 @@ impl Decide for Tick {
                 Deadline::FrameworkAbsent(id) => mark_absent(draft, id),
                 Deadline::FrameworkFailover(id) => remove(draft, id),
                 Deadline::AgentReregister(id) => agent_expiry.of(draft, id),
-                Deadline::AgentForgotten(id) => forget(draft, id),
+                Deadline::AgentForgotten(id) => prune_agent(draft, id),
                 Deadline::OfferExpiry(id) => expired.push(id),
                 Deadline::HistoryForgotten => prune_history(draft),
             }

@@ -102,7 +102,7 @@ mod tests {
         let offer = world.offers(framework)[0];
         world.sent();
         world.must(update(&world, framework, &["b"]));
-        assert_eq!(world.told(framework), [FrameworkMessage::Rescinded(offer)]);
+        assert_eq!(world.received(framework), [FrameworkMessage::Rescinded(offer)]);
         world.allocate();
         let [offer] = world.offers(framework)[..] else { panic!("one offer") };
         assert_eq!(&*world.state.offers[&offer].role, "b");

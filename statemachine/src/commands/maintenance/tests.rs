@@ -6,7 +6,7 @@ use crate::maintenance::{
     AnswerInverseOffers, InverseOffer, Machine, StartMaintenance, StopMaintenance, Unavailability,
     UpdateSchedule, Window,
 };
-use crate::testing::{World, told_states};
+use crate::testing::{World, reported_states};
 use crate::{
     AgentId, Directive, Effect, FrameworkId, FrameworkMessage, OfferId, Reason, Rejection,
     TaskState,
@@ -66,7 +66,7 @@ fn inverse_offers(messages: &[FrameworkMessage]) -> Vec<InverseOffer> {
 fn cycle(world: &mut World, framework: FrameworkId) -> Vec<InverseOffer> {
     world.sent();
     world.allocate();
-    inverse_offers(&world.told(framework))
+    inverse_offers(&world.received(framework))
 }
 
 fn check_schedule(windows: Vec<Window>, message: &str) {
@@ -111,15 +111,15 @@ fn machines_match_by_address_and_case_insensitive_hostname() {
 fn frameworks_on_a_scheduled_machine_get_one_inverse_offer() {
     let (mut world, framework, agent) = busy();
     schedule(&mut world, vec![window(&[1], 7)]);
-    let rescinded = world.told(framework);
+    let rescinded = world.received(framework);
     assert!(matches!(rescinded[..], [FrameworkMessage::Rescinded(_)]), "{rescinded:?}");
     let inverse_offers = cycle(&mut world, framework);
     let [offer] = inverse_offers[..] else { panic!("{inverse_offers:?}") };
     assert_eq!((offer.agent, offer.unavailability.start_ns), (agent, 7));
     assert_eq!(cycle(&mut world, framework), [], "one is outstanding");
     schedule(&mut world, vec![window(&[1], 8)]);
-    let told = world.told(framework);
-    assert!(told.contains(&FrameworkMessage::InverseRescinded(offer.id)), "{told:?}");
+    let received = world.received(framework);
+    assert!(received.contains(&FrameworkMessage::InverseRescinded(offer.id)), "{received:?}");
     assert_eq!(cycle(&mut world, framework).len(), 1);
     let idle = world.framework(&["*"]);
     assert_eq!(cycle(&mut world, idle), [], "the framework has no resources on the agent");
@@ -137,9 +137,9 @@ fn an_unanswered_inverse_offer_expires_and_is_replaced() {
     world.pass_ms(1);
     world.sent();
     world.allocate();
-    let told = world.told(framework);
-    assert!(told.contains(&FrameworkMessage::InverseRescinded(first[0].id)), "{told:?}");
-    let [again] = inverse_offers(&told)[..] else { panic!("{told:?}") };
+    let received = world.received(framework);
+    assert!(received.contains(&FrameworkMessage::InverseRescinded(first[0].id)), "{received:?}");
+    let [again] = inverse_offers(&received)[..] else { panic!("{received:?}") };
     assert_eq!(world.state.maintenance.offers.keys().copied().collect::<Vec<_>>(), [again.id]);
 }
 
@@ -182,7 +182,7 @@ fn a_disconnected_framework_gets_inverse_offers_after_resubscribing() {
     let again = world.subscription(Some("c-0000"), &["*"]);
     world.subscribe(again);
     assert_eq!(
-        inverse_offers(&world.told(framework)),
+        inverse_offers(&world.received(framework)),
         first,
         "outstanding inverse offers are resent"
     );
@@ -232,7 +232,11 @@ fn agents_on_down_machines_are_shut_down_and_rejected() {
     });
     assert!(leaves);
     let lost = (TaskState::Lost, Reason::AGENT_REMOVED);
-    assert_eq!(told_states(&world.told(framework)), [lost], "even for a partition-aware framework");
+    assert_eq!(
+        reported_states(&world.received(framework)),
+        [lost],
+        "even for a partition-aware framework"
+    );
     assert_eq!(world.state.agents.keys().collect::<Vec<_>>(), [&elsewhere]);
     for known in [None, Some(elsewhere)] {
         let hello = hello_from(&mut world, known, 1);
@@ -260,6 +264,6 @@ fn inverse_offers_are_rescinded_when_the_agent_is_removed() {
     schedule(&mut world, vec![window(&[1], 7)]);
     let [offer] = cycle(&mut world, framework)[..] else { panic!("no inverse offer") };
     world.must(MarkGone { agent });
-    assert!(world.told(framework).contains(&FrameworkMessage::InverseRescinded(offer.id)));
+    assert!(world.received(framework).contains(&FrameworkMessage::InverseRescinded(offer.id)));
     assert!(world.state.maintenance.inverse.is_empty());
 }

@@ -168,9 +168,9 @@ mod tests {
         let (mut world, framework) = world();
         let count = group.tasks.len();
         launch(&mut world, framework, vec![group]);
-        let told = world.told(framework);
-        assert_eq!(told.len(), count, "{told:?}");
-        for message in told {
+        let received = world.received(framework);
+        assert_eq!(received.len(), count, "{received:?}");
+        for message in received {
             let FrameworkMessage::Updated(update) = message else { panic!("{message:?}") };
             let status = &update.status;
             let actual = (status.state, status.reason);
@@ -258,7 +258,7 @@ mod tests {
     fn an_empty_group_is_ignored() {
         let (mut world, framework) = world();
         launch(&mut world, framework, vec![group(&[])]);
-        assert!(world.state.executors.is_empty() && world.told(framework).is_empty());
+        assert!(world.state.executors.is_empty() && world.received(framework).is_empty());
     }
 
     #[test]

@@ -58,13 +58,14 @@ mod tests {
     }
 
     /// Returns the state of each operation update, and whether it needs an acknowledgement.
-    fn told(world: &mut World, framework: FrameworkId) -> Vec<(OperationState, bool)> {
-        let told = world.told(framework).into_iter();
-        told.filter_map(|message| match message {
-            FrameworkMessage::OperationUpdated(it) => Some((it.state, it.update.is_some())),
-            _ => None,
-        })
-        .collect()
+    fn received(world: &mut World, framework: FrameworkId) -> Vec<(OperationState, bool)> {
+        let received = world.received(framework).into_iter();
+        received
+            .filter_map(|message| match message {
+                FrameworkMessage::OperationUpdated(it) => Some((it.state, it.update.is_some())),
+                _ => None,
+            })
+            .collect()
     }
 
     fn acknowledge(world: &mut World, framework: FrameworkId, update: UpdateId) {
@@ -74,13 +75,13 @@ mod tests {
     #[test]
     fn an_operation_is_finished_once_the_agent_has_confirmed_it() {
         let (mut world, framework) = reserving();
-        assert_eq!(told(&mut world, framework), []);
+        assert_eq!(received(&mut world, framework), []);
         let number = world.state.operations_of(framework).next().expect("followed").directive.0;
         confirm(&mut world, number - 1);
-        assert_eq!(told(&mut world, framework), []);
+        assert_eq!(received(&mut world, framework), []);
         confirm(&mut world, number);
         confirm(&mut world, number + 1);
-        assert_eq!(told(&mut world, framework), [(OperationState::Finished, true)]);
+        assert_eq!(received(&mut world, framework), [(OperationState::Finished, true)]);
     }
 
     #[test]
@@ -92,7 +93,7 @@ mod tests {
             world.sent();
             let again = world.subscription(Some("c-0000"), &[ROLE]);
             world.subscribe(again);
-            assert_eq!(told(&mut world, framework), [(OperationState::Finished, true)]);
+            assert_eq!(received(&mut world, framework), [(OperationState::Finished, true)]);
         }
         let update = world.state.operations_of(framework).next().expect("followed").update;
         acknowledge(&mut world, framework, UpdateId([9; 16]));
@@ -109,7 +110,7 @@ mod tests {
         world.sent();
         world.operate(framework, vec![reserve("o", "cpus:1"), reserve("p", "cpus:99")]);
         let error = (OperationState::Error, false);
-        assert_eq!(told(&mut world, framework), [error, error]);
+        assert_eq!(received(&mut world, framework), [error, error]);
         assert_eq!(world.state.operations.len(), 1);
     }
 
@@ -120,10 +121,10 @@ mod tests {
         world.disconnect(agent);
         world.sent();
         world.pass_ms(world.settings.agent_reregister_timeout_ms);
-        assert_eq!(told(&mut world, framework), [(OperationState::Unreachable, false)]);
+        assert_eq!(received(&mut world, framework), [(OperationState::Unreachable, false)]);
         let hello = world.hello(Some(agent), crate::commands::operation::testing::AGENT_RESOURCES);
         world.must(hello);
         confirm(&mut world, u64::MAX);
-        assert_eq!(told(&mut world, framework), [(OperationState::Finished, true)]);
+        assert_eq!(received(&mut world, framework), [(OperationState::Finished, true)]);
     }
 }

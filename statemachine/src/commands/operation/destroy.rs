@@ -134,8 +134,8 @@ mod tests {
         let destroy = Request::Destroy(Ok(volume.clone()));
         world.operate(framework, vec![Operation::Convert(destroy, Some("id".into()))]);
         assert!(total(&world).contains(&volume));
-        let told = format!("{:?}", world.told(framework));
-        assert!(told.contains("Persistent volumes in use: disk(eng/web)[v]:64"), "{told}");
+        let received = format!("{:?}", world.received(framework));
+        assert!(received.contains("Persistent volumes in use: disk(eng/web)[v]:64"), "{received}");
         world.update(framework, "t", TaskState::Finished, 1).expect("accepted");
         world.operate(framework, vec![Operation::destroy(Ok(volume.clone()))]);
         assert!(!total(&world).contains(&volume));

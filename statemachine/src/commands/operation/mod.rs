@@ -268,9 +268,9 @@ mod testing {
             *id = Some("the last".into());
         }
         world.operate(framework, operations);
-        let told = world.told(framework);
-        let Some(FrameworkMessage::OperationUpdated(update)) = told.last() else {
-            panic!("{told:?}")
+        let received = world.received(framework);
+        let Some(FrameworkMessage::OperationUpdated(update)) = received.last() else {
+            panic!("{received:?}")
         };
         assert_eq!(update.state, OperationState::Error, "{update:?}");
         let message = update.message.as_deref().unwrap_or_default();

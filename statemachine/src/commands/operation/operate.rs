@@ -179,13 +179,13 @@ mod tests {
         world.sent();
         let some = reserved(&resources("cpus:1"), "db");
         let reply = operate(&mut world, Request::Reserve(Ok(some))).expect("done");
-        let told = world.sent().into_iter().find_map(|effect| match effect {
+        let received = world.sent().into_iter().find_map(|effect| match effect {
             Effect::Agent { to, directive: Directive::Resources { number, .. }, .. } => {
                 Some(Reply::Converted(to, number))
             }
             Effect::Agent { .. } | Effect::Framework { .. } | Effect::Operators(_) => None,
         });
-        assert_eq!(Some(reply), told);
+        assert_eq!(Some(reply), received);
     }
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
         operate(&mut world, reserve("cpus:1")).expect("done");
         assert_eq!(world.offers(framework), [second], "one of them was enough");
         let rescinded = crate::FrameworkMessage::Rescinded(first);
-        assert_eq!(world.told(framework), [rescinded]);
+        assert_eq!(world.received(framework), [rescinded]);
         let until = world.now.after_ms(crate::offer::REFUSE_DEFAULT_MS);
         world.pass_ms(until.since_ms(world.now) - 1);
         world.allocate();

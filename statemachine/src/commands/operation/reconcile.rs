@@ -87,7 +87,7 @@ mod tests {
             let question = |id: &&str| Question { operation: (*id).into(), agent: None };
             let operations = requested.iter().map(question).collect();
             world.must(Reconcile { framework, operations });
-            let told = world.told(framework).into_iter().map(|message| match message {
+            let received = world.received(framework).into_iter().map(|message| match message {
                 FrameworkMessage::OperationUpdated(it) => {
                     assert_eq!(it.update, None);
                     (it.operation, it.state)
@@ -95,7 +95,7 @@ mod tests {
                 other => panic!("not about an operation: {other:?}"),
             });
             let expected = expected.iter().map(|(id, state)| (OperationId::from(*id), *state));
-            assert_eq!(told.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
+            assert_eq!(received.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
         };
         let pending = ("o", OperationState::Pending);
         check(&[], &[pending]);
@@ -113,11 +113,11 @@ mod tests {
         let question = Question { operation: "o".into(), agent: Some(AgentId(0)) };
         for operations in [Vec::new(), vec![question]] {
             world.must(Reconcile { framework, operations });
-            match &world.told(framework)[..] {
+            match &world.received(framework)[..] {
                 [FrameworkMessage::OperationUpdated(it)] => {
                     assert_eq!((it.state, it.update), (OperationState::Unreachable, None));
                 }
-                told => panic!("not one answer: {told:?}"),
+                received => panic!("not one answer: {received:?}"),
             }
         }
     }
@@ -130,9 +130,9 @@ mod tests {
             world.sent();
             let question = Question { operation: "never".into(), agent: Some(agent) };
             world.must(Reconcile { framework, operations: vec![question] });
-            match &world.told(framework)[..] {
+            match &world.received(framework)[..] {
                 [FrameworkMessage::OperationUpdated(it)] => assert_eq!(it.state, expected),
-                told => panic!("not one answer: {told:?}"),
+                received => panic!("not one answer: {received:?}"),
             }
         };
         check(&mut world, OperationState::Unknown);

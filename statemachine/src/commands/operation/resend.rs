@@ -27,8 +27,8 @@ impl Decide for Retell {
         let now = draft.context().now;
         let tracked = draft.state().operations.values();
         let due = tracked.filter(|tracked| {
-            let told = |by: Time| tracked.finished_at.map(|at| times_due(by.since_ms(at)));
-            told(now) > told(self.since)
+            let received = |by: Time| tracked.finished_at.map(|at| times_due(by.since_ms(at)));
+            received(now) > received(self.since)
         });
         let due: Vec<_> = due.map(|it| (it.key.framework, it.status())).collect();
         for (framework, status) in due {
@@ -76,14 +76,14 @@ mod tests {
             let since = world.now;
             world.pass_ms(ms);
             world.must(Retell { since });
-            let told = world.told(framework);
-            let told = told.into_iter().filter_map(|message| match message {
+            let received = world.received(framework);
+            let received = received.into_iter().filter_map(|message| match message {
                 FrameworkMessage::OperationUpdated(it) if it.state == OperationState::Finished => {
                     it.update
                 }
                 _ => None,
             });
-            told.last()
+            received.last()
         };
         assert_eq!(resent_after(9_999), None);
         let update = resent_after(1).expect("resent with a UUID");
@@ -92,6 +92,6 @@ mod tests {
         let operation = "o".into();
         world.must(Acknowledge { framework, operation, update });
         world.must(Retell { since: Time(0) });
-        assert!(world.told(framework).is_empty());
+        assert!(world.received(framework).is_empty());
     }
 }

@@ -53,7 +53,7 @@ impl Decide for Kill {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{World, told_states};
+    use crate::testing::{World, reported_states};
     use crate::{AgentId, Directive, Effect, FrameworkMessage, Reason};
 
     fn kill(world: &mut World, framework: FrameworkId, task: &str, agent: Option<NamedAgent>) {
@@ -94,8 +94,8 @@ mod tests {
         world.disconnect(agent);
         world.pass_ms(600_000);
         kill(&mut world, framework, "t", None);
-        let told = told_states(&world.told(framework));
-        assert_eq!(told, [(TaskState::Unreachable, Reason::RECONCILIATION)]);
+        let received = reported_states(&world.received(framework));
+        assert_eq!(received, [(TaskState::Unreachable, Reason::RECONCILIATION)]);
         let key = TaskKey { framework, task: "t".into() };
         assert!(world.state.tasks[&key].kill.is_some());
     }
@@ -124,7 +124,7 @@ mod tests {
     fn a_kill_of_an_unknown_task_is_answered_by_reconciliation() {
         let (mut world, framework) = launched();
         kill(&mut world, framework, "never launched", None);
-        let [FrameworkMessage::Updated(update)] = &world.told(framework)[..] else {
+        let [FrameworkMessage::Updated(update)] = &world.received(framework)[..] else {
             panic!("no response");
         };
         assert_eq!(update.status.state, TaskState::Unknown);

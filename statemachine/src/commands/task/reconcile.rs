@@ -66,9 +66,9 @@ pub(crate) fn reconcile_task(
     }
     let agent = task.map(|task| task.agent.into()).or_else(|| question.agent.clone());
     let ours = agent.as_ref().and_then(NamedAgent::ours);
-    let (told, message, unreachable_at) = status_by_agent(state, ours);
-    let told = if state.is_partition_aware(framework) { told } else { TaskState::Lost };
-    let mut status = Status::by_master(told, Reason::RECONCILIATION, message, now);
+    let (received, message, unreachable_at) = status_by_agent(state, ours);
+    let received = if state.is_partition_aware(framework) { received } else { TaskState::Lost };
+    let mut status = Status::by_master(received, Reason::RECONCILIATION, message, now);
     status.unreachable_at = unreachable_at;
     FrameworkMessage::Updated(TaskUpdate {
         task: question.task.clone(),
@@ -99,14 +99,14 @@ fn status_by_agent(
 /// if the agent is disconnected.
 pub(crate) fn latest_status(state: &State, task: &Arc<Task>, now: Time) -> FrameworkMessage {
     let last = task.statuses.last();
-    let told = last.map_or(task.state, |status| status.state);
+    let received = last.map_or(task.state, |status| status.state);
     let is_connected = state.agents.get(&task.agent).is_some_and(|it| it.connection.is_connected());
-    let message = if is_connected || told.is_terminal() {
+    let message = if is_connected || received.is_terminal() {
         "Reconciliation: Latest task state"
     } else {
         "Reconciliation: Latest task state; its agent is disconnected"
     };
-    let mut status = Status::by_master(told, Reason::RECONCILIATION, message, now);
+    let mut status = Status::by_master(received, Reason::RECONCILIATION, message, now);
     if let Some(last) = last {
         status.healthy = last.healthy;
         status.payload = last.payload.clone();
@@ -128,9 +128,9 @@ mod tests {
         world.sent();
         let tasks = vec![Question { task: task.into(), agent }];
         world.must(Reconcile { framework, tasks });
-        match &world.told(framework)[..] {
+        match &world.received(framework)[..] {
             [FrameworkMessage::Updated(update)] => Status::clone(&update.status),
-            told => panic!("not one answer: {told:?}"),
+            received => panic!("not one answer: {received:?}"),
         }
     }
 
@@ -240,8 +240,8 @@ mod tests {
         world.acknowledge(framework, "c", 2);
         world.sent();
         world.must(Reconcile { framework, tasks: Vec::new() });
-        let told: Vec<_> = world
-            .told(framework)
+        let received: Vec<_> = world
+            .received(framework)
             .into_iter()
             .map(|message| match message {
                 FrameworkMessage::Updated(update) => (update.task.to_string(), update.status.state),
@@ -250,6 +250,6 @@ mod tests {
             .collect();
         let expected =
             [("a".to_owned(), TaskState::Staging), ("b".to_owned(), TaskState::Finished)];
-        assert_eq!(told, expected);
+        assert_eq!(received, expected);
     }
 }

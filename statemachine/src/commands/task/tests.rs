@@ -10,7 +10,7 @@ use crate::task::{
     Acknowledge, ExecutorExited, ExecutorSpec, MessageExecutor, MessageFramework, ShutdownExecutor,
     Update,
 };
-use crate::testing::{World, command_task, resources, told_states};
+use crate::testing::{World, command_task, reported_states, resources};
 use crate::{
     AgentId, Directive, Effect, ExecutorId, FrameworkId, FrameworkMessage, OperatorMessage, Reason,
     Session, Source, Status, TaskKey, TaskState, UpdateId,
@@ -96,7 +96,7 @@ fn an_acknowledgement_does_not_need_its_agent() {
     world.sent();
     world.update(framework, "t", TaskState::Finished, 1).expect("accepted");
     let sent = world.effects.clone();
-    assert_eq!(told_states(&world.told(framework)), []);
+    assert_eq!(reported_states(&world.received(framework)), []);
     world.effects = sent;
     assert_eq!(acknowledged(&mut world), [UpdateId([1; 16])]);
 }
@@ -128,8 +128,8 @@ fn only_the_latest_status_per_state_is_retained_without_data() {
         world.sent();
         let sent = Status { healthy, data: data.clone(), ..status(&world, state, number) };
         report(&mut world, sent, state);
-        let told = world.told(framework);
-        let [FrameworkMessage::Updated(update)] = &told[..] else { panic!("{told:?}") };
+        let received = world.received(framework);
+        let [FrameworkMessage::Updated(update)] = &received[..] else { panic!("{received:?}") };
         assert_eq!(update.status.data, data, "its framework gets it");
         world.acknowledge(framework, "t", number);
     }
@@ -202,7 +202,7 @@ fn messages_to_unknown_or_disconnected_recipients_are_dropped() {
         data: data.clone(),
     };
     world.must(from(&world, "c-0000"));
-    assert!(matches!(world.told(framework)[..], [FrameworkMessage::Message { .. }]));
+    assert!(matches!(world.received(framework)[..], [FrameworkMessage::Message { .. }]));
     world.must(from(&world, "stranger"));
     world.disconnect(AGENT);
     let events = world.events.len();
@@ -264,7 +264,7 @@ fn failures(world: &mut World, framework: FrameworkId) -> Vec<Option<(ExecutorId
         FrameworkMessage::Failed { agent: AGENT, executor } => Some(executor),
         _ => None,
     };
-    world.told(framework).into_iter().filter_map(failure).collect()
+    world.received(framework).into_iter().filter_map(failure).collect()
 }
 
 #[test]

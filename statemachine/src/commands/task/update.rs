@@ -157,13 +157,13 @@ mod tests {
         let (mut world, framework) = launched();
         for _ in 0..2 {
             world.update(framework, "t", TaskState::Running, 1).expect("accepted");
-            assert_eq!(states(&world.told(framework)), [TaskState::Running]);
+            assert_eq!(states(&world.received(framework)), [TaskState::Running]);
         }
         let events = world.events.len();
         world.acknowledge(framework, "t", 1);
         world.update(framework, "t", TaskState::Running, 1).expect("accepted");
         assert_eq!(world.events.len(), events + 1, "only the acknowledgement is recorded");
-        assert_eq!(states(&world.told(framework)), []);
+        assert_eq!(states(&world.received(framework)), []);
     }
 
     #[test]
@@ -211,7 +211,7 @@ mod tests {
     fn an_update_of_an_unknown_task_is_forwarded() {
         let (mut world, framework) = launched();
         world.update(framework, "never launched", TaskState::Running, 9).expect("accepted");
-        assert_eq!(states(&world.told(framework)), [TaskState::Running]);
+        assert_eq!(states(&world.received(framework)), [TaskState::Running]);
     }
 
     #[test]
@@ -222,11 +222,11 @@ mod tests {
         world.sent();
         let again = world.subscription(Some("c-0000"), &["*"]);
         world.subscribe(again);
-        assert_eq!(states(&world.told(framework)), [TaskState::Running]);
+        assert_eq!(states(&world.received(framework)), [TaskState::Running]);
         world.acknowledge(framework, "t", 1);
         let again = world.subscription(Some("c-0000"), &["*"]);
         world.subscribe(again);
-        assert_eq!(states(&world.told(framework)), []);
+        assert_eq!(states(&world.received(framework)), []);
     }
 
     #[test]
@@ -250,7 +250,7 @@ mod tests {
             cause: crate::agent::Cause::Closed,
         });
         world.pass_ms(600_000);
-        assert_eq!(states(&world.told(framework)), [TaskState::Unreachable]);
+        assert_eq!(states(&world.received(framework)), [TaskState::Unreachable]);
         assert!(world.state.agents[&AgentId(0)].used.is_empty());
 
         let mut back = world.hello(Some(AgentId(0)), "cpus:4;mem:4096");
@@ -261,7 +261,7 @@ mod tests {
             state: TaskState::Running,
         }];
         world.must(back);
-        assert_eq!(states(&world.told(framework)), [TaskState::Running]);
+        assert_eq!(states(&world.received(framework)), [TaskState::Running]);
         assert!(!world.state.agents[&AgentId(0)].used.is_empty());
     }
 

@@ -31,7 +31,7 @@ pub struct FrameworkDisconnected {
 impl Apply for FrameworkDisconnected {
     fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         // Closes a half-open stream that may remain.
-        state.tell(self.id, FrameworkMessage::Closed, effects);
+        state.send(self.id, FrameworkMessage::Closed, effects);
         state.connect_framework(self.id, Connection::Disconnected { until: self.until });
         let Some(framework) = state.framework_mut(self.id) else {
             return;
@@ -84,7 +84,7 @@ impl Apply for FrameworkRemoved {
         let Some(framework) = state.frameworks.get(&self.id).cloned() else {
             return;
         };
-        state.tell(self.id, FrameworkMessage::Closed, effects);
+        state.send(self.id, FrameworkMessage::Closed, effects);
         for offer in &framework.offers {
             state.remove_offer(*offer);
         }

@@ -92,7 +92,7 @@ impl Apply for FrameworkSubscribed {
 impl Apply for FrameworkResubscribed {
     fn apply(&self, state: &mut State, at: Time, effects: &mut Vec<Effect>) {
         let failed_over = FrameworkMessage::Failure("Framework failed over".into());
-        state.tell(self.id, failed_over, effects);
+        state.send(self.id, failed_over, effects);
         let since = state.frameworks.get(&self.id).map(|it| it.subscribed_at());
         let taken_over = state.frameworks.get(&self.id).is_some_and(|it| it.session().is_some());
         state.connect_framework(self.id, Connection::Connected(self.session));

@@ -87,7 +87,7 @@ impl Apply for TaskRefused {
         *OrdMap::entry(&mut state.ended, counted).or_default() += 1;
         state.count_end(self.framework, self.status.state);
         state.note_outcome(self.framework, Fate::TaskRefused(self.clone()));
-        state.tell(self.framework, self.message(), effects);
+        state.send(self.framework, self.message(), effects);
     }
 }
 

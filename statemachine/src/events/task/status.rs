@@ -33,7 +33,7 @@ impl Apply for TaskUpdated {
         let Some((task, has_changed)) = state.advance(&self.key, &self.status, self.latest) else {
             return;
         };
-        state.tell(self.key.framework, task.message(&self.status), effects);
+        state.send(self.key.framework, task.message(&self.status), effects);
         // Check results carry more than a state, so each is sent to operators.
         if has_changed || self.status.is_of_check() {
             let message = OperatorMessage::TaskUpdated(task, self.status.clone());

@@ -161,7 +161,7 @@ impl Held {
     }
 
     /// Removes those allocations of a framework that match the predicate.
-    pub(crate) fn forget(
+    pub(crate) fn prune(
         &mut self,
         framework: FrameworkId,
         should_remove: impl Fn(&Role, &Holding) -> bool,
@@ -250,7 +250,7 @@ mod tests {
                     0 => held.change(&client, change(Holding::add)),
                     1 => held.change(&client, change(Holding::remove)),
                     2 => held.change(&client, |it| it.count(&offer)),
-                    _ => held.forget(client.0, |role, _| *role == client.1),
+                    _ => held.prune(client.0, |role, _| *role == client.1),
                 }
                 prop_assert!(held.is_summed_up(&before), "{held:?}");
                 let rebuilt = Held::from(OrdMap::from(held.clone()));
@@ -264,10 +264,10 @@ mod tests {
         let mut held = Held::default();
         held.change(&client(0, 0), |it| it.offers += 1);
         held.change(&client(1, 0), |it| it.offers += 2);
-        held.forget(FrameworkId(0), |_, _| true);
+        held.prune(FrameworkId(0), |_, _| true);
         let offers = |held: &Held| held.by_role().map(|it| it.1.offers).collect::<Vec<_>>();
         assert_eq!(offers(&held), [2]);
-        held.forget(FrameworkId(1), |_, _| true);
+        held.prune(FrameworkId(1), |_, _| true);
         assert_eq!(held, Held::default());
     }
 }

@@ -122,7 +122,7 @@ impl Turns {
     }
 
     /// Resets the rotations of an agent that changed or was removed.
-    pub(crate) fn forget(&mut self, agent: AgentId) {
+    pub(crate) fn remove_agent(&mut self, agent: AgentId) {
         let of_agent =
             self.0.range((agent, ResourceClass::Free)..).take_while(|(key, _)| key.0 == agent);
         let keys: Vec<_> = of_agent.map(|(key, _)| key.clone()).collect();
@@ -273,7 +273,7 @@ mod tests {
         turns.take(AGENT, &resources("cpus(a):1"));
         check(&turns, None, "cpus:8", Some(&[1, 3]));
         check(&turns, Some("a"), "cpus:8", None);
-        turns.forget(AGENT);
+        turns.remove_agent(AGENT);
         assert!(turns.is_empty());
     }
 

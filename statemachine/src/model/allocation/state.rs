@@ -125,7 +125,7 @@ impl AllocatorState {
     pub(crate) fn retain_roles(&mut self, framework: FrameworkId, roles: &[Role]) {
         let is_obsolete =
             |role: &Role, held: &Holding| !roles.contains(role) && held.quantities.is_empty();
-        self.held.forget(framework, is_obsolete);
+        self.held.prune(framework, is_obsolete);
     }
 
     /// Adds an agent's resources to the cluster totals.

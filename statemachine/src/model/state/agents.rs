@@ -34,7 +34,7 @@ impl State {
     /// Removes an agent and its deadline from the state.
     pub(crate) fn remove_agent_record(&mut self, agent: AgentId) {
         self.remove_from_sums(agent);
-        self.book.turns.forget(agent);
+        self.book.turns.remove_agent(agent);
         self.emptied.remove(&agent);
         self.maintenance.agents.remove(&agent);
         let Some(agent) = self.agents.remove(&agent) else {

@@ -45,7 +45,7 @@ impl State {
     }
 
     /// Sends `message` if the framework is connected.
-    pub(crate) fn tell(
+    pub(crate) fn send(
         &self,
         framework: FrameworkId,
         message: FrameworkMessage,
@@ -101,7 +101,7 @@ impl State {
             return;
         }
         let executor = Some((key.executor.clone(), status));
-        self.tell(key.framework, FrameworkMessage::Failed { agent: key.agent, executor }, effects);
+        self.send(key.framework, FrameworkMessage::Failed { agent: key.agent, executor }, effects);
     }
 
     /// Removes a framework's deadline.
@@ -163,7 +163,7 @@ impl State {
     /// Sends `message` to every connected framework.
     pub(crate) fn broadcast(&self, message: &FrameworkMessage, effects: &mut Vec<Effect>) {
         for framework in self.frameworks.keys() {
-            self.tell(*framework, message.clone(), effects);
+            self.send(*framework, message.clone(), effects);
         }
     }
 

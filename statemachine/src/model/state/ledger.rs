@@ -111,7 +111,7 @@ impl State {
         let before = offered(self);
         self.recount(id, change);
         if before != offered(self) {
-            self.book.turns.forget(id);
+            self.book.turns.remove_agent(id);
         }
     }
 
@@ -184,7 +184,7 @@ impl State {
     pub(crate) fn rescind(&mut self, offer: OfferId, effects: &mut Vec<Effect>) {
         if let Some(offer) = self.remove_offer(offer) {
             self.count_of(offer.framework, |counts| counts.offers_rescinded += 1);
-            self.tell(offer.framework, FrameworkMessage::Rescinded(offer.id), effects);
+            self.send(offer.framework, FrameworkMessage::Rescinded(offer.id), effects);
         }
     }
 

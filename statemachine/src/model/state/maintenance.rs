@@ -45,7 +45,7 @@ impl State {
             self.maintenance.inverse.remove(&key);
             if let Some(offer) = offer {
                 self.maintenance.offers.remove(&offer);
-                self.tell(key.1, FrameworkMessage::InverseRescinded(offer), effects);
+                self.send(key.1, FrameworkMessage::InverseRescinded(offer), effects);
             }
         }
     }

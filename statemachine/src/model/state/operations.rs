@@ -46,7 +46,7 @@ impl State {
     pub(crate) fn lose_operations(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
         for tracked in self.pending_on(agent) {
             let framework = tracked.key.framework;
-            self.tell(framework, FrameworkMessage::OperationUpdated(tracked.gone()), effects);
+            self.send(framework, FrameworkMessage::OperationUpdated(tracked.gone()), effects);
             self.untrack_operation(&tracked.key);
             self.note_outcome(framework, Fate::OperationGone(tracked));
         }
@@ -56,7 +56,7 @@ impl State {
     pub(crate) fn suspend_operations(&self, agent: AgentId, effects: &mut Vec<Effect>) {
         for tracked in self.pending_on(agent) {
             let update = FrameworkMessage::OperationUpdated(tracked.unreachable());
-            self.tell(tracked.key.framework, update, effects);
+            self.send(tracked.key.framework, update, effects);
         }
     }
 

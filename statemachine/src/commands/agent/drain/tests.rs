@@ -8,7 +8,7 @@ use crate::framework::Teardown;
 use crate::offer::Operation;
 use crate::operation::{Confirm, Request};
 use crate::task::Kill;
-use crate::testing::{World, reserved, resources, told_states};
+use crate::testing::{World, reported_states, reserved, resources};
 use crate::{Directive, Effect, FrameworkId, FrameworkMessage, TaskId, TaskKey};
 
 const AGENT_RESOURCES: &str = "cpus:4;mem:4096";
@@ -120,8 +120,8 @@ fn drain_kills_have_the_reason_agent_draining() {
         }
         let reason = Reason::AGENT_DRAINING;
         let killing = (TaskState::Killing, reason);
-        let told = told_states(&world.told(framework));
-        assert_eq!(told, [killing, (last, reason), (last, reason)], "{aware} {mark_gone}");
+        let received = reported_states(&world.received(framework));
+        assert_eq!(received, [killing, (last, reason), (last, reason)], "{aware} {mark_gone}");
         let key = TaskKey { framework, task: "t".into() };
         assert_eq!(world.state.tasks[&key].state, last);
     }
@@ -133,7 +133,7 @@ fn a_task_that_finishes_during_a_drain_keeps_its_status() {
     drain(&mut world, agent, true);
     world.sent();
     world.update(framework, "t", TaskState::Finished, 2).expect("accepted");
-    assert_eq!(told_states(&world.told(framework)), [(TaskState::Finished, Reason(0))]);
+    assert_eq!(reported_states(&world.received(framework)), [(TaskState::Finished, Reason(0))]);
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn reactivation_cancels_a_drain() {
     world.must(back);
     assert_eq!(kills(&mut world), [], "the agent never received the drain");
     end(&mut world, framework, 2);
-    assert_eq!(told_states(&world.told(framework)), [(TaskState::Killed, Reason(0))]);
+    assert_eq!(reported_states(&world.received(framework)), [(TaskState::Killed, Reason(0))]);
     assert!(world.state.agents[&agent].is_active(), "the agent is not marked gone");
 }
 

@@ -42,12 +42,13 @@ fn oversubscribed(text: &str) -> (World, AgentId, FrameworkId, [OfferId; 2]) {
 }
 
 fn rescinded(world: &mut World, framework: FrameworkId) -> Vec<OfferId> {
-    let told = world.told(framework).into_iter();
-    told.filter_map(|message| match message {
-        FrameworkMessage::Rescinded(offer) => Some(offer),
-        _ => None,
-    })
-    .collect()
+    let received = world.received(framework).into_iter();
+    received
+        .filter_map(|message| match message {
+            FrameworkMessage::Rescinded(offer) => Some(offer),
+            _ => None,
+        })
+        .collect()
 }
 
 /// Launches `t` on `text` of the revocable offer.

@@ -7,7 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::prune::{forget, trim_unreachable};
+use super::prune::{prune_agent, trim_unreachable};
 use super::unreachable::mark_unreachable;
 use crate::commands::draft::Draft;
 use crate::events::agent::removal::AgentsSpared;
@@ -34,7 +34,7 @@ impl Expiry {
         let Some(agent) = draft.state().agents.get(&id) else { return };
         let (context, state) = (draft.context(), draft.state());
         if agent.unreachable_since.is_some() {
-            forget(draft, id);
+            prune_agent(draft, id);
         } else if agent.is_missing()
             && *self
                 .exceeds_limit

@@ -10,7 +10,7 @@ use crate::events::framework::removal::FrameworkStopped;
 use crate::types::id::{AgentId, Session};
 use crate::types::rejection::Rejection;
 
-/// An agent's report that a framework that it was told to shut down has no containers left. It is sent once per
+/// An agent's report that a framework that it was ordered to shut down has no containers left. It is sent once per
 /// shutdown directive; if it is lost, the next registration carries the same information.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Stopped {

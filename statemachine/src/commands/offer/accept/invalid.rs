@@ -151,7 +151,7 @@ mod tests {
     fn send_call(world: &mut World, call: &Accept) -> (Vec<String>, bool) {
         world.sent();
         world.must(call.clone());
-        let told = world.told(call.framework);
+        let received = world.received(call.framework);
         let describe = |message: &FrameworkMessage| match message {
             FrameworkMessage::Updated(it) => {
                 format!("{} {:?} {:?}", it.task, it.status.state, it.status.reason)
@@ -166,7 +166,7 @@ mod tests {
             FrameworkMessage::OperationUpdated(it) => it.update.is_some(),
             _ => false,
         };
-        (told.iter().map(describe).collect(), told.iter().any(needs_acknowledgement))
+        (received.iter().map(describe).collect(), received.iter().any(needs_acknowledgement))
     }
 
     /// Returns a call with one valid and one invalid task, and one valid and one invalid operation.
@@ -201,12 +201,12 @@ mod tests {
         let again = world.subscription(Some("c-0000"), &["eng"]);
         world.subscribe(again);
         let events = world.events.len();
-        let (told, needs_acknowledgement) = send_call(&mut world, &call);
+        let (received, needs_acknowledgement) = send_call(&mut world, &call);
         assert_eq!(world.events.len(), events, "no event is recorded");
         assert!(!needs_acknowledgement, "it is acknowledged");
         let finished = format!("o {:?} None", OperationState::Finished);
         let completed = format!("t {:?} {:?}", TaskState::Finished, Some(Reason::RECONCILIATION));
-        assert_eq!(told, [finished, rejected[0].clone(), completed, rejected[1].clone()]);
+        assert_eq!(received, [finished, rejected[0].clone(), completed, rejected[1].clone()]);
     }
 
     /// The result is unchanged even if the task id has since run on another offer, and however large the call was.
@@ -230,7 +230,8 @@ mod tests {
         world.update(framework, "t7", TaskState::Finished, 1).expect("accepted");
         world.acknowledge(framework, "t7", 1);
         // A response to a later offer shows that the outcomes were received, so the lower limit applies.
-        let retained = |told: &Vec<String>| told.iter().filter(|it| rejected.contains(it)).count();
+        let retained =
+            |received: &Vec<String>| received.iter().filter(|it| rejected.contains(it)).count();
         assert!(retained(&send_call(&mut world, &call).0) >= OUTCOMES_MAX);
         assert!(send_call(&mut world, &call).0.contains(&rejected[7]));
     }
@@ -247,12 +248,12 @@ mod tests {
         let second = call(&mut world, framework);
         let offers = world.offers(framework);
         world.must(Decline { framework, offers, refuse_seconds: None });
-        let (told, _) = send_call(&mut world, &second);
-        assert_eq!(told.len(), 4, "{told:?}");
+        let (received, _) = send_call(&mut world, &second);
+        assert_eq!(received.len(), 4, "{received:?}");
         let is_rejected = |text: &String| {
             text.contains("invalid offers")
                 || text.contains(&format!("{:?}", Reason::INVALID_OFFERS))
         };
-        assert!(told.iter().all(is_rejected), "{told:?}");
+        assert!(received.iter().all(is_rejected), "{received:?}");
     }
 }

@@ -39,15 +39,15 @@ fn a_retried_accept_returns_the_current_status() {
     world.sent();
     world.must(call.clone());
     assert_eq!(world.events.len(), events, "no event is recorded");
-    match &world.told(framework)[..] {
+    match &world.received(framework)[..] {
         [FrameworkMessage::Updated(task), FrameworkMessage::OperationUpdated(operation)] => {
             let status = &task.status;
-            let told = (status.state, status.reason, operation.state);
+            let received = (status.state, status.reason, operation.state);
             let expected =
                 (TaskState::Running, Some(Reason::RECONCILIATION), OperationState::Pending);
-            assert_eq!(told, expected);
+            assert_eq!(received, expected);
         }
-        told => panic!("{told:?}"),
+        received => panic!("{received:?}"),
     }
     let back = world.hello(Some(AgentId(0)), "cpus:4;mem:4096");
     world.must(back);
@@ -57,7 +57,7 @@ fn a_retried_accept_returns_the_current_status() {
     let again = |world: &mut World, call: &Accept| {
         world.sent();
         world.must(call.clone());
-        told_states(&world.told(framework))[0]
+        reported_states(&world.received(framework))[0]
     };
     assert_eq!(
         again(&mut world, &call),
@@ -68,8 +68,12 @@ fn a_retried_accept_returns_the_current_status() {
     let other = world.reference(world.offers(framework)[0]);
     world.must(Decline { framework, offers: world.offers(framework), refuse_seconds: None });
     let other = Accept { offers: vec![other], ..call };
-    let told = again(&mut world, &other);
-    assert_eq!(told, (TaskState::Dropped, Reason::INVALID_OFFERS), "a new task of the same name");
+    let received = again(&mut world, &other);
+    assert_eq!(
+        received,
+        (TaskState::Dropped, Reason::INVALID_OFFERS),
+        "a new task of the same name"
+    );
 }
 
 /// Returns every kind of operation: two tasks, a group of two, and conversions with and without an id.
@@ -96,8 +100,8 @@ fn check_invalid(named: impl Fn(&World) -> Vec<OfferReference>, fault: &str, lef
     world.must(Accept { framework, offers, operations, refuse_seconds: None });
     assert_eq!(world.state.offers.len(), left, "{fault}");
     assert!(world.state.book.filters.is_empty() && world.state.tasks.is_empty(), "{fault}");
-    let messages = world.told(framework);
-    let updates = told_states(&messages);
+    let messages = world.received(framework);
+    let updates = reported_states(&messages);
     assert_eq!(updates, [(TaskState::Dropped, Reason::INVALID_OFFERS); 4], "{fault}");
     for message in &messages {
         let (actual, expected_text) = match message {

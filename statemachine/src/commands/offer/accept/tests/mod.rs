@@ -6,7 +6,7 @@ use super::*;
 use crate::offer::{Decline, REFUSE_DEFAULT_MS};
 use crate::operation::OperationState;
 use crate::task::{ExecutorSpec, Fault};
-use crate::testing::{World, command_task, plus, reserved, resources, told_states};
+use crate::testing::{World, command_task, plus, reported_states, reserved, resources};
 use crate::types::capability::Capabilities;
 use crate::{FrameworkMessage, Reason, TaskKey, TaskState};
 
@@ -32,17 +32,18 @@ fn launch(tasks: &[TaskSpec]) -> Vec<Operation> {
 }
 
 /// Returns the state, reason and message of each task update sent to the framework.
-fn told(world: &mut World, framework: FrameworkId) -> Vec<(TaskState, Option<Reason>, String)> {
-    let told = world.told(framework).into_iter();
-    told.map(|message| match message {
-        FrameworkMessage::Updated(update) => {
-            let status = &update.status;
-            let expected_text = status.message.as_deref().unwrap_or_default().to_owned();
-            (status.state, status.reason, expected_text)
-        }
-        other => panic!("not an update: {other:?}"),
-    })
-    .collect()
+fn received(world: &mut World, framework: FrameworkId) -> Vec<(TaskState, Option<Reason>, String)> {
+    let received = world.received(framework).into_iter();
+    received
+        .map(|message| match message {
+            FrameworkMessage::Updated(update) => {
+                let status = &update.status;
+                let expected_text = status.message.as_deref().unwrap_or_default().to_owned();
+                (status.state, status.reason, expected_text)
+            }
+            other => panic!("not an update: {other:?}"),
+        })
+        .collect()
 }
 
 fn check_rejected(
@@ -51,12 +52,12 @@ fn check_rejected(
     state: TaskState,
     expected_text: &str,
 ) {
-    let told = told(world, framework);
-    assert_eq!(told.len(), 1, "{told:?}");
+    let received = received(world, framework);
+    assert_eq!(received.len(), 1, "{received:?}");
     let reason =
         if state == TaskState::Error { Reason::TASK_INVALID } else { Reason::INVALID_OFFERS };
-    assert_eq!((told[0].0, told[0].1), (state, Some(reason)), "{told:?}");
-    assert!(told[0].2.contains(expected_text), "{told:?} does not contain {expected_text}");
+    assert_eq!((received[0].0, received[0].1), (state, Some(reason)), "{received:?}");
+    assert!(received[0].2.contains(expected_text), "{received:?} does not contain {expected_text}");
 }
 
 /// Offers agents 0 and 1 to one framework in roles `a` and `b`, and agent 2 to another framework.
@@ -90,7 +91,7 @@ fn a_launch_uses_its_resources_and_frees_the_rest() {
     assert_eq!(agent.free(), resources("cpus:3;mem:4032"));
     let key = TaskKey { framework, task: "t".into() };
     assert_eq!(world.state.tasks[&key].state, TaskState::Staging);
-    assert_eq!(told(&mut world, framework), [], "no TASK_STAGING is sent");
+    assert_eq!(received(&mut world, framework), [], "no TASK_STAGING is sent");
 }
 
 #[test]
@@ -113,7 +114,7 @@ fn a_task_that_is_not_authorized_does_not_stop_its_siblings() {
     forbidden.fault = Some(Fault::Unauthorized("not as root".into()));
     world.accept(framework, &offers[..1], launch(&[forbidden, task("a", AgentId(0))]));
     let expected = (TaskState::Error, Some(Reason::TASK_UNAUTHORIZED), "not as root".to_owned());
-    assert_eq!(told(&mut world, framework), [expected]);
+    assert_eq!(received(&mut world, framework), [expected]);
     assert_eq!(world.state.tasks.len(), 1);
 }
 
@@ -230,7 +231,7 @@ fn offers_survive_a_change_of_leader() {
     world.lead(2);
     let again = world.subscription(Some("c-0000"), &["*"]);
     world.subscribe(again);
-    let [FrameworkMessage::Offers(again)] = &world.told(framework)[..] else {
+    let [FrameworkMessage::Offers(again)] = &world.received(framework)[..] else {
         panic!("the offers are not sent again");
     };
     let again: Vec<_> = again.iter().map(|offer| offer.id).collect();
@@ -286,7 +287,7 @@ fn an_operation_that_fails_does_not_stop_the_next() {
     world.must(Accept { framework, offers, operations, refuse_seconds: None });
     let launched: Vec<_> = world.state.tasks.keys().map(|key| key.task.to_string()).collect();
     assert_eq!(launched, ["rest", "t"], "each works on what the ones before left");
-    let rejected = told_states(&world.told(framework));
+    let rejected = reported_states(&world.received(framework));
     assert_eq!(rejected, [(TaskState::Error, Reason::TASK_INVALID); 2]);
 }
 
@@ -302,7 +303,7 @@ fn an_operation_with_an_id_needs_an_agent_that_confirms() {
         let reserve = Operation::Convert(Request::Reserve(Ok(some.clone())), id.map(Into::into));
         world.operate(framework, vec![reserve]);
         assert_eq!(world.state.agents[&AgentId(0)].total.contains(&some), done, "{id:?}");
-        let rejected = world.told(framework).into_iter().any(|message| match message {
+        let rejected = world.received(framework).into_iter().any(|message| match message {
             FrameworkMessage::OperationUpdated(update) => {
                 update.message.is_some_and(|it| it.contains("AGENT_OPERATION_FEEDBACK"))
             }
@@ -345,10 +346,13 @@ fn an_executor_id_cannot_be_reused_with_another_description() {
         with("v", executor(b"one", "cpus:0.1")),
     ];
     world.accept(framework, &offers[..1], launch(&tasks));
-    let told = told(&mut world, framework);
+    let received = received(&mut world, framework);
     let expected_text =
         "ExecutorInfo is not compatible with existing ExecutorInfo with same ExecutorID.";
     let both = "'e' runs with cpus:0.5 and is asked for with cpus:0.1";
-    assert!(told.len() == 2 && told.iter().all(|it| it.2.starts_with(expected_text)), "{told:?}");
-    assert!(told[1].2.contains(both), "{told:?}");
+    assert!(
+        received.len() == 2 && received.iter().all(|it| it.2.starts_with(expected_text)),
+        "{received:?}"
+    );
+    assert!(received[1].2.contains(both), "{received:?}");
 }
