@@ -37,7 +37,7 @@ impl LeaderContact {
     }
 
     /// Returns whether any leader sent a message recently.
-    pub(crate) fn is_recent(&self) -> bool {
+    pub fn is_recent(&self) -> bool {
         self.lock().leader.is_some_and(|(_, _, at)| runtime::elapsed(at) < VALID_FOR)
     }
 
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn the_elected_leader_of_the_newest_term_is_reported() {
-        let heard = LeaderContact::default();
+        let leader_contact = LeaderContact::default();
         let member = |node: u64| MemberStatus {
             node,
             address: format!("m:{node}"),
@@ -100,11 +100,11 @@ mod tests {
             voter: true,
             matched: None,
         };
-        heard.remember((1..=3).map(member).collect());
+        leader_contact.remember((1..=3).map(member).collect());
         let check = |vote: Vote, expected: Option<u64>| {
-            heard.note(&vote);
+            leader_contact.note(&vote);
             let expected = expected.map(|node| (node, format!("m:{node}")));
-            assert_eq!(heard.leader(), expected, "{vote}");
+            assert_eq!(leader_contact.leader(), expected, "{vote}");
         };
         check(Vote::new(4, 1), None);
         check(Vote::new_committed(3, 2), Some(2));

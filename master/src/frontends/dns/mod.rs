@@ -85,7 +85,7 @@ impl Discovery {
             (Instant::now(), self.journal.status(), self.committed.machines());
         let committed = &machines.cluster;
         // `status.leader` does not suffice, because it survives a restart.
-        let has_leader = self.journal.lease().holds() || self.journal.heard().leader().is_some();
+        let has_leader = self.journal.lease().holds() || self.journal.heard().is_recent();
         let has_caught_up = has_leader
             && committed.state.cluster.term >= status.term
             && status.applied >= status.committed;
