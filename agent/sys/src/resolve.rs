@@ -59,6 +59,9 @@ fn emulate(
             }
             walk.prepend(&target)?;
         } else if !is_last {
+            if fstat(&entry)?.st_mode & libc::S_IFMT != libc::S_IFDIR {
+                return Err(Errno::ENOTDIR);
+            }
             walk.enter(entry, &name);
         } else if flags.contains(OFlag::O_PATH) {
             // The entry itself is returned, because the name may have been replaced by a symlink since.
