@@ -70,7 +70,7 @@ async fn the_fetcher_cannot_fill_the_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_runtime_directory_fails_the_launch_with_the_cause() {
+async fn a_full_runtime_directory_drops_the_launch_with_the_cause() {
     if !can_create_namespaces() {
         return;
     }
@@ -79,7 +79,7 @@ async fn a_full_runtime_directory_fails_the_launch_with_the_cause() {
     let flag = format!("--runtime_dir={}", run.0.path().display());
     let (master, _agent) = connected(work.path(), &[&flag]).await;
     master.launch(task("t", "true")).await;
-    let status = master.wait_state("t", TaskFailed).await;
+    let status = master.wait_state("t", protocol::v1::TaskState::TaskDropped).await;
     assert!(status.message().contains("shim failed: No space left"), "{}", status.message());
 }
 

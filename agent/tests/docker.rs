@@ -140,7 +140,9 @@ async fn standard_streams_never_use_the_host_dev_null() {
         let text = output_of(&master, work.path(), task).await;
         let is_own =
             |line: &&str| line.starts_with("1:3 ") && *line != format!("1:3 {}", host_null.dev());
-        assert_eq!(text.lines().filter(is_own).count(), 5, "{text}");
+        // The check's stdout and stderr are a pipe, from which the agent reads the cause of a failure.
+        let pipes = text.lines().filter(|line| line.starts_with("0:0 ")).count();
+        assert_eq!((text.lines().filter(is_own).count(), pipes), (3, 2), "{text}");
     }
 }
 

@@ -25,9 +25,9 @@ const PROBE: &str = "cd /proc/self; for kind in cgroup ipc mnt net pid user uts;
      echo user $(busybox id -u) $(busybox id -g); busybox hostname; \
      for device in /dev/[!s]*; do busybox test -c $device && echo device $device; done; true";
 
-/// Mounts that only Mesolith has: the sandbox, and the host's network files.
-const ONLY_MESOLITH: [&str; 4] =
-    ["/mnt/mesos/sandbox", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
+/// Mounts that only Mesolith has: the sandbox, the host's network files, and a mask that Docker adds to the OCI defaults.
+const ONLY_MESOLITH: [&str; 5] =
+    ["/proc/interrupts", "/mnt/mesos/sandbox", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
 /// Mounts that only the other runtimes have. Mesos does not mount message queues.
 const ONLY_OTHERS: [&str; 1] = ["/dev/mqueue"];
 

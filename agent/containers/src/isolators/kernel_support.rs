@@ -35,9 +35,10 @@ pub(super) fn check(kind: IsolatorKind) -> Result<(), String> {
         IsolatorKind::Strict if !has_mount_setattr() => {
             Err("the kernel lacks mount_setattr of Linux 5.12".to_owned())
         }
-        IsolatorKind::Xfs if !agent_sys::kernel::has_quotactl_fd() => {
-            Err("the kernel lacks quotactl_fd of Linux 5.14".to_owned())
-        }
+        IsolatorKind::Xfs if !agent_sys::kernel::has_quotactl_fd() => Err(
+            "the kernel lacks quotactl_fd of Linux 5.14, or the quota support that prjquota needs"
+                .to_owned(),
+        ),
         _ => Ok(()),
     }
 }
