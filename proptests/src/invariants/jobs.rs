@@ -75,6 +75,10 @@ fn evicted(
     for task in eviction.victims.iter().filter_map(|it| cluster.tasks.get(&it.task)) {
         room.add_all(&Quantities::of(&task.resources));
     }
-    let fits = spec.needs.total().named().all(|(name, needed)| room.get(&name) >= needed);
+    let fits = spec
+        .needs
+        .total()
+        .named()
+        .all(|(name, needed)| room.get(&name).0 >= needed.0 * eviction.instances as i64);
     require(fits, "an eviction makes room", || format!("{eviction:?} frees only {room:?}"))
 }

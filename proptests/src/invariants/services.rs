@@ -52,7 +52,8 @@ impl Services {
         let service = event.service().and_then(|id| self.state.services.get(id)).cloned();
         let finding = match (event, service) {
             (Event::InstanceLaunched { instance, .. }, Some(service)) => {
-                stays(&service, instance).and_then(|()| self.launched(&service, clusters))
+                stays(&service, instance, clusters[1])
+                    .and_then(|()| self.launched(&service, clusters))
             }
             (Event::InstanceWithdrawn { instance, stopping, .. }, Some(service))
                 if stopping.cause == StopCause::Outdated =>
@@ -119,10 +120,17 @@ fn limits(service: &Service) -> Option<(usize, usize)> {
     Some(target.spec.update.limits(count as usize, target.spec.needs.is_stateful()))
 }
 
-fn stays(service: &Service, launched: &Instance) -> Result<(), Violation> {
+fn stays(
+    service: &Service,
+    launched: &Instance,
+    cluster: &statemachine::State,
+) -> Result<(), Violation> {
     let earlier = service.instances.get(&launched.id);
     require(
-        earlier.is_none_or(|it| it.is_stopped() && it.agent == launched.agent),
+        earlier.is_none_or(|it| {
+            it.is_stopped()
+                && (it.agent == launched.agent || !cluster.agents.contains_key(&it.agent))
+        }),
         "a stateful instance restarts only on its agent, after it has stopped",
         || format!("{launched:?} follows {earlier:?}"),
     )

@@ -96,6 +96,12 @@ fn complete(job: &mut Value) {
     if job["parents"].items().is_empty() {
         job.extract("parents");
     }
+    // Chronos reads 0 as the default.
+    for (field, default) in [("cpus", 0.1), ("mem", 128.0)] {
+        if job[field].number() <= 0.0 {
+            job.set(field, default);
+        }
+    }
     let uris = job.extract("uris");
     if job["fetch"].items().is_empty() {
         let artifact =
@@ -234,9 +240,9 @@ fn app(job: &Value) -> Value {
         "mesolith": {"priority": extensions["priority"].as_i64().unwrap_or(job["highPriority"].flag().into())},
     });
     if container.is_object() {
-        let docker = json!({"image": container["image"], "forcePullImage": container["forcePullImage"], "parameters": container["parameters"]});
-        app["container"] =
-            json!({"type": container["type"], "docker": docker, "volumes": container["volumes"]});
+        let docker =
+            ["image", "forcePullImage", "parameters"].map(|it| (it, container[it].clone()));
+        app["container"] = json!({"type": container["type"], "docker": Value::from_iter(docker), "volumes": container["volumes"]});
         let network = match container["network"].text() {
             "BRIDGE" => json!({"mode": "container/bridge"}),
             "USER" => json!({"mode": "container", "name": container["networkName"]}),

@@ -140,7 +140,7 @@ fn acls_limit_priorities() {
 #[test]
 fn a_task_has_the_arguments_of_its_run_and_chronos_variables() {
     let mut api = Api::new();
-    api.define(json!({"name": "a", "command": "echo", "environmentVariables": [{"name": "X", "value": 1}]}));
+    api.define(json!({"name": "a", "command": "echo", "disabled": true, "environmentVariables": [{"name": "X", "value": 1}]}));
     assert_eq!(api.call("PUT", "/job/a?arguments=/etc/hosts", Value::Null).0, 204);
     let (state, cluster) = (api.harness.state(), api.harness.cluster());
     let job = &state.jobs["a"];
@@ -168,4 +168,16 @@ fn a_task_has_the_arguments_of_its_run_and_chronos_variables() {
         "{names:?}"
     );
     assert!(!names.iter().any(|it| it.starts_with("MARATHON")), "{names:?}");
+}
+
+#[test]
+fn a_job_without_a_start_runs_each_time_that_it_is_posted() {
+    let mut api = Api::new();
+    for schedule in [Value::Null, "R1//PT24H".into(), "R1//PT24H".into()] {
+        api.define(
+            json!({"name": "a", "command": "true", "schedule": schedule, "concurrent": true}),
+        );
+        api.harness.pass_ms(1001);
+    }
+    assert_eq!(api.harness.job_tasks("a").len(), 3);
 }

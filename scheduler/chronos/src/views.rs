@@ -109,7 +109,10 @@ pub(crate) fn detail(context: Context<'_>, job: &Job) -> Value {
     view.set("nextRuns", next_runs(&job.spec, job.next, NEXT_RUNS));
     view.set("satisfiedParents", job.satisfied.iter().map(|it| &**it).collect::<Value>());
     view.set("children", context.state.children_of(&job.name).map(|it| &**it).collect::<Value>());
-    let skip = |it: &scheduler::model::Skip| json!({"first": timestamp(it.first), "count": it.count, "cause": if it.is_overlap { "overlap" } else { "missed" }});
+    let skip = |it: &scheduler::model::Skip| {
+        let cause = if it.is_overlap { "overlap" } else { "missed" };
+        json!({"first": timestamp(it.first), "count": it.count, "cause": cause})
+    };
     view.set("skips", job.skips.iter().map(skip).collect::<Value>());
     view.set("reason", demand(context.view, job).map(|it| explain(context.view, &it).to_string()));
     let framework = context.state.framework.and_then(|it| context.view.cluster.frameworks.get(&it));

@@ -233,7 +233,11 @@ impl<'a> Stream<'a> {
     fn deployment(&mut self, id: Uuid, event: &Event) -> Option<()> {
         let deployment =
             self.context.state.deployment(id).filter(|it| self.context.may_view_deployment(it))?;
-        let plan = deployments::plan(deployment);
+        let mut plan = deployments::plan(deployment);
+        // marathon-python requires both root groups. Their content would make every event as large as all definitions.
+        for field in ["original", "target"] {
+            plan.set(field, json!({"id": "/"}));
+        }
         let step = |number: usize| {
             Some(
                 json!({"plan": plan, "currentStep": deployments::step(deployment.steps.get(number.checked_sub(1)?)?)}),

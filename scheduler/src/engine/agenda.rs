@@ -201,7 +201,11 @@ impl Agenda {
             }
         };
         match event {
-            ClusterEvent::AgentRegistered(it) => agent_changed(it.id),
+            ClusterEvent::AgentRegistered(it) => {
+                agent_changed(it.id);
+                let stateful = self.waiting.iter().filter(|(_, it)| !it.demand.pinned.is_empty());
+                self.workloads.extend(stateful.map(|(id, _)| id.clone()));
+            }
             ClusterEvent::AgentReregistered(it) => agent_changed(it.id),
             ClusterEvent::AgentAdopted(it) => agent_changed(it.id),
             ClusterEvent::AgentDisconnected(it) => agent_changed(it.id),

@@ -16,13 +16,17 @@ use super::launch::Placement;
 use super::{Scheduler, Step};
 use crate::event::Event;
 use crate::model::{EVICTIONS_MAX, Eviction, PREEMPTED, StopCause, Workload};
-use crate::preemption::select;
+use crate::preemption::{lowest_priority, select};
 use crate::services::withdrawal;
 
 /// The maximum number of claims. It is below the number of retained evictions, which identify the victims.
 const CLAIMS_MAX: usize = EVICTIONS_MAX / 2;
-/// The maximum number of evictions that one search decides.
-const EVICTIONS_PER_SEARCH_MAX: usize = 64;
+/// The maximum number of instances that one search makes room for.
+const INSTANCES_PER_SEARCH_MAX: usize = 256;
+/// The number of tasks that the searches of one round visit before the rest is deferred.
+const TASK_VISITS_MAX: usize = 50_000;
+/// Lengthens the pause when many workloads wait, so that fruitless searches take a small share of a CPU.
+const VISITS_PER_PAUSE_MS: usize = 500;
 /// A claim ends after this long, even if a victim ignores its kill.
 const CLAIM_MS: u64 = 15 * 60_000;
 /// The pause after a search that found no victims. It visits every task.
@@ -62,19 +66,46 @@ impl Scheduler {
 }
 
 impl Step<'_> {
-    /// Evicts tasks for the instances of a blocked workload that have no claim yet.
-    pub(super) fn preempt(&mut self, id: &Workload) {
-        let (state, view) = (&self.scheduler.state, self.host.view());
-        let Some(waiting) = self.scheduler.agenda.waiting.get_mut(id) else { return };
-        let claimed = state.claims.values().filter(|it| it.claimant == *id).count();
-        let room = CLAIMS_MAX.saturating_sub(state.claims.len()).min(EVICTIONS_PER_SEARCH_MAX);
-        let count = waiting.demand.count.saturating_sub(claimed).min(room);
-        if count == 0 || !waiting.is_blocked || view.now < waiting.preempts_at {
+    /// Evicts tasks for blocked workloads, in this order. Those beyond the budget wait for the next round.
+    pub(super) fn preempt_all(&mut self, blocked: Vec<Workload>) {
+        let Some(lowest) = blocked.first().and_then(|_| lowest_priority(&self.scheduler.state))
+        else {
             return;
+        };
+        let mut visits = 0;
+        for id in blocked {
+            let (view, agenda) = (self.host.view(), &mut self.scheduler.agenda);
+            let Some(waiting) = agenda.waiting.get(&id).filter(|it| it.preempts_at <= view.now)
+            else {
+                continue;
+            };
+            let has_quota =
+                view.cluster.quotas.keys().any(|it| waiting.demand.needs.role.is_within(it));
+            if waiting.demand.priority <= lowest && !has_quota {
+                continue;
+            }
+            if visits >= TASK_VISITS_MAX {
+                agenda.searches.insert(id);
+                continue;
+            }
+            visits += view.cluster.tasks.len();
+            self.preempt(&id);
         }
+    }
+
+    /// Evicts tasks for the instances of a blocked workload that have no claim yet.
+    fn preempt(&mut self, id: &Workload) {
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let visits = self.scheduler.agenda.waiting.len() * view.cluster.tasks.len();
+        let Some(waiting) = self.scheduler.agenda.waiting.get_mut(id) else { return };
+        let claimed: usize =
+            state.claims.values().filter(|it| it.claimant == *id).map(|it| it.instances).sum();
+        let room = CLAIMS_MAX.saturating_sub(state.claims.len()).min(INSTANCES_PER_SEARCH_MAX);
+        let count = waiting.demand.count.saturating_sub(claimed).min(room);
         let evictions = select(state, view, id, &waiting.demand, count);
-        if evictions.is_empty() && claimed == 0 {
-            waiting.preempts_at = view.now.after_ms(SEARCH_PAUSE_MS);
+        if evictions.is_empty() && claimed == 0 && count > 0 {
+            waiting.preempts_at =
+                view.now.after_ms(SEARCH_PAUSE_MS.max((visits / VISITS_PER_PAUSE_MS) as u64));
         }
         for eviction in evictions.into_iter().map(Arc::new) {
             self.record(&Event::TasksPreempted { eviction: eviction.clone() });
@@ -144,7 +175,7 @@ impl Step<'_> {
         agenda.searches.extend(served);
     }
 
-    /// Takes an offer of the claimed agent, which quotas still limit, and launches one instance of the claimant on it.
+    /// Takes an offer of the claimed agent, which quotas still limit, and launches the claimant on it.
     fn use_claim(&mut self, claim: &Eviction) -> Option<()> {
         let (framework, agents) = (self.scheduler.state.framework?, vec![claim.agent]);
         let role = self.scheduler.agenda.waiting.get(&claim.claimant)?.demand.needs.role.clone();
@@ -156,13 +187,20 @@ impl Step<'_> {
         let agent = view.cluster.agents.get(&claim.agent)?;
         let waiting = self.scheduler.agenda.waiting.get_mut(&claim.claimant)?;
         let offers = agent.offers.iter().filter_map(|it| view.cluster.offers.get(it));
-        let (offer, (allocation, _, pinned)) =
-            offers.filter(|it| it.framework == framework && it.role == role).find_map(|it| {
-                Some((it.clone(), waiting.demand.fit(view, agent, &it.resources, seed).ok()?))
-            })?;
-        waiting.demand.place(view, claim.agent, pinned);
-        let (workload, version) = (claim.claimant.clone(), waiting.version.clone());
-        self.accept(&offer, vec![Placement { workload, version, allocation, pinned }]);
+        let offer = offers
+            .filter(|it| it.framework == framework && it.role == role)
+            .find(|it| waiting.demand.fit(view, agent, &it.resources, seed).is_ok())?
+            .clone();
+        let (mut pool, mut placements) = (offer.resources.clone(), Vec::new());
+        while placements.len() < claim.instances
+            && let Ok((allocation, rest, pinned)) = waiting.demand.fit(view, agent, &pool, seed)
+        {
+            waiting.demand.place(view, claim.agent, pinned);
+            let (workload, version) = (claim.claimant.clone(), waiting.version.clone());
+            placements.push(Placement { workload, version, allocation, pinned });
+            pool = rest;
+        }
+        self.accept(&offer, placements);
         Some(())
     }
 }

@@ -1,18 +1,22 @@
 //! Matches offers with waiting instances. Every offer is accepted or declined in the entry that made it, if it fits.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use statemachine::OfferId;
+use statemachine::allocator::{Allocate, OfferProposal, ProposeOffers, Recipient};
 use statemachine::maintenance::AnswerInverseOffers;
 use statemachine::offer::{Decline, Offer};
+use statemachine::quota::Amounts;
 use statemachine::resources::{Quantities, Resources};
+use statemachine::{OfferId, Role};
 
 use super::Step;
 use super::agenda::Waiting;
 use super::launch::Placement;
 use crate::host::View;
 use crate::model::Workload;
+use crate::placement::Demand;
 
 /// The maximum number of instances that one round places.
 const LAUNCHES_MAX: usize = 2000;
@@ -34,6 +38,7 @@ struct Match {
 impl Step<'_> {
     pub(super) fn use_offers(&mut self) {
         self.accept_inverse_offers();
+        self.hand_over();
         let Some(own) = self.framework().filter(|it| !it.offers.is_empty()) else { return };
         let (framework, seed, view) = (own.id, self.host.random(), self.host.view());
         let offers = own.offers.iter().filter_map(|id| view.cluster.offers.get(id));
@@ -71,6 +76,52 @@ impl Step<'_> {
         if !unused.is_empty() && placed < LAUNCHES_MAX {
             let refuse_seconds = Some(if placed == 0 { DECLINE_SECONDS } else { 0.0 });
             self.send(Decline { framework, offers: unused, refuse_seconds });
+        }
+    }
+
+    /// Moves offers to another of the scheduler's roles if more urgent work there fits. What that role's quota
+    /// withholds returns to the first role.
+    fn hand_over(&mut self) {
+        let Some(own) =
+            self.framework().filter(|it| !it.offers.is_empty() && it.description.roles.len() > 1)
+        else {
+            return;
+        };
+        let (framework, view) = (own.id, self.host.view());
+        let mut most_urgent: BTreeMap<&Role, &Demand> = BTreeMap::new();
+        for Waiting { demand, .. } in
+            self.scheduler.agenda.waiting.values().filter(|it| !it.is_blocked)
+        {
+            let known = most_urgent.entry(&demand.needs.role).or_insert(demand);
+            if demand.priority > known.priority {
+                *known = demand;
+            }
+        }
+        let (mut offers, mut proposals) = (Vec::new(), Vec::new());
+        for offer in own.offers.iter().filter_map(|id| view.cluster.offers.get(id)) {
+            let Some((first, agent)) =
+                most_urgent.get(&offer.role).zip(view.cluster.agents.get(&offer.agent))
+            else {
+                continue;
+            };
+            let outranks = |it: &&&Demand| {
+                it.priority > first.priority && it.fit(view, agent, &offer.resources, 0).is_ok()
+            };
+            let Some(urgent) = most_urgent.values().filter(outranks).max_by_key(|it| it.priority)
+            else {
+                continue;
+            };
+            let recipient =
+                |role: &Role| Recipient { framework, role: role.clone(), at_most: Amounts::new() };
+            let recipients = vec![recipient(&urgent.needs.role), recipient(&offer.role)];
+            proposals.push(OfferProposal { agents: vec![offer.agent], recipients });
+            offers.push(offer.id);
+        }
+        drop(own);
+        if !offers.is_empty() {
+            let cycle = Allocate::of(proposals.iter().map(|it| it.agents[0]).collect());
+            self.send(Decline { framework, offers, refuse_seconds: Some(0.0) });
+            self.send(ProposeOffers { cycle, proposals });
         }
     }
 

@@ -18,9 +18,22 @@ impl Step<'_> {
             return;
         }
         for (instance, release) in &self.scheduler.state.releases.clone() {
-            if !agents.contains(&release.agent) {
-                continue;
-            }
+            let cluster = self.host.view().cluster;
+            let is_gone = cluster.gone_agents.contains_key(&release.agent);
+            let has_it = |id: &&AgentId| {
+                cluster
+                    .agents
+                    .get(*id)
+                    .is_some_and(|it| it.total.iter().any(|it| reserved_by(it, &release.labels)))
+            };
+            // An agent that unregistered can return under a new id, with its volumes.
+            let found = if is_gone || cluster.agents.contains_key(&release.agent) {
+                agents.get(&release.agent)
+            } else {
+                agents.iter().find(has_it)
+            };
+            let Some(agent) = found.copied() else { continue };
+            let release = &Release { agent, ..release.clone() };
             if self.host.is_full() {
                 self.scheduler.agenda.agents.insert(release.agent);
             } else if self.release(release) {

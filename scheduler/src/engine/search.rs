@@ -13,6 +13,7 @@ use super::Step;
 use crate::host::View;
 use crate::model::State;
 use crate::placement::{Demand, available, available_quantities, exceeded_limit};
+use crate::preemption::is_withheld;
 
 /// The number of agents that the searches of one round visit before the rest is deferred.
 const VISITS_MAX: usize = 200_000;
@@ -46,9 +47,7 @@ impl Step<'_> {
             }
         }
         blocked.sort();
-        for (.., id) in blocked {
-            self.preempt(&id);
-        }
+        self.preempt_all(blocked.into_iter().map(|(.., id)| id).collect());
         if std::mem::take(&mut self.scheduler.agenda.roles) || has_searched {
             self.update_suppression(&refreshed);
         }
@@ -102,7 +101,13 @@ fn search(
     let pinned = demand.pinned.iter().filter_map(|it| agents.get(&it.agent));
     found.extend(pinned.filter(|it| is_suitable(it)).map(|it| (0, it.id)));
     *visits += demand.pinned.len() + 1;
-    if demand.count > 0 && exceeded_limit(view, demand, 1).is_none() {
+    if !state.preemptible.is_empty() && !view.cluster.quotas.is_empty() {
+        *visits += agents.len();
+    }
+    if demand.count > 0
+        && exceeded_limit(view, demand, 1).is_none()
+        && !is_withheld(state, view, demand)
+    {
         let last = agents.get_max().map_or(0, |(id, _)| id.0);
         let start = AgentId((seed % (u64::from(last) + 1)) as u32);
         let mut missing = demand.count + 2;

@@ -99,6 +99,10 @@ fn first_slot(earlier: Option<&Job>, spec: &JobSpec, now: Time) -> Result<Option
     let calendar = Calendar::new(schedule)?;
     let unchanged = earlier.filter(|it| !it.is_removed && it.spec.trigger == spec.trigger);
     let handled = earlier.map_or(Time(0), |it| it.handled_until);
+    let never = || "it has no time in the future, so it would never fire".to_owned();
+    if unchanged.is_none() && matches!(schedule.rule, Recurrence::Cron(_)) {
+        calendar.after(now).ok_or_else(never)?;
+    }
     match unchanged {
         _ if spec.is_suspended => return Ok(None),
         Some(job) if !job.spec.is_suspended => return Ok(job.next),
@@ -113,7 +117,7 @@ fn first_slot(earlier: Option<&Job>, spec: &JobSpec, now: Time) -> Result<Option
         _ => now,
     };
     let next = calendar.after(from.max(handled));
-    next.map(Some).ok_or_else(|| "it has no time in the future, so it would never fire".into())
+    next.map(Some).ok_or_else(never)
 }
 
 fn check_limits(state: &State, defined: &[(JobName, Arc<JobSpec>)]) -> Result<(), Rejection> {

@@ -21,7 +21,7 @@ pub enum Workload {
     Job(JobName),
 }
 
-/// Tasks on one agent that are killed to make room for one instance or attempt.
+/// Tasks on one agent that are killed to make room for instances or attempts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Eviction {
     pub at: Time,
@@ -29,6 +29,8 @@ pub struct Eviction {
     pub claimant: Workload,
     pub role: Role,
     pub priority: i32,
+    /// The number of instances that fit afterwards.
+    pub instances: usize,
     pub victims: Vec<Victim>,
 }
 
@@ -50,7 +52,8 @@ impl Eviction {
             format!("role '{role}' is below its quota guarantee")
         };
         format!(
-            "Preempted by {claimant}, which fit on no agent: role '{}' is preemptible, {ground}, and evicting {} of this agent's tasks makes room",
+            "Preempted by {claimant}, which had no room: role '{}' is preemptible and {ground}. The lowest \
+             priorities go first, then the largest and youngest tasks; {} on this agent had to go",
             victim.role,
             self.victims.len()
         )

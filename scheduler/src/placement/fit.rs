@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use statemachine::AgentId;
 use statemachine::resources::{
     Disk, DiskKind, Name, Persistence, Ranges, Reservation, ReservationKind, Resource, Resources,
     Scalar, Value, amount_of,
@@ -43,6 +44,20 @@ pub(crate) struct Allocation {
 /// Returns whether the innermost reservation of a resource has these labels.
 pub(crate) fn reserved_by(resource: &Resource, labels: &Bytes) -> bool {
     resource.dynamic_reservation().is_some_and(|it| it.labels == *labels)
+}
+
+/// Returns the agent that has a reservation now. An agent that unregistered returns under a new id, with its volumes.
+pub(crate) fn locate(
+    cluster: &statemachine::State,
+    recorded: AgentId,
+    labels: &Bytes,
+) -> Option<AgentId> {
+    if cluster.agents.contains_key(&recorded) {
+        return Some(recorded);
+    }
+    let agent =
+        cluster.agents.values().find(|it| it.total.iter().any(|it| reserved_by(it, labels)));
+    agent.map(|it| it.id)
 }
 
 impl Source<'_> {

@@ -1,5 +1,6 @@
 //! Lists the tasks that may be evicted.
 
+use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -36,13 +37,13 @@ pub(super) struct Candidates<'a> {
     state: &'a State,
     view: View<'a>,
     claimant: &'a Workload,
-    /// The number of serving instances that earlier evictions of this search take from each service.
-    taken: BTreeMap<&'a Path, usize>,
+    /// How many more instances each service can lose. It is counted on first use.
+    spare: RefCell<BTreeMap<&'a Path, usize>>,
 }
 
 impl<'a> Candidates<'a> {
     pub(super) fn new(state: &'a State, view: View<'a>, claimant: &'a Workload) -> Self {
-        Self { state, view, claimant, taken: BTreeMap::new() }
+        Self { state, view, claimant, spare: RefCell::default() }
     }
 
     /// Returns an agent's candidates in the order of eviction: lowest priority, then largest, then youngest.
@@ -114,9 +115,19 @@ impl<'a> Candidates<'a> {
     }
 
     /// Returns whether the service of the last candidate keeps its minimum without the chosen ones.
-    pub(super) fn can_spare(&self, chosen: &[Candidate<'_>]) -> bool {
+    pub(super) fn can_spare(&self, chosen: &[Candidate<'a>]) -> bool {
         let Some(service) = chosen.last().and_then(|it| it.serving) else { return true };
-        let Scale::Count(count) = service.current.scale else { return false };
+        let evicted = chosen.iter().filter(|it| it.serving.is_some_and(|it| it.id == service.id));
+        evicted.count()
+            <= *self
+                .spare
+                .borrow_mut()
+                .entry(&service.id)
+                .or_insert_with(|| self.count_spare(service))
+    }
+
+    fn count_spare(&self, service: &Service) -> usize {
+        let Scale::Count(count) = service.current.scale else { return 0 };
         let (floor, _) = service.current.spec.update.limits(count as usize, false);
         let is_serving = |it: &Instance| {
             let mut tasks =
@@ -124,15 +135,12 @@ impl<'a> Candidates<'a> {
             it.accepts_traffic()
                 && tasks.any(|it| it.state == TaskState::Running && it.kill.is_none())
         };
-        let serving = service.instances.values().filter(|it| is_serving(it)).count();
-        let evicted =
-            chosen.iter().filter(|it| it.serving.is_some_and(|it| it.id == service.id)).count();
-        serving.saturating_sub(evicted + self.taken.get(&service.id).unwrap_or(&0)) >= floor
+        service.instances.values().filter(|it| is_serving(it)).count().saturating_sub(floor)
     }
 
     pub(super) fn commit(&mut self, victims: &[Candidate<'a>]) {
         for service in victims.iter().filter_map(|it| it.serving) {
-            *self.taken.entry(&service.id).or_default() += 1;
+            self.spare.get_mut().entry(&service.id).and_modify(|it| *it = it.saturating_sub(1));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps evictions consistent with quota guarantees.
+//! Keeps evictions consistent with quota guarantees and limits.
 //!
 //! No eviction takes a role below its guarantee, and a role reclaims only up to its own. So two roles cannot evict each
 //! other in turn.
@@ -15,36 +15,39 @@ use crate::model::{Needs, State};
 pub(super) struct Quotas<'a> {
     view: View<'a>,
     needs: &'a Needs,
-    /// The consumption of each role with a guarantee, in thousandths, once all decided evictions are complete.
+    /// The consumption of each role with a quota, in thousandths, once all decided evictions are complete.
     consumed: BTreeMap<(&'a Role, &'a Name), i64>,
-    /// The cluster's resources that are neither used nor offered.
-    free: Quantities,
+    /// The cluster's unused resources at that time, in thousandths.
+    free: BTreeMap<Name, i64>,
 }
 
 impl<'a> Quotas<'a> {
     pub(super) fn new(state: &State, view: View<'a>, needs: &'a Needs) -> Self {
         let (consumed, free) = Default::default();
         let mut quotas = Self { view, needs, consumed, free };
-        if view.cluster.quotas.values().all(|it| it.guarantees.is_empty()) {
+        if view.cluster.quotas.is_empty() {
             return quotas;
         }
         let consumption = view.cluster.consumption();
         for (role, quota) in &view.cluster.quotas {
-            for name in quota.guarantees.keys() {
+            for name in quota.guarantees.keys().chain(quota.limits.keys()) {
                 let amount = consumption.get(&**role).map_or(0, |it| it.get(name).0);
                 quotas.consumed.insert((role, name), amount);
             }
         }
+        let mut unused =
+            Quantities::of(view.cluster.offers.values().flat_map(|it| it.resources.iter()));
         for free in view.cluster.book.free.values() {
-            quotas.free.add_all(free);
+            unused.add_all(free);
         }
+        quotas.free = unused.amounts().map(|(name, it)| (name, it.0)).collect();
         for claim in state.claims.values() {
             let victims = claim.victims.iter().filter_map(|it| view.cluster.tasks.get(&it.task));
             for task in victims.filter(|it| !it.state.is_terminal()) {
                 quotas.release(&task.role, task.resources.iter());
             }
             if let Some(spec) = state.spec_of(&claim.claimant) {
-                quotas.charge(&spec.needs);
+                (0..claim.instances).for_each(|_| quotas.charge(&spec.needs));
             }
         }
         quotas
@@ -68,7 +71,9 @@ impl<'a> Quotas<'a> {
     pub(super) fn may_reclaim(&self, victim: &Role) -> bool {
         let is_own = |role: &Role| self.needs.role.is_within(role) && !victim.is_within(role);
         let own = || {
-            self.consumed.iter().filter(|((role, name), _)| is_own(role) && self.needed(name) > 0)
+            self.consumed.iter().filter(|((role, name), _)| {
+                is_own(role) && self.needed(name) > 0 && self.guarantee((role, name)) > 0
+            })
         };
         own().next().is_some()
             && own().all(|(key, consumed)| consumed + self.needed(key.1) <= self.guarantee(*key))
@@ -96,26 +101,44 @@ impl<'a> Quotas<'a> {
                 let sum = if self.needs.role.is_within(key.0) { &mut own } else { &mut others };
                 *sum += (self.guarantee(*key) - consumed).max(0);
             }
-            let free = self.free.get(&name).0 + freed(victims.iter(), &name);
+            let free = self.free.get(&name).unwrap_or(&0) + freed(victims.iter(), &name);
             others == 0 || needed.0 <= own || free - needed.0 >= others
         })
     }
 
-    pub(super) fn commit(&mut self, victims: &[Candidate<'_>]) {
+    /// Returns whether one more instance stays within the limits of its role, once the victims are gone.
+    pub(super) fn is_within_limits(&self, victims: &[Candidate<'_>]) -> bool {
+        let mut own = self
+            .consumed
+            .iter()
+            .filter(|((role, name), _)| self.needs.role.is_within(role) && self.needed(name) > 0);
+        own.all(|((role, name), consumed)| {
+            let lost = freed(victims.iter().filter(|it| it.role.is_within(role)), name);
+            let limit = self.view.cluster.quotas.get(*role).and_then(|it| it.limits.get(*name));
+            limit.is_none_or(|limit| consumed - lost + self.needed(name) <= limit.0)
+        })
+    }
+
+    pub(super) fn release_all(&mut self, victims: &[Candidate<'_>]) {
         for victim in victims {
             self.release(victim.role, victim.resources.iter());
         }
-        self.charge(self.needs);
     }
 
     fn release<'r>(&mut self, role: &Role, resources: impl Iterator<Item = &'r Resource>) {
         let amounts = Quantities::of(resources);
+        for (name, amount) in amounts.amounts() {
+            *self.free.entry(name).or_default() += amount.0;
+        }
         for (key, consumed) in self.consumed.iter_mut().filter(|(key, _)| role.is_within(key.0)) {
             *consumed -= amounts.get(key.1).0;
         }
     }
 
-    fn charge(&mut self, needs: &Needs) {
+    pub(super) fn charge(&mut self, needs: &Needs) {
+        for (name, amount) in needs.total().named() {
+            *self.free.entry(name).or_default() -= amount.0;
+        }
         for (key, consumed) in
             self.consumed.iter_mut().filter(|(key, _)| needs.role.is_within(key.0))
         {

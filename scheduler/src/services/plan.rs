@@ -10,8 +10,8 @@ use statemachine::{AgentId, Time};
 use super::surplus::sort_for_stopping;
 use super::survey::{Condition, Member, Standing, Timer, is_replaced_in_place, survey};
 use crate::host::View;
-use crate::model::{Scale, Service, State, StopCause, Uuid, Version};
-use crate::placement::{Demand, Pinned, is_eligible};
+use crate::model::{Instance, Scale, Service, State, StopCause, Uuid, Version};
+use crate::placement::{Demand, Pinned, is_eligible, locate};
 
 /// The next steps for one service.
 #[derive(Debug, Default)]
@@ -341,13 +341,10 @@ impl<'a> Planner<'a> {
             (was_surplus.map(|it| std::cmp::Reverse(it.kill_at)), it.instance.launched_at)
         });
         let pinned = stopped.iter().take(missing).filter_map(|it| {
-            let (agent, ports) = (it.instance.agent, it.instance.ports.clone());
-            Some(Pinned {
-                instance: it.instance.id,
-                agent,
-                labels: it.instance.reservation.clone()?,
-                ports,
-            })
+            let (Instance { id, agent, .. }, labels) =
+                (it.instance, it.instance.reservation.clone()?);
+            let agent = locate(self.view.cluster, *agent, &labels).unwrap_or(*agent);
+            Some(Pinned { instance: *id, agent, labels, ports: it.instance.ports.clone() })
         });
         let pinned: Vec<Pinned> = pinned.collect();
         let mut demand = Demand::new(needs.clone(), version.spec.priority, missing - pinned.len());

@@ -7,9 +7,9 @@ use crate::event::{Event, apply};
 use crate::host::View;
 use crate::model::{Eviction, Path, Service, State, Workload};
 use crate::placement::{Demand, Explanation, explain, simulate};
-use crate::preemption::select;
+use crate::preemption::{is_withheld, select};
 
-/// The maximum number of evictions in the forecast of one service.
+/// The maximum number of instances per service for which evictions are predicted.
 const FORECAST_EVICTIONS_MAX: usize = 100;
 
 /// The progress of a service towards its definition.
@@ -111,7 +111,9 @@ pub fn forecast(state: &State, view: View<'_>, events: &[Event]) -> Vec<Forecast
         if let Some((_, mut demand)) = plan.launch {
             let mut pools = BTreeMap::new();
             forecast.launches = demand.len();
-            forecast.fitting = simulate(before, &mut demand, &mut pools);
+            if !is_withheld(&state, before, &demand) {
+                forecast.fitting = simulate(before, &mut demand, &mut pools);
+            }
             let limit = crate::placement::exceeded_limit(before, &demand, forecast.fitting + 1);
             for (agent, pool) in pools {
                 if let Some(agent) = cluster.agents.get_mut(&agent).map(std::sync::Arc::make_mut) {

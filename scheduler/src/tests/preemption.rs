@@ -98,7 +98,7 @@ fn a_role_reclaims_its_guarantee_from_the_surplus_of_others() {
         harness.deploy("web", spec(1), Scale::Count(4));
         harness.run(30, |_| ());
         assert_eq!(
-            (harness.serving("web"), harness.state().evictions.len()),
+            (harness.serving("web"), harness.state().victims.len()),
             (expected, expected),
             "{others}"
         );
@@ -129,4 +129,61 @@ fn a_service_keeps_its_minimum() {
     harness.deploy("web", urgent(1, 1), Scale::Count(4));
     harness.run(30, |it| assert!(it.serving("cache") >= 2));
     assert_eq!((harness.serving("web"), harness.serving("cache")), (2, 2));
+}
+
+#[test]
+fn one_eviction_makes_room_for_as_many_instances_as_fit() {
+    // Tenths of a CPU per instance, and the victims that four instances need.
+    for (tenths, expected) in [(5, 1), (10, 3)] {
+        let mut harness = Harness::new(&[AGENT]);
+        fill(&mut harness);
+        allow(&mut harness, "batch");
+        let small = with_needs(urgent(5, 1), |it| it.tasks[0].cpus = Scalar(tenths * 100));
+        harness.deploy("web", small, Scale::Count(4));
+        let chosen = victims(&harness);
+        assert_eq!(chosen.len(), expected);
+        for task in &chosen {
+            harness.report_task(task, TaskState::Killed, None);
+        }
+        assert_eq!((harness.instances("web").len(), harness.state().evictions.len()), (4, 1));
+    }
+}
+
+#[test]
+fn a_limit_or_an_unused_guarantee_does_not_prevent_eviction() {
+    for has_limit in [true, false] {
+        let mut harness = Harness::new(&[AGENT]);
+        allow(&mut harness, "svc");
+        if has_limit {
+            let quota = Quota { limits: [(Name::Cpus, Scalar(2000))].into(), ..Quota::default() };
+            harness.call(SetQuotas {
+                quotas: vec![("svc".into(), quota)],
+                force: true,
+                before: Before::Any,
+            });
+        } else {
+            guarantee(&mut harness, "idle", 2);
+        }
+        harness.start_job("a", JobSpec { count: 4, parallelism: 4, ..job_spec() });
+        harness.deploy("web", urgent(1, 1), Scale::Count(1));
+        harness.run(30, |_| ());
+        assert_eq!(
+            (harness.serving("web"), harness.job_tasks("a").len(), harness.state().evictions.len()),
+            (1, 1, 1)
+        );
+    }
+}
+
+#[test]
+fn priority_orders_waiting_work_across_roles() {
+    for (low, high) in [("a", "z"), ("z", "a")] {
+        let mut harness = Harness::new(&[AGENT]);
+        for (name, role, priority) in [("first", "svc", 0), ("low", low, -5), ("high", high, 10)] {
+            let task = with_needs(urgent(priority, 4), |it| it.role = role.into()).into();
+            harness.start_job(name, JobSpec { task, ..job_spec() });
+        }
+        let first = harness.job_tasks("first").remove(0);
+        harness.report(&first, TaskState::Finished, None);
+        assert_eq!((harness.job_tasks("high").len(), harness.job_tasks("low").len()), (1, 0));
+    }
 }

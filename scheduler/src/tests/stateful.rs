@@ -109,7 +109,7 @@ fn volumes_cannot_change() {
 
 /// Starts two stateful instances on two agents, and returns them.
 fn pair() -> (Harness, Spec, [Arc<Instance>; 2]) {
-    let mut harness = Harness::new(&["cpus:1;mem:1024;disk:1000"; 2]);
+    let mut harness = Harness::new(&["cpus:1;mem:1024;disk:1000;ports:[31000-31009]"; 2]);
     let spec = database(1, 100);
     harness.deploy("db", spec.clone(), Scale::Count(2));
     harness.run(3, |_| ());
@@ -117,7 +117,7 @@ fn pair() -> (Harness, Spec, [Arc<Instance>; 2]) {
     (harness, spec, instances)
 }
 
-fn running(harness: &Harness) -> Vec<Uuid> {
+fn serving(harness: &Harness) -> Vec<Uuid> {
     harness.instances("db").iter().filter(|it| it.accepts_traffic()).map(|it| it.id).collect()
 }
 
@@ -132,13 +132,13 @@ fn an_instance_that_was_down_at_a_scale_down_never_replaces_the_survivor() {
         assert_eq!(outcome(&harness, deployment), Some(Outcome::Succeeded));
         harness.report(&instances[1 - down].tasks[0].id, TaskState::Killed, None);
         harness.run(5, |_| ());
-        assert_eq!(running(&harness), [instances[1 - down].id], "unreachable");
+        assert_eq!(serving(&harness), [instances[1 - down].id], "unreachable");
 
         let (mut harness, spec, instances) = pair();
         harness.report(&instances[down].tasks[0].id, TaskState::Failed, None);
         harness.deploy("db", spec, Scale::Count(1));
         harness.report(&instances[1 - down].tasks[0].id, TaskState::Killed, None);
         harness.run(5, |_| ());
-        assert_eq!(running(&harness), [instances[1 - down].id], "stopped");
+        assert_eq!(serving(&harness), [instances[1 - down].id], "stopped");
     }
 }

@@ -44,7 +44,7 @@ mod tests {
     #[test]
     fn syntax_errors_name_the_format_and_line() {
         for (text, expected) in
-            [("{\n\"id\": ]", "invalid JSON"), ("id: a\nid: [b", "invalid YAML")]
+            [("{\n\"id\": ]", "invalid JSON"), ("id: a\ncmd: [b", "invalid YAML")]
         {
             let error = format!("{:#}", parse(text).expect_err("invalid"));
             assert!(error.starts_with(expected) && error.contains("line"), "{error}");

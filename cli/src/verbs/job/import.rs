@@ -92,7 +92,8 @@ impl Import {
 
     fn definition(&self, job: &Value) -> Value {
         let mut job = job.clone();
-        if self.suspended {
+        // `R0` never fires.
+        if self.suspended || text(&job["schedule"]).starts_with("R0/") {
             job["disabled"] = true.into();
         }
         job

@@ -9,8 +9,9 @@ use serde_json::{Value, json};
 
 use super::apply::{define, print};
 use super::control::start;
+use super::target::find;
 use crate::client::Leader;
-use crate::verbs::definitions::{amount, pair};
+use crate::verbs::definitions::{amount, items, pair};
 
 /// Create or replace a job without a file
 ///
@@ -121,6 +122,14 @@ pub(super) struct Define {
 
 impl Define {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        if self.runs_now()
+            && let Ok(job) = find(leader, &self.name).await
+        {
+            anyhow::ensure!(
+                job["schedule"].is_null() && items(&job["parents"]).is_empty(),
+                "it has a schedule or parents, which this would remove; use `job start`, or another name"
+            );
+        }
         let response = define(leader, &self.definition(), self.dry_run).await?;
         if self.runs_now() && !self.dry_run {
             start(leader, &self.name, "", self.detach).await

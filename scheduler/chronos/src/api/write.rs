@@ -6,10 +6,10 @@ use marathon::api::{authorize_definition, authorize_use};
 use marathon::json::Fields;
 use marathon::{Context, Error, Report};
 use scheduler::Event;
-use scheduler::jobs::{Command, decide};
-use scheduler::model::{Job, JobName, JobSpec, Workload};
+use scheduler::jobs::{Calendar, Command, decide, parse_interval};
+use scheduler::model::{Job, JobName, JobSpec, Trigger, Workload};
 use scheduler::placement::{Demand, simulate};
-use scheduler::preemption::select;
+use scheduler::preemption::{is_withheld, select};
 use serde_json::{Value, json};
 
 use super::{Request, Response, Transaction, find, segments, unknown_route};
@@ -73,7 +73,10 @@ fn convert(
     };
     Ok(Some(match (request.method.as_str(), &segments(request)[..], &request.body) {
         ("PUT", ["mesolith", "jobs"], Value::Array(all)) => define(all, true, Vec::new()),
-        ("POST" | "PUT", ["iso8601" | "dependency"] | ["mesolith", "jobs"], one) => {
+        ("POST" | "PUT", ["iso8601"], one) => {
+            define(&[with_start(context, one)], false, Vec::new())
+        }
+        ("POST" | "PUT", ["dependency"] | ["mesolith", "jobs"], one) => {
             define(std::slice::from_ref(one), false, Vec::new())
         }
         ("POST", ["mesolith", "jobs", job, action @ ("suspend" | "resume")], _) => {
@@ -102,6 +105,28 @@ fn convert(
         }
         _ => return Ok(None),
     }))
+}
+
+/// As in Chronos, a new job without a schedule runs now, and so does an exhausted one whose schedule has no start.
+fn with_start(context: Context<'_>, given: &Value) -> Value {
+    let (mut job, earlier) = (given.clone(), context.state.job(given["name"].text()));
+    let is_manual = earlier.is_some_and(|it| it.spec.trigger == Trigger::Manual);
+    let schedule = match given["schedule"].text() {
+        "" if given["parents"].items().is_empty() && !is_manual => "R1//PT24H",
+        schedule => schedule,
+    };
+    if earlier.is_some_and(|it| it.next.is_none() && !it.spec.is_suspended)
+        && let Some((count, period)) = schedule.split_once("//")
+    {
+        let zone = given["scheduleTimeZone"].as_str().filter(|it| !it.is_empty());
+        let calendar =
+            parse_interval(schedule, zone, context.view.now).and_then(|it| Calendar::new(&it));
+        let start = calendar.map(|it| it.format(context.view.now)).unwrap_or_default();
+        job.set("schedule", format!("{count}/{start}/{period}"));
+    } else if !schedule.is_empty() {
+        job.set("schedule", schedule);
+    }
+    job
 }
 
 fn arguments(request: &Request) -> Result<Option<Arc<str>>, Error> {
@@ -149,6 +174,11 @@ fn authorize(context: Context<'_>, command: &Command) -> Result<(), Error> {
                 .map(|(name, _)| name)
                 .chain(deleted)
                 .try_for_each(|it| check(it, authorize_use))?;
+            // A child keeps its parent from being removed, and reveals its results.
+            let mut parents = defined.iter().flat_map(|(_, spec)| spec.parents());
+            parents.try_for_each(|it| {
+                context.state.job(it).map_or(Ok(()), |_| find(context, it).map(drop))
+            })?;
             defined.iter().try_for_each(|(_, spec)| authorize_definition(context, &spec.task))
         }
         Command::Start { job, .. } => check(job, authorize_definition),
@@ -180,9 +210,14 @@ fn change(
         let count = (spec.parallelism.min(spec.count) as usize).min(FORECASTS_MAX);
         let mut demand = Demand::new(spec.task.needs.clone(), spec.task.priority, count);
         view.set("launches", count);
+        let is_withheld = is_withheld(context.state, context.view, &demand);
         view.set(
             "fitting",
-            simulate(context.view, &mut demand, &mut std::collections::BTreeMap::new()),
+            if is_withheld {
+                0
+            } else {
+                simulate(context.view, &mut demand, &mut std::collections::BTreeMap::new())
+            },
         );
         let evictions = select(
             context.state,
