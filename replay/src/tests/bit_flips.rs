@@ -28,7 +28,8 @@ fn journal() -> tempfile::TempDir {
 
 fn files(dir: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(dir).expect("readable").map(|file| file.expect("readable").path());
-    let mut files: Vec<_> = files.filter(|it| it.is_file()).collect();
+    // `clock` is only a hint for the master, which ignores a corrupt one.
+    let mut files: Vec<_> = files.filter(|it| it.is_file() && name(it) != "clock").collect();
     files.sort();
     files
 }

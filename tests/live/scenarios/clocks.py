@@ -59,7 +59,7 @@ def one_wrong_clock(mesolith: str, rng: Random) -> None:
                 restart(cluster, wrong)
             wait("the skew metric", lambda it=wrong, by=offset: abs(metric(cluster, it, "journal/clock_skew_secs") - by) < 60)
             wait_for_log(cluster, leader, "clock differs from the cluster's time")
-            members = {it["address"]: it["node_id"] for it in cluster.quorum("show")["members"]}
+            members = {it["address"]: it["node"] for it in cluster.quorum("show")["members"]}
             cluster.quorum("transfer", str(members[cluster.masters[wrong]["address"]]))
             wait("the transfer", lambda it=wrong: cluster.leader() == it)
             assert abs(journal_error(cluster)) < CORRECT_SECONDS

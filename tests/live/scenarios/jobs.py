@@ -98,16 +98,18 @@ def check_import(source: User) -> None:
 
 def run_preemption(mesolith: str, rng: random.Random) -> None:
     """An urgent service displaces one task of an unmodified framework."""
-    resources = {"MESOLITH_RESOURCES": "cpus:0.3;mem:1024;disk:1000;ports:[31000-31099]"}
-    with mock.patch.dict(os.environ, resources), user_of(mesolith, 1, 1) as user, Client(user.cluster.addresses(), role="batch") as client:
+    with user_of(mesolith, 1, 1) as user, Client(user.cluster.addresses(), role="batch") as client:
+        (agent,) = json.loads(http(f"{user.cluster.addresses()[0]}/slaves")[1])["slaves"]
+        cpus = round(agent["resources"]["cpus"] * 0.3, 3)
         for task in "abc":
-            client.run(task, "sleep 600", cpus=0.1)
+            client.run(task, "sleep 600", cpus=cpus)
             client.wait_state(task, "TASK_RUNNING")
         user.run("preemption", "allow", "batch")
-        urgent = ["urgent", "--priority", "5", "--mem", "32"]
-        assert "would evict c (role batch" in user.run("service", "run", *urgent, "--dry-run", "--", "sleep 600").stdout
+        urgent = ["urgent", "--priority", "5", "--cpus", str(cpus)]
+        forecast = user.run("service", "run", *urgent, "--dry-run", "--", "sleep 600").stdout
+        assert "would evict c (role batch" in forecast, forecast
         # The framework competes for the freed resources.
-        client.run("d", "sleep 600", cpus=0.1)
+        client.run("d", "sleep 600", cpus=cpus)
         user.run("service", "run", *urgent, "--", "sleep 600")
         client.wait_state("c", "TASK_KILLED")
         assert sorted(it for it in user.cluster.live_tasks() if len(it) == 1 and it != "c") == ["a", "b"]

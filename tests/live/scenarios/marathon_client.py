@@ -1,5 +1,6 @@
 """The PyPI `marathon` client manages apps and groups, and follows the events, through a follower."""
 
+import collections.abc
 import importlib
 import random
 import sys
@@ -13,6 +14,8 @@ from jvm import python_package
 
 def run(mesolith: str, rng: random.Random) -> None:
     sys.path.append(str(python_package("marathon==0.13.0")))
+    # The client encodes nested objects with an alias that Python 3.10 removed.
+    collections.Iterable = collections.abc.Iterable
     marathon = importlib.import_module("marathon")
     models = importlib.import_module("marathon.models")
     with user_of(mesolith, 3, 1) as user:
@@ -47,7 +50,8 @@ def run(mesolith: str, rng: random.Random) -> None:
         client.rollback_app("/web", first)
         settle()
         (task,) = client.list_tasks("/web")
-        assert client.get_app("/web").cmd == user.web("v1")["cmd"] == client.get_version("/web", first).cmd and len(client.list_versions("/web")) == 4
+        assert client.get_app("/web").cmd == user.web("v1")["cmd"] == client.get_version("/web", first).cmd
+        assert len(client.list_versions("/web")) == 4
         assert task.health_check_results[0].alive and client.kill_task("/web", task.id).id == task.id
 
         apps = [marathon.MarathonApp(id="huge", cmd="true", cpus=4000)]

@@ -14,7 +14,8 @@ IDLE = {"cmd": "exec sleep 600", "cpus": 0.1, "mem": 32, "portDefinitions": [], 
 
 
 def run(mesolith: str, rng: random.Random) -> None:
-    with mock.patch.dict(os.environ, MESOLITH_SECRET_RESOLVER="/bin/echo", MESOLITH_JOURNAL_SNAPSHOT_ENTRIES="20"), user_of(mesolith, 1, 2) as user:
+    flags = {"MESOLITH_SECRET_RESOLVER": "/bin/echo", "MESOLITH_JOURNAL_SNAPSHOT_ENTRIES": "20"}
+    with mock.patch.dict(os.environ, flags), user_of(mesolith, 1, 2) as user:
         check_bad_input(user)
         check_readiness_and_canaries(user)
         check_automatic_rollback(user)
@@ -78,6 +79,7 @@ def check_restart_and_replay(user: User) -> None:
     cluster, before = user.cluster, user.show("service", "web")
     cluster.kill("master-1")
     cluster.start("master-1")
+    wait("the master", lambda: http(f"{cluster.addresses()[0]}/v2/apps")[0] == 200)
     wait("the same service", lambda: user.show("service", "web") == before)
     assert cluster.verify("master-1")["snapshots_compared"] > 0
     backup = user.directory / "backup"

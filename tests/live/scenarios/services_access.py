@@ -9,7 +9,7 @@ from cluster import free_ports
 from daemons import start, wait, workspace
 
 ACLS = {
-    "run_tasks": [{"principals": {"values": ["dev"]}, "users": {"values": ["nobody"]}}, {"principals": {"values": ["dev"]}, "users": {"type": "NONE"}}],
+    "run_tasks": [{"principals": {"values": ["dev"]}, "users": it} for it in ({"values": ["nobody"]}, {"type": "NONE"})],
     "register_frameworks": [{"principals": {"type": "NONE"}, "roles": {"values": ["secret"]}}],
     "update_quotas": [{"principals": {"values": ["dev"]}, "roles": {"type": "NONE"}}],
     "use_priorities": [{"principals": {"values": ["dev"]}, "priorities": {"type": "NONE"}}],
@@ -30,7 +30,8 @@ def run(mesolith: str, rng: random.Random) -> None:
 
         app, job = {"id": "a", "cmd": "true", "user": "nobody"}, {"name": "a", "command": "true", "runAsUser": "nobody"}
         wait("the feature level", lambda: status("ops", "PUT", "/v2/apps/root", {"cmd": "true"}) == 201)
-        for path, body, user in [("/v2/apps", app, "user"), ("/scheduler/iso8601", job, "runAsUser"), ("/v1/scheduler/iso8601", job, "runAsUser")]:
+        chronos = [(f"{prefix}/scheduler/iso8601", job, "runAsUser") for prefix in ("", "/v1")]
+        for path, body, user in [("/v2/apps", app, "user"), *chronos]:
             assert status(None, "POST", path, body) == status(None, "GET", path) == 401, path
             assert status("ops", "POST", path, body, Origin="http://example.test") == 403, path
             for denied in [{user: "root"}, {"mesolith": {"priority": 1}}, {"role": "secret", "mesolith": {"role": "secret"}}]:
