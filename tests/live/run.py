@@ -132,8 +132,8 @@ SCENARIOS = {
     "crashes": crashes.run,
     "faults": faults.run,
 }
-# These need root or software that CI does not install, and run only when named.
-ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated}
+# These are slow, or need root or software that CI does not install. They run only when named.
+ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)

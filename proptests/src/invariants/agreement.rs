@@ -69,6 +69,13 @@ impl Agreement {
         self.compare(index, state, invariant).map(|()| index)
     }
 
+    /// Returns the last entry with the same cluster state as entry `index`. The entries between them have only
+    /// events of the built-in scheduler.
+    pub(super) fn last_equal(&self, index: usize) -> usize {
+        let later = self.indexes.values().rev().take_while(|it| **it > index);
+        later.last().map_or(self.length(), |next| next - 1)
+    }
+
     /// Checks an entry that a replica has applied after entry `previous`.
     pub(super) fn applied(
         &self,

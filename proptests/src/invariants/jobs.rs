@@ -40,13 +40,18 @@ fn slots(
     (first, count): (Time, u32),
     next: Option<Time>,
 ) -> Result<(), Violation> {
-    let Trigger::Schedule(Schedule { rule: Recurrence::Interval { period, .. }, .. }) =
-        &job.spec.trigger
+    let Trigger::Schedule(Schedule {
+        rule: Recurrence::Interval { start, period, repetitions },
+        ..
+    }) = &job.spec.trigger
     else {
         return Ok(());
     };
-    let expected = first.after_ms(parse_duration_ms(period).unwrap_or_default() * u64::from(count));
-    let is_complete = next == Some(expected) || count == COUNTED_SLOTS_MAX && next > Some(expected);
+    let period_ms = parse_duration_ms(period).unwrap_or_default();
+    let end = repetitions.map(|it| start.after_ms(period_ms * it));
+    let expected = Some(first.after_ms(period_ms * u64::from(count)))
+        .filter(|it| end.is_none_or(|end| *it < end));
+    let is_complete = next == expected || count == COUNTED_SLOTS_MAX && next > expected;
     let is_next = job.next == Some(first) && first > job.handled_until && first <= at;
     require(is_next && is_complete, "no slot runs twice or is silently missed", || {
         format!("{}: {count} from {first} to {next:?}, though {:?} was next", job.name, job.next)

@@ -130,7 +130,7 @@ impl Oracle {
         self.record(self.updates.sent(output, index, self.state()));
         self.reads.observed(index);
         if let Output::Response(call, accepted) = output {
-            self.record(reads::decided(*call, index));
+            self.record(reads::decided(*call, self.agreement.last_equal(index)));
             if call.is_late && *accepted {
                 let text = format!("a late call of scheduler {} was taken", call.scheduler);
                 self.fail("superseded streams are rejected", text);

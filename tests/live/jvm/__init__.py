@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import TypeVar
 from unittest import mock
 
+from builtin import User
 from cluster import Cluster
 from zookeeper import ZooKeeper
 
@@ -130,6 +131,13 @@ class Faults:
 
     def kill_zookeeper(self) -> None:
         self.zookeeper.kill()
+
+    def start_urgent_service(self) -> None:
+        """Waits until the role `batch` uses every CPU, and then runs a service that needs one."""
+        wait("a full cluster", lambda: get(self.cluster, "/metrics/snapshot")["master/cpus_percent"] == 1)
+        user = User(self.cluster)
+        user.run("preemption", "allow", "batch")
+        user.run("service", "run", "urgent", "--priority", "5", "--cpus", "1", "--", "sleep 600")
 
     def recover(self) -> None:
         """Restarts or resumes every process, and waits for the agent to register."""

@@ -1,5 +1,6 @@
 """PySpark runs on libmesos.so in both scheduling modes, through kill -9 of the leader and of the agent."""
 
+import os
 import random
 import shlex
 import sys
@@ -23,6 +24,14 @@ def run_isolated(mesolith: str, rng: random.Random) -> None:
     two_executors = {"cores.max": 2, "executor.cores": 1}
     tasks = run_job(mesolith, True, "spark_shuffle.py", two_executors, MESOLITH_ISOLATION="filesystem/linux")
     assert len(tasks) == 2, f"expected two Spark executors: {tasks}"
+
+
+def run_preempted(mesolith: str, rng: random.Random) -> None:
+    """Executors fill the cluster, and an urgent service displaces one of them."""
+    cpus = len(os.sched_getaffinity(0))
+    tasks = run_job(mesolith, True, "spark_preempted.py", {"cores.max": cpus, "executor.cores": 1, "mesos.role": "batch"})
+    preempted = [task for task in tasks if task["statuses"][-1].get("reason") == "REASON_CONTAINER_PREEMPTED"]
+    assert (len(tasks), len(preempted)) == (cpus, 1), tasks
 
 
 def run_job(mesolith: str, coarse: bool, job: str = "spark_job.py", overrides: dict | None = None, **variables: str) -> list[dict]:
