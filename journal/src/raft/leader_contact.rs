@@ -24,6 +24,7 @@ struct ContactState {
     members: Vec<MemberStatus>,
     /// The leader's term and node ID, and when its last message arrived.
     leader: Option<(u64, u64, Instant)>,
+    first_commit: Option<u64>,
 }
 
 impl LeaderContact {
@@ -36,8 +37,14 @@ impl LeaderContact {
         Some((node, member.address.clone()))
     }
 
+    /// Returns the first commit index that a leader reported to this process. A follower that has applied it has
+    /// caught up with everything that was committed while it was down.
+    pub fn first_commit(&self) -> Option<u64> {
+        self.lock().first_commit
+    }
+
     /// Returns whether any leader sent a message recently.
-    pub fn is_recent(&self) -> bool {
+    pub(crate) fn is_recent(&self) -> bool {
         self.lock().leader.is_some_and(|(_, _, at)| runtime::elapsed(at) < VALID_FOR)
     }
 
@@ -59,20 +66,26 @@ impl LeaderContact {
 
     /// Records the sender of a request that cannot be served.
     pub(crate) fn record_request(&self, identity: &Identity, request: &[u8]) {
-        if let Ok(PeerRequest::Append(record_append)) = opened(identity, request) {
-            self.note(&record_append.vote);
+        if let Ok(PeerRequest::Append(append)) = opened(identity, request) {
+            self.note(&append.vote);
         }
     }
 
     /// Records the sender of an append that cannot be accepted.
     pub(crate) fn record_append(&self, identity: &Identity, request: &[u8]) {
-        if let Ok(record_append) = opened::<AppendEntriesRequest<TypeConfig>>(identity, request) {
-            self.note(&record_append.vote);
+        if let Ok(append) = opened::<AppendEntriesRequest<TypeConfig>>(identity, request) {
+            self.note(&append.vote);
         }
     }
 
-    /// Records the sender of an append.
-    pub(crate) fn note(&self, vote: &Vote) {
+    /// Records the sender and the commit index of an append.
+    pub(crate) fn note_append(&self, append: &AppendEntriesRequest<TypeConfig>) {
+        self.note(&append.vote);
+        let mut state = self.lock();
+        state.first_commit = state.first_commit.or(append.leader_commit.map(|it| it.index));
+    }
+
+    fn note(&self, vote: &Vote) {
         let (term, node) = (vote.leader_id.term, vote.leader_id.voted_for);
         let mut state = self.lock();
         // Ignore delayed messages from an earlier leader.

@@ -82,7 +82,7 @@ impl Server {
             PeerRequest::Append(request) => {
                 let mut follow = self.replica.store.downgrade().follow();
                 let request = validate_append(request, hash, &mut follow, &self.split)?;
-                self.leader_contact.note(&request.vote);
+                self.leader_contact.note_append(&request);
                 self.elections.leader_contact(request.vote).await;
                 let response = self.raft.append_entries(request).await;
                 response.map(PeerResponse::Append).map_err(|error| rejection(&error))
@@ -130,7 +130,7 @@ impl Server {
                     validate_append(decoded.message, decoded.hash, &mut follow, &split)
                 });
                 opened
-                    .inspect(|append| leader_contact.note(&append.vote))
+                    .inspect(|append| leader_contact.note_append(append))
                     .inspect_err(|error| {
                         if let Some(reject) = reject.take() {
                             // The receiver is gone if the peer closed the connection.

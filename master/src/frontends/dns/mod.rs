@@ -84,9 +84,10 @@ impl Discovery {
         let (began, status, machines) =
             (Instant::now(), self.journal.status(), self.committed.machines());
         let committed = &machines.cluster;
-        // `status.leader` does not suffice, because it survives a restart.
-        let has_leader = self.journal.lease().holds() || self.journal.heard().is_recent();
-        let has_caught_up = has_leader
+        // The status alone does not suffice, because a restarted follower reports its old leader and commit index.
+        let has_leaders_commit = self.journal.lease().holds()
+            || self.journal.heard().first_commit().is_some_and(|it| status.applied >= it);
+        let has_caught_up = has_leaders_commit
             && committed.state.cluster.term >= status.term
             && status.applied >= status.committed;
         if view.updated_at.is_none() && !has_caught_up {
