@@ -21,7 +21,7 @@ pub fn change(pick: u8, change: ServiceChange, quorum: &Quorum, env: &mut Enviro
     let (method, path, body) = match change {
         ServiceChange::Update { instances } => {
             app["cmd"] = format!("serve {}", env.now).into();
-            if app["perAgent"].is_null() {
+            if app["mesolith"]["perAgent"].is_null() {
                 app["instances"] = instances.into();
             }
             ("PUT", format!("/apps{id}"), app)
@@ -89,7 +89,7 @@ fn definition(pick: u8) -> Value {
             let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 10}});
             ("stateful", json!({"container": {"type": "MESOS", "volumes": [volume]}}))
         }
-        3 => ("daemon", json!({"perAgent": true})),
+        3 => ("daemon", json!({"mesolith": {"perAgent": true}})),
         _ => (
             "impatient",
             json!({"unreachableStrategy": {"inactiveAfterSeconds": 1, "expungeAfterSeconds": 10}}),
@@ -97,11 +97,12 @@ fn definition(pick: u8) -> Value {
     };
     let common = json!({
         "id": format!("{GROUP}/{name}"), "role": ROLE, "cpus": 0.1, "mem": 16,
-        "withdrawalSeconds": 1, "maxLaunchDelaySeconds": 5,
+        "maxLaunchDelaySeconds": 5,
     });
     for (key, value) in common.as_object().into_iter().flatten() {
         app[key] = value.clone();
     }
+    app["mesolith"]["withdrawalSeconds"] = 1.into();
     app
 }
 
