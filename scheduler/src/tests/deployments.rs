@@ -212,7 +212,7 @@ fn a_version_that_never_fitted_is_corrected_without_canaries() {
     let mut harness = Harness::new(&[AGENT]);
     let small = Spec { update: UpdatePolicy { canaries: 1, ..spec(1).update }, ..spec(1) };
     let huge = super::with_needs(Spec { fingerprint: 2, ..small.clone() }, |it| {
-        it.tasks[0].cpus.0 *= 1000
+        it.tasks[0].cpus.0 *= 1000;
     });
     harness.deploy("web", huge, Scale::Count(2));
     let deployment = harness.deploy("web", small, Scale::Count(2));
