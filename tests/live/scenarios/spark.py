@@ -30,8 +30,7 @@ def run_preempted(mesolith: str, rng: random.Random) -> None:
     """Executors fill the cluster, and an urgent service displaces one of them."""
     cpus = len(os.sched_getaffinity(0))
     tasks = run_job(mesolith, True, "spark_preempted.py", {"cores.max": cpus, "executor.cores": 1, "mesos.role": "batch"})
-    preempted = [task for task in tasks if task["statuses"][-1].get("reason") == "REASON_CONTAINER_PREEMPTED"]
-    assert (len(tasks), len(preempted)) == (cpus, 1), tasks
+    assert sorted(task["state"] for task in tasks) == ["TASK_FINISHED"] * (cpus - 1) + ["TASK_KILLED"], tasks
 
 
 def run_job(mesolith: str, coarse: bool, job: str = "spark_job.py", overrides: dict | None = None, **variables: str) -> list[dict]:

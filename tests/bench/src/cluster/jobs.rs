@@ -72,7 +72,8 @@ async fn delays(leader: &str, jobs: &[Value]) -> Vec<f64> {
     for job in jobs {
         let path = format!("{JOBS}/{}", job["name"].as_str().expect("a name"));
         loop {
-            let run = read(leader, &path).await["runs"][0].take();
+            let shown = read(leader, &path).await;
+            let run = &shown["runs"][0];
             let time = |field: &str| humantime::parse_rfc3339(run[field].as_str()?).ok();
             if let Some((due, ended)) = time("due").zip(time("endedAt")) {
                 delays.push(ended.duration_since(due).unwrap_or_default().as_secs_f64() * 1000.0);
