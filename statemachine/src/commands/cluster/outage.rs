@@ -20,7 +20,9 @@ pub(super) fn renew_overdue_timeouts(draft: &mut Draft<'_>, last_entry: Time) {
         Connection::Disconnected { until } if until.after_ms(OUTAGE_MS) < context.now => {
             Some(context.now.after_ms(until.since_ms(last_entry).max(minimum_ms)))
         }
-        Connection::Connected(_) | Connection::Awaited { .. } | Connection::Disconnected { .. } => None,
+        Connection::Connected(_) | Connection::Awaited { .. } | Connection::Disconnected { .. } => {
+            None
+        }
     };
     let frameworks = state.frameworks.values().filter_map(|it| {
         let until = renewed(it.connection, context.settings.framework_failover_minimum_ms)?;
