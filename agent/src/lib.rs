@@ -31,3 +31,4 @@ pub use agent_config::{Config, Masters, Options, ReconfigurationPolicy, accept_u
 pub use agent_containers::images::load::load as load_images;
 pub use agent_shim::allocator::ExceptInShims;
 pub use agent_shim::entry::shim_main;
+pub use agent_shim::huge_pages::disable as disable_huge_pages;

@@ -48,6 +48,7 @@ where
     E: std::error::Error + Send + Sync + 'static,
 {
     parent_watch.install()?;
+    disable_huge_pages();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let ended = runtime.block_on(async {
         let mut interrupts = Interrupts::new()?;
@@ -59,4 +60,14 @@ where
     });
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     ended
+}
+
+fn disable_huge_pages() {
+    if std::env::var_os("MIMALLOC_ALLOW_THP").is_some() {
+        return;
+    }
+    if let Err(error) = agent::disable_huge_pages() {
+        tracing::debug!(%error, "cannot disable transparent huge pages");
+    }
+    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 0);
 }

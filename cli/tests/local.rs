@@ -183,6 +183,21 @@ fn several_words_are_a_program_and_its_arguments() {
 }
 
 #[test]
+fn daemons_disable_huge_pages_but_tasks_keep_them() {
+    let has_huge_pages = |pid: i64| {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("a process");
+        status.contains("THP_enabled:\t1")
+    };
+    let cluster = Cluster::start();
+    let (task, mut client) = cluster.start_task();
+    assert_eq!(cluster.pids().map(has_huge_pages), [false; 2]);
+    assert_eq!(has_huge_pages(task), has_huge_pages(std::process::id().into()));
+    cluster.signal(Signal::SIGTERM);
+    eventually("the task has ended", || !runs(task));
+    client.wait().expect("the client ends");
+}
+
+#[test]
 fn sigterm_stops_the_cluster_and_its_tasks() {
     let mut cluster = Cluster::start();
     let (task, mut client) = cluster.start_task();

@@ -22,6 +22,7 @@ use rustix::stdio::{dup2_stdin, dup2_stdout};
 use crate::allocator::IS_SHIM;
 use crate::cgroups::systemd;
 use crate::executable::Executable;
+use crate::huge_pages;
 use crate::runtime_directory::RuntimeDirectory;
 
 /// `PATH_MAX`.
@@ -63,9 +64,8 @@ impl Process {
     fn start(executable: &Executable) -> io::Result<Self> {
         let (socket, server_end) =
             socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
-        let child = Command::new(executable.path())
+        let child = huge_pages::pass_to(Command::new(executable.path()).env_clear())
             .arg("shim")
-            .env_clear()
             .env(OsStr::from_bytes(IS_SHIM.to_bytes()), "1")
             .stdin(server_end)
             .stdout(Stdio::null())
@@ -101,6 +101,7 @@ impl Drop for Process {
 pub(crate) fn serve() -> io::Result<Option<RuntimeDirectory>> {
     // Keeps no mount busy, and is not mistaken for a container's shim.
     std::env::set_current_dir("/")?;
+    huge_pages::restore();
     kernel::set_auto_reap(true)?;
     while let Some((directory, files)) = receive()? {
         // If the fork fails, the agent sees these descriptors close.

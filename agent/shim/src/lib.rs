@@ -7,6 +7,7 @@ pub mod entry;
 pub mod exec_in_container;
 pub mod executable;
 pub mod fork_server;
+pub mod huge_pages;
 pub mod runtime_directory;
 mod supervisor;
 pub mod switchboard;

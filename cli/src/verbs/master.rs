@@ -52,21 +52,9 @@ impl Master {
     }
 
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        disable_huge_pages();
         daemon::run(&self.parent_watch, |shutdown| {
             master::run_with(self.config, self.options, shutdown)
         })
         .context("cannot run the master")
-    }
-}
-
-/// Huge pages make unused buffer space and freed memory resident. An agent must not do this, because its tasks would inherit it.
-fn disable_huge_pages() {
-    if std::env::var_os("MIMALLOC_ALLOW_THP").is_some() {
-        return;
-    }
-    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 0);
-    if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
-        tracing::debug!(%error, "cannot disable transparent huge pages");
     }
 }
