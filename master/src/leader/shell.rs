@@ -165,10 +165,10 @@ impl Shell {
                     upgrade.set(features.next_level(&journal, level));
                 }
                 () = &mut tick, if !leader.core.is_full() => {
-                    tick.set(runtime::sleep(TICK));
                     if !leader.clock.adjust() { return Ok(()) }
                     leader.core.follow_whitelist(self.whitelist.as_ref());
                     leader.decide_due(&mut deferred).await?;
+                    tick.set(runtime::sleep(leader.until_next_tick()));
                 }
                 more = self.take(&mut batch, &mut pacer, leader.core.in_flight()), if !leader.core.is_full() => {
                     more?;
@@ -328,6 +328,13 @@ impl LeaderTerm {
             Some(release) => self.release(release).await,
             None => Ok(()),
         }
+    }
+
+    /// Returns the time until deadlines are checked again. A scheduled run does not wait for a whole tick.
+    fn until_next_tick(&self) -> Duration {
+        let now = self.clock.now();
+        let timer = self.core.scheduler.next_timer().filter(|at| *at > now);
+        timer.map_or(TICK, |at| Duration::from_millis(at.since_ms(now)).min(TICK))
     }
 
     /// Runs an iteration if a deadline or a deferred reconciliation is due.

@@ -79,8 +79,12 @@ impl Agenda {
             || !self.workloads.is_empty()
             || !self.agents.is_empty()
             || !self.searches.is_empty()
-            || self.timers.first().is_some_and(|(at, _)| *at <= now)
+            || self.next_timer().is_some_and(|at| at <= now)
             || self.is_search_due(now)
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Time> {
+        self.timers.first().map(|(at, _)| *at)
     }
 
     fn is_search_due(&self, now: Time) -> bool {

@@ -138,6 +138,11 @@ impl Scheduler {
             })
     }
 
+    /// Returns the earliest time at which a slot, a retry or a deadline is due.
+    pub fn next_timer(&self) -> Option<Time> {
+        self.agenda.next_timer()
+    }
+
     /// Processes updates, advances deployments, and launches what waits, until the entry is full.
     pub fn step(&mut self, host: &mut dyn Host) {
         let mut step = Step { scheduler: self, host };

@@ -64,9 +64,18 @@ fn watch(
     (job, run): (&Job, &Run),
     attempt: &Attempt,
 ) {
-    let Some(task) = state.task(view.cluster, &attempt.task) else { return };
     let agent = view.cluster.agents.get(&attempt.agent);
     let limit = job.spec.time_limit_ms.map(|it| attempt.launched_at.after_ms(it));
+    // Looking up the task is most of the cost of planning a large array.
+    let is_undisturbed = agent
+        .is_some_and(|it| it.is_reachable() && it.connection.is_connected() && it.drain.is_none());
+    if is_undisturbed
+        && run.stopping.is_none()
+        && limit.is_none_or(|it| !plan.reached(it, view.now))
+    {
+        return;
+    }
+    let Some(task) = state.task(view.cluster, &attempt.task) else { return };
     // A drain lets the task finish, for at most its maximum grace period.
     let drain = agent.and_then(|it| it.drain.as_ref()).filter(|it| it.runs());
     let drain = drain.and_then(|it| Some(it.started_at.after_ms(it.max_grace_ns? / 1_000_000)));
