@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use marathon::Error;
-use marathon::api::Response;
+use marathon::api::{Request, Response};
 use protocol::access::Action;
 use serde_json::json;
 
@@ -47,9 +47,16 @@ pub(super) fn leader(master: &Master) -> Response {
 }
 
 /// Starts to transfer the Raft leadership to the first other member that accepts it.
-pub(super) fn abdicate(master: &Arc<Master>, permissions: &Permissions) -> Response {
+pub(super) fn abdicate(
+    master: &Arc<Master>,
+    permissions: &Permissions,
+    request: &Request,
+) -> Response {
     if let Err(cause) = permissions.check(Action::ChangeQuorum, None) {
         return Error::Forbidden(cause).into();
+    }
+    if request.flag("dryRun", false).unwrap_or(true) {
+        return Error::BadRequest("A transfer of leadership has no dry run".into()).into();
     }
     let (journal, own) = (master.journal.clone(), master.journal.identity().node);
     let others: Vec<u64> =

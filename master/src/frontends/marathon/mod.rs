@@ -95,7 +95,7 @@ async fn serve(
         ("info", true) => return Ok(respond(info::info(master))),
         ("leader", true) => return Ok(respond(info::leader(master))),
         ("leader", false) if parts.method == Method::DELETE => {
-            return Ok(respond(info::abdicate(master, &permissions)));
+            return Ok(respond(info::abdicate(master, &permissions, &request)));
         }
         _ => {}
     }
