@@ -6,6 +6,7 @@ mod agreement;
 mod check;
 mod conserved;
 mod deadlines;
+mod evictions;
 mod fairness;
 pub mod filters;
 mod forward;

@@ -7,6 +7,7 @@ use scheduler::model::{Instance, Scale, Service, StopCause, Uuid};
 use scheduler::{Event, State};
 use statemachine::{TaskState, Time};
 
+use super::evictions::Evictions;
 use super::{Violation, require};
 
 /// The scheduler's committed states.
@@ -17,6 +18,7 @@ pub struct Services {
     history: BTreeMap<u64, State>,
     /// The stateful instances whose data may be deleted.
     discarded: BTreeSet<Uuid>,
+    evictions: Evictions,
 }
 
 /// The cluster's states before and after an entry.
@@ -66,6 +68,7 @@ impl Services {
             }
             _ => super::jobs::event(&self.state, clusters[1], at, event),
         };
+        let finding = finding.and(self.evictions.event(&self.state, event));
         scheduler::apply(&mut self.state, at, event);
         self.history.insert(index, self.state.clone());
         finding
