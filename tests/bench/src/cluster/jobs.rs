@@ -1,6 +1,5 @@
 //! Measures the built-in scheduler's jobs and preemption.
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
 use clap::Args;
@@ -8,11 +7,10 @@ use serde_json::{Value, json};
 
 use crate::cluster::emulation::join;
 use crate::cluster::masters::Masters;
-use crate::cluster::processes::Agent;
 use crate::cluster::services::{CHUNK, app, change, elapsed_ms, metric, read};
 use crate::cluster::spread::{quantile, spread};
 
-const JOBS: &str = "/v1/scheduler/mesolith/jobs";
+pub(crate) const JOBS: &str = "/v1/scheduler/mesolith/jobs";
 /// The time between the definition of a job and its slot.
 const NOTICE: Duration = Duration::from_secs(5);
 const LONE_RUNS: u32 = 100;
@@ -30,23 +28,12 @@ pub(crate) struct Schedules {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Array {
-    /// The binary that runs the agent
-    #[arg(long, default_value = "target/release/mesolith")]
-    mesolith: PathBuf,
-    #[arg(long, default_value_t = 10_000)]
-    count: usize,
-    #[arg(long, default_value_t = 16)]
-    parallelism: u64,
-}
-
-#[derive(Debug, Args)]
 pub(crate) struct Preemption {
     #[arg(long, default_value_t = 5000)]
     agents: u32,
 }
 
-fn job(name: &str) -> Value {
+pub(crate) fn job(name: &str) -> Value {
     json!({"name": name, "command": "true", "cpus": 0.1, "mem": 32, "disk": 0})
 }
 
@@ -60,14 +47,14 @@ fn once(name: &str, at: SystemTime) -> Value {
     scheduled(name, &format!("R1/{}/P1D", humantime::format_rfc3339_millis(at)))
 }
 
-async fn define(leader: &str, jobs: &[Value]) {
+pub(crate) async fn define(leader: &str, jobs: &[Value]) {
     for chunk in jobs.chunks(CHUNK) {
         change(leader, "PUT", JOBS, &chunk.into()).await;
     }
 }
 
 /// Returns the delay from each job's slot to the end of its task on an emulated agent, which takes no time.
-async fn delays(leader: &str, jobs: &[Value]) -> Vec<f64> {
+pub(crate) async fn delays(leader: &str, jobs: &[Value]) -> Vec<f64> {
     let mut delays = Vec::new();
     for job in jobs {
         let path = format!("{JOBS}/{}", job["name"].as_str().expect("a name"));
@@ -109,30 +96,6 @@ impl Schedules {
         define(leader, &together).await;
         let last = quantile(&mut delays(leader, &together).await, 1.0);
         println!("ms until {} runs that were due together have ended: {last:.0}", self.together);
-    }
-}
-
-impl Array {
-    pub(crate) async fn run(self) {
-        let masters = Masters::start(1, &[]).await;
-        let leader = &masters.addresses[0];
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let _agent = Agent::start(&self.mesolith, &masters.addresses, dir.path(), self.parallelism);
-        while metric(leader, "master/slaves_active").await < 1.0 {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        let mut array = job("array");
-        (array["shell"], array["mesolith"]) = (false.into(), json!({"count": self.count}));
-        let jobs = [array];
-        define(leader, &jobs).await;
-        change(leader, "POST", &format!("{JOBS}/array/start"), &Value::Null).await;
-        let seconds = delays(leader, &jobs).await[0] / 1000.0;
-        assert_eq!(read(leader, &format!("{JOBS}/array")).await["successes"], 1);
-        println!(
-            "{} tasks in {seconds:.1} s: {:.0} a second",
-            self.count,
-            self.count as f64 / seconds
-        );
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod agent;
 mod appends;
+mod array;
 mod emulation;
 mod failover;
 mod jobs;
@@ -44,8 +45,8 @@ pub(crate) enum Benchmark {
     ServicesScale(services::Size),
     /// Delay of scheduled runs among many jobs
     Schedules(jobs::Schedules),
-    /// Throughput of an array job on a real agent
-    Array(jobs::Array),
+    /// Throughput of an array job on a real agent, compared with peers
+    Array(array::Array),
     /// Start time of an urgent service on a full cluster
     Preemption(jobs::Preemption),
     /// One member of the journal benchmark

@@ -75,6 +75,11 @@ impl Agent {
         let process = command.stdin(Stdio::null()).spawn();
         Self(process.unwrap_or_else(|error| panic!("cannot start {}: {error}", program.display())))
     }
+
+    /// Returns its pid.
+    pub(crate) fn process(&self) -> u32 {
+        self.0.id()
+    }
 }
 
 impl Drop for Agent {

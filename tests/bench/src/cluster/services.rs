@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::cluster::emulation::join;
+use crate::cluster::emulation::{Schedulers, join};
 use crate::cluster::masters::{Masters, cpu_seconds};
 use crate::cluster::processes::Agent;
 use crate::cluster::scale::memory;
@@ -37,6 +37,11 @@ pub(crate) struct Size {
     /// Instances per service
     #[arg(long, default_value_t = 10)]
     instances: usize,
+    /// Also measure the memory of as many tasks of emulated frameworks
+    #[arg(long)]
+    baseline: bool,
+    #[command(flatten)]
+    schedulers: Schedulers,
 }
 
 impl Latency {
@@ -99,6 +104,32 @@ async fn fail_over(masters: &mut Masters, leading: usize) -> f64 {
 
 impl Size {
     pub(crate) async fn run(self) {
+        let each = self.instances().await;
+        if self.baseline {
+            let task = self.plain_tasks().await;
+            println!("bytes per task of a framework: {task:.0}; difference: {:.0}", each - task);
+        }
+    }
+
+    /// Returns the leader's memory per running task of other frameworks.
+    async fn plain_tasks(&self) -> f64 {
+        let masters = Masters::start(3, &[]).await;
+        let leading = masters.leader().await;
+        let (leader, process) = (&masters.addresses[leading], masters.process(leading));
+        let per_agent = (self.services * self.instances) as u64 / u64::from(self.agents);
+        let total = (per_agent * u64::from(self.agents)) as f64;
+        join(leader, 0..self.agents, per_agent, 0).await;
+        let empty = memory(process);
+        self.schedulers.emulate(leader);
+        while metric(leader, "master/tasks_running").await < total {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        tokio::time::sleep(2 * IDLE).await;
+        (memory(process) - empty) / total
+    }
+
+    /// Prints the start time and the idle cost of the services. Returns the leader's memory per instance.
+    async fn instances(&self) -> f64 {
         let masters = Masters::start(3, &[]).await;
         let leading = masters.leader().await;
         let (leader, process) = (&masters.addresses[leading], masters.process(leading));
@@ -126,6 +157,7 @@ impl Size {
             metric(leader, "master/outstanding_offers").await,
             share * 100.0
         );
+        each
     }
 }
 

@@ -1,0 +1,35 @@
+"""Runs an array of `true` on a local HyperQueue server with one worker, and prints the seconds that it took."""
+
+import argparse
+import tempfile
+import time
+from pathlib import Path
+
+from hyperqueue import Job, LocalCluster
+from hyperqueue.cluster import WorkerConfig
+
+
+def run(cluster: LocalCluster, count: int, directory: Path) -> float:
+    """Returns the time from submitting the tasks to the end of the last. Each keeps its output, as in a sandbox."""
+    job = Job(default_workdir=directory)
+    for index in range(count):
+        job.program(["true"], stdout=directory / f"{index}.stdout", stderr=directory / f"{index}.stderr")
+    client = cluster.client()
+    began = time.monotonic()
+    client.wait_for_jobs([client.submit(job)])
+    return time.monotonic() - began
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("count", type=int)
+    parser.add_argument("slots", type=int)
+    arguments = parser.parse_args()
+    with tempfile.TemporaryDirectory() as directory, LocalCluster(server_dir=Path(directory) / "server") as cluster:
+        cluster.start_worker(WorkerConfig(cores=arguments.slots))
+        run(cluster, arguments.slots, Path(directory))
+        print(run(cluster, arguments.count, Path(directory)))
+
+
+if __name__ == "__main__":
+    main()
