@@ -10,6 +10,7 @@ mod raft;
 #[cfg(feature = "simulation")]
 mod simulated;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::{BoxFuture, select};
@@ -35,7 +36,8 @@ pub(crate) fn jitter() -> f64 {
 }
 
 /// Runs `task`, which may block, on a new thread; in place if none can be started. Dropping the future cancels it.
-pub(crate) async fn on_own_thread(name: &str, task: BoxFuture<'static, ()>) {
+/// The thread holds `alive` until the blocking calls that the task started have returned.
+pub(crate) async fn on_own_thread(name: &str, alive: Arc<()>, task: BoxFuture<'static, ()>) {
     if is_simulated() {
         return task.await;
     }
@@ -53,6 +55,9 @@ pub(crate) async fn on_own_thread(name: &str, task: BoxFuture<'static, ()>) {
                 select(Box::pin(finished.closed()), task).await;
             });
         }
+        // Dropping the runtime waits for its blocking calls.
+        drop(runtime);
+        drop(alive);
     });
     let Ok(sender) = started.await else { return task.await };
     let _ = sender.send(task);

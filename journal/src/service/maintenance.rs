@@ -21,12 +21,13 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 /// The entries between two snapshots are at least this many times the size of a snapshot.
 const SNAPSHOT_RATIO: u64 = 4;
 
-/// Runs the background tasks of one Raft instance until it is aborted.
-pub(crate) async fn run_tasks(core: Arc<JournalContext>, run: RaftInstance) {
+/// Runs the background tasks of one Raft instance until it is aborted. `alive` is held until no file operation runs.
+pub(crate) async fn run_tasks(core: Arc<JournalContext>, run: RaftInstance, alive: Arc<()>) {
     let (file_core, file_run) = (core.clone(), run.clone());
     // File operations get a thread of their own, so that they cannot delay a heartbeat or a commit.
     let files = runtime::on_own_thread(
         "journal-files",
+        alive,
         Box::pin(async move {
             tokio::join!(maintain(&file_core, &file_run), scrub(&file_core, &file_run));
         }),

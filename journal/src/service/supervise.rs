@@ -29,14 +29,29 @@ pub(crate) async fn supervise(
     core: Arc<JournalContext>,
     current: watch::Sender<Option<RaftInstance>>,
     publisher: LeadershipPublisher,
+    closing: watch::Receiver<bool>,
+) {
+    let alive = Arc::new(());
+    let file_operations = Arc::downgrade(&alive);
+    run_instances(core, current, publisher, closing, alive).await;
+    // Aborting a task does not stop its blocking calls, which must not change files once the directory is unlocked.
+    LogStore::wait_closed(file_operations).await;
+}
+
+async fn run_instances(
+    core: Arc<JournalContext>,
+    current: watch::Sender<Option<RaftInstance>>,
+    publisher: LeadershipPublisher,
     mut closing: watch::Receiver<bool>,
+    alive: Arc<()>,
 ) {
     let mut role = MemberRole::Unknown;
     loop {
         let Some(run) = current.borrow().clone() else {
             return;
         };
-        let maintenance = runtime::spawn(maintenance::run_tasks(core.clone(), run.clone()));
+        let maintenance =
+            runtime::spawn(maintenance::run_tasks(core.clone(), run.clone(), alive.clone()));
         let watch = leadership::watch(&core, &run, &publisher, &mut role);
         let ended = tokio::select! {
             biased;
