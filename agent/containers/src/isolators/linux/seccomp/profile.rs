@@ -13,8 +13,14 @@ use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
 };
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::abi::{self, Abi};
+
+/// The optional keys that determine which calls a rule matches.
+const RULE_KEYS: [&str; 5] = ["names", "name", "args", "includes", "excludes"];
+const ARGUMENT_KEYS: [&str; 1] = ["valueTwo"];
+const SELECTOR_KEYS: [&str; 3] = ["caps", "arches", "minKernel"];
 
 /// A profile in Docker's JSON format.
 #[derive(Debug, Deserialize)]
@@ -112,12 +118,15 @@ impl Profile {
     pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
         let profile: Self = serde_json::from_slice(text).map_err(|error| error.to_string())?;
         // Other unknown keys are ignored, but this one would drop every rule.
-        let keys: serde_json::Map<_, _> = serde_json::from_slice(text).unwrap_or_default();
+        let keys: serde_json::Map<String, Value> = serde_json::from_slice(text).unwrap_or_default();
         match keys.keys().find(|key| *key != "syscalls" && is_misspelling(key, "syscalls")) {
             Some(key) if profile.syscalls.is_none() => {
                 Err(format!("unknown key '{key}'; did you mean 'syscalls'?"))
             }
-            _ => Ok(profile),
+            _ => {
+                keys.get("syscalls").into_iter().flat_map(items).try_for_each(check_rule)?;
+                Ok(profile)
+            }
         }
     }
 
@@ -164,6 +173,40 @@ impl Profile {
         let all = by_action.into_iter();
         all.map(|(action, calls)| calls.compile(SeccompAction::Allow, action)).collect()
     }
+}
+
+fn items(list: &Value) -> &[Value] {
+    match list {
+        Value::Array(items) => items.as_slice(),
+        _ => &[],
+    }
+}
+
+/// Rejects a rule that would lose its system calls or one of its conditions to a misspelled key.
+fn check_rule(rule: &Value) -> Result<(), String> {
+    check_keys(rule, &RULE_KEYS)?;
+    check_keys(&rule["includes"], &SELECTOR_KEYS)?;
+    check_keys(&rule["excludes"], &SELECTOR_KEYS)?;
+    items(&rule["args"]).iter().try_for_each(|argument| check_keys(argument, &ARGUMENT_KEYS))
+}
+
+/// Rejects an unknown key that has a value and resembles one of the `known` keys that the object lacks.
+fn check_keys(object: &Value, known: &[&str]) -> Result<(), String> {
+    let Some(object) = object.as_object() else { return Ok(()) };
+    for (key, value) in object {
+        let is_empty = value.is_null()
+            || value.as_u64() == Some(0)
+            || value.as_array().is_some_and(Vec::is_empty)
+            || value.as_object().is_some_and(serde_json::Map::is_empty);
+        if is_empty || known.contains(&key.as_str()) {
+            continue;
+        }
+        let mut absent = known.iter().copied().filter(|name| !object.contains_key(*name));
+        if let Some(meant) = absent.find(|name| is_misspelling(key, name)) {
+            return Err(format!("unknown key '{key}' in a rule; did you mean '{meant}'?"));
+        }
+    }
+    Ok(())
 }
 
 fn group<'a>(groups: &'a mut Vec<(SeccompAction, Calls)>, action: &SeccompAction) -> &'a mut Calls {
@@ -301,6 +344,24 @@ mod tests {
             Err("did you mean 'syscalls'"),
         );
         check(r#"{"defaultAction":"SCMP_ACT_ALLOW","comment":"","syscalls":null}"#, 0, Ok(0));
+    }
+
+    #[test]
+    fn a_misspelled_key_of_a_rule_is_rejected_unless_it_is_empty() {
+        let argument = r#""name":"clone","args":[{"index":0,"value":1,"op":"SCMP_CMP_MASKED_EQ","#;
+        for (keys, expected) in [
+            (r#""nams":["mount"]"#.to_owned(), Err("did you mean 'names'")),
+            (r#""name":"mount","arg":[{"index":0}]"#.to_owned(), Err("did you mean 'args'")),
+            (r#""name":"mount","exclude":{"caps":["A"]}"#.to_owned(), Err("mean 'excludes'")),
+            (r#""name":"mount","includes":{"cap":["A"]}"#.to_owned(), Err("did you mean 'caps'")),
+            (format!(r#"{argument}"value_two":1}}]"#), Err("did you mean 'valueTwo'")),
+            (format!(r#"{argument}"value_two":0}}]"#), Ok(1)),
+            (r#""name":"mount","arg":[],"comment":"x","errno":"EPERM""#.to_owned(), Ok(1)),
+        ] {
+            let rule = format!(r#"{{"action":"SCMP_ACT_ERRNO",{keys}}}"#);
+            let profile = format!(r#"{{"defaultAction":"SCMP_ACT_ALLOW","syscalls":[{rule}]}}"#);
+            check(&profile, 0, expected);
+        }
     }
 
     #[test]
