@@ -27,6 +27,7 @@ use agent_shim::container::spec::Spec;
 use futures::future::BoxFuture;
 use protocol::v1;
 
+pub use self::linux::seccomp::{default_seccomp_profile_error, seccomp_profile_errors};
 pub use self::network::cluster_dns::Resolver;
 use crate::container::{Container, RunningParent};
 

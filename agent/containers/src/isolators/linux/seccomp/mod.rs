@@ -105,6 +105,35 @@ impl Seccomp {
     }
 }
 
+/// Returns the reason why the profile that `--seccomp-profile-name` selects is unusable.
+pub fn default_seccomp_profile_error(flags: &LinuxFlags) -> Option<String> {
+    profile_error(flags.seccomp_config_dir.as_deref(), flags.seccomp_profile_name.as_deref()?)
+}
+
+/// Returns an error message for each unusable `*.json` profile directly in `--seccomp-config-dir`.
+pub fn seccomp_profile_errors(flags: &LinuxFlags) -> Vec<String> {
+    let Some(directory) = flags.seccomp_config_dir.as_deref() else { return Vec::new() };
+    let mut errors = Vec::new();
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let path = entry.path();
+        if path.is_file() && path.extension().is_some_and(|it| it == "json") {
+            errors.extend(profile_error(Some(directory), &entry.file_name().to_string_lossy()));
+        }
+    }
+    errors.sort();
+    errors
+}
+
+fn profile_error(directory: Option<&Path>, name: &str) -> Option<String> {
+    match read(directory, name) {
+        Ok(profile) => {
+            let error = profile.compile(0).err()?;
+            Some(format!("cannot use the seccomp profile '{name}': {error}"))
+        }
+        Err(error) => Some(error),
+    }
+}
+
 fn read(directory: Option<&Path>, name: &str) -> Result<Profile, String> {
     let Some(directory) = directory else {
         return Err(format!("seccomp profile '{name}' requires --seccomp-config-dir"));
