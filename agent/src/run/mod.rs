@@ -85,7 +85,7 @@ async fn run_agent(
     let oversubscription = Oversubscription::new(&config.oversubscription)?;
     let tokens = startup::tokens(&config)?;
     let access = Access::new(&config, tokens.clone(), Arc::clone(&security), modules.clone());
-    mesos::import(&config.work_dir, &info)?;
+    mesos::import(&config.work_dir)?;
     let (mut log, state) = recovery::open_checkpoint(&config, &options, &mut info)?;
     let history =
         history_file::restore(&config.work_dir, &state, std::mem::take(&mut log.replayed));

@@ -22,7 +22,7 @@ use agent_shim::runtime_directory::RuntimeDirectory;
 use protocol::v1;
 
 use super::error::RunError;
-use super::reconfiguration;
+use super::{mesos, reconfiguration};
 use crate::checkpoint::log::Log;
 use crate::checkpoint::salvage;
 use crate::runtime::event_loop::EventLoop;
@@ -43,6 +43,7 @@ pub(super) fn open_checkpoint(
     if state.is_gone {
         return Err(RunError::Gone(config.work_dir.clone()));
     }
+    mesos::keep_hostname(config, &state, info);
     reconfiguration::keep_hostname(config, &state, info)?;
     reconfiguration::check(config, options, &state, info)?;
     Ok((log, state))

@@ -147,7 +147,7 @@ def migrate_agent(mesolith: str, directory: Path) -> None:
     write(work / "volumes/roles/static/shared/file", b"S")
     write(work / "volumes/roles/eng db/root/file", b"R")
     write(Path("/mnt/path/volumes/roles/eng db/path/file"), b"P")
-    agent = [mesolith, "agent", master, "--ip=127.0.0.1", "--hostname=localhost", f"--resources={json.dumps(INFO['resources'])}"]
+    agent = [mesolith, "agent", master, "--ip=127.0.0.1", f"--resources={json.dumps(INFO['resources'])}"]
     check_preview(mesolith, work, agent)
     write(MOUNT / "volumes/file", b"M")
     before = contents(work)
@@ -163,7 +163,7 @@ def migrate_agent(mesolith: str, directory: Path) -> None:
     for isolator in ("filesystem/posix", "filesystem/linux"):
         process = start(directory, port + 1, *agent, f"--isolation={isolator}")
         [adopted] = wait("the agent", agents)
-        assert adopted["agent_info"]["id"] == INFO["id"]
+        assert (adopted["agent_info"]["id"], adopted["agent_info"]["hostname"]) == (INFO["id"], "localhost"), adopted
         assert unordered(adopted["total_resources"]) == unordered(MESOS["agent"]["total_resources"]), adopted
         assert execute("eng/db", "cat root/file path/file mount/volumes/file; echo >> mount/new", "root", "path", "mount") == "RPM"
         assert execute("static", "cat shared/file", "shared") == "S"

@@ -5,8 +5,10 @@ mod records;
 
 use std::fs::{self, File};
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use agent_config::Config;
 use agent_containers::storage::root_volumes;
 use agent_containers::storage::volume_directories::forget;
 use agent_core::state::wire::Wire;
@@ -130,7 +132,7 @@ pub(super) fn is_work_dir(directory: &Path) -> bool {
 }
 
 /// Creates the agent's checkpoint from Mesos's, unless it exists. Creating it commits the import.
-pub(super) fn import(work_dir: &Path, info: &AgentInfo) -> Result<(), RunError> {
+pub(super) fn import(work_dir: &Path) -> Result<(), RunError> {
     let failed = |error: io::Error| RunError::Directory {
         path: work_dir.to_owned(),
         source: io::Error::other(format!("cannot take over from Mesos: {error}")),
@@ -141,13 +143,6 @@ pub(super) fn import(work_dir: &Path, info: &AgentInfo) -> Result<(), RunError> 
     }
     let Some(mesos) = MesosAgent::read(work_dir).map_err(failed)? else { return Ok(()) };
     mesos.prepare().map_err(failed)?;
-    if let Some(before) = mesos.info.as_ref().filter(|it| it.hostname != info.hostname) {
-        tracing::warn!(
-            before = before.hostname,
-            now = info.hostname,
-            "hostname differs from the Mesos agent's; placement constraints and maintenance schedules may not match"
-        );
-    }
     // An id without a cluster makes the agent send its inventory for adoption.
     let identity = mesos.id().map(|id| Identity { cluster_id: String::new(), agent_id: id.into() });
     let total = mesos.resources.iter().cloned().map(Wire).collect();
@@ -155,6 +150,41 @@ pub(super) fn import(work_dir: &Path, info: &AgentInfo) -> Result<(), RunError> 
     let (agent_id, resources) = (mesos.id(), mesos.resources.len());
     tracing::info!(agent_id, resources, "imported the Mesos agent's checkpoint");
     Ok(())
+}
+
+/// Gives an imported agent the hostname that it had in Mesos, which placement constraints and maintenance schedules name.
+pub(super) fn keep_hostname(config: &Config, state: &State, now: &mut AgentInfo) {
+    // The import has reported an unreadable checkpoint, and later starts do not depend on it.
+    if let Ok(Some(mesos)) = records::agent_info(&config.work_dir.join("meta")) {
+        inherit_hostname(&mesos, state, config.hostname.is_some(), now);
+    }
+}
+
+fn inherit_hostname(mesos: &AgentInfo, state: &State, is_configured: bool, now: &mut AgentInfo) {
+    let mesos_id = mesos.id.as_ref().map(|id| id.value.as_str());
+    let is_imported =
+        state.identity.as_ref().is_some_and(|it| mesos_id == Some(it.agent_id.as_str()));
+    let previous = state.taken.as_ref().or(state.info.as_ref());
+    // The masters tie the id to the name that the agent has used since the import.
+    let is_renamed = previous.is_some_and(|it| it.hostname != mesos.hostname);
+    if !is_imported || is_renamed || mesos.hostname == now.hostname {
+        return;
+    }
+    // An address is not kept, because it may no longer lead to this host.
+    if is_configured || mesos.hostname.parse::<IpAddr>().is_ok() {
+        tracing::warn!(
+            before = mesos.hostname,
+            now = now.hostname,
+            "hostname differs from the Mesos agent's; placement constraints and maintenance schedules may not match"
+        );
+    } else {
+        tracing::info!(
+            detected = now.hostname,
+            "keeping the Mesos agent's hostname {}; set --hostname to choose another",
+            mesos.hostname
+        );
+        now.hostname.clone_from(&mesos.hostname);
+    }
 }
 
 /// Fails if Mesos is running again after a rollback, or has made the import stale.
@@ -175,4 +205,36 @@ fn check_unchanged(work_dir: &Path) -> io::Result<()> {
         "Mesos's checkpoint has changed since it was imported; delete {CHECKPOINT} to import it \
          again, or {IMPORTED} to ignore the change"
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::v1::AgentId;
+
+    use super::*;
+
+    fn named(hostname: &str) -> AgentInfo {
+        AgentInfo { hostname: hostname.to_owned(), ..AgentInfo::default() }
+    }
+
+    #[test]
+    fn an_imported_agent_keeps_its_hostname() {
+        for (in_mesos, id, registered, is_configured, expected) in [
+            ("node1.example", "S0", None, false, "node1.example"),
+            ("node1.example", "S0", Some("node1.example"), false, "node1.example"),
+            ("node1.example", "S0", None, true, "node1"),
+            ("node1.example", "S0", Some("node1"), false, "node1"),
+            ("node1.example", "S1", None, false, "node1"),
+            ("10.0.0.1", "S0", None, false, "node1"),
+        ] {
+            let mesos =
+                AgentInfo { id: Some(AgentId { value: "S0".to_owned() }), ..named(in_mesos) };
+            let identity = Some(Identity { cluster_id: String::new(), agent_id: id.to_owned() });
+            let taken = registered.map(named).map(Wire);
+            let state = State { identity, taken, ..State::default() };
+            let mut now = named("node1");
+            inherit_hostname(&mesos, &state, is_configured, &mut now);
+            assert_eq!(now.hostname, expected, "{in_mesos} {id} {registered:?} {is_configured}");
+        }
+    }
 }
