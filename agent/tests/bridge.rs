@@ -240,6 +240,9 @@ fn mapped_ports_survive_a_firewall_reload() {
         };
         reload();
         assert_eq!(poll("restored rules", || peer.run(|| tcp(HOST, 31000))), "web");
+        // The table `raw` keeps a jump of the same name.
+        shell("iptables -t nat -F PREROUTING");
+        assert_eq!(poll("a restored jump", || peer.run(|| tcp(HOST, 31000))), "web");
         agent.kill();
         reload();
         agent.restart();

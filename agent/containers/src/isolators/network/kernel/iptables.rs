@@ -94,9 +94,7 @@ impl Firewall {
     fn restore(&self) -> io::Result<()> {
         let (all, saved) = (installed().clone(), save()?);
         for (owner, rules) in all {
-            let has_jump =
-                |rule: &Rule| saved.contains(&format!("-A {0} -j MESOLITH-{0}", rule.hook.1));
-            if saved.matches(&label(&owner)).count() < rules.len() || !rules.iter().all(has_jump) {
+            if !is_intact(&saved, &owner, &rules) {
                 tracing::warn!(owner, "restoring deleted firewall rules");
                 self.replace_here(&owner, &rules)?;
             }
@@ -147,6 +145,22 @@ fn save() -> io::Result<String> {
     run(&mut Command::new(program("iptables-save")?))
 }
 
+/// Returns the lines of one table in the output of `iptables-save`.
+fn table_lines<'a>(saved: &'a str, table: &str) -> Vec<&'a str> {
+    let lines = saved.lines().skip_while(|line| line.strip_prefix('*') != Some(table));
+    lines.take_while(|line| *line != "COMMIT").collect()
+}
+
+/// Returns whether an owner's rules exist, and each of their tables still jumps to their chain.
+fn is_intact(saved: &str, owner: &str, rules: &[Rule]) -> bool {
+    let has_jump = |rule: &Rule| {
+        let (table, chain) = rule.hook;
+        let jump = format!("-A {chain} -j MESOLITH-{chain}");
+        table_lines(saved, table).iter().any(|line| line.starts_with(&jump))
+    };
+    saved.matches(&label(owner)).count() >= rules.len() && rules.iter().all(has_jump)
+}
+
 /// Returns the start of the comments of an owner's rules.
 fn label(owner: &str) -> String {
     format!("mesolith-{}", fingerprint(owner))
@@ -163,8 +177,7 @@ fn changes(saved: &str, owner: &str, rules: &[Rule]) -> String {
     let comment = format!("{owner}-{}", fingerprint(&format!("{rules:?}")));
     let mut script = String::new();
     for table in ["raw", "filter", "nat"] {
-        let section = saved.lines().skip_while(|line| line.strip_prefix('*') != Some(table));
-        let section: Vec<_> = section.take_while(|line| *line != "COMMIT").collect();
+        let section = table_lines(saved, table);
         let has = |start: String| section.iter().any(|line| line.starts_with(&start));
         let wanted: Vec<_> = rules.iter().filter(|rule| rule.hook.0 == table).collect();
         let mut lines = Vec::new();
@@ -227,4 +240,22 @@ fn run(command: &mut Command) -> io::Result<String> {
     let (program, cause) =
         (command.get_program().display(), String::from_utf8_lossy(&output.stderr));
     Err(io::Error::other(format!("{program} failed: {}", cause.trim())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_jump_in_another_table_does_not_hide_a_deleted_one() {
+        let rules = [Rule::new("nat", "PREROUTING", "-j RETURN".to_owned())];
+        let jump = "-A PREROUTING -j MESOLITH-PREROUTING\n";
+        let rule = format!("-A MESOLITH-PREROUTING -m comment --comment {}-0\n", label("web"));
+        let check = |nat: &str| {
+            is_intact(&format!("*raw\n{jump}COMMIT\n*nat\n{nat}COMMIT\n"), "web", &rules)
+        };
+        assert!(check(&format!("{jump}{rule}")));
+        assert!(!check(&rule));
+        assert!(!check(jump));
+    }
 }
