@@ -1,18 +1,21 @@
 //! Tests of GPU isolation, with other devices standing in for GPUs. Requires root.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::time::Duration;
 
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support;
 use crate::support::busybox::{BUSYBOX, image, save};
 use crate::support::cgroups::is_available;
 use crate::support::containers::{in_container, output};
 use crate::support::http::get;
-use crate::support::{AgentProcess, FakeMaster, poll, task};
+use crate::support::outcome::output_of;
+use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
 
 /// Devices that containers cannot open, except under their GPU names.
 const DEVICES: [&str; 2] = ["/dev/kmsg", "/dev/cpu_dma_latency"];
@@ -34,7 +37,7 @@ impl Fakes {
 impl Drop for Fakes {
     fn drop(&mut self) {
         for number in self.0 {
-            let _ = std::fs::remove_file(format!("/dev/nvidia{number}"));
+            let _ = fs::remove_file(format!("/dev/nvidia{number}"));
         }
     }
 }
@@ -125,4 +128,45 @@ async fn a_task_keeps_its_open_gpu_when_a_sibling_terminates() {
     poll("a GPU in use", || uses.exists().then_some(()));
     master.kill("ends", Some(Duration::ZERO)).await;
     master.wait_state("stays", TaskFinished).await;
+}
+
+/// The host is headless: its GPU has no device node until `nvidia-smi` has run. `ldconfig` lists a symlink.
+#[tokio::test(flavor = "multi_thread")]
+async fn images_get_the_driver_of_a_headless_host() {
+    if !is_available() || !support::busybox::is_available(&[BUSYBOX]) {
+        return;
+    }
+    let _fakes = Fakes::make([96, 97]);
+    let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    save(&files.path().join("tiny:1.tar"), |_| ());
+    let library = files.path().join("libcuda.so.1");
+    fs::write(files.path().join("libcuda.so.550"), "cuda\n").expect("written");
+    symlink("libcuda.so.550", &library).expect("a symlink");
+    for (name, script) in [
+        ("ldconfig", format!("echo 'libcuda.so.1 (libc6,x86-64) => {}'", library.display())),
+        ("nvidia-smi", format!("cp -a {} /dev/nvidia97", DEVICES[1])),
+    ] {
+        let program = files.path().join(name);
+        fs::write(&program, format!("#!/bin/sh\n{script}\n")).expect("written");
+        fs::set_permissions(&program, Permissions::from_mode(0o755)).expect("changed");
+    }
+    let registry = format!("--docker_registry={}", files.path().display());
+    let flags = [
+        "--isolation=cgroups/devices,gpu/nvidia,filesystem/linux",
+        "--nvidia_gpu_devices=97",
+        &registry,
+    ];
+    let (master, mut agent) = connected(work.path(), &flags).await;
+    fs::remove_file("/dev/nvidia97").expect("removed");
+    agent.restart_by(r#"export PATH="$0:$PATH"; exec "$@""#, files.path());
+    master.wait_connected(2).await;
+    let script = ": < /dev/nvidia97 && busybox cat ${LD_LIBRARY_PATH##*:}/libcuda.so.1";
+    let parameters =
+        json!([{ "key": "runtime", "value": "nvidia" }, { "key": "gpus", "value": "all" }]);
+    let docker =
+        json!({ "type": "DOCKER", "docker": { "image": "tiny:1", "parameters": parameters } });
+    for (id, container) in [("docker", docker), ("mesos", image("tiny:1"))] {
+        let cuda = in_container(with_gpus(task(id, script), 1.0), &container);
+        assert_eq!(output_of(&master, work.path(), cuda).await, "cuda\n", "{id}");
+    }
 }

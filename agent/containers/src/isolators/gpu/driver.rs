@@ -1,5 +1,6 @@
 //! Finds the files and GPUs of the host's NVIDIA driver.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -82,7 +83,8 @@ pub(super) fn files() -> Vec<(PathBuf, PathBuf)> {
     files
 }
 
-/// Selects the driver's libraries from the output of `ldconfig -p`, which mostly lists symlinks.
+/// Selects the driver's libraries from the output of `ldconfig -p`, which mostly lists symlinks. If several have one
+/// name, the first counts, as it does for the dynamic loader.
 fn libraries(listed: &str) -> Vec<(PathBuf, PathBuf)> {
     let own = listed.lines().filter_map(|line| {
         let (described, file) = line.split_once(" => ")?;
@@ -93,7 +95,8 @@ fn libraries(listed: &str) -> Vec<(PathBuf, PathBuf)> {
         let file = is_own.then(|| fs::canonicalize(file.trim()))?.ok()?;
         Some((file, Path::new(DRIVER).join("lib64").join(name)))
     });
-    own.collect()
+    let mut targets = BTreeSet::new();
+    own.filter(|(_, target)| targets.insert(target.clone())).collect()
 }
 
 #[cfg(test)]
@@ -117,6 +120,18 @@ mod tests {
         let expected =
             (root.join("real/libcuda.so.550"), "/usr/local/nvidia/lib64/libcuda.so.1".into());
         assert_eq!(libraries(&listed), [expected]);
+    }
+
+    #[test]
+    fn the_first_library_of_a_name_is_selected() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        let root = work.path().canonicalize().expect("a path");
+        let lines = ["current", "old"].map(|name| {
+            fs::write(root.join(name), "").expect("written");
+            format!("\tlibcuda.so.1 (libc6,x86-64) => {}\n", root.join(name).display())
+        });
+        let found: Vec<_> = libraries(&lines.concat()).into_iter().map(|(file, _)| file).collect();
+        assert_eq!(found, [root.join("current")]);
     }
 
     #[test]
