@@ -217,6 +217,23 @@ async fn docker_containers_keep_a_non_root_task_user_by_default() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_failure_under_the_task_user_names_the_flag_for_the_image_user() {
+    if !is_available(&[BUSYBOX]) {
+        return;
+    }
+    let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let (master, _agent) = with_containerizer(work.path(), images.path(), &[]).await;
+    master.launch(as_nobody("nobody", "busybox touch /etc/new", &docker(&[]))).await;
+    let status = master.wait_state("nobody", TaskFailed).await;
+    let message = status.message();
+    assert!(message.starts_with("Command exited with status 1; "), "{message}");
+    assert!(message.contains("--docker-user"), "{message}");
+    master.launch(in_container(task("root", "exit 1"), &docker(&[]))).await;
+    let status = master.wait_state("root", TaskFailed).await;
+    assert_eq!(status.message(), "Command exited with status 1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn docker_limits_need_no_isolator_and_survive_an_agent_restart() {
     if !is_available(&[BUSYBOX]) || !crate::support::cgroups::is_available() {
         return;

@@ -10,6 +10,9 @@ use futures::stream::FuturesUnordered;
 
 use super::Components;
 
+const TASK_USER_HINT: &str =
+    "it ran as the task's user, not the image's (see the agent's --docker-user)";
+
 impl Components {
     /// Waits for the container's exit, and kills it if it exceeds a limit.
     pub(super) async fn wait(&self, container_id: &str) -> Exit {
@@ -54,7 +57,25 @@ impl Components {
                 tracing::warn!(container_id, "{cause}");
             }
         }
+        // Most images expect their own user, which Mesos runs them as.
+        if has_failed
+            && exit.failure.is_none()
+            && exit.status.is_some_and(|status| libc::WIFEXITED(status))
+            && self.has_replaced_image_user(container_id)
+        {
+            exit.failure = Some(TASK_USER_HINT.to_owned());
+        }
         exit
+    }
+
+    /// Returns whether this is a DOCKER container that `--docker-user=image` would run as its image's user.
+    fn has_replaced_image_user(&self, container_id: &str) -> bool {
+        container_id::parent(container_id).is_none()
+            && self
+                .launcher
+                .directory(container_id)
+                .read_spec()
+                .is_ok_and(|spec| spec.docker.as_ref().is_some_and(|it| !it.has_root_authority))
     }
 
     /// Returns whether this is an OOM kill in a top-level DOCKER container. As under Docker, its program decides
