@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
+use axum::response::IntoResponse;
 use protocol::v1;
 use protocol::v1::TaskState::{TaskFailed, TaskFinished, TaskKilled, TaskRunning};
 use serde_json::{Value, json};
@@ -13,7 +14,8 @@ use crate::executor_volumes::volume;
 use crate::support::busybox::{BUSYBOX, image, is_available, save_with};
 use crate::support::containers::{in_container, output};
 use crate::support::outcome::{launch_error, output_of, with_uri};
-use crate::support::{AgentProcess, FakeMaster, connected, task};
+use crate::support::server::Server;
+use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
 
 fn docker(parameters: &[(&str, &str)]) -> Value {
     let parameters = parameters.iter().map(|(key, value)| json!({ "key": key, "value": value }));
@@ -276,4 +278,29 @@ async fn the_default_container_gets_docker_volumes_and_created_host_paths() {
     output_of(&master, work.path(), task("t", "touch named/x host/x")).await;
     assert!(work.path().join("volumes/docker/db/_data/x").exists());
     assert!(host.path().join("a/b/x").exists());
+}
+
+/// NFS plugins name a volume after its server and export.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plugin_volume_can_have_a_slash_in_its_name() {
+    if !is_available(&[BUSYBOX]) {
+        return;
+    }
+    let [work, images, export] =
+        [(); 3].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    fs::write(export.path().join("word"), "exported\n").expect("written");
+    let response = json!({ "Mountpoint": export.path(), "Volume": {} }).to_string();
+    let plugin = Server::start("127.0.0.1", move |_| response.clone().into_response()).await;
+    fs::write(images.path().join("nfs.spec"), format!("tcp://{}", plugin.address))
+        .expect("written");
+    let (master, _agent) = with_image(work.path(), images.path()).await;
+    let mut container = docker(&[]);
+    container["docker"]["volume_driver"] = json!("nfs");
+    container["volumes"] =
+        json!([{ "host_path": "host/export", "container_path": "/data", "mode": "RW" }]);
+    let reader = in_container(task("t", "busybox cat /data/word"), &container);
+    assert_eq!(output_of(&master, work.path(), reader).await, "exported\n");
+    poll("an unmount", || {
+        plugin.take_requests().into_iter().find(|it| it.path == "/VolumeDriver.Unmount")
+    });
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::Request;
@@ -18,6 +18,9 @@ use tokio::net::{TcpStream, UnixStream};
 const MEDIA_TYPE: &str = "application/vnd.docker.plugins.v1.2+json";
 /// Attaching a cloud disk can take more than a minute.
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// How long connections to a plugin that is starting or restarting are retried, as in Docker.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+const CONNECT_INTERVAL: Duration = Duration::from_millis(250);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// The address of a plugin.
@@ -65,16 +68,34 @@ impl Plugin {
 
     /// Calls a method such as `VolumeDriver.Mount`. An error that the plugin reports has the kind `InvalidInput`.
     pub(super) async fn call(&self, method: &str, body: &Value) -> io::Result<Value> {
-        let call = async {
-            match self {
-                Self::Unix(path) => post(UnixStream::connect(path).await?, method, body).await,
-                Self::Tcp(host) => post(TcpStream::connect(host).await?, method, body).await,
-            }
-        };
+        let call = self.call_when_listening(method, body);
         let result =
             tokio::time::timeout(TIMEOUT, call).await.unwrap_or_else(|late| Err(late.into()));
         result.map_err(|error| io::Error::new(error.kind(), format!("{method} failed: {error}")))
     }
+
+    /// Retries only failed connections, so the plugin never receives a request twice.
+    async fn call_when_listening(&self, method: &str, body: &Value) -> io::Result<Value> {
+        let deadline = Instant::now() + CONNECT_TIMEOUT;
+        loop {
+            match self.call_once(method, body).await {
+                Err(error) if is_not_listening(&error) && Instant::now() < deadline => {}
+                result => return result,
+            }
+            tokio::time::sleep(CONNECT_INTERVAL).await;
+        }
+    }
+
+    async fn call_once(&self, method: &str, body: &Value) -> io::Result<Value> {
+        match self {
+            Self::Unix(path) => post(UnixStream::connect(path).await?, method, body).await,
+            Self::Tcp(host) => post(TcpStream::connect(host).await?, method, body).await,
+        }
+    }
+}
+
+fn is_not_listening(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound)
 }
 
 async fn post(
@@ -93,17 +114,44 @@ async fn post(
         .map_err(io::Error::other)?;
     let (head, body) = sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
     let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(io::Error::other)?;
-    let response: Value = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
+    let body = body.to_bytes();
+    let response: Value = serde_json::from_slice(&body).unwrap_or_default();
     match response["Err"].as_str().filter(|error| !error.is_empty()) {
         Some(error) => Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{error:.1000}"))),
         None if head.status.is_success() => Ok(response),
-        None => Err(io::Error::other(format!("HTTP {}", head.status))),
+        None => {
+            let text = String::from_utf8_lossy(&body);
+            Err(io::Error::other(format!("HTTP {}: {:.1000}", head.status, text.trim())))
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::UnixListener;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_call_waits_for_the_plugin_and_reports_its_plain_text_error() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let path = directory.path().join("p.sock");
+        let (plugin, body) = (Plugin::Unix(path.clone()), Value::Null);
+        let serve = async {
+            let listener = UnixListener::bind(&path).expect("bound");
+            let (mut stream, _) = listener.accept().await.expect("a client");
+            stream.read_u8().await.expect("a request");
+            let response = "HTTP/1.1 500 Internal Server Error\r\ncontent-length: 7\r\n\r\nno disk";
+            stream.write_all(response.as_bytes()).await.expect("written");
+            stream
+        };
+        // The call is polled first, before the socket exists.
+        let (result, _stream) =
+            futures::future::join(plugin.call("Plugin.Activate", &body), serve).await;
+        let expected = "Plugin.Activate failed: HTTP 500 Internal Server Error: no disk";
+        assert_eq!(result.expect_err("an error").to_string(), expected);
+    }
 
     #[test]
     fn spec_files_give_the_address() {
