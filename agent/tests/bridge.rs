@@ -189,7 +189,9 @@ fn a_mesos_port_mapper_configuration_works_and_del_is_retried() {
         let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
         let directory = files.path().display();
         let plugin = r#"#!/bin/sh
-            if [ $CNI_COMMAND = DEL ] && mkdir $0.failed; then echo {\"code\":11}; exit 1; fi; exec /usr/lib/cni/bridge"#;
+            if [ $CNI_COMMAND = DEL ] && mkdir $0.failed; then echo {\"code\":11}; exit 1; fi
+            if [ $CNI_COMMAND = DEL ] && mkdir $0.again; then echo {\"code\":999}; exit 1; fi
+            exec /usr/lib/cni/bridge"#;
         shell(&format!(
             "iptables -P FORWARD ACCEPT; cd {directory}; echo '{plugin}' > busy; chmod +x busy"
         ));
@@ -211,7 +213,7 @@ fn a_mesos_port_mapper_configuration_works_and_del_is_retried() {
         poll("release of the address", || {
             (!files.path().join("old/10.9.0.2").exists()).then_some(())
         });
-        assert!(files.path().join("busy.failed").exists());
+        assert!(files.path().join("busy.again").exists());
     });
 }
 

@@ -203,3 +203,11 @@ async fn flags_lift_the_disk_quota_and_expose_the_work_directory() {
     let script = "busybox cat /work/slaves/*/frameworks/*/executors/writer/runs/latest/stdout";
     assert_eq!(host.output(docker("shipper", script, &[("volume", &volume)])).await, "done\n");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn host_wide_kernel_files_are_masked() {
+    let Some(host) = Host::start(&json!({}), &[]).await else { return };
+    let script = "busybox cat /proc/interrupts; busybox ls /sys/firmware; \
+                  busybox ls /proc/asound; busybox ls /sys/devices/virtual/powercap; echo end";
+    assert_eq!(host.output(docker("t", script, &[])).await, "end\n");
+}

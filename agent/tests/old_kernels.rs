@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::support::busybox::{self, BUSYBOX};
 use crate::support::containers::in_container;
 use crate::support::outcome::{launch_error, output_of};
-use crate::support::{AgentProcess, FakeMaster, connected, task};
+use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
 
 /// The first missing system call of Linux 4.18, of that with a backported mount API, and of Linux 5.4.
 const LINUX_4_18: u32 = 424;
@@ -60,6 +60,22 @@ async fn linux_4_18_runs_commands_and_explains_why_it_has_no_images() {
     check_and_kill(&master, &json!({ "type": "MESOS" })).await;
     let error =
         launch_error(&master, in_container(task("image", "true"), &busybox::image("a"))).await;
+    assert!(error.contains("lacks the mount API of Linux 5.2"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_listed_isolator_that_the_kernel_cannot_support_prevents_startup() {
+    if !busybox::is_available(&[BUSYBOX]) {
+        return;
+    }
+    let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let (_master, mut agent) = connected(work.path(), &["--isolation=filesystem/linux"]).await;
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/support/old_kernel.py");
+    let log = files.path().join("log");
+    let start = format!(r#"exec python3 "$0" {LINUX_4_18} "$@" 2> {}"#, log.display());
+    agent.restart_by(&start, &script);
+    poll("the agent's exit", || agent.has_ended().then_some(()));
+    let error = fs::read_to_string(log).expect("a log");
     assert!(error.contains("lacks the mount API of Linux 5.2"), "{error}");
 }
 

@@ -222,7 +222,7 @@ async fn official_images_come_from_the_first_working_mirror() {
     assert_eq!(broken.take_requests().len(), 1);
 }
 
-/// The registry hides the image from anonymous clients, and challenges only at `/v2/`.
+/// The registry hides one image from anonymous clients, limits their rate for another, and challenges only at `/v2/`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_docker_task_pulls_with_its_own_login_despite_a_registry_directory() {
     if !is_available(&[BUSYBOX, SKOPEO]) {
@@ -236,14 +236,17 @@ async fn a_docker_task_pulls_with_its_own_login_despite_a_registry_directory() {
             ("/v2/", _) => {
                 (StatusCode::UNAUTHORIZED, [("www-authenticate", "Basic realm=r")]).into_response()
             }
+            (path, _) if path.starts_with("/v2/limited/") => {
+                StatusCode::TOO_MANY_REQUESTS.into_response()
+            }
             _ => StatusCode::NOT_FOUND.into_response(),
         }
     })
     .await;
     let (master, _agent) = connected(work.path(), &[ISOLATION, "--docker_registry=/none"]).await;
-    let container =
-        json!({ "type": "DOCKER", "docker": { "image": format!("{}/tiny:1", server.address) } });
     let with_config = |id: &str, config: serde_json::Value| {
+        let name = format!("{}/{id}:1", server.address);
+        let container = json!({ "type": "DOCKER", "docker": { "image": name } });
         let file = files.path().join(".dockercfg");
         std::fs::write(&file, config.to_string()).expect("written");
         let mut task = of_image(id, &container);
@@ -257,14 +260,34 @@ async fn a_docker_task_pulls_with_its_own_login_despite_a_registry_directory() {
     let error =
         launch_error(&master, with_config("helper", json!({ "credsStore": "vault" }))).await;
     assert!(error.contains("helpers in a task's Docker config are ignored"), "{error}");
-    server.take_requests();
-    let login = with_config("login", json!({ server.address.clone(): { "auth": "YTpi" } }));
-    assert_eq!(output_of(&master, work.path(), login).await, "pulled\n");
-    let anonymous = server
-        .take_requests()
-        .into_iter()
-        .filter(|it| it.authorization.is_none() && it.path != "/v2/");
-    assert_eq!(anonymous.count(), 1);
+    for id in ["hidden", "limited"] {
+        server.take_requests();
+        let login = with_config(id, json!({ server.address.clone(): { "auth": "YTpi" } }));
+        assert_eq!(output_of(&master, work.path(), login).await, "pulled\n");
+        let anonymous = server
+            .take_requests()
+            .into_iter()
+            .filter(|it| it.authorization.is_none() && it.path != "/v2/");
+        assert_eq!(anonymous.count(), 1, "{id}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_registry_on_loopback_is_not_proxied() {
+    if !is_available(&[BUSYBOX, SKOPEO]) {
+        return;
+    }
+    let [work, files] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let (_, content) = repository(files.path());
+    let server = Server::start("127.0.0.1", move |request| content(request).into_response()).await;
+    let proxy = Server::start("127.0.0.1", |_| StatusCode::FORBIDDEN.into_response()).await;
+    let (master, mut agent) = connected(work.path(), &[ISOLATION]).await;
+    let script = r#"unset no_proxy NO_PROXY; export http_proxy="http://$0" HTTP_PROXY="http://$0"; exec "$@""#;
+    agent.restart_by(script, Path::new(&proxy.address));
+    master.wait_connected(2).await;
+    let name = image(&format!("{}/tiny:1", server.address));
+    assert_eq!(output_of(&master, work.path(), of_image("t", &name)).await, "pulled\n");
+    assert_eq!(proxy.take_requests().len(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
