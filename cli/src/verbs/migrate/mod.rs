@@ -108,6 +108,7 @@ impl Migrate {
         let agents = settings::machines_with_agents(&leader).await?;
         let plan = Plan::new(&source, &target, &agents);
         table::print(&plan.steps, self.json)?;
+        warn_of_scheduled_machines(&source);
         ensure!(
             self.overwrite || !plan.replaces(),
             "nothing was changed: pass --overwrite to apply the steps marked 'replace'"
@@ -118,5 +119,18 @@ impl Migrate {
         plan.apply(&leader).await.context("the import is incomplete, and can be repeated")?;
         say("import complete");
         Ok(())
+    }
+}
+
+/// Warns about the machines whose agents Mesos cannot drain. A machine that is down has no agents.
+fn warn_of_scheduled_machines(mesos: &Settings) {
+    let scheduled = mesos.windows.keys().filter(|machine| !mesos.down.contains(*machine));
+    let machines: Vec<String> = scheduled.map(ToString::to_string).collect();
+    if !machines.is_empty() {
+        say(&format!(
+            "warning: Mesos rejects DRAIN_AGENT for machines in its maintenance schedule; after the import, remove \
+             these from that schedule: {}",
+            machines.join(", ")
+        ));
     }
 }
