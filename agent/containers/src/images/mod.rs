@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `layers/<digest>` | an extracted layer or a flattened image |
 //! | `names/<name>` | an [`Image`]: the layers that the reference resolved to when it was pulled |
-//! | `loaded/<name>` | a hard link to an archive from `mesolith load-images` |
+//! | `loaded/<name>` | a hard link to an archive from `mesolith agent load-images` |
 //! | `partial/` | pulls in progress |
 
 pub mod backend;
