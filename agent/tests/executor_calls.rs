@@ -8,6 +8,20 @@ use crate::support::http::{post, send};
 use crate::support::{AgentProcess, FakeMaster, connected, poll, task};
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_enum_value_is_rejected_with_the_allowed_values() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let master = FakeMaster::start().await;
+    let agent = AgentProcess::start(&master, work.path());
+    master.wait_connected(1).await;
+    let status = json!({ "task_id": { "value": "t" }, "state": "running" });
+    let invalid = call("UPDATE", &json!({ "update": { "status": status } }));
+    let response = post(agent.port, "/api/v1/executor", &invalid);
+    assert_eq!(response.status, 400);
+    let text = response.text();
+    assert!(text.contains("unknown value 'running'") && text.contains("TASK_RUNNING"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn invalid_calls_are_rejected_with_the_right_status() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let master = FakeMaster::start().await;

@@ -7,7 +7,7 @@ use http::header::{ACCEPT, CONTENT_ENCODING, CONTENT_TYPE, HeaderName};
 use http::{Method, Request, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
-use protocol::json::{JsonError, JsonMessage};
+use protocol::json::{self, JsonError, JsonMessage};
 use protocol::media::{self, ContentType, DecodeError, RECORDIO};
 use protocol::pb::{Checked, ProtobufError};
 use protocol_server::http::gzip::{self, DecompressError};
@@ -108,8 +108,9 @@ where
         }
     };
     pending_body.received();
-    let decode =
-        move |body: &[u8]| content_type.decode(body).map_err(|error| Box::new(undecodable(&error)));
+    let decode = move |body: &[u8]| {
+        content_type.decode(body).map_err(|error| Box::new(undecodable::<M>(body, &error)))
+    };
     let (call, part) = if body.len() <= SMALL_BYTES && !compressed {
         (decode(&body)?, part)
     } else {
@@ -266,13 +267,13 @@ fn limit_exceeded(limit: usize) -> Reply {
 }
 
 /// Describes a decoding error as Mesos does. Its agent adds no prefix to conversion errors.
-fn undecodable(error: &DecodeError) -> Reply {
+fn undecodable<M: JsonMessage>(body: &[u8], error: &DecodeError) -> Reply {
     reply::bad_request(match error {
         DecodeError::Json(JsonError::Parse(text)) => {
             format!("Failed to parse body into JSON: {text}")
         }
-        DecodeError::Json(JsonError::Convert(text))
-        | DecodeError::Protobuf(ProtobufError::Missing(text)) => text.clone(),
+        DecodeError::Json(JsonError::Convert(text)) => json::explain::<M>(body, text),
+        DecodeError::Protobuf(ProtobufError::Missing(text)) => text.clone(),
         DecodeError::Protobuf(_) => "Failed to parse body into a protobuf object".to_owned(),
     })
 }

@@ -46,6 +46,20 @@ pub(crate) async fn handle(
 }
 
 fn list(text: &str) -> Result<Vec<Resource>, ApiError> {
-    protocol::json::list_from_slice(text.as_bytes())
-        .map_err(|error| ApiError::BadRequest(format!("Error in parsing resources: {error}")))
+    protocol::json::list_from_slice(text.as_bytes()).map_err(|error| {
+        let cause = protocol::json::explain::<Resource>(text.as_bytes(), &error);
+        ApiError::BadRequest(format!("Error in parsing resources: {cause}"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_volume_mode_is_rejected_with_the_allowed_values() {
+        let text = r#"[{"name":"disk","type":"SCALAR","disk":{"volume":{"container_path":"d","mode":"rw"}}}]"#;
+        let Err(ApiError::BadRequest(message)) = list(text) else { panic!("not a bad request") };
+        assert!(message.ends_with("expected one of RW, RO"), "{message}");
+    }
 }
