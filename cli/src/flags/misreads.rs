@@ -19,11 +19,13 @@ const ENDPOINTS: &str = "api backup containerizer containers create-volumes dest
     unreserve v2 version weights";
 const FILE_ENDPOINTS: [&str; 4] = ["browse", "debug", "download", "read"];
 const DNS_KEYS: [&str; 4] = ["nameservers", "domain", "search", "options"];
+const IMAGE_GC_KEYS: [&str; 3] =
+    ["image_disk_headroom", "image_disk_watch_interval", "excluded_images"];
 
 /// Returns the notices for one flag's value.
 type Check = fn(&str) -> Vec<String>;
 
-const CHECKS: [(&str, Check); 13] = [
+const CHECKS: [(&str, Check); 14] = [
     ("acls", obsolete_acl_fields),
     ("allowed-devices", device_keys),
     ("bounding-capabilities", ignored::<v1::CapabilityInfo>),
@@ -33,6 +35,7 @@ const CHECKS: [(&str, Check); 13] = [
     ("domain", ignored::<v1::DomainInfo>),
     ("effective-capabilities", ignored::<v1::CapabilityInfo>),
     ("firewall-rules", unknown_endpoints),
+    ("image-gc-config", image_gc_keys),
     ("logrotate-stderr-options", logrotate_directives),
     ("logrotate-stdout-options", logrotate_directives),
     ("network-cni-config-dir", duplicate_networks),
@@ -101,6 +104,22 @@ fn dns_keys(text: &str) -> Vec<String> {
             format!("ignored: unknown key 'dns.{key}'; expected one of {}", DNS_KEYS.join(", "))
         })
         .collect()
+}
+
+fn image_gc_keys(text: &str) -> Vec<String> {
+    let document = parse(text);
+    let mut notices = Vec::new();
+    for key in document.as_object().into_iter().flat_map(serde_json::Map::keys) {
+        if !IMAGE_GC_KEYS.contains(&key.as_str()) {
+            let known = IMAGE_GC_KEYS.join(", ");
+            notices.push(format!("ignored: unknown key '{key}'; expected one of {known}"));
+        }
+    }
+    let interval = &document["image_disk_watch_interval"];
+    if !interval.is_null() && interval["nanoseconds"].is_null() {
+        notices.push("ignored: 'image_disk_watch_interval' has no key 'nanoseconds'".to_owned());
+    }
+    notices
 }
 
 fn obsolete_acl_fields(text: &str) -> Vec<String> {
@@ -214,6 +233,9 @@ mod tests {
                 "r.example ends with a newline",
             ),
             ("docker-config", r#"{"auths":{"r.example":{"auth":"YTpi"}}}"#, ""),
+            ("image-gc-config", r#"{"excluded_image":[]}"#, "'excluded_image'"),
+            ("image-gc-config", r#"{"image_disk_watch_interval":{"seconds":9}}"#, "'nanoseconds'"),
+            ("image-gc-config", r#"{"image_disk_headroom":0.1}"#, ""),
             ("acls", acls, "'reserve_resources.resources' is obsolete"),
         ] {
             let (_, check) = CHECKS.iter().find(|(name, _)| *name == flag).expect(flag);
