@@ -55,12 +55,16 @@ pub(crate) fn parse(text: &str) -> Result<Masters, String> {
     Ok(Masters(addresses))
 }
 
-/// Converts an `http://` URL to `host:port`, with the master's default port.
+/// Converts an `http://` URL to `host:port`, with the master's default port. A URL with a path stays invalid.
 fn without_http(address: &str) -> String {
     let Some(rest) = address.strip_prefix("http://") else { return address.to_owned() };
     let authority = rest.trim_end_matches('/');
     let has_port = authority.rsplit(']').next().is_some_and(|it| it.contains(':'));
-    if has_port { authority.to_owned() } else { format!("{authority}:5050") }
+    if has_port || authority.contains('/') {
+        authority.to_owned()
+    } else {
+        format!("{authority}:5050")
+    }
 }
 
 #[cfg(test)]
@@ -80,6 +84,7 @@ mod tests {
         check("m1:5050, m2:5050", Ok(&["m1:5050", "m2:5050"]));
         check("http://m1:1/,http://m2,http://[::1]", Ok(&["m1:1", "m2:5050", "[::1]:5050"]));
         check("http://", Err("is not host:port"));
+        check("http://m1/mesos", Err("'m1/mesos' is not host:port"));
         check("https://m1:1", Err("requires TLS"));
         check("m1", Err("'m1' is not host:port"));
         check("zk://z:2181/mesos", Ok(&["zk://z:2181/mesos"]));
