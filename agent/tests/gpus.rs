@@ -67,7 +67,7 @@ async fn gpus_are_allocated_exclusively() {
     let master = FakeMaster::start().await;
     let registry = format!("--docker_registry={}", images.path().display());
     let flags = [
-        "--isolation=cgroups/devices,gpu/nvidia,filesystem/linux",
+        "--isolation=cgroups/all,gpu/nvidia,filesystem/linux",
         "--nvidia_gpu_devices=90,91",
         &registry,
     ];

@@ -91,6 +91,13 @@ mod tests {
     }
 
     #[test]
+    fn a_quorum_of_four_has_seven_masters() {
+        let masters = "127.0.0.1:5050,a:1,b:1,c:1,d:1,e:1,f:1";
+        let config = parse(&["--ip", "127.0.0.1", "--quorum", "4", "--masters", masters]);
+        assert_eq!(config.expect("flags").founders().expect("a valid quorum").len(), 7);
+    }
+
+    #[test]
     fn invalid_master_lists_are_rejected_with_the_cause() {
         check("127.0.0.1:5050", Ok(&["127.0.0.1:5050"]));
         check("b:1,127.0.0.1:5050,a:1", Ok(&["127.0.0.1:5050", "a:1", "b:1"]));
