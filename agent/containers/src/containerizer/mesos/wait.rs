@@ -60,7 +60,7 @@ impl Components {
         // Most images expect their own user, which Mesos runs them as.
         if has_failed
             && exit.failure.is_none()
-            && exit.status.is_some_and(|status| libc::WIFEXITED(status))
+            && matches!(exit.status, Some(status) if libc::WIFEXITED(status))
             && self.has_replaced_image_user(container_id)
         {
             exit.failure = Some(TASK_USER_HINT.to_owned());
