@@ -25,7 +25,7 @@ def main() -> None:
     parser.add_argument("count", type=int)
     parser.add_argument("slots", type=int)
     arguments = parser.parse_args()
-    with tempfile.TemporaryDirectory() as directory, LocalCluster(server_dir=Path(directory) / "server") as cluster:
+    with tempfile.TemporaryDirectory() as directory, LocalCluster() as cluster:
         cluster.start_worker(WorkerConfig(cores=arguments.slots))
         run(cluster, arguments.slots, Path(directory))
         print(run(cluster, arguments.count, Path(directory)))
