@@ -58,7 +58,8 @@ fn choose(
     }
 }
 
-fn source_address(any: IpAddr, peer: &str) -> Option<IpAddr> {
+/// Returns the local address on the route to `peer`.
+pub(super) fn source_address(any: IpAddr, peer: &str) -> Option<IpAddr> {
     let socket = UdpSocket::bind(SocketAddr::new(any, 0)).ok()?;
     // Connecting a datagram socket only selects the route and sends nothing.
     socket.connect(peer).ok()?;

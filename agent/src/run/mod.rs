@@ -10,6 +10,7 @@ pub(crate) mod mesos;
 mod native_library;
 mod reconfiguration;
 mod recovery;
+mod registered_address;
 mod startup;
 mod work_dir;
 
@@ -78,7 +79,7 @@ async fn run_agent(
     cluster_dns::require_mount_namespaces(&mut config, &options.cluster_dns);
     let security = Arc::new(Security::load::<RunError>(startup::security_sources(&config))?);
     let (tls, reloads) = (security.connect_options().tls, Arc::clone(&security).watch());
-    let (listener, port, address) = listen::port(&config).await?;
+    let (listener, port, mut address) = listen::port(&config).await?;
     startup::make_directories(&mut config)?;
     let mut info = info::describe(&config, address.ip(), port)?;
     let modules = AgentModules::start(&config, &mut info)?;
@@ -86,7 +87,7 @@ async fn run_agent(
     let tokens = startup::tokens(&config)?;
     let access = Access::new(&config, tokens.clone(), Arc::clone(&security), modules.clone());
     mesos::import(&config.work_dir)?;
-    let (mut log, state) = recovery::open_checkpoint(&config, &options, &mut info)?;
+    let (mut log, state) = recovery::open_checkpoint(&config, &options, &mut info, &mut address)?;
     let history =
         history_file::restore(&config.work_dir, &state, std::mem::take(&mut log.replayed));
     let (inputs, received) = mpsc::channel(INPUT_LIMIT);

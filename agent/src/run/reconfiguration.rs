@@ -1,7 +1,5 @@
 //! Decides whether an agent may resume from its checkpoint after its configuration has changed.
 
-use std::net::IpAddr;
-
 use agent_config::{Config, Options};
 use agent_core::state::State;
 use protocol::v1::value::{Ranges, Scalar, Set};
@@ -11,36 +9,8 @@ use super::RunError;
 use super::recovery::boot_id;
 use crate::runtime::info::{InfoError, check_change};
 
-/// Keeps the registered hostname if it differs only because the detected address changed to or from loopback, as when a
-/// master's name stops or starts resolving. The masters tie the agent's id, and thus its tasks, to its hostname.
-pub(super) fn keep_hostname(
-    config: &Config,
-    state: &State,
-    now: &mut AgentInfo,
-) -> Result<(), RunError> {
-    let is_detected =
-        config.hostname.is_none() && config.advertise_ip.is_none() && config.ip.is_unspecified();
-    let registered = state.taken.as_ref().filter(|_| is_detected && state.identity.is_some());
-    let Some(before) = registered.map(|it| &it.hostname) else { return Ok(()) };
-    let is_loopback = |name: &str| name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    let host = nix::unistd::gethostname().unwrap_or_default();
-    let keeps = match (is_loopback(before), is_loopback(&now.hostname)) {
-        (false, true) => config.hostname_lookup && host == before.as_str(),
-        // After a reboot there are no tasks to protect, and the agent takes its proper name.
-        (true, false) => !has_rebooted(config, state)?,
-        _ => false,
-    };
-    if keeps {
-        tracing::warn!(
-            detected = now.hostname,
-            "keeping the registered hostname {before}; set --hostname to choose one"
-        );
-        now.hostname.clone_from(before);
-    }
-    Ok(())
-}
-
-fn has_rebooted(config: &Config, state: &State) -> Result<bool, RunError> {
+/// Returns whether the host has rebooted since the agent last ran.
+pub(super) fn has_rebooted(config: &Config, state: &State) -> Result<bool, RunError> {
     let kernel_boot = state.boot_id.split('/').next().unwrap_or_default();
     Ok(!boot_id(&config.runtime_dir())?.starts_with(kernel_boot))
 }
@@ -144,21 +114,5 @@ mod tests {
         let error =
             check(&config, &options, &state, &info("h", "rack:b", 2.0)).expect_err("fewer CPUs");
         assert!(error.to_string().contains("resources changed"), "{error}");
-    }
-
-    #[test]
-    fn a_detected_loopback_address_does_not_rename_the_agent() {
-        let host = nix::unistd::gethostname().expect("a hostname").into_string().expect("text");
-        for (flags, before, detected, expected) in [
-            ("", host.as_str(), "127.0.0.1", host.as_str()),
-            ("", "127.0.0.1", "node1", "127.0.0.1"),
-            ("", "former-name", "127.0.0.1", "127.0.0.1"),
-            (" --ip 10.0.0.1", "127.0.0.1", "node1", "node1"),
-        ] {
-            let config = parse(&format!("--master a:1 --work_dir /w{flags}")).expect("valid flags");
-            let mut now = info(detected, "", 1.0);
-            keep_hostname(&config, &registered(info(before, "", 1.0)), &mut now).expect("checked");
-            assert_eq!(now.hostname, expected, "{before} to {detected}");
-        }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io;
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
@@ -22,16 +23,18 @@ use agent_shim::runtime_directory::RuntimeDirectory;
 use protocol::v1;
 
 use super::error::RunError;
-use super::{mesos, reconfiguration};
+use super::{mesos, reconfiguration, registered_address};
 use crate::checkpoint::log::Log;
 use crate::checkpoint::salvage;
 use crate::runtime::event_loop::EventLoop;
+use crate::runtime::info::hostname;
 
-/// Opens the checkpoint and checks that the agent may resume from it.
+/// Opens the checkpoint and checks that the agent may resume from it. Restores the registered address and hostname.
 pub(super) fn open_checkpoint(
     config: &Config,
     options: &Options,
     info: &mut v1::AgentInfo,
+    address: &mut SocketAddr,
 ) -> Result<(Log, State), RunError> {
     let path = config.work_dir.join(layout::CHECKPOINT);
     let directory = path.parent().unwrap_or(&path);
@@ -43,9 +46,18 @@ pub(super) fn open_checkpoint(
     if state.is_gone {
         return Err(RunError::Gone(config.work_dir.clone()));
     }
+    let has_rebooted = reconfiguration::has_rebooted(config, &state)?;
+    if let Some(ip) = registered_address::kept(config, &state, address.ip(), has_rebooted) {
+        tracing::warn!(
+            detected = %address.ip(),
+            "keeping the registered address {ip}, because the masters tie the agent's tasks to it"
+        );
+        address.set_ip(ip);
+        info.hostname = hostname(config, ip);
+    }
     mesos::keep_hostname(config, &state, info);
-    reconfiguration::keep_hostname(config, &state, info)?;
     reconfiguration::check(config, options, &state, info)?;
+    registered_address::record(config, address.ip());
     Ok((log, state))
 }
 

@@ -63,13 +63,8 @@ pub enum InfoError {
 
 /// Describes the agent that listens on `port`.
 pub(crate) fn describe(config: &Config, ip: IpAddr, port: u16) -> Result<AgentInfo, InfoError> {
-    let hostname = match &config.hostname {
-        Some(hostname) => hostname.clone(),
-        None if config.hostname_lookup => hostname(ip),
-        None => ip.to_string(),
-    };
     Ok(AgentInfo {
-        hostname,
+        hostname: hostname(config, ip),
         port: Some(i32::from(config.advertise_port.unwrap_or(port))),
         resources: resources(config)?,
         attributes: attribute::parse(&config.attributes)?,
@@ -79,9 +74,12 @@ pub(crate) fn describe(config: &Config, ip: IpAddr, port: u16) -> Result<AgentIn
 }
 
 /// Returns the hostname. An agent on a loopback address uses that address, since the host's name may resolve elsewhere.
-fn hostname(ip: IpAddr) -> String {
+pub(crate) fn hostname(config: &Config, ip: IpAddr) -> String {
+    if let Some(configured) = &config.hostname {
+        return configured.clone();
+    }
     let own = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
-    own.filter(|_| !ip.is_loopback()).unwrap_or_else(|| ip.to_string())
+    own.filter(|_| config.hostname_lookup && !ip.is_loopback()).unwrap_or_else(|| ip.to_string())
 }
 
 fn resources(config: &Config) -> Result<Vec<Resource>, InfoError> {
