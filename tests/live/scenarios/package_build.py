@@ -47,7 +47,8 @@ def run(mesolith: str, rng: random.Random) -> None:
         [build] = log.read_text().splitlines()
         assert build.startswith("cargo build --release --locked "), build
 
-        compile_library(portable, "statx")
+        # statx dates from glibc 2.28. sysconf is older, but Debian's symbols file lists it under 2.34.
+        compile_library(portable, "statx", "sysconf")
         log.write_text("")
         check_requirements(cli(BUILD, env=environment).stdout, "2.28", "xz")
         install, build = log.read_text().splitlines()
@@ -65,8 +66,9 @@ def compile_c(output: Path, source: str, *flags: str) -> None:
     cli("cc", "-x", "c", "-", "-o", output, *flags, input=source)
 
 
-def compile_library(directory: Path, function: str) -> None:
-    compile_c(directory / "libmesos.so", f"int {function}(void); int call(void) {{ return {function}(); }}", "-shared", "-fPIC")
+def compile_library(directory: Path, *functions: str) -> None:
+    source = "".join(f"int {name}(void); int call_{name}(void) {{ return {name}(); }}" for name in functions)
+    compile_c(directory / "libmesos.so", source, "-shared", "-fPIC")
 
 
 def check_requirements(output: str, glibc: str, compressor: str) -> None:
