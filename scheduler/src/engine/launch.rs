@@ -95,10 +95,11 @@ impl Step<'_> {
         let mut reservation = earlier.and_then(|it| it.reservation.clone());
         let mut conversions = Vec::new();
         if spec.needs.is_stateful() && reservation.is_none() {
-            let framework =
-                view.cluster.frameworks.get(&offer.framework).map_or("", |it| &it.wire_id);
-            let labels = view.wire.reservation_labels(framework, service, id);
-            let (reserved, volumes) = allocation.reserve(&spec.needs, &labels, &name);
+            let framework = view.cluster.frameworks.get(&offer.framework);
+            let principal = framework.and_then(|it| it.description.principal.as_ref());
+            let wire_id = framework.map_or("", |it| &it.wire_id);
+            let labels = view.wire.reservation_labels(wire_id, service, id);
+            let (reserved, volumes) = allocation.reserve(&spec.needs, &labels, principal, &name);
             conversions = vec![Operation::reserve(Ok(reserved)), Operation::create(Ok(volumes))];
             reservation = Some(labels);
         }

@@ -74,7 +74,11 @@ impl Scheduler {
         }
         let decision = services::decide(&self.state, view.now, seed, command)?;
         let mut step = Step { scheduler: self, host };
-        decision.events.iter().for_each(|event| step.record(event));
+        if let Command::Adopt(adoption) = command {
+            step.adopt(adoption.framework, &decision.events)?;
+        } else {
+            decision.events.iter().for_each(|event| step.record(event));
+        }
         Ok(decision.reply)
     }
 

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use statemachine::framework::{ROLES_MAX, Revive, Subscribe, Suppress};
+use statemachine::framework::{Framework, ROLES_MAX, Revive, Subscribe, Suppress, Teardown};
 use statemachine::offer::OfferConstraints;
-use statemachine::{Reply, Role};
+use statemachine::{FrameworkId, Reply, Role, Settings};
 
 use super::{SESSION, Step};
 use crate::event::Event;
+use crate::services::Rejection;
 
 impl Step<'_> {
     /// Subscribes after an election, and when a changed workload has a new role.
@@ -16,11 +17,9 @@ impl Step<'_> {
             return;
         }
         let (state, framework, view) = (&self.scheduler.state, self.framework(), self.host.view());
-        let is_allowed = |role: &&Role| {
-            &***role == "*" || view.settings.roles.as_ref().is_none_or(|it| it.contains(*role))
-        };
         let changed = self.scheduler.agenda.workloads.iter().filter_map(|id| state.spec_of(id));
-        let mut changed_roles = changed.map(|it| &it.needs.role).filter(is_allowed);
+        let mut changed_roles =
+            changed.map(|it| &it.needs.role).filter(|it| is_allowed(view.settings, it));
         let is_current = match &framework {
             Some(it) => {
                 it.session() == Some(SESSION)
@@ -31,25 +30,54 @@ impl Step<'_> {
         if is_current {
             return;
         }
+        if let (Ok(id), None) = (self.subscribe_as(framework.as_deref()), framework) {
+            self.record(&Event::SchedulerRegistered { framework: id });
+        }
+    }
+
+    /// Subscribes as another framework, records the events of its adoption, and removes the former framework.
+    pub(super) fn adopt(&mut self, id: FrameworkId, events: &[Event]) -> Result<(), Rejection> {
+        let adopted = self.host.view().cluster.frameworks.get(&id).cloned();
+        let adopted = adopted.ok_or_else(|| Rejection::NotFound("the framework".into()))?;
+        let former = self.framework().map(|it| it.id);
+        self.subscribe_as(Some(&adopted))?;
+        for event in events {
+            self.record(event);
+        }
+        if let Some(framework) = former {
+            self.send(Teardown { framework });
+        }
+        Ok(())
+    }
+
+    /// Subscribes with the roles of all workloads, as this framework or a new one.
+    fn subscribe_as(&mut self, framework: Option<&Framework>) -> Result<FrameworkId, Rejection> {
+        let (state, view) = (&self.scheduler.state, self.host.view());
         let versions = state.services.values().flat_map(|it| it.versions.values());
         let specs = versions.map(|it| &it.spec).chain(state.jobs.values().map(|it| &it.spec.task));
-        let roles: BTreeSet<&Role> = specs.map(|it| &it.needs.role).filter(is_allowed).collect();
+        let roles: BTreeSet<&Role> =
+            specs.map(|it| &it.needs.role).filter(|it| is_allowed(view.settings, it)).collect();
         let roles: Vec<Role> = roles.into_iter().take(ROLES_MAX).cloned().collect();
         let user = if view.settings.root_submissions { "" } else { "nobody" };
+        let mut description =
+            view.wire.framework(&self.scheduler.options.framework_name, user, &roles);
+        // An adopted framework has a principal, which cannot change.
+        description.principal = framework.and_then(|it| it.description.principal.clone());
         let subscribe = Subscribe {
-            wire_id: framework.as_ref().map(|it| it.wire_id.clone()),
-            description: view.wire.framework(&self.scheduler.options.framework_name, user, &roles),
+            wire_id: framework.map(|it| it.wire_id.clone()),
+            description,
             suppressed: roles,
             constraints: OfferConstraints::default(),
             session: SESSION,
         };
-        let Ok((Reply::Subscribed(id, _), _)) = self.call(subscribe) else { return };
-        if framework.is_none() {
-            self.record(&Event::SchedulerRegistered { framework: id });
-        }
+        let (reply, _) = self.call(subscribe).map_err(|it| Rejection::Conflict(it.to_string()))?;
+        let Reply::Subscribed(id, _) = reply else {
+            return Err(Rejection::Conflict("the scheduler cannot subscribe".into()));
+        };
         let pending = self.host.view().cluster.tasks_of(id).filter(|task| task.pending.is_some());
         self.scheduler.agenda.tasks.extend(pending.map(|task| task.key.task.clone()));
         self.scheduler.agenda.roles = true;
+        Ok(id)
     }
 
     /// Suppresses the roles in which nothing can be launched, and revives the others if they are suppressed or in
@@ -75,4 +103,8 @@ impl Step<'_> {
             self.send(Suppress { framework: own.id, roles: suppressed });
         }
     }
+}
+
+fn is_allowed(settings: &Settings, role: &Role) -> bool {
+    &**role == "*" || settings.roles.as_ref().is_none_or(|it| it.contains(role))
 }

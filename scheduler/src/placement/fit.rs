@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use statemachine::AgentId;
 use statemachine::resources::{
     Disk, DiskKind, Name, Persistence, Ranges, Reservation, ReservationKind, Resource, Resources,
     Scalar, Value, amount_of,
 };
+use statemachine::{AgentId, Principal};
 
 use crate::model::{Amounts, DiskType, Needs, Volume};
 
@@ -233,12 +233,13 @@ impl Allocation {
         &mut self,
         needs: &Needs,
         labels: &Bytes,
+        principal: Option<&Principal>,
         id: &str,
     ) -> (Resources, Resources) {
         let reservations: Arc<[Reservation]> = Arc::new([Reservation {
             kind: ReservationKind::Dynamic,
             role: needs.role.clone(),
-            principal: None,
+            principal: principal.cloned(),
             labels: labels.clone(),
         }]);
         let reserve = |it: &Resource| Resource { reservations: reservations.clone(), ..it.clone() };
@@ -253,7 +254,7 @@ impl Allocation {
             let id = format!("{id}#{}", volume.name).into();
             space.disk = Some(Arc::new(Disk {
                 source: space.disk.as_ref().and_then(|disk| disk.source.clone()),
-                persistence: Some(Persistence { id, principal: None }),
+                persistence: Some(Persistence { id, principal: principal.cloned() }),
                 volume: volume.mount.clone(),
             }));
         }

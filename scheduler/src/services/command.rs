@@ -1,11 +1,12 @@
 //! The requests that change services, and their results.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use statemachine::{Role, Time};
+use statemachine::{FrameworkId, Role, Time};
 
 use crate::event::Event;
-use crate::model::{JobName, Path, Scale, Spec, Uuid};
+use crate::model::{Instance, JobName, Path, Scale, Spec, Uuid};
 
 /// A request about services.
 #[derive(Clone, Debug)]
@@ -24,6 +25,16 @@ pub enum Command {
     ResetBackoff(Path),
     /// Makes a role preemptible, with the priority of other frameworks' tasks in it. `None` ends that.
     SetPreemptible { role: Role, priority: Option<i32> },
+    /// Continues as another framework, and removes the scheduler's own.
+    Adopt(Adoption),
+}
+
+/// A framework with the instances that it runs.
+#[derive(Clone, Debug)]
+pub struct Adoption {
+    pub framework: FrameworkId,
+    /// They get the current version of their service.
+    pub instances: BTreeMap<Path, Vec<Instance>>,
 }
 
 /// Changes that are deployed together.
@@ -100,6 +111,7 @@ pub const CAUSES: &[&str] = &[
     "KillInstances",
     "ResetBackoff",
     "SetPreemptible",
+    "AdoptFramework",
     STEP_CAUSE,
 ];
 
@@ -114,6 +126,7 @@ impl Command {
             Self::Kill { .. } => "KillInstances",
             Self::ResetBackoff(_) => "ResetBackoff",
             Self::SetPreemptible { .. } => "SetPreemptible",
+            Self::Adopt(_) => "AdoptFramework",
         }
     }
 }

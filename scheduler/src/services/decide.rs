@@ -2,6 +2,7 @@
 
 use statemachine::Time;
 
+use super::adopt::adopt;
 use super::change::{deploy, reverse};
 use super::command::{Command, Decision, Rejection, Reply};
 use super::stop::{find, stop};
@@ -20,6 +21,7 @@ pub fn decide(
     };
     let events = match command {
         Command::Change(change) => return deploy(state, now, seed, change),
+        Command::Adopt(adoption) => return adopt(state, now, seed, adoption),
         Command::Rollback(id) => {
             return reverse(state, now, seed, running(id)?, true, Outcome::RolledBack);
         }

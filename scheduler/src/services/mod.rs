@@ -1,5 +1,6 @@
 //! Long-running services: the commands that change them, and the plan that moves each towards its definition.
 
+mod adopt;
 mod change;
 mod command;
 mod decide;
@@ -12,7 +13,9 @@ mod survey;
 
 pub(crate) use change::reverse;
 pub use change::{CHANGE_BYTES_MAX, INSTANCES_MAX, SERVICES_MAX};
-pub use command::{CAUSES, Change, Command, Decision, Definition, Rejection, Reply, STEP_CAUSE};
+pub use command::{
+    Adoption, CAUSES, Change, Command, Decision, Definition, Rejection, Reply, STEP_CAUSE,
+};
 pub use decide::decide;
 pub use plan::Hold;
 pub(crate) use plan::{Plan, plan};

@@ -16,10 +16,10 @@ use crate::say::{chain, say};
 use crate::verbs::definitions::Source;
 
 const EXAMPLES: &str = "\
-Marathon is not changed, so its instances keep running until you stop them there. Stateful services
-are imported with 0 instances, because they would start on empty volumes. Existing services are
-skipped unless --force is given. A definition that is rejected is reported, the others are imported,
-and the exit code is 1.
+Marathon is not changed, so its instances keep running until you stop them there, or take them over
+with `mesolith service adopt`. Stateful services are imported with 0 instances, because they would
+start on empty volumes. Existing services are skipped unless --force is given. A definition that is
+rejected is reported, the others are imported, and the exit code is 1.
 
 Examples:
   mesolith service import http://marathon:8080 --dry-run

@@ -1,5 +1,6 @@
 //! `mesolith service`: runs and manages services on the built-in scheduler.
 
+mod adopt;
 mod apply;
 mod change;
 mod deploy;
@@ -58,6 +59,7 @@ enum Verb {
     #[command(visible_alias = "rm")]
     Remove(change::Remove),
     Import(import::Import),
+    Adopt(adopt::Adopt),
 }
 
 impl Service {
@@ -84,6 +86,7 @@ impl Service {
                 Verb::Logs(verb) => verb.run(leader).await.context("cannot read the logs"),
                 Verb::Remove(verb) => verb.run(leader).await.context("cannot remove the service"),
                 Verb::Import(verb) => verb.run(leader).await.context("cannot import from Marathon"),
+                Verb::Adopt(verb) => verb.run(leader).await.context("cannot adopt the framework"),
             }
         }))
     }

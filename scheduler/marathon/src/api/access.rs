@@ -37,11 +37,13 @@ pub(super) fn authorize(context: Context<'_>, events: &[Event]) -> Result<(), Er
         context.permissions.check(action, Some(object)).map_err(Error::Forbidden)
     };
     let may_run = |spec: &Spec| authorize_use(context, spec);
-    // The scheduler has no principal, so its reservations and volumes have none.
+    // Reservations and volumes have the framework's principal, which only an adopted framework has.
+    let framework = state.framework.and_then(|id| context.view.cluster.frameworks.get(&id));
+    let owner = framework.and_then(|it| it.description.principal.as_deref()).unwrap_or_default();
     let may_destroy = |id: &Path| {
         if current(id).is_some_and(|it| it.needs.is_stateful()) {
-            check(Action::DestroyVolumes, "")?;
-            check(Action::UnreserveResources, "")?;
+            check(Action::DestroyVolumes, owner)?;
+            check(Action::UnreserveResources, owner)?;
         }
         Ok::<_, Error>(())
     };

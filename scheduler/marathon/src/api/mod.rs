@@ -2,6 +2,7 @@
 //! working state, so concurrent partial updates cannot lose each other.
 
 mod access;
+mod adopt;
 mod groups;
 mod kill;
 mod read;

@@ -3,6 +3,7 @@
 use scheduler::model::{Path, Uuid};
 
 use crate::error::Error;
+use crate::task::parse_instance;
 
 /// A resource under `/v2`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +34,7 @@ pub(super) enum Route {
     Outcomes,
     Outcome(Uuid),
     Promote(Uuid),
+    Adoption,
     Preemption,
     Preemptible(String),
 }
@@ -47,7 +49,9 @@ impl Route {
             ["apps", group @ .., "*"] => Self::Apps(id(group)?),
             ["apps", app @ .., "restart"] => Self::Restart(id(app)?),
             ["apps", app @ .., "tasks"] => Self::AppTasks(id(app)?, None),
-            ["apps", app @ .., "tasks", task] if task.contains(".instance-") => {
+            ["apps", app @ .., "tasks", task]
+                if task.contains(".instance-") || parse_instance(task).is_some() =>
+            {
                 Self::AppTasks(id(app)?, owned(task))
             }
             ["apps", app @ .., "versions"] => Self::AppVersions(id(app)?, None),
@@ -69,6 +73,7 @@ impl Route {
             ["mesolith", "deployments"] => Self::Outcomes,
             ["mesolith", "deployments", text] => Self::Outcome(deployment(text)?),
             ["mesolith", "deployments", text, "promote"] => Self::Promote(deployment(text)?),
+            ["mesolith", "adoption"] => Self::Adoption,
             ["mesolith", "preemption"] => Self::Preemption,
             ["mesolith", "preemption", "roles", role @ ..] => Self::Preemptible(role.join("/")),
             _ => return Err(unknown()),

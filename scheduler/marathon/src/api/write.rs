@@ -5,7 +5,7 @@ use scheduler::services::{Change, Command, Reply, decide};
 use serde_json::{Value, json};
 
 use super::route::Route;
-use super::{Request, Response, Transaction, access, groups, kill, services};
+use super::{Request, Response, Transaction, access, adopt, groups, kill, services};
 use crate::definition::{Reader, ServicePorts, of_version};
 use crate::error::{Error, Report};
 use crate::json::{Fields, timestamp};
@@ -63,6 +63,9 @@ fn execute(transaction: &mut dyn Transaction, request: &Request) -> Result<Respo
     let events = decide(context.state, context.view.now, 0, &command)?.events;
     access::authorize(context, &events)?;
     if request.flag("dryRun", false)? {
+        if let (Command::Adopt(_), Body::Fixed(body)) = (&command, &body) {
+            return Ok(Response::json(200, body));
+        }
         return Ok(Response::json(
             200,
             &changes::dry_run(context, &events, &converter.reader.report.ignored),
@@ -128,6 +131,7 @@ impl Converter<'_> {
             ("DELETE", Route::Deployment(id)) => {
                 simple(Command::Rollback(id), 200, Body::Deployment)
             }
+            ("POST", Route::Adoption) => adopt::framework(self),
             ("POST", Route::Promote(id)) => simple(Command::Promote(id), 204, Body::Empty),
             ("DELETE", Route::Delay(id)) => simple(Command::ResetBackoff(id), 204, Body::Empty),
             ("PUT" | "DELETE", Route::Preemptible(role)) => {

@@ -3,6 +3,8 @@
 mod checks;
 mod command;
 mod container;
+mod id;
+mod recover;
 
 use prost::Message;
 use protocol::v1::{self, offer};
@@ -13,6 +15,8 @@ use statemachine::State;
 use statemachine::resources::Resources;
 use statemachine::task::Task;
 
+pub use self::id::{instance_name, parse_instance};
+pub(crate) use self::recover::{Recovered, recover};
 use crate::definition::{Endpoint, Shape};
 use crate::json::{Fields, document};
 
@@ -159,17 +163,6 @@ fn labels(map: &Value) -> Option<v1::Labels> {
     };
     let labels: Vec<_> = map.entries().map(label).collect();
     (!labels.is_empty()).then_some(v1::Labels { labels })
-}
-
-/// Returns Marathon's id of an instance, such as `prod_web.instance-<uuid>`.
-pub fn instance_name(service: &Path, instance: Uuid) -> String {
-    format!("{}{instance}", service.task_prefix())
-}
-
-/// Parses the service and instance that start a task id or an instance id.
-pub fn parse_instance(id: &str) -> Option<(Path, Uuid)> {
-    let (service, rest) = id.rsplit_once(".instance-")?;
-    Some((service.replace('_', "/").parse().ok()?, Uuid::parse(rest.split('.').next()?)?))
 }
 
 /// Encodes the labels that Marathon puts on a stateful instance's reservation.
