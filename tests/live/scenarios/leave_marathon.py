@@ -94,7 +94,8 @@ class Marathon:
         self.legacy_task = f"prod_web.{legacy}"
         web_ids = (f"prod_web.instance-{web}._app.1", self.legacy_task)
         operations = [launch(self.web(*it)) for it in zip(web_ids, self.ports, strict=True)]
-        operations += [self.group(f"pod.instance-{pod}"), *self.stateful(f"db.instance-{running}"), *self.stateful(f"db.instance-{stopped}")]
+        operations.append(self.group(f"pod.instance-{pod}"))
+        operations += [*self.stateful(f"db.instance-{running}"), *self.stateful(f"db.instance-{stopped}")]
         client.driver.acceptOffers([self.offer["id"]], operations, {"refuse_seconds": 0})
         for task in list(client.tasks):
             client.wait_state(task, "TASK_RUNNING")
