@@ -57,7 +57,8 @@ pub(super) fn open_checkpoint(
     }
     mesos::keep_hostname(config, &state, info);
     reconfiguration::check(config, options, &state, info)?;
-    registered_address::record(config, address.ip());
+    let has_tasks = !has_rebooted && state.identity.is_some() && !state.containers().is_empty();
+    registered_address::record(config, address.ip(), has_tasks)?;
     Ok((log, state))
 }
 

@@ -1,15 +1,16 @@
-//! Keeps a registered agent's detected IP address across restarts. The masters tie the agent's id to that address, and shut
+//! Keeps a registered agent's IP address across restarts. The masters tie the agent's id to that address, and shut
 //! down an agent that returns with another, which kills its tasks.
 
-use std::fs;
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::net::{IpAddr, UdpSocket};
+use std::{fs, io};
 
 use agent_config::Config;
 use agent_core::state::State;
 
 use super::address::source_address;
+use super::error::RunError;
 
-/// The detected address that the latest start advertised, relative to the work directory.
+/// The address that the latest start advertised, relative to the work directory.
 const FILE: &str = "meta/address";
 
 /// Returns the address to advertise instead of `detected`, which changes when a master's name stops or starts resolving.
@@ -31,19 +32,26 @@ pub(super) fn kept(
     (previous != detected && UdpSocket::bind((previous, 0)).is_ok()).then_some(previous)
 }
 
-/// Records the advertised address for the next start. A failure, as on a full disk, does not prevent recovery.
-pub(super) fn record(config: &Config, advertised: IpAddr) {
-    let (path, address) = (config.work_dir.join(FILE), is_detected(config).then_some(advertised));
-    if read(config) == address {
-        return;
+/// Records the advertised address for the next start. Fails if it has changed while the agent has running tasks.
+pub(super) fn record(config: &Config, advertised: IpAddr, has_tasks: bool) -> Result<(), RunError> {
+    let path = config.work_dir.join(FILE);
+    match read(config) {
+        Some(previous) if previous == advertised => {}
+        Some(previous) if has_tasks => {
+            let source = io::Error::other(format!(
+                "the agent's address changed from {previous} to {advertised}, for which the masters would kill its tasks; \
+                 restore the old address, or remove this file once the agent is unreachable"
+            ));
+            return Err(RunError::File { path, source });
+        }
+        _ => {
+            // A full disk must not prevent recovery.
+            if let Err(error) = fs::write(&path, advertised.to_string()) {
+                tracing::warn!("cannot update {}: {error}", path.display());
+            }
+        }
     }
-    let result = match address {
-        Some(ip) => fs::write(&path, ip.to_string()),
-        None => fs::remove_file(&path),
-    };
-    if let Err(error) = result {
-        tracing::warn!("cannot update {}: {error}", path.display());
-    }
+    Ok(())
 }
 
 fn is_detected(config: &Config) -> bool {
@@ -54,14 +62,13 @@ fn read(config: &Config) -> Option<IpAddr> {
     fs::read_to_string(config.work_dir.join(FILE)).ok()?.parse().ok()
 }
 
-/// Infers the address of a release that recorded none: the one on the route to the first master, or else loopback.
+/// Infers the address of a release that recorded none: the one on the route to the first master.
 fn infer(config: &Config, hostname: &str) -> Option<IpAddr> {
     if config.hostname.is_none() {
         // An agent on loopback is named after its address.
         return hostname.parse().ok();
     }
-    let routed = source_address(config.ip, &config.master.first_peer()?);
-    Some(routed.unwrap_or(Ipv4Addr::LOCALHOST.into()))
+    source_address(config.ip, &config.master.first_peer()?)
 }
 
 #[cfg(test)]
@@ -93,7 +100,7 @@ mod tests {
             let config = parse(&flags).expect("valid flags");
             let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
             if let Some(recorded) = recorded {
-                record(&config, ip(recorded));
+                record(&config, ip(recorded), false).expect("recorded");
             }
             let info = AgentInfo { hostname: hostname.to_owned(), ..AgentInfo::default() };
             let mut state = State { taken: Some(Wire(info)), ..State::default() };
@@ -103,5 +110,19 @@ mod tests {
             let found = kept(&config, &state, ip(detected), has_rebooted);
             assert_eq!(found, expected.map(ip), "{flags}: {hostname}, {recorded:?} to {detected}");
         }
+    }
+
+    #[test]
+    fn an_agent_with_tasks_rejects_a_new_address() {
+        let work = tempfile::tempdir().expect("a temporary directory");
+        fs::create_dir(work.path().join("meta")).expect("created");
+        let flags = format!("--master m:1 --work_dir {} --ip 127.0.0.1", work.path().display());
+        let config = parse(&flags).expect("valid flags");
+        let (old, new) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([127, 0, 0, 2]));
+        record(&config, old, true).expect("the first start");
+        record(&config, new, true).expect_err("a change with tasks");
+        assert_eq!(read(&config), Some(old));
+        record(&config, new, false).expect("a change without tasks");
+        assert_eq!(read(&config), Some(new));
     }
 }
