@@ -20,6 +20,9 @@ pub struct Options {
     /// The DNS server.
     #[command(flatten)]
     pub dns: DnsFlags,
+    /// The migration from Apache Mesos.
+    #[command(flatten)]
+    pub migration: super::MigrationFlags,
     /// Memory for all requests in flight, at least 128MB. Above it, the largest and oldest requests are aborted
     #[arg(long, help_heading = "Network", env = "MESOLITH_MAX_REQUEST_MEMORY", value_name = "SIZE",
           default_value = "256MB", value_parser = size_text::parse)]

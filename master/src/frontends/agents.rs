@@ -183,7 +183,7 @@ fn superseded(recovery: &RecoveryTerm, term: u64) -> String {
     )
 }
 
-fn caller(principal: Option<Principal>) -> Caller {
+pub(super) fn caller(principal: Option<Principal>) -> Caller {
     Caller { is_proven: principal.is_some(), principal, origin: None }
 }
 
@@ -231,9 +231,10 @@ async fn run_session(
 }
 
 /// The agent's session has ended.
-struct Ended;
+pub(super) struct Ended;
 
-async fn handle_message(
+/// Submits the command for a message of a registered agent.
+pub(super) async fn handle_message(
     master: &Master,
     (session, term): (Session, u64),
     message: from_agent::Message,

@@ -8,6 +8,7 @@ pub(crate) mod dns;
 pub(crate) mod extensions;
 pub(crate) mod http;
 pub(crate) mod marathon;
+pub(crate) mod mesos_agents;
 pub(crate) mod quorum_auth;
 #[cfg(test)]
 mod tests;

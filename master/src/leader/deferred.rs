@@ -11,6 +11,8 @@ use statemachine::{
     Command, Connection, FrameworkId, NamedAgent, Settings, State, TaskId, TaskKey, Time,
 };
 
+use super::grace_period::GracePeriod;
+
 /// The interval between scans of the deferred tasks.
 const SCAN_INTERVAL_MS: u64 = 500;
 /// The maximum number of deferred tasks per framework. Further ones are reconciled immediately.
@@ -24,19 +26,23 @@ pub(super) struct DeferredReconciliations {
     next_scan: Time,
     /// Keyed by task id, because schedulers repeat a request until it has a response.
     tasks: BTreeMap<FrameworkId, BTreeMap<TaskId, Question>>,
+    /// Takes precedence, because it defers more.
+    grace_period: GracePeriod,
 }
 
 impl DeferredReconciliations {
-    pub(super) fn new(settings: &Settings) -> Self {
+    pub(super) fn new(settings: &Settings, accepts_mesos_agents: bool) -> Self {
         Self {
             window_ms: settings.agent_reregister_timeout_ms,
             next_scan: Time(0),
             tasks: BTreeMap::new(),
+            grace_period: GracePeriod::new(accepts_mesos_agents, settings),
         }
     }
 
     /// Removes from a RECONCILE the tasks that an adoption could still recover.
     pub(super) fn defer(&mut self, state: &State, now: Time, command: &mut Command) {
+        self.grace_period.defer(state, now, command);
         let Command::Reconcile(Reconcile { framework, tasks }) = command else { return };
         if tasks.is_empty()
             || !self.is_open(state, now)
@@ -62,7 +68,7 @@ impl DeferredReconciliations {
 
     /// Returns the reconciliations that need not wait any longer.
     pub(super) fn take_due(&mut self, state: &State, now: Time) -> Vec<Command> {
-        let mut due = Vec::new();
+        let mut due = self.grace_period.take_due(state, now);
         if now < self.next_scan {
             return due;
         }
@@ -128,7 +134,7 @@ mod tests {
                 Command::from(Reconcile { framework, tasks: tasks.iter().map(ask).collect() })
             };
             let (mut deferred, mut command) =
-                (DeferredReconciliations::new(&world.settings), reconcile(&["old", "new"]));
+                (DeferredReconciliations::new(&world.settings, false), reconcile(&["old", "new"]));
             deferred.defer(&world.state, world.now, &mut command);
             assert_eq!(command, reconcile(&["old"]));
             world.pass_ms(60_000);

@@ -6,6 +6,7 @@ use statemachine::{Command, Rejection, Reply, Session, State};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::core::{Caller, Input, Transaction, TransactionBody, Work};
+use super::plan::Plan;
 
 /// Maximum number of queued requests. Further senders wait for capacity.
 pub(crate) const INBOX_REQUESTS_MAX: usize = 16_384;
@@ -80,6 +81,17 @@ impl Inbox {
         ticket: ReplyTo,
     ) -> Result<(), SubmitError> {
         self.enqueue(term, Work::Command(Input { command, caller, ticket }), bytes).await
+    }
+
+    /// Queues a request whose command depends on the leader's working state.
+    pub(crate) async fn plan(
+        &self,
+        term: u64,
+        (plan, bytes): (Plan, usize),
+        caller: Caller,
+        ticket: ReplyTo,
+    ) -> Result<(), SubmitError> {
+        self.enqueue(term, Work::Planned(plan, caller, ticket), bytes).await
     }
 
     async fn enqueue(

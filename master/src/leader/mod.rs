@@ -8,9 +8,11 @@ mod allocator_module;
 mod clock;
 mod core;
 mod deferred;
+mod grace_period;
 mod inbox;
 mod notices;
 mod pacing;
+mod plan;
 mod shell;
 mod unhealthy;
 
@@ -19,5 +21,6 @@ pub use allocator_module::AllocatorSession;
 pub(crate) use core::Transaction;
 pub use core::{Caller, Core, Decided, Input, Proposal, Release, WINDOW_BATCHES};
 pub(crate) use inbox::{Inbox, ReplyTo, SubmitError, inbox};
+pub(crate) use plan::Plan;
 pub(crate) use shell::{Outgoing, Shell, lead};
 pub(crate) use unhealthy::{AgentFaults, annotate_unhealthy};

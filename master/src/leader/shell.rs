@@ -53,6 +53,8 @@ pub(crate) struct Shell {
     pub(crate) committed: Reader,
     pub(crate) settings: Arc<Settings>,
     pub(crate) extra_settings: ExtraSettings,
+    /// Whether tasks may run on Mesos agents that the journal does not know yet.
+    pub(crate) accepts_mesos_agents: bool,
     pub(crate) whitelist: Option<Whitelist>,
     pub(crate) faults: AgentFaults,
     pub(crate) features: FeatureGate,
@@ -143,7 +145,7 @@ impl Shell {
         let raising = raised.map(|level| raise(level, term_start));
         leader.turn(std::iter::once(lead).chain(raising)).await?;
         let mut tick = Box::pin(runtime::sleep(Duration::ZERO));
-        let mut deferred = DeferredReconciliations::new(&self.settings);
+        let mut deferred = DeferredReconciliations::new(&self.settings, self.accepts_mesos_agents);
         let mut batch = VecDeque::with_capacity(BATCH_REQUESTS_MAX);
         let mut pacer = Pacer::new(runtime::now());
         loop {
@@ -276,13 +278,17 @@ impl Request {
     fn command_mut(&mut self) -> Option<&mut Command> {
         match &mut self.work {
             Work::Command(input) => Some(&mut input.command),
-            Work::Transaction(..) => None,
+            Work::Transaction(..) | Work::Planned(..) => None,
         }
     }
 
     fn into_work(mut self, term_start: EventNumber) -> Work<ReplyTo> {
-        if let Some(Command::AdmitAgent(admit)) = self.command_mut() {
-            admit.term_start = term_start;
+        match &mut self.work {
+            Work::Command(Input { command: Command::AdmitAgent(admit), .. }) => {
+                admit.term_start = term_start;
+            }
+            Work::Planned(plan, ..) => plan.term_start = term_start,
+            Work::Command(_) | Work::Transaction(..) => {}
         }
         self.work
     }

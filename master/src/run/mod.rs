@@ -278,6 +278,7 @@ fn start(
         committed: committed.clone(),
         settings: Arc::new(config.settings()),
         extra_settings: config.extra_settings(),
+        accepts_mesos_agents: options.migration.accept_mesos_agents,
         whitelist: config.allowlists.whitelist.clone(),
         faults: AgentFaults::default(),
         features: services.features.clone(),

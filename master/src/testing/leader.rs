@@ -49,6 +49,7 @@ impl LeaderLoop {
             committed,
             settings,
             extra_settings: statemachine::ExtraSettings::default(),
+            accepts_mesos_agents: false,
             features,
             leadership: status.clone(),
             requests,

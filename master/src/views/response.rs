@@ -146,7 +146,7 @@ pub(crate) fn agent(state: &State, it: &statemachine::agent::Agent) -> get_agent
         deactivated: Some(it.deactivated),
         drain_info: agent::drain_info(it),
         estimated_drain_start_time: it.drain.as_ref().map(|drain| time_info(drain.started_at)),
-        version: protocol::API_VERSION.to_owned(),
+        version: agent::version(it).to_owned(),
         pid: Some(agent::pid(it)),
         registered_time: Some(time_info(it.registered_at)),
         reregistered_time: it.reregistered_at.map(time_info),

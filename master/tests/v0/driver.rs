@@ -37,8 +37,12 @@ pub(super) struct Driver {
 
 impl Driver {
     pub(super) async fn connect(address: &str) -> Self {
+        Self::connect_as("scheduler(1)", address).await
+    }
+
+    pub(super) async fn connect_as(id: &str, address: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let pid = Pid::new("scheduler(1)", listener.local_addr().expect("bound")).expect("a pid");
+        let pid = Pid::new(id, listener.local_addr().expect("bound")).expect("a pid");
         let (sender, received) = mpsc::unbounded_channel();
         let mut server = JoinSet::new();
         server.spawn(async move {
@@ -60,9 +64,14 @@ impl Driver {
         self.send_to(&self.master.clone(), message).await;
     }
 
-    async fn send_to(&mut self, to: &Pid, message: impl Into<Encoded>) {
+    pub(super) async fn send_to(&mut self, to: &Pid, message: impl Into<Encoded>) {
         let request = frame(&self.pid, to, &message.into());
         self.stream.write_all(&request).await.expect("an open connection");
+    }
+
+    /// Replaces the connection to the master, and keeps the pid.
+    pub(super) async fn reconnect(&mut self) {
+        self.stream = TcpStream::connect(self.master.address()).await.expect("a connection");
     }
 
     /// Closes the connection, and waits until the master has handled every message.
@@ -71,7 +80,7 @@ impl Driver {
         self.stream.read_to_end(&mut Vec::new()).await.expect("the responses");
     }
 
-    async fn next(&mut self) -> Envelope {
+    pub(super) async fn next(&mut self) -> Envelope {
         timeout(DEADLINE, self.received.recv()).await.expect("a message in time").expect("a server")
     }
 

@@ -1,6 +1,7 @@
 //! The v0 front end: subscriptions, links, authentication and bad input. Third-party drivers run in
 //! `tests/live`.
 
+mod agents;
 mod authentication;
 mod driver;
 

@@ -1,4 +1,4 @@
-//! CRAM-MD5 authentication of v0 schedulers.
+//! CRAM-MD5 authentication of v0 schedulers and Apache Mesos agents.
 //!
 //! Any client can claim any pid, so a principal is bound to the pid *on one connection*. Apache's
 //! driver authenticates on the connection that it subscribes on. mesos-go authenticates from a
@@ -23,6 +23,7 @@ use uuid::Uuid;
 
 use super::{Connection, lock};
 use crate::auth::Realm;
+use crate::frontends::mesos_agents::{NOT_ACCEPTED, is_agent_pid};
 
 /// The start of the process id of each exchange.
 pub(super) const ID_PREFIX: &str = "crammd5-authenticator-session";
@@ -70,17 +71,17 @@ impl Connection {
         self.grants.get(pid).map(|grant| &grant.principal)
     }
 
-    /// Checks whether authentication is required and no scheduler on this connection has passed it.
-    pub(super) fn needs_authentication(&self) -> bool {
-        self.grants.is_empty() && self.frontend.master.access.requires(Realm::Scheduler)
+    /// Checks whether authentication is required and no client on this connection has passed it.
+    pub(super) fn needs_authentication(&self, realm: Realm) -> bool {
+        self.grants.is_empty() && self.frontend.master.access.requires(realm)
     }
 
     /// Checks whether a reload has removed or changed the credential of `pid`.
-    pub(super) fn is_revoked(&self, pid: &Pid) -> bool {
+    pub(super) fn is_revoked(&self, pid: &Pid, realm: Realm) -> bool {
         let access = &self.frontend.master.access;
         let Some(Grant { challenge, response, .. }) = self.grants.get(pid) else { return false };
         let credentials = access.credentials();
-        access.requires(Realm::Scheduler)
+        access.requires(realm)
             && cram_md5::verify(challenge.as_bytes(), response, |name| credentials.secret(name))
                 .is_none()
     }
@@ -90,6 +91,9 @@ impl Connection {
         frontend.master.counters.count("messages_authenticate");
         let Authenticate { pid } = from_slice(body).map_err(|error| error.to_string())?;
         let scheduler = pid.parse::<Pid>().map_err(|error| error.to_string())?;
+        if is_agent_pid(&scheduler) && !frontend.master.options.migration.accept_mesos_agents {
+            return Err(NOT_ACCEPTED.to_owned());
+        }
         let permit = frontend.dialer.reserve(self.origin).map_err(|error| error.to_string())?;
         // Only the authenticatee learns this id, so no other client can take part in the exchange.
         let id = format!("{ID_PREFIX}({})", Uuid::new_v4().as_u128());
@@ -162,7 +166,10 @@ impl Connection {
         let Some(principal) =
             cram_md5::verify(challenge.as_bytes(), response, |name| credentials.secret(name))
         else {
-            exchange.reply(AuthenticationFailed {});
+            // A Mesos agent would exit. Without a reply, it times out and starts again.
+            if !is_agent_pid(&exchange.scheduler) {
+                exchange.reply(AuthenticationFailed {});
+            }
             return Err("authentication failed: the credential is not in --credentials".to_owned());
         };
         let (pid, principal) = (exchange.scheduler.clone(), Principal::from(principal));

@@ -13,6 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::authentication::Grant;
 use super::{Frontend, MASTER_ID, Session, message_bytes_max};
+use crate::auth::Realm;
+use crate::frontends::mesos_agents;
 use crate::quorum::leadership::LeaderStatus;
 
 /// How long a message waits for a new leader's first commit. Drivers take seconds to retry.
@@ -36,6 +38,7 @@ pub(super) struct Connection {
     pub(super) own_pid: Pid,
     /// The schedulers that are authenticated on this connection.
     pub(super) grants: HashMap<Pid, Grant>,
+    pub(super) agent: mesos_agents::Peer,
     /// Cancelled once the last message has been handled.
     pub(super) closed: CancellationToken,
 }
@@ -48,10 +51,15 @@ impl Drop for Connection {
 
 impl Connection {
     pub(super) fn new(frontend: Arc<Frontend>, origin: Origin, own_pid: Pid) -> Self {
-        Self { frontend, origin, own_pid, grants: HashMap::new(), closed: CancellationToken::new() }
+        let agent = frontend.mesos_agents.peer(origin, own_pid.clone());
+        let (grants, closed) = (HashMap::new(), CancellationToken::new());
+        Self { frontend, origin, own_pid, grants, agent, closed }
     }
 
     pub(super) async fn receive(&mut self, envelope: &Envelope) {
+        if mesos_agents::is_agent_message(&envelope.name) {
+            return self.receive_from_agent(envelope).await;
+        }
         let Err(reject) = self.dispatch(envelope).await else { return };
         let (Reject::Abort(reason) | Reject::Drop(reason)) = &reject;
         let Envelope { from, name, .. } = envelope;
@@ -70,9 +78,9 @@ impl Connection {
 
     async fn dispatch(&mut self, envelope: &Envelope) -> Result<(), Reject> {
         let Envelope { from, to, name, body, .. } = envelope;
-        let body = body.as_deref().ok_or_else(|| {
-            let needs_authentication = self.needs_authentication();
-            let limit = message_bytes_max(needs_authentication);
+        let needs_authentication = self.needs_authentication(Realm::Scheduler);
+        let limit = message_bytes_max(needs_authentication);
+        let body = body.as_deref().filter(|it| it.len() <= limit).ok_or_else(|| {
             let phase = if needs_authentication { " before authentication" } else { "" };
             Reject::Abort(format!("The message exceeds the limit of {limit} bytes{phase}"))
         })?;
@@ -83,7 +91,7 @@ impl Connection {
             self.leader_term().await?;
             return self.start_authentication(from, body).map_err(Reject::Drop);
         }
-        if self.is_revoked(from) {
+        if self.is_revoked(from, Realm::Scheduler) {
             self.frontend.master.counters.count("dropped_messages");
             return Err(Reject::Abort("The scheduler's credential is no longer valid".to_owned()));
         }
@@ -96,7 +104,7 @@ impl Connection {
             Err(error) => {
                 self.frontend.master.counters.count("dropped_messages");
                 Err(match error {
-                    // The sender need not be a scheduler: it could be an Apache Mesos agent.
+                    // The sender need not be a scheduler.
                     MessageError::Unsupported => Reject::Drop(error.to_string()),
                     MessageError::Malformed(_) => {
                         Reject::Abort(format!("Failed to parse {name}: {error}"))
@@ -134,7 +142,7 @@ impl Connection {
                 LeaderStatus::Leading(term) => return Ok(term),
                 LeaderStatus::Recovering if Instant::now() < deadline => sleep(RECOVERY_POLL).await,
                 LeaderStatus::Following(leader) => {
-                    break format!("the leader is {leader}; give the scheduler a zk:// URL");
+                    break format!("the leader is {leader}; give the client a zk:// URL");
                 }
                 _ => break "no leader is elected".to_owned(),
             }

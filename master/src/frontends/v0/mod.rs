@@ -1,8 +1,10 @@
 //! The v0 (libprocess) front end of the scheduler service.
 //!
 //! A [`Connection`] receives messages and submits them as v1 calls. Each subscribed scheduler has a
-//! [`Session`], whose task forwards its events over a link to the scheduler's pid.
+//! [`Session`], whose task forwards its events over a link to the scheduler's pid. Apache Mesos agents use the same
+//! transport and authentication, and their messages are passed on to [`mesos_agents`].
 
+mod agents;
 mod authentication;
 mod calls;
 mod connection;
@@ -16,6 +18,7 @@ use libprocess::{Dialer, Inbound, Origin, Pid, RejectionLog};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::auth::Realm;
+use crate::frontends::mesos_agents;
 use crate::frontends::transport::{Socket, UNAUTHENTICATED_BYTES_MAX};
 use crate::service::master::Master;
 use crate::sessions::budget::Class;
@@ -40,13 +43,22 @@ pub(crate) struct Frontend {
     dialer: Dialer,
     log: RejectionLog,
     authenticator: Authenticator,
+    mesos_agents: mesos_agents::Frontend,
     sessions: Mutex<HashMap<Pid, Arc<Session>>>,
 }
 
 impl Frontend {
     pub(crate) fn new(master: Arc<Master>, dialer: Dialer) -> Arc<Self> {
         let (log, authenticator) = (RejectionLog::default(), Authenticator::default());
-        Arc::new(Self { master, dialer, log, authenticator, sessions: Mutex::default() })
+        let mesos_agents = mesos_agents::Frontend::new(master.clone(), dialer.clone());
+        Arc::new(Self {
+            master,
+            dialer,
+            log,
+            authenticator,
+            mesos_agents,
+            sessions: Mutex::default(),
+        })
     }
 
     /// Handles the messages of a connection, accepted on `local`, until it closes. Once a scheduler
@@ -59,8 +71,12 @@ impl Frontend {
         local: SocketAddr,
         pin: impl Fn() -> G,
     ) {
-        let is_receiver = |id: &str| id == MASTER_ID || id.starts_with(authentication::ID_PREFIX);
-        let limit = message_bytes_max(self.master.access.requires(Realm::Scheduler));
+        let is_receiver = |id: &str| {
+            id == MASTER_ID
+                || id.starts_with(authentication::ID_PREFIX)
+                || id.starts_with(mesos_agents::OBSERVER_PREFIX)
+        };
+        let limit = self.read_bytes_max(false);
         let mut inbound = Inbound::new(stream, origin.peer.ip(), is_receiver, limit);
         let Some(first) = inbound.next(&self.log).await else { return };
         let Some(own_pid) = self.own_pid(&first.host, local) else { return };
@@ -68,7 +84,9 @@ impl Frontend {
         let (mut next, mut guard) = (Some(first), None);
         while let Some(envelope) = next {
             connection.receive(&envelope).await;
-            if guard.is_none() && connection.has_session(&envelope.from) {
+            if guard.is_none()
+                && (connection.has_session(&envelope.from) || connection.agent.has_session())
+            {
                 guard = Some(pin());
                 socket.establish();
                 socket.require_acks(self.master.options.scheduler_connection_timeout);
@@ -76,9 +94,19 @@ impl Frontend {
             drop(envelope);
             socket.consume(usize::MAX);
             socket.set_class(Class::of_client(!connection.grants.is_empty()));
-            inbound.set_body_bytes_max(message_bytes_max(connection.needs_authentication()));
+            inbound.set_body_bytes_max(self.read_bytes_max(!connection.grants.is_empty()));
             next = inbound.next(&self.log).await;
         }
+    }
+
+    /// Returns the size of the largest message that any kind of client may send on a connection.
+    fn read_bytes_max(&self, is_authenticated: bool) -> usize {
+        let access = &self.master.access;
+        let is_open_to_agents =
+            self.master.options.migration.accept_mesos_agents && !access.requires(Realm::Agents);
+        message_bytes_max(
+            !is_authenticated && !is_open_to_agents && access.requires(Realm::Scheduler),
+        )
     }
 
     /// Returns the pid that the client dialed. Drivers ignore messages from any other sender.

@@ -10,6 +10,7 @@ use statemachine::allocator::Allocate;
 use statemachine::{AgentId, Command, Effect, Event, Rejection, Reply};
 
 use super::{Caller, Core, Decided, Input, Iteration};
+use crate::leader::plan::Plan;
 use crate::wire::builtin::BuiltinWire;
 
 /// An input of the leader.
@@ -18,6 +19,7 @@ use crate::wire::builtin::BuiltinWire;
 pub(crate) enum Work<T> {
     Command(Input<T>),
     Transaction(Caller, TransactionBody<T>),
+    Planned(Plan, Caller, T),
 }
 
 /// Reads the working state and decides scheduler commands. Its result is released after their commit.

@@ -207,6 +207,14 @@ impl<T> Core<T> {
                     self.decide(&mut turn, &it.command, it.caller, Some(it.ticket));
                 }
                 Work::Transaction(caller, body) => self.transact(&mut turn, caller, body),
+                Work::Planned(plan, caller, ticket) => match plan.command(&self.state) {
+                    Ok(command) => self.decide(&mut turn, &command, caller, Some(ticket)),
+                    Err(rejection) => turn.decided.push(Decided {
+                        ticket: Some(ticket),
+                        outcome: Err(rejection),
+                        effects: Vec::new(),
+                    }),
+                },
             }
         }
         if !turn.is_full() && self.is_tick_due(now) {

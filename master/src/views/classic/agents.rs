@@ -104,7 +104,7 @@ impl Slave {
                 .drain
                 .as_ref()
                 .map(|drain| seconds(drain.started_at)),
-            version: protocol::API_VERSION.to_owned(),
+            version: agent::version(it).to_owned(),
             capabilities: agent::capabilities(it)
                 .iter()
                 .map(|capability| capability.r#type().as_str_name())

@@ -18,6 +18,9 @@ use crate::wire::validate::size;
 /// The default port of an agent's HTTP API.
 const AGENT_PORT: i32 = 5051;
 
+/// Ends the version of an Apache Mesos agent. It is build metadata, which version comparisons ignore.
+pub(crate) const MESOS_VERSION_SUFFIX: &str = "+mesos";
+
 /// An invalid registration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HelloError {
@@ -179,6 +182,12 @@ pub(crate) fn write(state: &State, agent: &Agent) -> AgentInfo {
         resources: resources::write(&agent.firm(), None),
         ..info(agent)
     }
+}
+
+/// Returns the Mesos version that views show: an Apache Mesos agent's own, or that of the API.
+pub(crate) fn version(agent: &Agent) -> &str {
+    let version = &*agent.description.version;
+    if version.ends_with(MESOS_VERSION_SUFFIX) { version } else { protocol::API_VERSION }
 }
 
 /// Returns the drain state of an agent, if it is draining or drained.

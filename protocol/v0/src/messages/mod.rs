@@ -1,5 +1,6 @@
 //! The v0 messages. They embed v1 types, whose field numbers are the same as in v0.
 
+pub mod agent;
 mod define;
 
 use protocol::pb::{Checked, Content, Field, ProtobufError, Table};

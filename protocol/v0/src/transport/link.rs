@@ -43,6 +43,11 @@ impl Link {
         self.queued.append(&mut frame(&self.from, &self.to, &message.into()));
     }
 
+    /// Queues a message from another process of this daemon, which then receives the reply.
+    pub fn queue_from(&mut self, from: &Pid, message: impl Into<Encoded>) {
+        self.queued.append(&mut frame(from, &self.to, &message.into()));
+    }
+
     /// Checks whether enough is queued that the caller should flush before queueing more.
     pub fn is_full(&self) -> bool {
         self.queued.len() >= BATCH_BYTES
