@@ -1,14 +1,17 @@
-//! `mesolith migrate`: imports a Mesos master's settings, or previews an agent's import.
+//! `mesolith migrate`: checks a Mesos cluster, imports its settings, follows the switch, or previews an agent's import.
 
+mod members;
 mod plan;
+mod preflight;
 mod settings;
 mod work_dir;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use protocol::v1::master::call::Type;
 
 use self::plan::Plan;
 use self::settings::Settings;
@@ -18,23 +21,29 @@ use crate::say::say;
 use crate::table;
 
 const EXAMPLES: &str = "\
-Mesos is only read, and the command can be repeated. An agent imports its id, reservations and
-volumes when it starts on a drained Mesos work directory. Running tasks are not carried over.
+Mesos is only read, and the command can be repeated. Masters with --accept-mesos-agents adopt the
+running tasks of Mesos agents. A Mesolith agent imports its id, reservations and volumes when it
+starts on a drained Mesos work directory.
 
 Examples:
+  mesolith migrate --from old1:5050 --preflight --save members.json
   mesolith migrate --from zk://zk1:2181/mesos --master new1:5050 --dry-run
   mesolith migrate --from old1:5050 --master new1:5050
+  mesolith migrate --status members.json --master new1:5050
   mesolith migrate --work-dir /var/lib/mesos --dry-run";
 
-/// Import quotas, weights and maintenance schedules from a running Mesos master
+const UNREADABLE: &str = "cannot read from Mesos (see --from and --from-credential)";
+
+/// Check a running Mesos cluster, import its quotas, weights and maintenance schedules, and follow the switch
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 pub(crate) struct Migrate {
     #[command(flatten)]
     masters: Masters,
 
     /// Comma-separated addresses of the Mesos masters, or their zk:// URL
-    #[arg(long, value_name = "HOST:PORT,...", required_unless_present = "work_dir")]
+    #[arg(long, value_name = "HOST:PORT,...", required_unless_present_any = ["work_dir", "status"])]
     from: Vec<MasterSource>,
 
     /// Credential file for Mesos; its principal must be allowed to view all roles
@@ -63,6 +72,20 @@ pub(crate) struct Migrate {
     )]
     work_dir: Option<PathBuf>,
 
+    /// Import nothing, and list the agents, frameworks and tasks of Mesos that block the switch or will behave
+    /// differently. Exits with 1 if one blocks it
+    #[arg(long, conflicts_with_all = ["work_dir", "overwrite", "status"])]
+    preflight: bool,
+
+    /// With --preflight, write the connected agents and frameworks to this file, for --status
+    #[arg(long, value_name = "PATH", requires = "preflight")]
+    save: Option<PathBuf>,
+
+    /// List the agents and frameworks in this file of --save that have not connected to Mesolith. Exits with 1 if
+    /// there are any
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["from", "work_dir", "overwrite"])]
+    status: Option<PathBuf>,
+
     /// Print the plan and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -78,10 +101,12 @@ pub(crate) struct Migrate {
 
 impl Migrate {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        match &self.work_dir {
-            Some(directory) => work_dir::preview(directory, self.json)
+        match (&self.work_dir, &self.status) {
+            (Some(directory), _) => work_dir::preview(directory, self.json)
                 .with_context(|| format!("cannot take over {}", directory.display()))?,
-            None => block_on(Box::pin(self.import()))?,
+            (None, Some(saved)) => block_on(Box::pin(self.show_status(saved)))?,
+            (None, None) if self.preflight => block_on(Box::pin(self.check()))?,
+            (None, None) => block_on(Box::pin(self.import()))?,
         }
         if self.dry_run {
             say("dry run: nothing was changed");
@@ -89,16 +114,55 @@ impl Migrate {
         Ok(ExitCode::SUCCESS)
     }
 
-    async fn import(&self) -> anyhow::Result<()> {
+    fn mesos_access(&self) -> anyhow::Result<&'static OtherCluster> {
         let certificate = self.from_ssl_cert_file.as_deref().zip(self.from_ssl_key_file.as_deref());
-        let access = OtherCluster::load(
+        OtherCluster::load(
             self.from_ssl_ca_file.as_deref(),
             certificate,
             self.from_credential.as_deref(),
-        )?;
+        )
+    }
+
+    async fn check(&self) -> anyhow::Result<()> {
+        let mesos = Leader::new(self.from.clone());
+        let read = async {
+            let state = mesos.operate_at("/master/api/v1", Type::GetState).await?.get_state;
+            anyhow::Ok((state.unwrap_or_default(), members::connected(&mesos).await?))
+        };
+        let read = Box::pin(self.mesos_access()?.scope(read)).await;
+        let (state, members) = read.context(UNREADABLE)?;
+        if let Some(path) = &self.save {
+            members::save(&members, path)?;
+        }
+        let findings = preflight::findings(&state);
+        table::print(&findings, self.json)?;
+        ensure!(
+            !findings.iter().any(preflight::Finding::blocks),
+            "the findings marked 'blocks' prevent the switch"
+        );
+        say(
+            "nothing blocks the switch; check each daemon's flags and modules on its host with --check",
+        );
+        Ok(())
+    }
+
+    async fn show_status(&self, saved: &Path) -> anyhow::Result<()> {
+        let missing = members::missing(saved, &self.masters.leader()).await?;
+        table::print(&missing, self.json)?;
+        ensure!(
+            missing.is_empty(),
+            "agents and frameworks that have not arrived: {}",
+            missing.len()
+        );
+        say("all agents and frameworks have arrived");
+        Ok(())
+    }
+
+    async fn import(&self) -> anyhow::Result<()> {
+        let access = self.mesos_access()?;
         let (mesos, leader) = (Leader::new(self.from.clone()), self.masters.leader());
         let source = Box::pin(access.scope(Settings::read(&mesos))).await;
-        let source = source.context("cannot read from Mesos (see --from and --from-credential)")?;
+        let source = source.context(UNREADABLE)?;
         let target = Settings::read(&leader).await.context("cannot read from Mesolith")?;
         ensure!(source.leader_id != target.leader_id, "--from and --master name the same cluster");
         // Only Mesolith has this endpoint. Swapped flags must not change the Mesos cluster.
