@@ -1,0 +1,1 @@
+"""A cluster of Apache Mesos and Mesolith daemons, and a workload that must survive the switch between them."""

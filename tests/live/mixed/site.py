@@ -1,0 +1,94 @@
+"""Starts and stops Apache Mesos and Mesolith daemons that share one ZooKeeper path."""
+
+import contextlib
+import http.client
+import json
+import os
+import subprocess
+import threading
+from pathlib import Path
+
+from cluster import descendants, free_ports
+from daemons import TIMEOUT, cli, get, request, wait
+
+RESOURCES = "cpus:4;mem:4096;disk:1024;ports:[31000-32000]"
+CREDENTIAL = {"principal": "agent", "secret": "s3cret"}
+
+
+class Site:
+    """Every daemon is named by its port, logs to PORT.log and works in the directory PORT."""
+
+    def __init__(self, mesolith: str, mesos_home: Path, directory: Path, zk: str) -> None:
+        self.mesolith, self.mesos_home, self.directory, self.zk = mesolith, mesos_home, directory, zk
+        first = free_ports(8)
+        self.mesos_master, self.spare_master, self.spare_agent = first, first + 1, first + 2
+        self.masters, self.agents = [first + 3, first + 4, first + 5], [first + 6, first + 7]
+        self.processes: dict[int, subprocess.Popen] = {}
+        (directory / "credential").write_text(json.dumps(CREDENTIAL))
+        (directory / "credentials").write_text(json.dumps({"credentials": [CREDENTIAL]}))
+
+    def start(self, port: int, *command: str | Path) -> None:
+        flags = ["--ip=127.0.0.1", "--hostname=127.0.0.1", f"--port={port}", f"--work_dir={self.directory / str(port)}"]
+        with open(self.directory / f"{port}.log", "ab") as log:
+            self.processes[port] = subprocess.Popen([*command, *flags], cwd=self.directory, stdout=log, stderr=log)
+
+    def kill(self, *ports: int) -> None:
+        for process in [self.processes.pop(port) for port in ports if port in self.processes]:
+            orphans = descendants(process.pid)
+            process.kill()
+            process.wait()
+            # They are now children of this process, and a Mesos agent takes a zombie for a running container.
+            for pid in orphans:
+                threading.Thread(target=reap, args=[pid], daemon=True).start()
+
+    def log(self, port: int) -> str:
+        return (self.directory / f"{port}.log").read_text(errors="replace")
+
+    def master_flags(self) -> list[str]:
+        return [f"--zk={self.zk}", "--zk_session_timeout=6secs", "--authenticate_agents", f"--credentials={self.directory}/credentials"]
+
+    def start_mesos_master(self) -> None:
+        self.start(self.mesos_master, self.mesos_home / "bin/mesos-master", "--quorum=1", *self.master_flags())
+
+    def start_masters(self, ports: list[int], *flags: str) -> None:
+        """Starts the members of a Mesolith quorum that are not running."""
+        for port in set(ports) - self.processes.keys():
+            self.start(port, self.mesolith, "master", f"--masters={addresses(ports)}", *self.master_flags(), *flags)
+
+    def agent_flags(self, master: str = "") -> list[str]:
+        return [f"--master={master or self.zk}", f"--resources={RESOURCES}", f"--credential={self.directory}/credential"]
+
+    def start_mesos_agent(self, port: int, master: str = "") -> None:
+        flags = [f"--launcher_dir={self.mesos_home}/libexec", "--launcher=posix", "--isolation=posix/cpu,posix/mem"]
+        flags += [f"--{name}_dir={self.directory}/{port}.{name}" for name in ("runtime", "fetcher_cache", "docker_store", "appc_store")]
+        flags += ["--no-systemd_enable_support", "--executor_reregistration_timeout=10secs"]
+        self.start(port, self.mesos_home / "bin/mesos-agent", *flags, *self.agent_flags(master))
+
+    def cli(self, *words: str, **options: object) -> str:
+        return cli(self.mesolith, *words, f"--master={addresses(self.masters)}", **options).stdout
+
+    def leader(self, ports: list[int]) -> int:
+        """Waits until one of these masters leads."""
+
+        def leads(port: int) -> bool:
+            connection = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT)
+            return port in self.processes and request(connection, "/master/state-summary")[0] == 200
+
+        return wait("a leader", lambda: next(filter(leads, ports), None))
+
+
+def reap(pid: int) -> None:
+    with contextlib.suppress(ChildProcessError):
+        os.waitpid(pid, 0)
+
+
+def addresses(ports: list[int]) -> str:
+    return ",".join(f"127.0.0.1:{port}" for port in ports)
+
+
+def query(port: int, kind: str) -> dict:
+    return json.loads(get(port, "/master/api/v1", {"type": kind})).get(kind.lower(), {})
+
+
+def operate(port: int, kind: str, **body: object) -> None:
+    get(port, "/master/api/v1", {"type": kind, kind.lower(): body})
