@@ -1,0 +1,6 @@
+# Installs, reconfigures or upgrades a cluster. See docs/operate/ansible.md.
+- name: Mesolith cluster
+  hosts: mesolith_masters:mesolith_agents
+  become: true
+  gather_facts: false
+  roles: [mesolith]
