@@ -3,8 +3,8 @@
 import json
 import uuid
 
+from framework import ROLE, Scheduler, scalar
 from guest import MAPPED, MASTER, Guest, wait
-from scheduler import ROLE, Scheduler, scalar
 from testbed import active_agent
 
 # Without --isolation, DOCKER tasks get only what they need, and other tasks see the host's mounts.

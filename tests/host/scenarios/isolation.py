@@ -1,7 +1,7 @@
 """Limits under cgroups v2, for MESOS and DOCKER tasks."""
 
+from framework import Scheduler
 from guest import AGENT, MAPPED, wait
-from scheduler import Scheduler
 from testbed import Testbed, active_agent
 from workloads import DOCKER_FLAGS, launch_web_server, wait_for_page
 

@@ -1,7 +1,7 @@
 """Firewall reloads, and the address that an agent advertises."""
 
+from framework import Scheduler
 from guest import ADDRESS, MASTER, wait
-from scheduler import Scheduler
 from testbed import Testbed, active_agent
 from workloads import DOCKER_FLAGS, launch_web_server, wait_for_page
 

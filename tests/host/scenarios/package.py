@@ -1,7 +1,7 @@
 """Installs, upgrades, removes and purges the package."""
 
+from framework import Scheduler
 from guest import Guest
-from scheduler import Scheduler
 from testbed import INSTALL, UNITS, Testbed, active_agent, main_pid
 from workloads import Service
 

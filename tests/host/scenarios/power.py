@@ -6,8 +6,8 @@ import itertools
 import json
 from concurrent.futures import ThreadPoolExecutor
 
+from framework import Scheduler
 from guest import ADDRESS, Guest, wait
-from scheduler import Scheduler
 from testbed import UNITS, Testbed, active_agent
 from workloads import DISK_FLAGS, DOCKER_FLAGS, create_volume, operate
 

@@ -1,7 +1,7 @@
 """Tasks survive what systemd does to the units."""
 
+from framework import Scheduler
 from guest import wait
-from scheduler import Scheduler
 from testbed import UNITS, Testbed, active_agent, main_pid
 from workloads import Service
 
