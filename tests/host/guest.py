@@ -62,6 +62,8 @@ class Guest:
         kernel = f"root=/dev/nvme0n1 rw console=ttyS0 quiet panic=-1 net.ifnames=0 mitigations=off systemd.hostname={self.name}"
         # The timer check fails when the host is busy, and the kernel then panics.
         kernel += " no_timer_check nvme_core.io_timeout=600"
+        # With fixed addresses, qemu can reuse the code that it translated for earlier processes.
+        kernel += " norandmaps"
         command = ["setpriv", "--pdeathsig=KILL", "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Westmere", "-smp", "1", "-m", "1024"]
         command += ["-nodefaults", "-display", "none", "-no-reboot", "-serial", f"file:{self.directory}/console"]
         command += ["-kernel", f"{self.image}/vmlinuz", "-append", kernel, "-device", "nvme,id=nvme,serial=1"]

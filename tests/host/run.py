@@ -10,6 +10,7 @@ import sys
 import tempfile
 import time
 import traceback
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from disk import base_image
@@ -28,6 +29,7 @@ SCENARIOS = {
     "purge": package.purge,
     "nftables": network.nftables,
     "address": network.address,
+    "address-change": network.address_change,
     "shutdown": power.shutdown,
     "power-loss": power.power_loss,
     "ansible": ansible.run,
@@ -83,10 +85,13 @@ def main() -> None:
     install_missing(TOOLS | (ANSIBLE_TOOLS if "ansible" in names else {}))
     cache = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).parents[2] / "target")).resolve() / "host"
     cache.mkdir(parents=True, exist_ok=True)
-    image = base_image(cache)
     # The path must be short enough for Unix sockets, and so is not below the cache.
     with tempfile.TemporaryDirectory(prefix="mesolith-host-") as work:
-        payload = build_payload(Path(work), os.environ.get("MESOLITH"))
+        started = time.monotonic()
+        with ThreadPoolExecutor() as pool:
+            packaging = pool.submit(build_payload, Path(work), os.environ.get("MESOLITH"))
+            image, payload = base_image(cache), packaging.result()
+        print(f"prepared the disks ({time.monotonic() - started:.1f} s)", flush=True)
         with contextlib.closing(Testbed(Path(work), image, payload)) as testbed:
             results = [run_scenario(name, testbed) for name in names]
     print(f"{results.count(True)} passed, {results.count(False)} failed")

@@ -8,7 +8,8 @@ from guest import MASTER, Guest, wait
 from payload import Payload
 
 UNITS = "mesos-master mesos-slave"
-INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends"
+# apt would compute four checksums of the package, which takes minutes under emulation.
+INSTALL = "dpkg --install"
 RESOURCES = "cpus:4;mem:768;disk:1024;ports:[31000-31010]"
 
 

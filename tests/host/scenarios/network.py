@@ -1,12 +1,16 @@
 """Firewall reloads, and the address that an agent advertises."""
 
+from itertools import permutations
+
 from framework import Scheduler
-from guest import ADDRESS, MASTER, wait
+from guest import ADDRESS, AGENT, MASTER, Guest, wait
 from testbed import Testbed, active_agent
-from workloads import DOCKER_FLAGS, launch_web_server, wait_for_page
+from workloads import DOCKER_FLAGS, Service, launch_web_server, wait_for_page
 
 # The rules of docs/containers/networking.md.
 FORWARD_RULES = ["iifname mesolith0", "oifname mesolith0 ct state established,related", "oifname mesolith0 ct status dnat"]
+# As on any Debian host, the host's own name resolves to a loopback address.
+LOOPBACK_MASTER = f"node1:{MASTER}"
 
 
 def nftables(testbed: Testbed) -> None:
@@ -26,15 +30,26 @@ def nftables(testbed: Testbed) -> None:
         assert scheduler.state(task) == "TASK_RUNNING"
 
 
-def address(testbed: Testbed) -> None:
-    guest = testbed.cluster(master=f"retired.invalid:{MASTER},{ADDRESS}:{MASTER}")
-    agent = active_agent(guest)
-    assert agent["hostname"] == "node1" and agent["pid"].endswith(f"@{ADDRESS}:5051"), agent
+def agent_log(guest: Guest) -> str:
+    return guest.run("journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show --value --property InvocationID mesos-slave)")
 
-    # As on any Debian host, the host's own name resolves to a loopback address.
-    guest.run(f"echo node1:{MASTER} >/etc/mesos-slave/master; systemctl restart mesos-slave")
-    log = "journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show --value --property InvocationID mesos-slave)"
-    wait("the registration", lambda: "registered with the leader" in guest.run(log))
-    assert "advertising 127.0.0.1, which other hosts cannot reach" in guest.run(log)
-    after = active_agent(guest)
-    assert (after["id"], after["hostname"]) == (agent["id"], "node1"), after
+
+def address(testbed: Testbed) -> None:
+    """A master whose name does not resolve is skipped, and a loopback address causes a warning."""
+    agent = active_agent(testbed.cluster(master=f"retired.invalid:{MASTER},{ADDRESS}:{MASTER}"))
+    assert agent["hostname"] == "node1" and agent["pid"].endswith(f"@{ADDRESS}:{AGENT}"), agent
+    guest = testbed.cluster(master=LOOPBACK_MASTER)
+    assert "advertising 127.0.0.1, which other hosts cannot reach" in agent_log(guest)
+
+
+def address_change(testbed: Testbed) -> None:
+    """An agent keeps its id, address and tasks when the route to its master changes to or from loopback."""
+    for before, after in permutations([f"{ADDRESS}:{MASTER}", LOOPBACK_MASTER]):
+        guest = testbed.cluster(master=before)
+        with Scheduler(guest) as scheduler:
+            service, agent = Service(guest, scheduler), active_agent(guest)
+            guest.run(f"echo {after} >/etc/mesos-slave/master; systemctl restart mesos-slave")
+            wait("the registration", lambda guest=guest: "registered with the leader" in agent_log(guest))
+            returned = active_agent(guest)
+            assert all(returned[key] == agent[key] for key in ("id", "hostname", "pid")), (agent, returned)
+            service.finish()

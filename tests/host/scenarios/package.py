@@ -28,7 +28,7 @@ def upgrade(testbed: Testbed) -> None:
     with Scheduler(guest) as scheduler:
         service, agent = Service(guest, scheduler), active_agent(guest)["id"]
         before = [main_pid(guest, unit) for unit in UNITS.split()]
-        guest.run(f"{INSTALL} --reinstall /mnt/payload/next.deb")
+        guest.run(f"{INSTALL} /mnt/payload/next.deb")
         assert guest.run("dpkg-query --show --showformat '${Version}' mesolith") == testbed.payload.next_version
         assert [main_pid(guest, unit) for unit in UNITS.split()] == before
         assert guest.run(f"readlink /proc/{before[1]}/exe").endswith("(deleted)")
@@ -45,12 +45,12 @@ def purge(testbed: Testbed) -> None:
     guest = testbed.cluster()
     with Scheduler(guest) as scheduler:
         service = Service(guest, scheduler)
-        guest.run(f"systemctl enable {UNITS}; apt-get remove -y -qq mesolith")
+        guest.run(f"systemctl enable {UNITS}; dpkg --remove mesolith")
         assert states(guest, "is-active") == ["inactive"] * 2
         service.check()
         guest.run(f"{INSTALL} /mnt/payload/current.deb")
         assert states(guest, "is-enabled") == ["enabled"] * 2
-        guest.run("apt-get purge -y -qq mesolith")
+        guest.run("dpkg --purge mesolith")
         assert guest.run("find /etc/systemd -name 'meso*'") == ""
         guest.run(f"{INSTALL} /mnt/payload/current.deb")
         assert states(guest, "is-enabled") == ["disabled"] * 2
