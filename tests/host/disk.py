@@ -12,35 +12,35 @@ PACKAGES = [
     *("systemd-sysv", "udev", "kmod", "ifupdown", "iproute2", "procps", "openssh-server"),
     # The kernel depends on an initramfs tool, and this one takes no time. The guest boots without an initramfs.
     *("linux-image-cloud-amd64", "tiny-initramfs"),
-    *("iptables", "nftables", "ca-certificates"),
-    # for Ansible
-    "python3-apt",
+    *("iptables", "nftables"),
 ]
+# These slow down the build, so only a disk for Ansible has them.
+ANSIBLE_PACKAGES = ["apt", "python3-apt"]
 # The host's apt settings that decide whether its mirror is usable.
 APT_SETTINGS = ["Acquire::http::Proxy", "Acquire::https::Proxy", "Acquire::Check-Valid-Until", "Acquire::Check-Date"]
 
 
-def base_image(cache: Path) -> Path:
+def base_image(cache: Path, for_ansible: bool) -> Path:
     """Returns a directory with `root.raw`, `vmlinuz` and root's SSH `key`. Builds it unless it is cached."""
     release = platform.freedesktop_os_release()["VERSION_CODENAME"]
-    image = cache / f"{release}-{hashlib.sha256(Path(__file__).read_bytes() + HOOK.read_bytes()).hexdigest()[:12]}"
+    kind = "ansible" if for_ansible else "minimal"
+    image = cache / f"{kind}-{release}-{hashlib.sha256(Path(__file__).read_bytes() + HOOK.read_bytes()).hexdigest()[:12]}"
     if not image.exists():
         print(f"building {image}", flush=True)
         with tempfile.TemporaryDirectory(dir=cache) as work:
-            build(release, Path(work, "root"), Path(work, "image"))
-            for outdated in cache.glob(f"{release}-*"):
+            build(release, PACKAGES + (ANSIBLE_PACKAGES if for_ansible else []), Path(work, "root"), Path(work, "image"))
+            for outdated in cache.glob(f"{kind}-*"):
                 shutil.rmtree(outdated)
             Path(work, "image").rename(image)
     return image
 
 
-def build(release: str, root: Path, image: Path) -> None:
+def build(release: str, packages: list[str], root: Path, image: Path) -> None:
     image.mkdir()
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "", "-f", image / "key"], check=True)
     settings = output("apt-config", "dump", "--no-empty", *APT_SETTINGS).splitlines()
     options = [f"--aptopt={setting}" for setting in (*settings, 'Acquire::Retries "5"')]
-    options += ["--dpkgopt=force-unsafe-io", *(f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in ("doc", "locale", "man"))]
-    options += ["--variant=apt", f"--include={','.join(PACKAGES)}", f"--customize-hook={HOOK}"]
+    options += ["--dpkgopt=force-unsafe-io", "--variant=essential", f"--include={','.join(packages)}", f"--customize-hook={HOOK}"]
     # The mount namespace takes mmdebstrap's mounts with it if the build is interrupted.
     command = ["unshare", "--mount", "mmdebstrap", *options, release, root, mirror(release)]
     built = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)

@@ -90,7 +90,7 @@ def main() -> None:
         started = time.monotonic()
         with ThreadPoolExecutor() as pool:
             packaging = pool.submit(build_payload, Path(work), os.environ.get("MESOLITH"))
-            image, payload = base_image(cache), packaging.result()
+            image, payload = base_image(cache, "ansible" in names), packaging.result()
         print(f"prepared the disks ({time.monotonic() - started:.1f} s)", flush=True)
         with contextlib.closing(Testbed(Path(work), image, payload)) as testbed:
             results = [run_scenario(name, testbed) for name in names]
