@@ -31,7 +31,8 @@ def build_payload(work: Path, mesolith: str | None) -> Payload:
     output("dpkg-deb", "--raw-extract", str(deb), f"{built}/next")
     control = built / "next/DEBIAN/control"
     control.write_text(re.sub(r"(?m)^Version: .*", f"Version: {next_version}", control.read_text()))
-    output("dpkg-deb", "-Znone", "--build", f"{built}/next", f"{directory}/next.deb")
+    # Under emulation, copying a package over SSH takes longer than decompressing it.
+    output("dpkg-deb", "-Zzstd", "-z3", "--build", f"{built}/next", f"{directory}/next.deb")
     deb.rename(directory / "current.deb")
     shutil.rmtree(built)
     save_image(directory / "busybox.tar")
