@@ -53,7 +53,10 @@ def write_inventory(directory: Path, guests: dict[str, Guest]) -> None:
 
 def play(directory: Path, *options: str, succeeds: bool = True, **variables: object) -> str:
     """Runs the playbook and returns its output."""
+    # The default interval of 1 ms takes CPU time from the guests.
+    (directory / "ansible.cfg").write_text("[defaults]\ninternal_poll_interval = 0.05\n")
     settings = {"PIPELINING": "1", "TIMEOUT": "120", "HOME": str(directory), "NOCOLOR": "1", "DISPLAY_SKIPPED_HOSTS": "0"}
+    settings["CONFIG"] = str(directory / "ansible.cfg")
     environment = os.environ | {f"ANSIBLE_{name}": value for name, value in settings.items()} | {"LC_ALL": "C.UTF-8", "PYTHONPATH": ""}
     command = ["ansible-playbook", "-i", directory / "inventory.json", "-e", json.dumps(variables), *options, PLAYBOOK]
     result = subprocess.run(command, env=environment, input="", capture_output=True, text=True, timeout=3600, check=False)
