@@ -13,7 +13,7 @@ PLAYBOOK = Path(__file__).parents[3] / "cli/package/ansible/site.yml"
 MASTERS, AGENTS = ["node1", "node2", "node3"], ["node3", "node4"]
 # The default timing would keep emulated masters busy.
 MASTER_FLAGS = {"raft-heartbeat-interval": "1secs", "raft_election_timeout": "15secs"}
-CLI = "mesolith --ssl-ca-file /etc/mesolith/ca.pem"
+CLI = "LIBPROCESS_SSL_CA_FILE=/etc/mesolith/ca.pem mesolith"
 ADDRESSES = ",".join(f"{name}:5050" for name in MASTERS)
 
 
@@ -95,14 +95,14 @@ def check_installation(guests: dict[str, Guest], secrets: Path) -> str:
     """Returns the command line of the CLI for the administrator on node1."""
     first = guests["node1"]
     first.run(f"echo '{(secrets / 'admin.json').read_text()}' >/root/admin.json")
-    admin = f"MESOLITH_MASTER={ADDRESSES} {CLI} --credential /root/admin.json"
+    admin = f"MESOLITH_MASTER={ADDRESSES} MESOLITH_CREDENTIAL=/root/admin.json {CLI}"
     assert [member["voter"] for member in quorum(first)] == [True] * 3
     agents = json.loads(first.run(f"{admin} agent list --json"))
     assert sorted(agent["hostname"] for agent in agents if agent["active"]) == AGENTS, agents
     assert "it's $HOME" in first.run(f"{admin} agent show node4")
     assert first.run(f"{admin} execute 'echo over TLS'") == "over TLS"
     assert "authentication required" in first.attempt(f"{CLI} agent list --master {ADDRESSES}").stderr.lower()
-    assert not first.succeeds(f"mesolith --credential /root/admin.json agent list --master {ADDRESSES}")
+    assert not first.succeeds(f"mesolith agent list --credential /root/admin.json --master {ADDRESSES}")
     assert guests["node4"].run("ls /etc/mesolith").split() == ["agent.json", "ca.pem", "host.pem", "operators.json"]
     return admin
 
