@@ -17,6 +17,8 @@ mesolith_operators: []
 
 # The controller's directory for the CA, the certificates and the generated secrets.
 mesolith_secrets_dir: "{{ inventory_dir }}/mesolith-secrets"
+# Whether a run may install another CA, or generate missing secrets for installed hosts.
+mesolith_replace_secrets: false
 mesolith_certificate_days: 365
 
 mesolith_agents_per_batch: 5

@@ -11,6 +11,19 @@
     deb: /var/cache/mesolith.deb
   when: mesolith_deb | length > 0
 
+# The package only recommends these, and Ansible installs no recommendations with it.
+- name: Install what agents need for bridge networks and image pulls
+  when: _mesolith_is_agent | bool
+  block:
+    - name: Install iptables and CA certificates
+      ansible.builtin.apt:
+        name: [iptables, ca-certificates]
+  rescue:
+    - name: Retry with current package lists
+      ansible.builtin.apt:
+        name: [iptables, ca-certificates]
+        update_cache: true
+
 - name: Copy the certificates
   ansible.builtin.copy:
     src: "{{ mesolith_secrets_dir }}/{{ item.src }}"
@@ -36,7 +49,10 @@
     src: defaults.j2
     dest: /etc/default/{{ item }}
     mode: "0600"
+    backup: true
     validate: bash -c 'set -a; . "$0"; exec mesolith {{ daemon.name }} --check' %s
+  # Flags can contain secrets.
+  diff: false
   vars:
     daemon: "{{ _mesolith_daemons | selectattr('unit', 'eq', item) | first }}"
   loop: "{{ _mesolith_units }}"

@@ -1,18 +1,21 @@
 ---
 # New secrets would cut each restarted daemon off from the others.
-- name: Check that an installed cluster's secrets are not missing
+- name: Read the installed CA's checksum
   ansible.builtin.stat:
-    path: /etc/mesolith/host.pem
-    get_checksum: false
+    path: /etc/mesolith/ca.pem
     get_mime: false
     get_attributes: false
   register: _mesolith_installed
-  when: (mesolith_secrets_dir ~ '/master.json') is not exists
 
 - name: Refuse to replace the secrets of an installed cluster
   ansible.builtin.fail:
     msg: This host is installed, but {{ mesolith_secrets_dir }} lacks the cluster's secrets. Restore them, or set mesolith_secrets_dir.
-  when: _mesolith_installed.stat.exists | default(false)
+  vars:
+    files: "{{ [mesolith_secrets_dir] | product(['/ca.pem', '/admin.json', '/agent.json', '/master.json']) | map('join') | list }}"
+    ca: "{{ lookup('ansible.builtin.file', files[0], rstrip=false) }}"
+  when:
+    - _mesolith_installed.stat.exists and not mesolith_replace_secrets | bool
+    - files | reject('exists') | list | length > 0 or ca | hash('sha1') != _mesolith_installed.stat.checksum
 
 - name: Create files on the controller
   delegate_to: localhost
@@ -24,6 +27,7 @@
       ansible.builtin.shell:
         cmd: |
           set -e; umask 077; mkdir -p {{ mesolith_secrets_dir | quote }}; cd {{ mesolith_secrets_dir | quote }}
+          if [ -e ca.key ]; then echo 'ca.key exists without ca.pem; restore ca.pem' >&2; exit 1; fi
           openssl req -x509 -newkey rsa:2048 -nodes -days 3650 -subj /CN=mesolith-ca -keyout ca.key -out ca.pem
         creates: "{{ mesolith_secrets_dir }}/ca.pem"
       run_once: true

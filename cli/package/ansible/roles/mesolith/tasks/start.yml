@@ -48,6 +48,11 @@
   loop_control:
     loop_var: _mesolith_turn
 
+# If an earlier run left a batch down, this fails before the next batch restarts.
+- name: Wait for the other agents
+  ansible.builtin.import_tasks: wait_agent.yml
+  when: _mesolith_is_agent | bool and not _mesolith_restart_agent | bool
+
 - name: Restart the agents in batches
   ansible.builtin.include_tasks: restart_agents.yml
   loop: >-
@@ -55,7 +60,3 @@
        | map(attribute='inventory_hostname') | batch(mesolith_agents_per_batch | int) | list }}
   loop_control:
     loop_var: _mesolith_batch
-
-- name: Wait for the other agents
-  ansible.builtin.import_tasks: wait_agent.yml
-  when: _mesolith_is_agent | bool and not _mesolith_restart_agent | bool
