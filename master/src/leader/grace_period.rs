@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::id::MAX_ID_BYTES;
 use statemachine::cluster::Tick;
 use statemachine::task::{Kill, Question, Reconcile};
 use statemachine::{
@@ -13,8 +14,8 @@ use statemachine::{
 
 /// The interval between scans of the deferred tasks.
 const SCAN_INTERVAL_MS: u64 = 500;
-/// The maximum number of deferred tasks per framework. Further requests get no response, and frameworks repeat them.
-const TASKS_MAX: usize = 100_000;
+/// The maximum number of deferred tasks of all frameworks. Further requests get no response, and frameworks repeat them.
+const TASKS_MAX: usize = 250_000;
 
 /// The deferred requests. They are dropped with leadership, as the streams are.
 #[derive(Debug)]
@@ -23,6 +24,8 @@ pub(super) struct GracePeriod {
     duration_ms: u64,
     next_scan: Time,
     requests: BTreeMap<FrameworkId, BTreeMap<TaskId, Request>>,
+    /// The total number of `requests`.
+    count: usize,
 }
 
 /// The latest request about an unknown task.
@@ -36,7 +39,7 @@ struct Request {
 impl GracePeriod {
     pub(super) fn new(is_enabled: bool, settings: &Settings) -> Self {
         let duration_ms = if is_enabled { settings.agent_reregister_timeout_ms } else { 0 };
-        Self { duration_ms, next_scan: Time(0), requests: BTreeMap::new() }
+        Self { duration_ms, next_scan: Time(0), requests: BTreeMap::new(), count: 0 }
     }
 
     /// Removes from a RECONCILE or KILL the tasks that a Mesos agent could still report.
@@ -91,6 +94,7 @@ impl GracePeriod {
                 self.requests.insert(framework, requests);
             }
         }
+        self.count = self.requests.values().map(BTreeMap::len).sum();
         due
     }
 
@@ -106,9 +110,10 @@ impl GracePeriod {
             return false;
         }
         let requests = self.requests.entry(framework).or_default();
-        let earlier = requests.remove(&question.task).and_then(|it| it.kill);
-        let kill = kill.or(earlier);
-        if requests.len() < TASKS_MAX {
+        let earlier = requests.remove(&question.task);
+        if earlier.is_some() || self.count < TASKS_MAX {
+            self.count += usize::from(earlier.is_none());
+            let kill = kill.or(earlier.and_then(|it| it.kill));
             requests.insert(question.task.clone(), Request { question, kill });
         }
         true
@@ -141,7 +146,8 @@ fn may_appear(state: &State, framework: FrameworkId, question: &Question) -> boo
         None => true,
         // Marathon tests its connection with an invented agent id, and exits if it gets no response.
         Some(NamedAgent::Stranger(id)) => {
-            id.rsplit_once("-S").is_some_and(|(_, number)| number.parse::<u64>().is_ok())
+            id.len() <= MAX_ID_BYTES
+                && id.rsplit_once("-S").is_some_and(|(_, number)| number.parse::<u64>().is_ok())
         }
         Some(NamedAgent::Ours(id)) => state
             .agents
@@ -149,5 +155,6 @@ fn may_appear(state: &State, framework: FrameworkId, question: &Question) -> boo
             .is_some_and(|it| matches!(it.connection, Connection::Awaited { .. })),
     };
     is_agent_expected
+        && question.task.len() <= MAX_ID_BYTES
         && !state.tasks.contains_key(&TaskKey { framework, task: question.task.clone() })
 }

@@ -261,6 +261,23 @@ async fn claiming_an_id_a_task_or_an_address_grants_nothing() {
 }
 
 #[tokio::test]
+async fn an_agent_is_accepted_once_its_copy_of_a_task_has_ended() {
+    let (_cluster, address) = start(&[ACCEPT]).await;
+    let mut agent = adopt(&address).await;
+    let scheduler = subscribe(&address).await;
+    let mut ended = recorded();
+    ended.info.id = Some("other-S1".into());
+    for task in &mut ended.tasks {
+        task.agent_id = "other-S1".into();
+        task.set_state(TaskState::TaskFailed);
+    }
+    let mut other = MesosAgent::connect(&address).await;
+    other.register(&ended).await;
+    assert_eq!(agents(&address).await.len(), 2);
+    agent.assert_idle(&scheduler).await;
+}
+
+#[tokio::test]
 async fn authentication_is_enforced() {
     let file = NamedTempFile::new().expect("a file");
     let all = json!({"credentials": [{"principal": "agent", "secret": "s"}]});

@@ -41,6 +41,7 @@ fn readmit(
     let mut inventory = admit.inventory.take().unwrap_or_default();
     // Any launch may have been received, so none is resent. The agent reconciles the tasks that it does not have.
     admit.register.last_launch = state.cluster.events;
+    drop_ended_copies(state, id, &mut inventory);
     let mut fork = term_start;
     if let Some(agent) = id.and_then(|id| state.agents.get(&id)) {
         check_address(agent, &admit.register.description)?;
@@ -65,11 +66,10 @@ fn readmit(
     Ok(AdmitAgent { inventory: Some(inventory), ..admit }.into())
 }
 
-/// Rejects a claim to the id of an agent at another address. Only an unreachable agent may have moved.
+/// Rejects a claim to the id of an agent at another address. The claim would replace its tasks and volumes.
 fn check_address(agent: &Agent, claimed: &Description) -> Result<(), Rejection> {
     let known = &agent.description;
-    let is_same = (&known.address, &known.hostname) == (&claimed.address, &claimed.hostname);
-    if is_same || agent.unreachable_since.is_some() {
+    if (&known.address, &known.hostname) == (&claimed.address, &claimed.hostname) {
         return Ok(());
     }
     let reason = format!("this id is registered from {} ({})", known.address, known.hostname);
@@ -126,6 +126,17 @@ fn keep_launch_details(state: &State, agent: AgentId, inventory: &mut Inventory)
                 executor.payload = known.payload.clone();
             }
         }
+    }
+}
+
+/// Omits the terminal tasks whose id is in use on another agent. They are reported until they are acknowledged.
+fn drop_ended_copies(state: &State, agent: Option<AgentId>, inventory: &mut Inventory) {
+    for (wire_id, reported) in &mut inventory.frameworks {
+        let Some(framework) = state.framework_by_wire_id(wire_id).map(|it| it.id) else { continue };
+        reported.tasks.retain(|id, task| {
+            let known = state.tasks.get(&TaskKey { framework, task: id.clone() });
+            !task.state().is_terminal() || known.is_none_or(|it| Some(it.agent) == agent)
+        });
     }
 }
 
