@@ -15,7 +15,7 @@ PACKAGES = [
     *("iptables", "nftables"),
 ]
 # These slow down the build, so only a disk for Ansible has them.
-ANSIBLE_PACKAGES = ["apt", "python3-apt"]
+ANSIBLE_PACKAGES = ["apt", "ca-certificates", "python3-apt"]
 # The host's apt settings that decide whether its mirror is usable.
 APT_SETTINGS = ["Acquire::http::Proxy", "Acquire::https::Proxy", "Acquire::Check-Valid-Until", "Acquire::Check-Date"]
 

@@ -12,7 +12,7 @@
     msg: This host is installed, but {{ mesolith_secrets_dir }} lacks the cluster's secrets. Restore them, or set mesolith_secrets_dir.
   vars:
     files: "{{ [mesolith_secrets_dir] | product(['/ca.pem', '/admin.json', '/agent.json', '/master.json']) | map('join') | list }}"
-    ca: "{{ lookup('ansible.builtin.file', files[0], rstrip=false) }}"
+    ca: "{{ lookup('ansible.builtin.file', files[0], rstrip=false) if files[0] is exists else '' }}"
   when:
     - _mesolith_installed.stat.exists and not mesolith_replace_secrets | bool
     - files | reject('exists') | list | length > 0 or ca | hash('sha1') != _mesolith_installed.stat.checksum
