@@ -18,14 +18,17 @@ pub fn authorize_use(context: Context<'_>, spec: &Spec) -> Result<(), Error> {
 /// Checks that the principal may start tasks of this definition.
 pub fn authorize_definition(context: Context<'_>, spec: &Spec) -> Result<(), Error> {
     authorize_use(context, spec)?;
-    if !context.view.settings.root_submissions
-        && context.users(spec).any(|it| matches!(it, "root" | "0"))
-    {
+    if context.users(spec).any(|it| is_forbidden_root(context, it)) {
         return Err(Error::Forbidden(
             "Tasks may not run as root (--root-submissions=false)".into(),
         ));
     }
     context.permissions.check_priority(spec.priority).map_err(Error::Forbidden)
+}
+
+/// Returns whether a user is root while `--root-submissions` is off.
+pub(super) fn is_forbidden_root(context: Context<'_>, user: &str) -> bool {
+    !context.view.settings.root_submissions && matches!(user, "root" | "0")
 }
 
 /// Authorizes the events of a decision. The principal must be allowed to run both the current and the new definition
@@ -38,7 +41,7 @@ pub(super) fn authorize(context: Context<'_>, events: &[Event]) -> Result<(), Er
     };
     let may_run = |spec: &Spec| authorize_use(context, spec);
     // Reservations and volumes have the framework's principal, which only an adopted framework has.
-    let framework = state.framework.and_then(|id| context.view.cluster.frameworks.get(&id));
+    let framework = context.framework();
     let owner = framework.and_then(|it| it.description.principal.as_deref()).unwrap_or_default();
     let may_destroy = |id: &Path| {
         if current(id).is_some_and(|it| it.needs.is_stateful()) {

@@ -6,6 +6,7 @@ use scheduler::services::{Adoption, Command};
 use serde_json::{Value, json};
 use statemachine::framework::Framework;
 
+use super::access::is_forbidden_root;
 use super::write::{Body, Converter, Intent};
 use crate::error::Error;
 use crate::task::{Recovered, recover};
@@ -48,7 +49,7 @@ fn authorize(context: Context<'_>, framework: &Framework) -> Result<(), Error> {
         |action, object| context.permissions.check(action, Some(object)).map_err(Error::Forbidden);
     check(Action::TeardownFrameworks, description.principal.as_deref().unwrap_or_default())?;
     check(Action::RunTasks, user)?;
-    if !context.view.settings.root_submissions && matches!(user, "root" | "0") {
+    if is_forbidden_root(context, user) {
         let cause = "The framework's user is root (--root-submissions=false)";
         return Err(Error::Forbidden(cause.into()));
     }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use protocol::access::{Action, Rights};
 use scheduler::model::{Deployment, Kind, Path, Service, Spec};
 use scheduler::{State, View};
+use statemachine::framework::Framework;
 
 use crate::error::Error;
 pub(crate) use crate::json::list;
@@ -43,9 +44,14 @@ pub struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
+    /// Returns the scheduler's framework, once it has subscribed.
+    pub(crate) fn framework(&self) -> Option<&'a Arc<Framework>> {
+        self.view.cluster.frameworks.get(&self.state.framework?)
+    }
+
     /// Returns the user of tasks that name none.
     pub fn default_user(&self) -> &'a str {
-        let framework = self.state.framework.and_then(|id| self.view.cluster.frameworks.get(&id));
+        let framework = self.framework();
         let unregistered = if self.view.settings.root_submissions { "" } else { "nobody" };
         protocol::access::runs_as(None, framework.map_or(unregistered, |it| &it.description.user))
     }

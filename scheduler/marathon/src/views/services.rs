@@ -80,7 +80,7 @@ fn is_serving(context: Context<'_>, instance: &Instance) -> bool {
 pub(crate) fn detail(context: Context<'_>, service: &Service) -> Value {
     let state = context.state;
     let mut detail = summary(context, service, &mut 1);
-    let framework = state.framework.and_then(|id| context.view.cluster.frameworks.get(&id));
+    let framework = context.framework();
     detail.set("frameworkId", framework.map(|it| &*it.wire_id));
     detail.set("definition", with_instances(&service.current.spec, service.current.scale));
     detail.set(
