@@ -7,6 +7,7 @@ use anyhow::Context;
 use protocol::v1::master::call::Type;
 use serde::{Deserialize, Serialize};
 
+use super::OPERATOR_API;
 use crate::client::Leader;
 use crate::table::Row;
 
@@ -29,7 +30,7 @@ impl Row for Member {
 
 /// Returns the agents and frameworks that are connected to a Mesos or Mesolith leader.
 pub(super) async fn connected(leader: &Leader) -> anyhow::Result<Vec<Member>> {
-    let get = |kind| leader.operate_at("/master/api/v1", kind);
+    let get = |kind| leader.operate_at(OPERATOR_API, kind);
     let agents = get(Type::GetAgents).await?.get_agents.unwrap_or_default().agents;
     let frameworks = get(Type::GetFrameworks).await?.get_frameworks.unwrap_or_default().frameworks;
     let agents = agents.into_iter().filter(|it| it.active || it.deactivated()).map(|it| Member {

@@ -32,6 +32,8 @@ Examples:
   mesolith migrate --status members.json --master new1:5050
   mesolith migrate --work-dir /var/lib/mesos --dry-run";
 
+/// The path of the operator API that both Mesos and Mesolith serve.
+const OPERATOR_API: &str = "/master/api/v1";
 const UNREADABLE: &str = "cannot read from Mesos (see --from and --from-credential)";
 
 /// Check a running Mesos cluster, import its quotas, weights and maintenance schedules, and follow the switch
@@ -126,7 +128,7 @@ impl Migrate {
     async fn check(&self) -> anyhow::Result<()> {
         let mesos = Leader::new(self.from.clone());
         let read = async {
-            let state = mesos.operate_at("/master/api/v1", Type::GetState).await?.get_state;
+            let state = mesos.operate_at(OPERATOR_API, Type::GetState).await?.get_state;
             anyhow::Ok((state.unwrap_or_default(), members::connected(&mesos).await?))
         };
         let read = Box::pin(self.mesos_access()?.scope(read)).await;

@@ -8,6 +8,7 @@ use protocol::v1::master::call::Type;
 use protocol::v1::quota::{QuotaConfig, QuotaStatus};
 use protocol::v1::{MachineId, Unavailability};
 
+use super::OPERATOR_API;
 use crate::client::{Address, Leader};
 
 /// A machine id with its hostname in lowercase, as masters compare it.
@@ -51,7 +52,7 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) async fn read(leader: &Leader) -> anyhow::Result<Self> {
-        let get = |kind| leader.operate_at("/master/api/v1", kind);
+        let get = |kind| leader.operate_at(OPERATOR_API, kind);
         let master = get(Type::GetMaster).await?.get_master.and_then(|it| it.master_info);
         let quota = get(Type::GetQuota).await?.get_quota.unwrap_or_default();
         let weights = get(Type::GetWeights).await?.get_weights.unwrap_or_default().weight_infos;
