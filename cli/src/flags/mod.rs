@@ -11,6 +11,8 @@ mod ip_discovery;
 mod mesos_only;
 mod misreads;
 pub(crate) mod near_miss;
+mod remote;
+mod reported;
 mod settings;
 pub(crate) mod ssl_prefix;
 mod stock_modules;
@@ -27,6 +29,7 @@ use clap::{Args, Command};
 use protocol::tls::{CipherList, Policy};
 
 pub(crate) use self::command_line::accept_booleans;
+pub(crate) use self::remote::{FlagFinding, RemoteChecker, Verdict};
 pub(crate) use self::settings::Report;
 use self::settings::Settings;
 

@@ -212,8 +212,7 @@ impl<'a> Settings<'a> {
         for (name, values) in &self.values {
             for Setting { value, origin, .. } in values {
                 words.push(format!("--{name}={value}").into());
-                let is_hidden = CONFIDENTIAL.contains(&name.as_str())
-                    || value.starts_with(zookeeper::SCHEME) && value.contains('@');
+                let is_hidden = is_confidential(name, value);
                 let value =
                     protocol::redact::uri_passwords(if is_hidden { "(hidden)" } else { value });
                 if name != "check" {
@@ -223,6 +222,11 @@ impl<'a> Settings<'a> {
         }
         (words, self.report)
     }
+}
+
+/// Returns whether a flag's value may contain a password.
+pub(super) fn is_confidential(name: &str, value: &str) -> bool {
+    CONFIDENTIAL.contains(&name) || value.starts_with(zookeeper::SCHEME) && value.contains('@')
 }
 
 fn normalize(spelling: &str) -> String {

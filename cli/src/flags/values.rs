@@ -124,7 +124,7 @@ pub(super) fn validate(settings: &mut Settings<'_>) {
 }
 
 /// Parses one value. Unlike clap's message, the error does not repeat it, because it may contain a password.
-fn check(flag: &Arg, value: &str) -> Result<(), String> {
+pub(super) fn check(flag: &Arg, value: &str) -> Result<(), String> {
     let alone = Arg::new("value")
         .long("value")
         .value_parser(flag.get_value_parser().clone())

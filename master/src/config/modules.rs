@@ -80,7 +80,7 @@ pub struct ModuleFlags {
 
 impl ModuleFlags {
     /// Validates the manifests and the selected names.
-    pub(crate) fn check(&self) -> Vec<LoadError> {
+    pub fn check(&self) -> Vec<LoadError> {
         let mut selected: Vec<_> =
             self.allocation.module().map(|name| ("allocator", name)).into_iter().collect();
         for (flag, names, built_in) in [
