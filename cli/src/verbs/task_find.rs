@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, bail};
 use clap::Args;
 use protocol::v1::master::call::Type;
+use protocol::v1::master::response::get_agents::Agent;
 use protocol::v1::{AgentId, Task};
 use replay::Unknown;
 
@@ -105,6 +106,11 @@ pub(super) async fn address(leader: &Leader, agent_id: &str) -> anyhow::Result<A
         .into_iter()
         .find(|agent| agent.agent_info.id.as_ref().is_some_and(has_id))
         .with_context(|| format!("agent {agent_id} is not registered"))?;
+    listen_address(&agent)
+}
+
+/// Returns the address of a registered agent.
+pub(super) fn listen_address(agent: &Agent) -> anyhow::Result<Address> {
     // The pid names the address that the agent listens on; its hostname need not resolve here.
     let pid = agent.pid.as_deref().and_then(|pid| pid.split_once('@'));
     if let Some(address) = pid.and_then(|(_, address)| address.parse::<Address>().ok()) {

@@ -113,7 +113,9 @@ class Takeover:
         self.masters = site.masters
         leader = self.leader()
         saved = str(site.directory / "members.json")
-        assert site.cli("migrate", f"--from={site.zk}", "--preflight", "--save", saved, "--json").strip() == "[]"
+        found = json.loads(site.cli("migrate", f"--from={site.zk}", "--preflight", "--save", saved, "--json"))
+        assert {(it["kind"], it["effect"]) for it in found} == {("flag", "differs")}, found
+        assert [len(it["hosts"]) for it in found if it["id"] == "--isolation"] == [2], found
         late.send_signal(signal.SIGSTOP)
         site.kill(site.mesos_master)
         wait("the first agent", lambda: self.active_agents() == {site.agents[0]: self.first})

@@ -1,5 +1,6 @@
 //! `mesolith migrate`: checks a Mesos cluster, imports its settings, follows the switch, or previews an agent's import.
 
+mod daemons;
 mod members;
 mod plan;
 mod preflight;
@@ -74,8 +75,8 @@ pub(crate) struct Migrate {
     )]
     work_dir: Option<PathBuf>,
 
-    /// Import nothing, and list the agents, frameworks and tasks of Mesos that block the switch or will behave
-    /// differently. Exits with 1 if one blocks it
+    /// Import nothing, and list the agents, frameworks, tasks, flags and modules of Mesos that block the switch or will
+    /// behave differently. Exits with 1 if one blocks it
     #[arg(long, conflicts_with_all = ["work_dir", "overwrite", "status"])]
     preflight: bool,
 
@@ -129,21 +130,25 @@ impl Migrate {
         let mesos = Leader::new(self.from.clone());
         let read = async {
             let state = mesos.operate_at(OPERATOR_API, Type::GetState).await?.get_state;
-            anyhow::Ok((state.unwrap_or_default(), members::connected(&mesos).await?))
+            let state = state.unwrap_or_default();
+            let members = members::connected(&mesos).await?;
+            let masters = daemons::masters(&self.from).await?;
+            let mut findings = preflight::findings(&state);
+            findings.extend(Box::pin(daemons::findings(&masters, &state)).await);
+            anyhow::Ok((findings, members))
         };
         let read = Box::pin(self.mesos_access()?.scope(read)).await;
-        let (state, members) = read.context(UNREADABLE)?;
+        let (findings, members) = read.context(UNREADABLE)?;
         if let Some(path) = &self.save {
             members::save(&members, path)?;
         }
-        let findings = preflight::findings(&state);
         table::print(&findings, self.json)?;
         ensure!(
             !findings.iter().any(preflight::Finding::blocks),
             "the findings marked 'blocks' prevent the switch"
         );
         say(
-            "nothing blocks the switch; check each daemon's flags and modules on its host with --check",
+            "nothing blocks the switch; to check a daemon's files, TLS settings and kernel, run --check on its host",
         );
         Ok(())
     }

@@ -7,27 +7,47 @@ use serde::Serialize;
 
 use crate::table::Row;
 
-/// One problem of an agent, framework, executor or task.
+/// One problem of an agent, framework, executor, task, flag or module.
 #[derive(Debug, PartialEq, Serialize)]
 pub(super) struct Finding {
-    kind: &'static str,
-    id: String,
-    /// `blocks` the switch of the masters, `fails` on a Mesolith agent, or `differs`.
-    effect: &'static str,
-    reason: &'static str,
+    pub(super) kind: &'static str,
+    pub(super) id: String,
+    /// `blocks` the switch of the masters, `fails` on Mesolith, `differs`, or is `unchecked`.
+    pub(super) effect: &'static str,
+    pub(super) reason: String,
+    /// For a flag or module: `master` or `agent`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) daemon: Option<&'static str>,
+    /// For a flag or module: the `host:port` of each daemon that has it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) hosts: Vec<String>,
 }
 
 type Problem = (&'static str, &'static str);
 
 const BLOCKS: &str = "blocks";
-const FAILS: &str = "fails";
-const DIFFERS: &str = "differs";
+pub(super) const FAILS: &str = "fails";
+pub(super) const DIFFERS: &str = "differs";
+pub(super) const UNCHECKED: &str = "unchecked";
+
+/// Maximum number of hosts in a row of the table. `--json` has all of them.
+const SHOWN_HOSTS_MAX: usize = 3;
 
 impl Row for Finding {
     const HEADINGS: &'static [&'static str] = &["KIND", "ID", "EFFECT", "REASON"];
 
     fn cells(&self) -> Vec<String> {
-        vec![self.kind.into(), self.id.clone(), self.effect.into(), self.reason.into()]
+        let reason = match (self.daemon, self.hosts.as_slice()) {
+            (None, _) => self.reason.clone(),
+            (Some(daemon), [host]) => format!("{} [{daemon} {host}]", self.reason),
+            (Some(daemon), hosts) => {
+                let count = hosts.len();
+                let shown = hosts[..count.min(SHOWN_HOSTS_MAX)].join(", ");
+                let more = if count > SHOWN_HOSTS_MAX { ", …" } else { "" };
+                format!("{} [{count} {daemon}s: {shown}{more}]", self.reason)
+            }
+        };
+        vec![self.kind.into(), self.id.clone(), self.effect.into(), reason]
     }
 }
 
@@ -41,7 +61,14 @@ impl Finding {
 pub(super) fn findings(state: &GetState) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut add = |kind, id: &str, problems: Vec<Problem>| {
-        let finding = |(effect, reason)| Finding { kind, id: id.to_owned(), effect, reason };
+        let finding = |(effect, reason): Problem| Finding {
+            kind,
+            id: id.to_owned(),
+            effect,
+            reason: reason.to_owned(),
+            daemon: None,
+            hosts: Vec::new(),
+        };
         found.extend(problems.into_iter().map(finding));
     };
     for agent in state.get_agents.iter().flat_map(|it| &it.agents) {
