@@ -50,7 +50,9 @@ struct Inventory {
 
 impl Inventory {
     fn add(&mut self, group: &Value) {
-        self.services.extend(items(&group["apps"]).iter().chain(items(&group["pods"])).cloned());
+        // Marathon lists the status of each pod, with its definition in `spec`. Mesolith lists the definition.
+        let pods = items(&group["pods"]).iter().map(|it| it.get("spec").unwrap_or(it));
+        self.services.extend(items(&group["apps"]).iter().chain(pods).cloned());
         if !items(&group["dependencies"]).is_empty() {
             self.groups.push(json!({"id": group["id"], "dependencies": group["dependencies"]}));
         }
@@ -107,5 +109,20 @@ impl Import {
         }
         let code = self.flags.deploy(leader, &all).await?;
         Ok(if is_complete { code } else { exit::FAILED.into() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pod_statuses_and_pod_definitions_are_imported_as_definitions() {
+        let pod = |id: &str| json!({"id": id, "containers": [{"name": "server"}]});
+        let status = json!({"id": "/a", "spec": pod("/a"), "status": "STABLE", "instances": []});
+        let nested = json!({"id": "/prod", "pods": [pod("/prod/b")]});
+        let mut inventory = Inventory::default();
+        inventory.add(&json!({"id": "/", "pods": [status], "groups": [nested]}));
+        assert_eq!(inventory.services, [pod("/a"), pod("/prod/b")]);
     }
 }
