@@ -1,4 +1,7 @@
-"""Starts and stops Apache Mesos and Mesolith daemons that share one ZooKeeper path."""
+"""Starts and stops Apache Mesos and Mesolith daemons that share one ZooKeeper path.
+
+MESOS_HOME is an installation of Mesos 1.11 with bin/mesos-master, bin/mesos-agent and the helper programs in libexec/.
+"""
 
 import contextlib
 import http.client
@@ -6,12 +9,15 @@ import json
 import os
 import subprocess
 import threading
+from collections.abc import Iterator
 from pathlib import Path
+from unittest import SkipTest
 
 from cluster import descendants, free_ports
-from daemons import TIMEOUT, cli, get, request, wait
+from daemons import TIMEOUT, cli, get, request, wait, workspace
+from zookeeper import ZooKeeper
 
-RESOURCES = "cpus:4;mem:4096;disk:1024;ports:[31000-32000]"
+RESOURCES = "cpus:4;mem:4096;disk:1024"
 CREDENTIAL = {"principal": "agent", "secret": "s3cret"}
 
 
@@ -55,14 +61,18 @@ class Site:
         for port in set(ports) - self.processes.keys():
             self.start(port, self.mesolith, "master", f"--masters={addresses(ports)}", *self.master_flags(), *flags)
 
-    def agent_flags(self, master: str = "") -> list[str]:
-        return [f"--master={master or self.zk}", f"--resources={RESOURCES}", f"--credential={self.directory}/credential"]
+    def agent_flags(self, port: int, master: str = "") -> list[str]:
+        """Gives each agent its own rack and, because the agents share a host, its own port range."""
+        rack = [*self.agents, self.spare_agent].index(port)
+        first = 31000 + 300 * rack
+        flags = [f"--resources={RESOURCES};ports:[{first}-{first + 299}]", f"--attributes=rack:r{rack}"]
+        return [*flags, f"--master={master or self.zk}", f"--credential={self.directory}/credential"]
 
     def start_mesos_agent(self, port: int, master: str = "") -> None:
         flags = [f"--launcher_dir={self.mesos_home}/libexec", "--launcher=posix", "--isolation=posix/cpu,posix/mem"]
         flags += [f"--{name}_dir={self.directory}/{port}.{name}" for name in ("runtime", "fetcher_cache", "docker_store", "appc_store")]
         flags += ["--no-systemd_enable_support", "--executor_reregistration_timeout=10secs"]
-        self.start(port, self.mesos_home / "bin/mesos-agent", *flags, *self.agent_flags(master))
+        self.start(port, self.mesos_home / "bin/mesos-agent", *flags, *self.agent_flags(port, master))
 
     def cli(self, *words: str, **options: object) -> str:
         return cli(self.mesolith, *words, f"--master={addresses(self.masters)}", **options).stdout
@@ -75,6 +85,22 @@ class Site:
             return port in self.processes and request(connection, "/master/state-summary")[0] == 200
 
         return wait("a leader", lambda: next(filter(leads, ports), None))
+
+
+@contextlib.contextmanager
+def mesos_site(mesolith: str) -> Iterator[Site]:
+    """Yields a site on which a Mesos master leads and two Mesos agents have started."""
+    if not (mesos_home := os.environ.get("MESOS_HOME")):
+        raise SkipTest("needs MESOS_HOME, an installation of Apache Mesos 1.11")
+    if os.geteuid():
+        raise SkipTest("needs root")
+    with ZooKeeper() as zookeeper, workspace(mesolith) as directory:
+        site = Site(mesolith, Path(mesos_home), directory, zookeeper.url())
+        site.start_mesos_master()
+        for port in site.agents:
+            site.start_mesos_agent(port)
+        site.leader([site.mesos_master])
+        yield site
 
 
 def reap(pid: int) -> None:

@@ -1,51 +1,29 @@
-"""Replaces the masters of a running Apache Mesos cluster, returns to Mesos, switches again and replaces the agents.
-
-MESOS_HOME is an installation of Mesos 1.11 with bin/mesos-master, bin/mesos-agent and the helper programs in libexec/.
-"""
+"""Replaces the masters of a running Apache Mesos cluster, returns to Mesos, switches again and replaces the agents."""
 
 import json
-import os
 import signal
 from pathlib import Path
 from random import Random
-from unittest import SkipTest
 
 from cluster import free_ports, is_running
-from daemons import TIMEOUT, cli, get, wait, workspace
-from mixed.site import Site, addresses, operate, query
+from daemons import TIMEOUT, get, wait
+from mixed.migration import MASTER_FLAGS, Migration
+from mixed.site import Site, addresses, mesos_site, operate, query
 from mixed.workload import ROLE, Framework, Poller, volume
-from zookeeper import ZooKeeper
 
-MESOS_HOME = os.environ.get("MESOS_HOME")
-MASTER_FLAGS = ("--accept-mesos-agents", "--agent-ping-timeout=3secs")
 APPEND = "sh -c 'while true; do echo line >> data/log; sleep 0.2; done'"
 
 
 def run(mesolith: str, rng: Random) -> None:
-    if not MESOS_HOME:
-        raise SkipTest("needs MESOS_HOME, an installation of Apache Mesos 1.11")
-    if os.geteuid():
-        raise SkipTest("needs root")
-    with ZooKeeper() as zookeeper, workspace(mesolith) as directory:
-        site = Site(mesolith, Path(MESOS_HOME), directory, zookeeper.url())
-        site.start_mesos_master()
-        for port in site.agents:
-            site.start_mesos_agent(port)
-        site.leader([site.mesos_master])
-        with Framework(addresses([site.mesos_master, *site.masters]).split(","), directory) as framework:
-            takeover = Takeover(site, framework)
-            for step in takeover.steps():
-                step()
-                framework.check()
-                print(f"  {step.__name__}", flush=True)
+    with mesos_site(mesolith) as site, Framework(addresses([site.mesos_master, *site.masters]).split(","), site.directory) as framework:
+        Takeover(site, framework).run()
 
 
-class Takeover:
+class Takeover(Migration):
     def __init__(self, site: Site, framework: Framework) -> None:
-        self.site, self.framework = site, framework
-        self.masters = [site.mesos_master]
-        wait("both agents and the framework", lambda: len(self.active_agents()) == 2 and framework.registrations)
-        self.ids = self.active_agents()
+        super().__init__(site)
+        self.framework = framework
+        wait("the framework", lambda: framework.registrations)
         self.first, self.second = (self.ids[port] for port in site.agents)
         port = free_ports(20) + 10
         self.poller = Poller([port, port + 1])
@@ -55,34 +33,20 @@ class Takeover:
         faults = [self.kill_leader, self.restart_agent, self.partition_agent]
         return [*switch, *faults, self.switch_back, self.switch_again, self.replace_agents]
 
-    def leader(self) -> int:
-        return self.site.leader(self.masters)
-
-    def active_agents(self) -> dict[int, str]:
-        agents = query(self.leader(), "GET_AGENTS").get("agents", [])
-        return {it["agent_info"]["port"]: it["agent_info"]["id"]["value"] for it in agents if it["active"]}
+    def check(self) -> None:
+        self.framework.check()
 
     def running(self) -> set[str]:
         return {it["name"] for it in query(self.leader(), "GET_TASKS").get("tasks", []) if it["state"] == "TASK_RUNNING"}
 
     def settle(self, probe: str) -> None:
         """Waits until the leader has the agents, the framework and the tasks, and runs a task on each agent."""
-        leader = self.leader()
-
-        def is_subscribed() -> bool:
-            frameworks = query(leader, "GET_FRAMEWORKS").get("frameworks", [])
-            return any(it["connected"] and it["framework_info"]["id"]["value"] == self.framework.framework_id for it in frameworks)
-
-        for port in self.site.agents:
-            wait("the agent to follow the leader", lambda port=port: f"master@127.0.0.1:{leader}" in self.registrations(port)[-1])
-        wait("the agents and the framework", lambda: self.active_agents() == self.ids and is_subscribed())
+        self.wait_for_agents()
+        wait("the framework", lambda: self.is_subscribed(self.framework.framework_id))
         wait("the tasks", lambda: self.framework.lasting <= self.running())
         for number, agent_id in enumerate(self.ids.values()):
             self.framework.submit(f"{probe}-{number}", agent_id, "true", "command", "", create=False)
             self.framework.wait_state(f"{probe}-{number}", "TASK_FINISHED", TIMEOUT)
-
-    def registrations(self, port: int) -> list[str]:
-        return [line for line in self.site.log(port).splitlines() if "egistered with master" in line]
 
     def volume_directory(self, agent: int, name: str) -> Path:
         return self.site.directory / str(self.site.agents[agent]) / "volumes/roles" / ROLE / name
@@ -152,18 +116,6 @@ class Takeover:
         site.cli("agent", "gone", agent_id, "--yes")
         site.processes.pop(site.spare_agent).wait(TIMEOUT)
 
-    def kill_leader(self) -> None:
-        self.site.kill(self.leader())
-        self.settle("failed-over")
-        self.site.start_masters(self.site.masters, *MASTER_FLAGS)
-
-    def restart_agent(self) -> None:
-        port = self.site.agents[1]
-        self.site.kill(port)
-        wait("the disconnection", lambda: port not in self.active_agents())
-        self.site.start_mesos_agent(port)
-        self.settle("restarted")
-
     def partition_agent(self) -> None:
         process = self.site.processes[self.site.agents[0]]
         process.send_signal(signal.SIGSTOP)
@@ -174,18 +126,12 @@ class Takeover:
 
     def switch_back(self) -> None:
         """Mesos then changes what the Mesolith journal has recorded."""
-        self.site.kill(*self.site.masters)
-        self.site.start_mesos_master()
-        self.masters = [self.site.mesos_master]
-        self.settle("back")
+        super().switch_back()
         self.framework.kill("new-group")
         self.framework.start("late-writer", self.first, APPEND, new_volume="late")
 
     def switch_again(self) -> None:
-        self.site.kill(self.site.mesos_master)
-        self.site.start_masters(self.site.masters, *MASTER_FLAGS)
-        self.masters = self.site.masters
-        self.settle("again")
+        super().switch_again()
         assert "new-group" not in self.running()
         assert (self.volume_directory(0, "late") / "log").exists()
         self.framework.echo("echo", "again")
@@ -195,19 +141,12 @@ class Takeover:
         assert self.poller.requests and not self.poller.failures, self.poller.failures
 
     def replace_agents(self) -> None:
-        site, framework = self.site, self.framework
+        framework = self.framework
         framework.lasting.clear()
         # Its executor ignores kills.
         framework.send("SHUTDOWN", {"executor_id": {"value": "echo"}, "agent_id": {"value": self.first}})
-        for port, agent_id in self.ids.items():
-            site.cli("agent", "drain", agent_id, "--wait")
-            wait("the executors to exit", lambda port=port: not json.loads(get(port, "/state"))["frameworks"])
-            site.kill(port)
-            site.start(port, site.mesolith, "agent", *site.agent_flags())
-            wait("the Mesolith agent", lambda it=agent_id: "+mesos" not in site.cli("agent", "show", it))
-            site.cli("agent", "reactivate", agent_id)
-        assert self.active_agents() == self.ids
+        super().replace_agents()
         for name, agent_id in (("table", self.first), ("late", self.first), ("index", self.second)):
             framework.submit(f"read-{name}", agent_id, "grep -q line data/log", "command", name, create=False)
             framework.wait_state(f"read-{name}", "TASK_FINISHED", TIMEOUT)
-        cli(site.mesolith, "replay", "verify", site.directory / str(self.leader()))
+        self.verify_journal()
