@@ -50,6 +50,7 @@ mod runtimes;
 mod sandbox_visibility;
 mod sessions;
 mod sharing;
+mod shim_reuse;
 mod sockets;
 mod statistics;
 mod support;

@@ -1,12 +1,12 @@
 //! The shim's entry point.
 //!
 //! The [fork server](crate::fork_server) starts a shim with a container's runtime directory. The shim claims the
-//! container, starts it in a new session, notifies the agent on standard output and then reads commands from the
+//! container, starts it in a new session, notifies the agent on its [channel] and then reads commands from the
 //! directory's FIFO. It is single-threaded so that it can fork, and has no async runtime so that it stays small.
 
 use std::ffi::OsString;
-use std::fs::OpenOptions;
-use std::io::{self, Write};
+use std::fs::{File, OpenOptions};
+use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,17 +15,18 @@ use agent_model::exit::Exit;
 use agent_model::launch::Process;
 use agent_sys::process::ProcessExt;
 use nix::sys::prctl::{set_child_subreaper, set_name};
-use nix::unistd::setsid;
+use nix::sys::signal::SigSet;
+use nix::unistd::{Gid, geteuid, getgroups, setgroups, setsid};
 
+use crate::channel::{self, Report};
 use crate::container::process_tree;
 use crate::container::program::join_new_keyring;
 use crate::runtime_directory::RuntimeDirectory;
-use crate::supervisor::{Running, Supervisor};
+use crate::supervisor::Supervisor;
 use crate::{exec_in_container, fork_server};
 
-/// The shim's response on standard output once the container runs or has failed. If the shim itself fails, it writes
-/// the cause instead.
-pub const STARTED_RESPONSE: &str = "1";
+/// How many containers one shim runs. Each leaks the memory that its first process allocated before `exec`.
+const CONTAINERS_MAX: u32 = 32;
 
 /// Exit status of a shim whose container was already claimed.
 const ALREADY_CLAIMED: i32 = 3;
@@ -34,7 +35,7 @@ const SHIM_FAILED: i32 = 4;
 /// Delay between attempts to persist the exit status on a full disk.
 const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Runs the fork server, each of whose children runs one container. If `arguments` are a runtime directory and a
+/// Runs the fork server, whose children run the containers. If `arguments` are a runtime directory and a
 /// command, executes the command in that container instead. Returns the process's exit status.
 pub fn shim_main(arguments: &[OsString]) -> i32 {
     // It was executed through `/proc/self/fd`, and would be named after the descriptor.
@@ -44,32 +45,69 @@ pub fn shim_main(arguments: &[OsString]) -> i32 {
         return exec_in_container::run(&directory, command).unwrap_or(SHIM_FAILED);
     }
     match fork_server::serve() {
-        Ok(Some(directory)) => shim(&directory),
+        Ok(Some(directory)) => shim(directory),
         Ok(None) => 0,
         Err(_) => SHIM_FAILED,
     }
 }
 
-/// Runs one container.
-fn shim(directory: &RuntimeDirectory) -> i32 {
-    match run(directory) {
-        Ok(status) => status,
-        Err(error) => {
-            // An unsupervised container must not keep running.
-            let group = directory.read_spec().ok().and_then(|spec| spec.tree);
-            process_tree::kill_and_reap_all(group.as_ref());
-            let failure = format!("the container's shim failed: {error}");
-            // A second failure cannot be reported; the agent then finds a claim without an exit.
-            let exit = Exit { failure: Some(failure.clone()), ..Exit::default() };
-            let _ = directory.record_exit(&exit);
-            // On a full disk, this is the only report.
-            respond(&failure);
-            SHIM_FAILED
-        }
-    }
+/// How one container's run ended for its shim.
+enum Finished {
+    /// The shim exits with this status.
+    Exit(i32),
+    /// The shim can run another container. The file with the exit record is not synced yet.
+    Reusable(File),
 }
 
-fn run(directory: &RuntimeDirectory) -> io::Result<i32> {
+/// Runs a container, and further ones for as long as the agent assigns them.
+fn shim(mut directory: RuntimeDirectory) -> i32 {
+    let (own_process, groups) = (Process::find(std::process::id() as i32), getgroups());
+    for remaining in (0..CONTAINERS_MAX).rev() {
+        let record = match run(&directory, own_process, remaining > 0) {
+            Ok(Finished::Exit(status)) => return status,
+            Ok(Finished::Reusable(record)) => record,
+            Err(error) => return fail(&directory, &error),
+        };
+        let next = groups.as_ref().ok().and_then(|groups| reset(groups).ok()).and_then(|()| {
+            channel::report(&Report::Idle);
+            channel::next_container()
+        });
+        let Some(next) = next else {
+            // The agent may have died before it checkpointed the exit status.
+            return record.sync_all().map_or(SHIM_FAILED, |()| 0);
+        };
+        directory = next;
+    }
+    0
+}
+
+/// Undoes what a container's start has changed in this process.
+fn reset(groups: &[Gid]) -> io::Result<()> {
+    std::env::set_current_dir("/")?;
+    if geteuid().is_root() {
+        setgroups(groups)?;
+    }
+    // A pending SIGTERM must terminate this shim, not its next container.
+    Ok(SigSet::empty().thread_set_mask()?)
+}
+
+/// Kills the container after a failure of the shim itself, and returns the shim's exit status.
+fn fail(directory: &RuntimeDirectory, error: &io::Error) -> i32 {
+    let group = directory.read_spec().ok().and_then(|spec| spec.tree);
+    process_tree::kill_and_reap_all(group.as_ref());
+    let failure = format!("the container's shim failed: {error}");
+    // A second failure cannot be reported; the agent then finds a claim without an exit.
+    let _ = directory.record_exit(&Exit { failure: Some(failure.clone()), ..Exit::default() });
+    // On a full disk, this is the only report.
+    channel::report(&Report::Failed(failure));
+    SHIM_FAILED
+}
+
+fn run(
+    directory: &RuntimeDirectory,
+    own_process: Option<Process>,
+    may_continue: bool,
+) -> io::Result<Finished> {
     join_new_keyring();
     // A new session shields the shim from the terminal's Ctrl-C, and from signals that a container makes another shim's
     // process send to its group. It fails only for a process group leader, which is already separate.
@@ -84,49 +122,48 @@ fn run(directory: &RuntimeDirectory) -> io::Result<i32> {
         .write(true)
         .custom_flags(libc::O_NONBLOCK)
         .open(directory.control())?;
-    let own_process = Process::find(std::process::id() as i32)
-        .ok_or_else(|| io::Error::other("cannot find this process in /proc"))?;
+    let own_process =
+        own_process.ok_or_else(|| io::Error::other("cannot find this process in /proc"))?;
     if !directory.claim(&own_process, false)? {
-        return Ok(ALREADY_CLAIMED);
+        return Ok(Finished::Exit(ALREADY_CLAIMED));
     }
-    let supervisor = Supervisor::new(spec, control)?;
-    let mut running = supervisor.start(directory);
-    let exit = match &mut running {
-        Ok(running) => {
-            directory.record_started(&running.process())?;
-            respond(STARTED_RESPONSE);
-            running.supervise()?
+    let may_continue = may_continue && spec.leaves_shim_reusable();
+    let mut running = match Supervisor::new(spec, control)?.start(directory) {
+        Ok(running) => running,
+        Err(failure) => {
+            directory
+                .record_exit(&Exit { failure: Some(failure.to_string()), ..Exit::default() })?;
+            channel::report(&Report::Updated);
+            return Ok(Finished::Exit(0));
         }
-        Err(failure) => Exit { failure: Some(failure.to_string()), ..Exit::default() },
     };
-    if exit.status.is_some() {
-        // Only this process knows the status, so it waits for disk space.
-        retry_while_disk_is_full(DISK_FULL_RETRY_DELAY, || directory.record_exit(&exit))?;
-    } else {
-        directory.record_exit(&exit)?;
+    directory.record_started(&running.process())?;
+    channel::report(&Report::Updated);
+    let exit = running.supervise()?;
+    // Only this process knows the status, so it waits for disk space.
+    if may_continue && exit.killed.is_none() && process_tree::reap(None).is_empty_tree {
+        let record = retry_while_disk_is_full(DISK_FULL_RETRY_DELAY, || directory.add_exit(&exit));
+        return record.map(Finished::Reusable);
     }
-    respond(STARTED_RESPONSE);
-    let _ = running.map(Running::finish);
-    Ok(0)
+    retry_while_disk_is_full(DISK_FULL_RETRY_DELAY, || directory.record_exit(&exit))?;
+    running.finish();
+    Ok(Finished::Exit(0))
 }
 
 /// Retries `write` while the disk or quota is full.
-fn retry_while_disk_is_full(pause: Duration, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
+fn retry_while_disk_is_full<T>(
+    pause: Duration,
+    write: impl Fn() -> io::Result<T>,
+) -> io::Result<T> {
     loop {
         match write().map_err(|error| (error.kind(), error)) {
-            Ok(()) => return Ok(()),
+            Ok(written) => return Ok(written),
             Err((io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded, _)) => {
                 std::thread::sleep(pause);
             }
             Err((_, error)) => return Err(error),
         }
     }
-}
-
-/// Wakes the agent. If the agent has exited, the next one reads the runtime directory instead.
-fn respond(text: &str) {
-    let _ = io::stdout().write_all(text.as_bytes());
-    let _ = io::stdout().flush();
 }
 
 #[cfg(test)]

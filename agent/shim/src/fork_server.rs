@@ -14,19 +14,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use agent_sys::kernel;
 use rustix::net::{
-    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, SocketFlags, SocketType, recvmsg, sendmsg, socketpair,
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
 };
 use rustix::stdio::{dup2_stdin, dup2_stdout};
 
 use crate::allocator::IS_SHIM;
 use crate::cgroups::systemd;
+use crate::channel::{self, PATH_BYTES_MAX};
 use crate::executable::Executable;
 use crate::huge_pages;
 use crate::runtime_directory::RuntimeDirectory;
-
-/// `PATH_MAX`.
-const PATH_BYTES_MAX: usize = 4096;
 
 /// The agent's handle to its fork server.
 #[derive(Debug)]
@@ -62,8 +60,7 @@ impl ForkServer {
 
 impl Process {
     fn start(executable: &Executable) -> io::Result<Self> {
-        let (socket, server_end) =
-            socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
+        let (socket, server_end) = channel::pair()?;
         let child = huge_pages::pass_to(Command::new(executable.path()).env_clear())
             .arg("shim")
             .env(OsStr::from_bytes(IS_SHIM.to_bytes()), "1")

@@ -2,6 +2,7 @@
 
 pub mod allocator;
 pub mod cgroups;
+pub mod channel;
 pub mod container;
 pub mod entry;
 pub mod exec_in_container;

@@ -5,7 +5,7 @@
 //! | `spec` | agent | the [`Spec`] to run |
 //! | `control` | agent | a FIFO of commands, one per line |
 //! | `claim` | shim | the shim's [`Process`]; the first writer runs the container |
-//! | | | at byte 128 the container's first [`Process`]; at byte 256 its [`Exit`], synced before it is reported |
+//! | | | at byte 128 the container's first [`Process`]; at byte 256 its [`Exit`] |
 //! | `started` | older shims | the same two records, at bytes 0 and 128 |
 //! | `streams` | shim | the switchboard socket, if the container has one |
 //! | `limitation` | agent | the exceeded limit for which the container is killed |
@@ -89,9 +89,10 @@ impl RuntimeDirectory {
         Ok(self.read_claim()?.filter(|claim| !claim.gives_up).map(|claim| claim.process))
     }
 
-    /// Returns the container's shim if it is alive.
+    /// Returns the container's shim if it is alive. After the container's exit, the shim may be running another.
     pub fn live_shim(&self) -> Option<Process> {
-        self.claimant().ok()?.filter(Process::is_alive)
+        let shim = self.claimant().ok()?.filter(Process::is_alive);
+        shim.filter(|_| !matches!(self.exit(), Ok(Some(_))))
     }
 
     fn read_claim(&self) -> io::Result<Option<Claim>> {
@@ -136,9 +137,14 @@ impl RuntimeDirectory {
     /// have filled the disk.
     pub fn record_exit(&self, exit: &Exit) -> io::Result<()> {
         if self.claim_file().metadata().is_ok_and(|claim| claim.len() > RECORD_BYTES as u64) {
-            return self.add(2, &serde_json::to_vec(exit)?)?.sync_all();
+            return self.add_exit(exit)?.sync_all();
         }
         replace(&self.0.join("exit"), exit, Durability::Durable)
+    }
+
+    /// Records the exit of a container that ran, and returns the file without syncing it.
+    pub(crate) fn add_exit(&self, exit: &Exit) -> io::Result<File> {
+        self.add(2, &serde_json::to_vec(exit)?)
     }
 
     pub fn exit(&self) -> io::Result<Option<Exit>> {

@@ -13,8 +13,7 @@ use nix::unistd::Pid;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Stack size of a process that only prepares an `exec`.
-const STACK_BYTES: usize = 256 << 10;
+use crate::stack::Stack;
 
 /// Forks a single-threaded process. Returns `None` in the child and the child's PID in the parent.
 ///
@@ -45,7 +44,7 @@ fn fork(flags: libc::c_int) -> io::Result<Option<Pid>> {
 /// A fork would copy memory that the program does not need, which takes longer than the rest of the setup.
 pub fn spawn_single_threaded(mut work: impl FnMut(Spawned)) -> io::Result<Pid> {
     check_single_threaded()?;
-    let mut stack = vec![0; STACK_BYTES];
+    let mut stack = Stack::map()?;
     let work = Box::new(|| {
         work(Spawned(()));
         127
@@ -53,7 +52,7 @@ pub fn spawn_single_threaded(mut work: impl FnMut(Spawned)) -> io::Result<Pid> {
     let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
     // SAFETY: this is the only thread (checked above), and it resumes only when the child no longer uses this memory,
     // so it is as if `work` had been called. The child has its own stack, which outlives it.
-    unsafe { clone(work, &mut stack, flags, Some(libc::SIGCHLD)) }.map_err(Into::into)
+    unsafe { clone(work, stack.bytes(), flags, Some(libc::SIGCHLD)) }.map_err(Into::into)
 }
 
 /// A token held by the process that [`spawn_single_threaded`] started.

@@ -21,6 +21,7 @@ pub mod remove;
 pub mod resolve;
 pub mod rlimit;
 pub mod root;
+mod stack;
 pub mod subprocess;
 pub mod tar_entries;
 pub mod testing;

@@ -1,6 +1,7 @@
 //! Starts the shim of each container, and finds it again after an agent restart.
 
 pub mod orphans;
+mod pool;
 pub mod recover;
 pub mod shim;
 

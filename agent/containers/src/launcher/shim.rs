@@ -6,14 +6,13 @@ use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_model::exit::Exit;
 use agent_model::launch::Process;
+use agent_shim::channel::Report;
 use agent_shim::container::spec::{ShimCommand, Spec};
-use agent_shim::entry::STARTED_RESPONSE;
 use agent_shim::executable::Executable;
 use agent_shim::fork_server::ForkServer;
 use agent_shim::runtime_directory::RuntimeDirectory;
@@ -26,12 +25,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::stat::Mode;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::{Pid, mkfifo};
-use tokio::io::AsyncReadExt;
 use tokio::io::Interest;
-use tokio::net::unix::pipe::Receiver;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
+use super::pool::{Channel, ShimPool};
 use super::{Launcher, LauncherError};
 
 /// Maximum number of shims that start concurrently. More would only wait for CPU time.
@@ -39,8 +37,6 @@ const LAUNCHES: usize = 16;
 /// How long a launch holds its permit, since it may be blocked on something else.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Maximum length of a shim's startup response.
-const RESPONSE_BYTES_MAX: usize = 512;
 /// Number of attempts to fork a shim.
 const TRIES: u32 = 3;
 /// Poll interval for a container that a previous agent process was starting.
@@ -57,6 +53,7 @@ pub struct ShimLauncher {
     /// The agent's address.
     agent: String,
     launches: Arc<Semaphore>,
+    pool: Arc<ShimPool>,
 }
 
 impl ShimLauncher {
@@ -65,7 +62,7 @@ impl ShimLauncher {
         let executable = Arc::new(Executable::new(executable));
         let fork_server = Arc::new(ForkServer::start(executable.clone())?);
         let launches = Arc::new(Semaphore::new(LAUNCHES));
-        Ok(Self { executable, fork_server, runtime_dir, agent, launches })
+        Ok(Self { executable, fork_server, runtime_dir, agent, launches, pool: Arc::default() })
     }
 }
 
@@ -83,7 +80,8 @@ impl Launcher for ShimLauncher {
         let directory = self.directory(container_id);
         let spec = Spec { agent: self.agent.clone(), ..spec };
         let fork_server = Arc::clone(&self.fork_server);
-        let launches = Arc::clone(&self.launches);
+        let (launches, pool) = (Arc::clone(&self.launches), Arc::clone(&self.pool));
+        let (container_id, is_reusable) = (container_id.to_owned(), spec.leaves_shim_reusable());
         async move {
             // A parent container can see and stall the shim of a nested one, so those take no permit.
             let mut permit = match &spec {
@@ -98,23 +96,27 @@ impl Launcher for ShimLauncher {
                 let (owner, runtime_directory) =
                     (owner.map_err(LauncherError::Shim)?, directory.clone());
                 let (fork_server, spec) = (Arc::clone(&fork_server), unwritten.take());
-                let response = run_blocking(move || {
+                let idle = (is_reusable && tries == TRIES).then(|| pool.take_idle()).flatten();
+                let channel = run_blocking(move || {
                     spec.map_or(Ok(()), |spec| prepare(&runtime_directory, &spec))?;
-                    start(&fork_server, &runtime_directory.0, owner)
+                    let assigned = idle.filter(|it| it.assign(&runtime_directory).is_ok());
+                    assigned.map_or_else(|| start(&fork_server, &runtime_directory.0, owner), Ok)
                 })
                 .await?;
-                let mut response = pin!(read_response(response));
-                let responded = timeout(PERMIT_TIMEOUT, &mut response).await;
+                let responded = timeout(PERMIT_TIMEOUT, channel.receive()).await;
                 drop(permit.take());
-                let failure = match responded {
+                let report = match responded {
                     Ok(responded) => responded,
-                    Err(_) => response.await,
+                    Err(_) => channel.receive().await,
                 }
                 .map_err(LauncherError::Shim)?;
                 if let Ok(Some(process)) = directory.started() {
+                    if is_reusable {
+                        pool.add_busy(container_id, channel);
+                    }
                     return Ok(process);
                 }
-                if let Some(failure) = failure {
+                if let Some(Report::Failed(failure)) = report {
                     // Not retried: a second shim's exit status could not be distinguished from this one's.
                     return Err(LauncherError::Program(failure));
                 }
@@ -137,9 +139,15 @@ impl Launcher for ShimLauncher {
 
     fn wait(&self, container_id: &str) -> BoxFuture<'static, Exit> {
         let directory = self.directory(container_id);
+        let (pool, channel) = (Arc::clone(&self.pool), self.pool.take_busy(container_id));
         async move {
-            let claimant = retry_on_shortage(|| directory.claimant()).await.ok().flatten();
-            if let Some(shim) = claimant {
+            let report = match &channel {
+                Some(channel) => channel.receive().await.ok().flatten(),
+                None => None,
+            };
+            if let Some(channel) = channel.filter(|_| report == Some(Report::Idle)) {
+                pool.add_idle(channel);
+            } else if let Ok(Some(shim)) = retry_on_shortage(|| directory.claimant()).await {
                 wait_for_exit(shim, &directory).await;
             }
             let exit = retry_on_shortage(|| directory.exit()).await;
@@ -173,6 +181,7 @@ impl Launcher for ShimLauncher {
     }
 
     fn remove(&self, container_id: &str) -> io::Result<()> {
+        self.pool.take_busy(container_id);
         // The directory may contain the container's writable layer.
         remove(&self.directory(container_id).0)
     }
@@ -196,28 +205,19 @@ fn prepare(directory: &RuntimeDirectory, spec: &Spec) -> io::Result<()> {
     directory.write_spec(spec)
 }
 
-/// Starts a shim, which responds on the returned pipe once its container runs or has failed.
+/// Starts a shim, which reports on the returned channel once its container runs or has failed.
 fn start(
     fork_server: &ForkServer,
     directory: &Path,
     owner: Option<OwnedFd>,
-) -> io::Result<OwnedFd> {
+) -> io::Result<Channel> {
     let stdin = owner.map_or_else(|| File::open("/dev/null").map(OwnedFd::from), Ok)?;
-    let (response, stdout) = io::pipe()?;
-    fork_server.fork(directory, &stdin, &stdout.into())?;
-    Ok(response.into())
+    let (channel, stdout) = Channel::open()?;
+    fork_server.fork(directory, &stdin, &stdout)?;
+    Ok(channel)
 }
 
-/// Returns the failure that the shim reports, if any. The runtime directory shows whether the container runs or the
-/// shim died.
-async fn read_response(response: OwnedFd) -> io::Result<Option<String>> {
-    let mut text = [0; RESPONSE_BYTES_MAX];
-    let length = Receiver::from_owned_fd(response)?.read(&mut text).await?;
-    let text = String::from_utf8_lossy(&text[..length]);
-    Ok((!text.is_empty() && !text.starts_with(STARTED_RESPONSE)).then(|| text.into_owned()))
-}
-
-/// Polls for the outcome of a launch whose response pipe belonged to a previous agent process.
+/// Polls for the outcome of a launch whose channel belonged to a previous agent process.
 async fn wait_for_start(directory: RuntimeDirectory) -> Result<Process, LauncherError> {
     let shim = retry_on_shortage(|| directory.claimant()).await.map_err(LauncherError::Shim)?;
     let is_starting = || {

@@ -121,6 +121,15 @@ pub struct Spec {
 }
 
 impl Spec {
+    /// Returns whether the shim can run another container afterwards: it relays no streams, and enters or creates no
+    /// PID namespace.
+    pub fn leaves_shim_reusable(&self) -> bool {
+        !self.has_own_pids
+            && self.joined_parent.is_none()
+            && self.ends_with.is_none()
+            && self.streams.is_none()
+    }
+
     /// Returns whether the host filesystem is read-only, with private temporary directories.
     pub fn is_sealed(&self) -> bool {
         self.file_system.as_ref().is_some_and(FileSystem::is_sealed)
