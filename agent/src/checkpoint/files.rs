@@ -127,8 +127,7 @@ impl Files {
         let failed = |source: redb::Error| CheckpointError::Open { path: path.clone(), source };
         let (storage, mut next) = (self.capacity.spare(), self.next);
         storage.clear().map_err(failed)?;
-        let database = Database::builder().create_with_backend(storage);
-        let database = database.map_err(|error| failed(error.into()))?;
+        let database = storage.database().map_err(failed)?;
         begin(&database).map_err(failed)?;
         write(&database, &mut next, events, &self.size)?;
         let watermark = Watermark::open(&spare_path).map_err(|error| failed(error.into()))?;

@@ -24,6 +24,9 @@ use super::writer::{self, Batch};
 /// Maximum number of batches that wait for the disk. At this limit the agent accepts no input, so that the next batch
 /// grows instead of the queue.
 pub(crate) const WINDOW: usize = 64;
+/// See [`Batch::has_many_tasks`].
+const MANY_TASKS: u64 = 8;
+
 /// The log is compacted once it holds this many events, plus four per task.
 const COMPACT_AFTER: u64 = 16_384;
 /// On a full disk the file cannot grow, so the threshold is this many events, plus one per task.
@@ -295,7 +298,8 @@ impl Log {
         }
         self.sent += 1;
         self.next_key += events.len() as u64;
-        let batch = Batch { number: self.sent, events, has_pending };
+        let batch =
+            Batch { number: self.sent, events, has_pending, has_many_tasks: tasks >= MANY_TASKS };
         if let Err(error) = self.batches.try_send(batch) {
             let mut results = std::iter::from_fn(|| self.durable.try_recv().ok());
             let cause = match error {

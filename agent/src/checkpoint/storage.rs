@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::fstatvfs;
-use redb::{Error, StorageBackend};
+use redb::{Database, Error, StorageBackend};
 
 /// A file may use at most this fraction of its disk.
 const DISK_SHARE: u64 = 4;
@@ -21,6 +21,9 @@ const PAGE_BYTES: u64 = 4096;
 const STEP_BYTES: u64 = 1 << 20;
 /// What `st_blocks` counts (stat(2)).
 const SECTOR_BYTES: u64 = 512;
+
+/// redb's page cache. The log is read only at startup.
+const CACHE_BYTES: usize = 1 << 20;
 
 /// A preallocated file. Clones share it.
 #[derive(Debug, Clone)]
@@ -65,6 +68,11 @@ impl Storage {
         let mut options = File::options();
         let file = options.read(true).write(true).create(true).truncate(false).mode(0o600);
         Ok(Self::new(file.open(path)?, 0))
+    }
+
+    /// Opens or creates the database in this file.
+    pub(super) fn database(&self) -> Result<Database, Error> {
+        Ok(Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(self.clone())?)
     }
 
     fn lock(&self) -> Result<(), Error> {

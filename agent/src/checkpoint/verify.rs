@@ -26,7 +26,7 @@ pub(super) fn open(path: &Path) -> Result<(Database, Storage), Error> {
     let open = || {
         let storage = Storage::open(path)?;
         check(storage.read_all()?)?;
-        Ok((Database::builder().create_with_backend(storage.clone())?, storage))
+        Ok((storage.database()?, storage))
     };
     catch_unwind(AssertUnwindSafe(open))
         .unwrap_or_else(|panic| Err(Error::Corrupted(panic_message(panic.as_ref()).to_owned())))

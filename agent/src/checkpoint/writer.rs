@@ -15,6 +15,9 @@ const STREAM_GAP: Duration = Duration::from_millis(3);
 /// Maximum time for which such a commit collects batches.
 const STREAM_DELAY_MAX: Duration = Duration::from_millis(20);
 
+/// The pause after a commit of several batches on an agent with many tasks.
+const BUSY_PAUSE: Duration = Duration::from_millis(4);
+
 /// Events that become durable together.
 #[derive(Debug)]
 pub(super) struct Batch {
@@ -22,6 +25,8 @@ pub(super) struct Batch {
     pub(super) events: Vec<Event>,
     /// Whether it has updates whose executor is not waiting for the commit.
     pub(super) has_pending: bool,
+    /// Whether the agent has enough tasks to keep the CPUs busy while a commit is delayed.
+    pub(super) has_many_tasks: bool,
 }
 
 /// Commits batches and reports the last number of each commit, until a channel closes or a write fails.
@@ -38,6 +43,7 @@ pub(super) fn run(
         group.extend(batches.try_iter());
         let Some(number) = group.last().map(|batch| batch.number) else { return };
         let is_streaming = group.iter().filter(|batch| batch.has_pending).count() > 1;
+        let is_busy = group.len() > 1 && group.iter().any(|batch| batch.has_many_tasks);
         let events: Vec<Event> = group.drain(..).flat_map(|batch| batch.events).collect();
         let result = files.write(&events).map(|()| number);
         let has_failed = result.is_err();
@@ -46,6 +52,8 @@ pub(super) fn run(
         }
         if is_streaming {
             collect_stream(batches, &mut group);
+        } else if is_busy {
+            thread::sleep(BUSY_PAUSE);
         }
     }
 }

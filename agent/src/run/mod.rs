@@ -130,6 +130,7 @@ async fn run_agent(
             Arc::clone(&health),
         ),
         parked: VecDeque::new(),
+        deferred: None,
     };
     let began = Instant::now();
     recovery::recover_containers(
