@@ -42,6 +42,8 @@ impl History {
     pub fn keep(&mut self, pruned: PrunedEntries) {
         for (key, mut task) in pruned.tasks {
             task.info.as_mut().into_iter().for_each(shorten);
+            task.statuses.shrink_to_fit();
+            task.unacknowledged.shrink_to_fit();
             let Some(executor_id) = task.executor_id.clone() else { continue };
             let executor = ExecutorKey { framework_id: key.framework_id.clone(), executor_id };
             let tasks = self.tasks.entry(executor).or_default();
@@ -49,7 +51,8 @@ impl History {
         }
         for (key, mut executor) in pruned.executors {
             executor.info.data = None;
-            let tasks = self.tasks.remove(&key).unwrap_or_default();
+            let mut tasks = self.tasks.remove(&key).unwrap_or_default();
+            tasks.shrink_to_fit();
             push(&mut self.executors, EndedExecutor { key, executor, tasks }, EXECUTORS);
         }
         for framework in pruned.frameworks {

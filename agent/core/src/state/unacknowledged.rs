@@ -31,6 +31,10 @@ impl Unacknowledged {
         Some(first)
     }
 
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.updates.shrink_to_fit();
+    }
+
     pub fn first(&self) -> Option<&TaskStatus> {
         self.updates.front().map(|update| &update.0)
     }
