@@ -1,7 +1,7 @@
 //! Runs the state machine on its own thread. Jobs see the state and its applied index together.
 
 use std::io;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use std::thread;
 
 use tokio::sync::oneshot;
@@ -42,6 +42,11 @@ impl Applier {
             })?;
         }
         Ok(applier)
+    }
+
+    /// Locks the state unless the thread is using it.
+    pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, AppliedState>> {
+        self.state.try_lock().ok()
     }
 
     /// Runs `job` on the thread, after the jobs that are already queued.

@@ -89,20 +89,36 @@ impl Replica {
         }
     }
 
+    /// Applies the entries on this thread if the machine has prepared them all, which saves two wake-ups. Otherwise
+    /// returns them.
+    fn apply_prepared(&self, entries: Vec<RaftEntry>) -> Result<BatchResult, Vec<RaftEntry>> {
+        let is_prepared = |state: &AppliedState, entry: &RaftEntry| match &entry.payload {
+            EntryPayload::Normal(payload) => state.machine.is_prepared(&payload.bytes),
+            EntryPayload::Blank | EntryPayload::Membership(_) => false,
+        };
+        match self.applier.try_lock() {
+            Some(mut state) if entries.iter().all(|entry| is_prepared(&state, entry)) => {
+                Ok(apply_all(&mut state, entries))
+            }
+            _ => Err(entries),
+        }
+    }
+
     async fn apply_batch(&self, entries: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         let with_response = |(entry, responder): EntryResponder<TypeConfig>| {
             let blank = matches!(entry.payload, EntryPayload::Blank);
             (entry, responder.map(|responder| (responder, ApplyResponse { blank })))
         };
         let (entries, responses): (Vec<_>, Vec<_>) = entries.into_iter().map(with_response).unzip();
-        let apply = move |applier: &mut AppliedState| {
-            let result = entries.into_iter().try_for_each(|entry| apply(applier, entry));
-            applier.machine.publish();
-            (applier.applied, result)
+        let (applied, result) = match self.apply_prepared(entries) {
+            Ok(done) => done,
+            Err(entries) => {
+                let done = self.applier.run(move |state| apply_all(state, entries)).await;
+                done.inspect_err(|error| {
+                    self.fault.report_machine(*self.applied.borrow() + 1, error);
+                })?
+            }
         };
-        let (applied, result) = self.applier.run(apply).await.inspect_err(|error| {
-            self.fault.report_machine(*self.applied.borrow() + 1, error);
-        })?;
         self.applied.send_replace(applied.map_or(0, |applied| applied.index));
         result.map_err(|(index, error)| {
             self.fault.report_machine(index, &error);
@@ -119,6 +135,15 @@ type CapturedState = (Box<dyn SnapshotSource>, Option<LogId>, StoredMembership);
 
 fn capture(applier: &mut AppliedState) -> CapturedState {
     (applier.machine.snapshot(), applier.applied, applier.membership.clone())
+}
+
+/// The last applied entry, and the index and cause of a failure.
+type BatchResult = (Option<LogId>, Result<(), (u64, ApplyError)>);
+
+fn apply_all(applier: &mut AppliedState, entries: Vec<RaftEntry>) -> BatchResult {
+    let result = entries.into_iter().try_for_each(|entry| apply(applier, entry));
+    applier.machine.publish();
+    (applier.applied, result)
 }
 
 fn apply(applier: &mut AppliedState, entry: RaftEntry) -> Result<(), (u64, ApplyError)> {

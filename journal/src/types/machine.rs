@@ -14,6 +14,12 @@ pub trait Machine: Send + 'static {
     /// error; it never skips an entry.
     fn apply(&mut self, entry: &Committed) -> Result<(), ApplyError>;
 
+    /// Returns whether the state after this proposal is already computed, so that applying and publishing it cannot
+    /// take long. Such entries may be applied on the thread that runs Raft.
+    fn is_prepared(&self, _payload: &Bytes) -> bool {
+        false
+    }
+
     /// Publishes the state after a run of entries. A replica that is catching up applies many at once, and its
     /// intermediate states need not be visible.
     fn publish(&mut self) {}

@@ -375,6 +375,7 @@ impl LeaderTerm {
         for release in self.core.committed(sequence) {
             self.release(release).await?;
         }
+        self.committed.free_replaced_states();
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -45,19 +45,28 @@ pub(crate) enum Applied {
 pub struct Reader {
     newest: Arc<ArcSwap<Machines>>,
     proposed: Arc<Mutex<ProposedStates>>,
+    /// The states that cached ones have replaced. The leader loop frees them, because that can take long.
+    replaced: Arc<Mutex<Vec<States>>>,
     applied: broadcast::Sender<Applied>,
 }
 
 impl Default for Reader {
     fn default() -> Self {
-        let (newest, proposed) = Default::default();
-        Self { newest, proposed, applied: broadcast::Sender::new(ENTRIES_BEHIND_MAX) }
+        let (newest, proposed, replaced) = Default::default();
+        Self { newest, proposed, replaced, applied: broadcast::Sender::new(ENTRIES_BEHIND_MAX) }
     }
 }
 
 /// The entries that this master has proposed, each with the state after it.
 type ProposedStates = VecDeque<(Bytes, States)>;
 type States = (State, scheduler::State);
+
+/// Finds an entry by its payload's address, because the same content may have been proposed on another state.
+fn position(proposed: &ProposedStates, payload: &Bytes) -> Option<usize> {
+    let is_same =
+        |known: &Bytes| known.as_ptr() == payload.as_ptr() && known.len() == payload.len();
+    proposed.iter().position(|(known, _)| is_same(known))
+}
 
 impl Reader {
     /// Caches the state after a proposed entry, so that the replica need not apply it again on commit.
@@ -68,20 +77,27 @@ impl Reader {
     /// Drops the cached states, whose entries may never commit.
     pub(crate) fn clear_proposed_states(&self) {
         self.lock().clear();
+        self.free_replaced_states();
     }
 
-    /// Returns the cached state after this entry. Compares the payload's address and not its content, because the same
-    /// content may have been proposed on another state.
+    /// Drops the states that cached ones have replaced.
+    pub(crate) fn free_replaced_states(&self) {
+        let replaced = std::mem::take(&mut *self.lock_replaced());
+        drop(replaced);
+    }
+
+    fn lock_replaced(&self) -> MutexGuard<'_, Vec<States>> {
+        self.replaced.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the cached state after this entry.
     fn after(&self, payload: &Bytes) -> Option<States> {
         let mut proposed = self.lock();
-        let is_same = |(known, _): &(Bytes, States)| {
-            known.as_ptr() == payload.as_ptr() && known.len() == payload.len()
-        };
-        let position = proposed.iter().position(is_same)?;
+        let position = position(&proposed, payload)?;
         proposed.drain(..=position).next_back().map(|(_, state)| state)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, ProposedStates> {
+    fn lock(&self) -> MutexGuard<'_, ProposedStates> {
         self.proposed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -119,6 +135,8 @@ pub struct Replica {
     scheduler: scheduler::State,
     /// Applied entries that subscribers have not been notified of.
     unpublished: Vec<Committed>,
+    /// The states that cached ones have replaced since the last publication.
+    replaced: Vec<States>,
     published: Reader,
 }
 
@@ -133,9 +151,14 @@ impl Replica {
 
 impl Machine for Replica {
     fn apply(&mut self, entry: &Committed) -> Result<(), ApplyError> {
-        if let Some(state) = self.published.after(&entry.payload) {
-            (self.current.state, self.scheduler) = state;
+        if let Some((state, scheduler)) = self.published.after(&entry.payload) {
+            self.replaced.push((
+                std::mem::replace(&mut self.current.state, state),
+                std::mem::replace(&mut self.scheduler, scheduler),
+            ));
         } else {
+            // No leader loop may be running.
+            self.published.free_replaced_states();
             let decoded = Entry::decode(&entry.payload);
             let decoded = decoded.map_err(|error| ApplyError(error.to_string()))?;
             if !(planted("ReplicaSkipsEvents") && entry.index.is_multiple_of(10)) {
@@ -147,11 +170,16 @@ impl Machine for Replica {
         Ok(())
     }
 
+    fn is_prepared(&self, payload: &Bytes) -> bool {
+        position(&self.published.lock(), payload).is_some()
+    }
+
     fn publish(&mut self) {
         self.published.newest.store(Arc::new(Machines {
             cluster: Arc::new(self.current.clone()),
             scheduler: self.scheduler.clone(),
         }));
+        self.published.lock_replaced().append(&mut self.replaced);
         for entry in self.unpublished.drain(..) {
             // There may be no subscriber.
             let _ = self.published.applied.send(Applied::Entry(entry));
@@ -253,9 +281,12 @@ mod tests {
         reader.cache_proposed_state(lost.clone(), (proposed("lost"), scheduler::State::default()));
         reader.cache_proposed_state(own.clone(), (proposed("own"), scheduler::State::default()));
         let mut check = |payload: Bytes, id: &str| {
+            let is_cached = id != "c";
+            assert_eq!(replica.is_prepared(&payload), is_cached);
             replica.apply(&Committed { index: 1, term: 1, payload }).expect("a batch");
             replica.publish();
             assert_eq!(&*reader.load().state.cluster.id, id);
+            assert_eq!(reader.lock_replaced().len(), usize::from(is_cached));
         };
         check(Bytes::copy_from_slice(&own), "c");
         check(own, "own");
