@@ -16,6 +16,9 @@ pub(crate) const INBOX_REQUESTS_MAX: usize = 16_384;
 pub(crate) enum ReplyTo {
     /// No reply is sent.
     Discard,
+    /// No reply is sent, and no status update waits for this acknowledgement: it is terminal, or was already forwarded
+    /// to the agent.
+    Acknowledgement { is_forwarded: bool },
     /// A waiting request handler.
     Caller(oneshot::Sender<Result<Reply, Rejection>>),
     /// A scheduler's stream.

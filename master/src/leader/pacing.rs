@@ -8,6 +8,9 @@ const FLOOD_GAP: Duration = Duration::from_millis(3);
 const FLOOD_INTERVAL: Duration = Duration::from_millis(25);
 /// Maximum interval between batches while earlier ones are in flight, so that slow links stay pipelined.
 const PIPELINE_INTERVAL: Duration = Duration::from_millis(10);
+/// See [`Pacer::hold`].
+const HOLD: Duration = Duration::from_millis(10);
+
 /// The load at which a flood begins. Each request without a response adds 1.
 const FLOOD: f64 = 24.0;
 /// The load that drains per second.
@@ -22,18 +25,25 @@ pub(super) struct Pacer {
     last_batch: Instant,
     last_size: usize,
     load: f64,
+    /// Since when the open batch has been [held](Self::hold).
+    held_since: Option<Instant>,
 }
 
 impl Pacer {
     pub(super) fn new(now: Instant) -> Self {
-        Self { last_batch: now, last_size: 0, load: 0.0 }
+        Self { last_batch: now, last_size: 0, load: 0.0, held_since: None }
     }
 
     /// Records a batch of `size` requests, of which clients wait for `awaited`.
     pub(super) fn record(&mut self, now: Instant, size: usize, awaited: usize) {
         let remaining = (self.load - (now - self.last_batch).as_secs_f64() * DRAIN_RATE).max(0.0);
         let load = remaining + (size - awaited) as f64 - awaited as f64 * AWAITED_CREDIT;
-        *self = Self { last_batch: now, last_size: size, load: load.clamp(0.0, 2.0 * FLOOD) };
+        *self = Self { last_size: size, load: load.clamp(0.0, 2.0 * FLOOD), ..Self::new(now) };
+    }
+
+    /// Returns how long a batch of requests that nothing depends on may still wait for one that needs a commit.
+    pub(super) fn hold(&mut self, now: Instant) -> Duration {
+        HOLD.saturating_sub(now - *self.held_since.get_or_insert(now))
     }
 
     /// Returns how long the open batch may wait for another request.
@@ -67,6 +77,16 @@ mod tests {
         for (pacer, now) in [after(5_000, 999), after(100, 9)] {
             assert_eq!(pacer.delay(now, 1, false), Duration::ZERO);
         }
+    }
+
+    #[test]
+    fn each_batch_is_held_for_a_limited_time() {
+        let (mut pacer, now) = after(5_000, 999);
+        assert_eq!(pacer.hold(now + HOLD), HOLD);
+        assert_eq!(pacer.hold(now + HOLD * 3 / 2), HOLD / 2);
+        assert_eq!(pacer.hold(now + HOLD * 2), Duration::ZERO);
+        pacer.record(now + HOLD * 2, 1, 0);
+        assert_eq!(pacer.hold(now + HOLD * 3), HOLD);
     }
 
     #[test]

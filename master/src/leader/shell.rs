@@ -217,11 +217,14 @@ impl Shell {
         }
         let mut bytes = batch.iter().map(|request| request.bytes).sum::<usize>();
         let mut awaited = batch.iter().filter(|request| request.is_awaited()).count();
+        let mut can_wait = batch.iter().all(Request::can_wait);
         while batch.len() < BATCH_REQUESTS_MAX && bytes < BATCH_BYTES_MAX {
             let request = if let Ok(request) = self.requests.try_recv() {
                 request
             } else {
-                let delay = pacer.delay(runtime::now(), in_flight, awaited > 0);
+                let now = runtime::now();
+                let hold = if can_wait { pacer.hold(now) } else { Duration::ZERO };
+                let delay = pacer.delay(now, in_flight, awaited > 0).max(hold);
                 if delay.is_zero() {
                     break;
                 }
@@ -231,6 +234,7 @@ impl Shell {
                 request.ok_or(Closed)?
             };
             awaited += usize::from(request.is_awaited());
+            can_wait &= request.can_wait();
             bytes += request.bytes;
             batch.push_back(request);
         }
@@ -272,7 +276,13 @@ fn internal(command: Command) -> Work<ReplyTo> {
 
 impl Request {
     fn is_awaited(&self) -> bool {
-        !matches!(self.work, Work::Command(Input { ticket: ReplyTo::Discard, .. }))
+        !self.can_wait()
+            && !matches!(self.work, Work::Command(Input { ticket: ReplyTo::Discard, .. }))
+    }
+
+    /// Returns whether not even a later message depends on this request.
+    fn can_wait(&self) -> bool {
+        matches!(self.work, Work::Command(Input { ticket: ReplyTo::Acknowledgement { .. }, .. }))
     }
 
     fn command_mut(&mut self) -> Option<&mut Command> {

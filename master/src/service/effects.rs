@@ -49,6 +49,8 @@ fn release_all(master: &Master, term: u64, release: Release<ReplyTo>) {
     for Decided { ticket, outcome, effects } in release.decided {
         match ticket {
             Some(ReplyTo::Operator(session, caller)) => listeners.push((session, caller)),
+            // Its only effect is the directive that the agent already has.
+            Some(ReplyTo::Acknowledgement { is_forwarded: true }) => continue,
             Some(ticket) => reply(master, &release.state, term, ticket, outcome),
             None => {}
         }
@@ -73,7 +75,7 @@ fn reply(
     outcome: Result<Reply, Rejection>,
 ) {
     match (ticket, outcome) {
-        (ReplyTo::Discard | ReplyTo::Operator(..), _) => {}
+        (ReplyTo::Discard | ReplyTo::Acknowledgement { .. } | ReplyTo::Operator(..), _) => {}
         // The caller may have disconnected.
         (ReplyTo::Caller(caller), outcome) => drop(caller.send(outcome)),
         (ReplyTo::Committed(completion), _) => (completion.0)(),
@@ -300,6 +302,6 @@ where
     recordio::encode(&content_type.encode(message))
 }
 
-fn direct(master: &Master, session: Session, message: to_agent::Message) {
+pub(crate) fn direct(master: &Master, session: Session, message: to_agent::Message) {
     master.streams.direct(session, ToAgent { message: Some(message) });
 }

@@ -3,6 +3,7 @@
 //!
 //! A front end passes each call to [`validate()`], then to [`subscribe()`] or [`submit()`].
 
+mod acknowledge;
 pub(crate) mod command;
 pub(crate) mod events;
 mod metrics;
@@ -60,7 +61,8 @@ pub(crate) enum CallError {
 #[derive(Debug)]
 pub(crate) struct ValidCall {
     r#type: Type,
-    call: Call,
+    /// Boxed, because several nested futures hold it.
+    call: Box<Call>,
     /// Its size on the wire.
     bytes: usize,
 }
@@ -91,7 +93,7 @@ pub(crate) fn validate(
     if let (Type::Subscribe, Some(subscribe)) = (r#type, &mut call.subscribe) {
         client.apply_principal(&mut subscribe.framework_info)?;
     }
-    Ok(ValidCall { r#type, call, bytes })
+    Ok(ValidCall { r#type, call: Box::new(call), bytes })
 }
 
 impl Client<'_> {

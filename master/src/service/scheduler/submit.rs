@@ -10,10 +10,10 @@ use tokio::sync::oneshot;
 
 use super::command::command;
 use super::subscribe::{read_update, record_pid};
-use super::{CallError, Client, ValidCall, metrics};
+use super::{CallError, Client, ValidCall, acknowledge, metrics};
 use crate::leader::ReplyTo;
-use crate::service::caller;
 use crate::service::master::Master;
+use crate::service::{caller, effects};
 
 /// A call in the leader's queue. It is executed even if this is dropped.
 #[derive(Debug)]
@@ -83,16 +83,23 @@ async fn enqueue(
     let Some(command) = to_command(master, &committed.state, &framework, client, call)? else {
         return Ok(None);
     };
-    let (reply_to, pending) =
-        if matches!(r#type, Type::Acknowledge | Type::AcknowledgeOperationStatus) {
-            (ReplyTo::Discard, None)
-        } else {
+    let ((reply_to, directive), pending) = match &command {
+        Command::Acknowledge(call) => {
+            (acknowledge::route(master, &committed.state, &framework, call), None)
+        }
+        _ if r#type == Type::AcknowledgeOperationStatus => ((ReplyTo::Discard, None), None),
+        _ => {
             let (sender, receiver) = oneshot::channel();
-            (ReplyTo::Caller(sender), Some(Pending(receiver)))
-        };
+            ((ReplyTo::Caller(sender), None), Some(Pending(receiver)))
+        }
+    };
     let caller = caller::scheduler(framework.description.principal.as_ref());
     let submitted = master.inbox.submit(client.term, (command, bytes), caller, reply_to).await;
-    submitted.map(|()| pending).map_err(|_| CallError::LeadershipLost)
+    submitted.map_err(|_| CallError::LeadershipLost)?;
+    if let Some((session, directive)) = directive {
+        effects::direct(master, session, effects::directive_message(&committed.state, directive));
+    }
+    Ok(pending)
 }
 
 fn to_command(
@@ -110,7 +117,7 @@ fn to_command(
         record_pid(&mut update.description, client);
         return Ok(Some(update.into()));
     }
-    command(state, (framework.id, &permissions), r#type, call)
+    command(state, (framework.id, &permissions), r#type, *call)
 }
 
 /// Waits for a rate-limit slot of the framework's principal, and returns whether it had to wait.
