@@ -12,7 +12,7 @@ use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 
 use crate::runtime;
-use crate::types::raft::{RaftEntry, TypeConfig};
+use crate::types::raft::{LogId, RaftEntry, TypeConfig};
 
 /// How long a commit index waits for an entry.
 const COMMIT_DELAY: Duration = Duration::from_millis(5);
@@ -50,11 +50,31 @@ impl FollowerPace {
     }
 }
 
+/// The commit index that a follower received last, and when.
+#[derive(Default)]
+struct CommitIndex(Option<(Option<LogId>, Instant)>);
+
+impl CommitIndex {
+    /// Repeats the previous commit index if that is recent, so that the follower applies several entries at a time. It
+    /// does so only with an uncommitted entry, whose commit causes another request.
+    fn throttle(&mut self, mut request: Append, now: Instant) -> Append {
+        let last = request.entries.last().map(|entry| entry.log_id);
+        match self.0 {
+            Some((sent, at)) if last > request.leader_commit && now < at + COMMIT_DELAY => {
+                request.leader_commit = sent;
+            }
+            _ => self.0 = Some((request.leader_commit, now)),
+        }
+        request
+    }
+}
+
 /// Coalesces requests. The first one is never delayed: it may be a heartbeat or a probe.
 pub(super) fn coalesce(
     requests: impl Stream<Item = Append> + Unpin,
     pace: Arc<FollowerPace>,
 ) -> impl Stream<Item = Append> {
+    let mut commits = CommitIndex::default();
     stream::unfold(
         (requests.fuse(), pace, true, None::<Instant>),
         |(mut requests, pace, is_first, resume_at)| async move {
@@ -77,6 +97,7 @@ pub(super) fn coalesce(
             Some((request, (requests, pace, false, resume_at)))
         },
     )
+    .map(move |request| commits.throttle(request, runtime::now()))
 }
 
 #[cfg(test)]
@@ -107,6 +128,20 @@ mod tests {
         let sent: Vec<_> =
             sent.take(4).map(|it| it.leader_commit.map(|id| id.index)).collect().await;
         assert_eq!(sent, [1, 3, 4, 6].map(Some));
+    }
+
+    #[test]
+    fn a_new_commit_index_is_withheld_only_briefly_and_only_with_an_uncommitted_entry() {
+        let (mut commits, start) = (CommitIndex::default(), Instant::now());
+        let mut sent = |committed, entries, after| {
+            let request = commits.throttle(request(committed, entries), start + after);
+            request.leader_commit.map(|id| id.index)
+        };
+        assert_eq!(sent(1, 3, Duration::ZERO), Some(1));
+        assert_eq!(sent(2, 4, COMMIT_DELAY / 2), Some(1));
+        assert_eq!(sent(3, 5, COMMIT_DELAY), Some(3));
+        assert_eq!(sent(4, 5, COMMIT_DELAY), Some(4), "its entries are committed");
+        assert_eq!(sent(5, 0, COMMIT_DELAY), Some(5), "it has no entries");
     }
 
     #[test]
