@@ -48,13 +48,16 @@ impl Cache {
 
     /// Encodes the cached entries of `range`; empty if its start is not cached.
     pub(crate) fn records(&self, range: Range<u64>) -> Vec<(u64, Vec<u8>)> {
+        self.chained(range).map(|entry| (entry.index, entry.encode())).collect()
+    }
+
+    /// Iterates over the cached entries of `range` with their hashes; empty if its start is not cached.
+    pub(crate) fn chained(&self, range: Range<u64>) -> impl Iterator<Item = Entry> {
         let skip = self.position(range.start).unwrap_or(self.entries.len());
-        let entries = self.entries.iter().skip(skip);
+        let entries = self.entries.range(skip.min(self.entries.len())..);
         entries
-            .take_while(|cached| cached.entry.log_id.index < range.end)
-            .map(|cached| (cached.entry.log_id.index, Entry::with_hash(&cached.entry, cached.hash)))
-            .map(|(index, entry)| (index, entry.encode()))
-            .collect()
+            .take_while(move |cached| cached.entry.log_id.index < range.end)
+            .map(|cached| Entry::with_hash(&cached.entry, cached.hash))
     }
 
     /// Returns the term and chain hash of a cached entry.
@@ -80,7 +83,12 @@ impl Cache {
     /// Evicts the oldest entries beyond the limit, but only those before `durable_end`, which can be read back from
     /// disk.
     pub(crate) fn shrink(&mut self, durable_end: u64) {
-        while self.bytes > self.max_bytes && self.first().is_some_and(|first| first < durable_end) {
+        self.shrink_to(self.max_bytes, durable_end);
+    }
+
+    /// Evicts the oldest entries before `end` while the cache exceeds `bytes`.
+    pub(crate) fn shrink_to(&mut self, bytes: usize, end: u64) {
+        while self.bytes > bytes && self.first().is_some_and(|first| first < end) {
             self.drop_one(VecDeque::pop_front);
         }
     }
@@ -140,5 +148,8 @@ mod tests {
         assert_eq!(cache.first(), Some(2), "what is not flushed stays, whatever its size");
         cache.shrink(10);
         check(&cache, 3..9, &[3, 4, 5]);
+        cache.shrink_to(0, 5);
+        let chained = |range| cache.chained(range).map(|it| it.index).collect::<Vec<_>>();
+        assert_eq!([4..9, 5..9, 7..9].map(chained), [vec![], vec![5], vec![]]);
     }
 }

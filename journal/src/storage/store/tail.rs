@@ -27,7 +27,7 @@ pub(crate) const TAIL: &str = "tail.redb";
 /// The file that a reader locks while it copies the tail of a running master.
 pub(crate) const READERS: &str = "readers";
 /// redb's own page cache; the entries that matter are in [`Cache`](super::cache::Cache).
-const PAGE_CACHE_BYTES: usize = 16 << 20;
+const PAGE_CACHE_BYTES: usize = 4 << 20;
 
 /// The storage of the tail: a real disk, or one that injects faults.
 pub trait Disk: Send + Sync + 'static {
