@@ -38,7 +38,7 @@ pub enum IndexKey<'a> {
 impl From<IndexKey<'_>> for Subject {
     fn from(thing: IndexKey<'_>) -> Self {
         match thing {
-            IndexKey::Task(task) => Self::new("task", task.as_bytes()),
+            IndexKey::Task(task) => task_subject(task),
             IndexKey::Offer(offer) => {
                 Self::new("offers", &(offer.0 / OFFERS_PER_KEY).to_le_bytes())
             }
@@ -51,11 +51,15 @@ impl From<IndexKey<'_>> for Subject {
     }
 }
 
+fn task_subject(id: &str) -> Subject {
+    Subject::new("task", id.as_bytes())
+}
+
 fn subjects(payload: &[u8]) -> Vec<Subject> {
     // An undecodable batch stops the replica when it is applied.
-    let Ok(batch) = Batch::decode(payload) else { return Vec::new() };
-    let mut found = Vec::new();
-    for event in batch.records.iter().flat_map(|record| &record.events) {
+    let Ok((tasks, others)) = Batch::skim(payload) else { return Vec::new() };
+    let mut found: Vec<_> = tasks.into_iter().map(task_subject).collect();
+    for event in &others {
         index_keys(event, &mut |thing| found.push(thing.into()));
     }
     found.sort_unstable();

@@ -2,6 +2,7 @@
 
 mod frames;
 mod reader;
+mod skim;
 
 use std::fmt;
 use std::sync::Arc;

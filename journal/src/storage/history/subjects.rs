@@ -34,16 +34,14 @@ type Bucket = Vec<(u64, Vec<u64>)>;
 
 /// Groups the indexes of entries by subject, in order.
 pub(crate) fn index(entries: &[Entry], subjects: Subjects) -> BTreeMap<Subject, Vec<u64>> {
-    let mut found: BTreeMap<Subject, Vec<u64>> = BTreeMap::new();
+    let mut found = Vec::new();
     for entry in entries.iter().filter(|entry| entry.kind == Kind::Normal) {
-        for subject in (subjects.of)(&entry.payload) {
-            let indexes = found.entry(subject).or_default();
-            if indexes.last() != Some(&entry.index) {
-                indexes.push(entry.index);
-            }
-        }
+        found.extend((subjects.of)(&entry.payload).into_iter().map(|it| (it, entry.index)));
     }
-    found
+    found.sort_unstable();
+    found.dedup();
+    let groups = found.chunk_by(|(one, _), (other, _)| one == other);
+    groups.map(|group| (group[0].0, group.iter().map(|(_, index)| *index).collect())).collect()
 }
 
 /// Writes the index of a segment with these entries.
