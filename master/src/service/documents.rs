@@ -1,6 +1,7 @@
 //! Renders the responses that grow with the cluster. They have their own render pool, so that metrics
 //! and other small responses never queue behind them.
 
+use std::cell::Cell;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -9,12 +10,11 @@ use protocol_server::http::gzip;
 use statemachine::State;
 
 use super::master::Master;
-use super::operator::OperatorError;
 use super::render::StateSnapshot;
 use crate::auth::Permissions;
 use crate::quorum::replica::Reader;
 use crate::sessions::pacer::Pacer;
-use crate::sessions::render_pool::RenderPool;
+use crate::sessions::render_pool::{Job, RenderPool};
 use crate::views::cache::{Renderer, ViewCache};
 use crate::views::document::Document;
 
@@ -98,26 +98,64 @@ impl Drop for PacedRequest {
     }
 }
 
-/// Renders the latest state, filtered by `rights`, once for all identical pending requests.
-pub(crate) async fn render(
+/// What a view is rendered from.
+pub(crate) struct Source<'a> {
+    pub(crate) master: &'a Master,
+    /// The latest state, filtered by `permissions`.
+    pub(crate) state: &'a State,
+    pub(crate) permissions: &'a Permissions,
+    pub(crate) renderer: &'a Renderer<'a>,
+    /// Takes the first part of the document, which a slow response sends ahead of the rest.
+    pub(crate) send_opening: &'a dyn Fn(Document),
+}
+
+/// Identifies a response. Pending requests with equal variants and permissions share one.
+#[derive(Debug)]
+pub(crate) struct Variant {
+    /// Identifies the view and its parameters.
+    pub(crate) subject: String,
+    pub(crate) accepts_gzip: bool,
+    /// Whether the view calls [`Source::send_opening`] with a prefix of its result.
+    pub(crate) has_opening: bool,
+}
+
+/// Renders the latest state once for all identical pending requests.
+pub(crate) fn render(
     master: &Arc<Master>,
     permissions: Permissions,
-    subject: &str,
-    accepts_gzip: bool,
-    build: impl FnOnce(&Master, &State, &Permissions, &Renderer<'_>) -> Document + Send + 'static,
-) -> Result<RenderedDocument, OperatorError> {
-    let key = format!("{:?}", (subject, accepts_gzip, permissions.whose()));
+    variant: &Variant,
+    build: impl FnOnce(Source<'_>) -> Document + Send + 'static,
+) -> Job<RenderedDocument> {
+    let key = format!("{:?}", (variant, permissions.whose()));
+    let &Variant { accepts_gzip, has_opening, .. } = variant;
     let (pool, master) = (&master.documents.pool, master.clone());
-    let job = move || {
-        let (started, snapshot) = (Instant::now(), StateSnapshot::now(&master));
-        let renderer = master.documents.renderer(&permissions);
-        let document =
-            build(&master, &permissions.redacted(snapshot.state()), &permissions, &renderer);
-        let is_gzip = accepts_gzip && document.size() as u64 >= gzip::MIN_BYTES;
+    pool.submit(key, has_opening, move |opening| {
+        let (started, snapshot) = (Cell::new(Instant::now()), StateSnapshot::now(&master));
+        let rendered = |chunks: Vec<Bytes>, is_gzip| RenderedDocument {
+            index: snapshot.index(),
+            chunks: chunks.into(),
+            is_gzip,
+        };
+        let send_opening = |part: Document| {
+            if has_opening {
+                let chunks =
+                    if accepts_gzip { part.into_gzip_prefix() } else { part.into_chunks() };
+                let elapsed = started.get().elapsed();
+                opening.send(rendered(chunks, accepts_gzip));
+                // The wait for a slot is not rendering time.
+                started.set(Instant::now().checked_sub(elapsed).unwrap_or_else(Instant::now));
+            }
+        };
+        let document = build(Source {
+            master: &master,
+            state: &permissions.redacted(snapshot.state()),
+            permissions: &permissions,
+            renderer: &master.documents.renderer(&permissions),
+            send_opening: &send_opening,
+        });
+        let is_gzip = accepts_gzip && (has_opening || document.size() as u64 >= gzip::MIN_BYTES);
         let chunks = if is_gzip { document.into_gzip() } else { document.into_chunks() };
-        master.documents.pacer().rendered(Instant::now(), started.elapsed());
-        RenderedDocument { index: snapshot.index(), chunks: chunks.into(), is_gzip }
-    };
-    let rendered = pool.write(key, job).await;
-    rendered.ok_or_else(|| OperatorError::Unavailable(format!("cannot render {subject}")))
+        master.documents.pacer().rendered(Instant::now(), started.get().elapsed());
+        rendered(chunks, is_gzip)
+    })
 }

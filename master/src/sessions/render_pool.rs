@@ -5,21 +5,59 @@
 //!
 //! A request joins only a job that has not started, so a response is never older than its request.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, Shared};
-use tokio::sync::Semaphore;
+use futures::future::{BoxFuture, Shared, ready};
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::sleep;
 
-type Waiting<T> = Shared<BoxFuture<'static, Option<T>>>;
+/// How long a response may take before its opening is sent alone.
+pub(crate) const OPENING_DELAY: Duration = Duration::from_millis(400);
+/// Maximum number of jobs that start without a slot. Later requests cannot join them, so each adds to the queue.
+const EARLY_STARTS_MAX: usize = 2;
+
+/// A shared result, which is `None` if the job ended without it.
+pub(crate) type Waiting<T> = Shared<BoxFuture<'static, Option<T>>>;
+/// Resolves when a job may do its expensive work.
+type Turn = BoxFuture<'static, Option<OwnedSemaphorePermit>>;
+
+/// The results of a job.
+#[derive(Clone)]
+pub(crate) struct Job<T> {
+    /// The first part of the response.
+    pub(crate) opening: Waiting<T>,
+    pub(crate) whole: Waiting<T>,
+}
+
+/// A job's handle for the first part of its response. It also holds the job's slot.
+pub(crate) struct Opening<T> {
+    unsent: Cell<Option<(oneshot::Sender<T>, Turn)>>,
+    slot: Cell<Option<OwnedSemaphorePermit>>,
+}
+
+impl<T> Opening<T> {
+    /// Sends the first part, and blocks until the job has a slot.
+    pub(crate) fn send(&self, part: T) {
+        if let Some((sender, turn)) = self.unsent.take() {
+            // Every requester may have disconnected.
+            let _ = sender.send(part);
+            self.slot.set(Handle::current().block_on(turn));
+        }
+    }
+}
 
 /// Renders responses. Clones share the concurrency limit.
 #[derive(Clone)]
 pub(crate) struct RenderPool<T> {
     slots: Arc<Semaphore>,
-    waiting: Arc<Mutex<HashMap<String, Waiting<T>>>>,
+    early_starts: Arc<Semaphore>,
+    waiting: Arc<Mutex<HashMap<String, Job<T>>>>,
 }
 
 impl<T> fmt::Debug for RenderPool<T> {
@@ -31,7 +69,8 @@ impl<T> fmt::Debug for RenderPool<T> {
 impl<T: Clone + Send + Sync + 'static> RenderPool<T> {
     /// Creates a pool that runs `slots` jobs at a time.
     pub(crate) fn new(slots: usize) -> Self {
-        Self { slots: Arc::new(Semaphore::new(slots)), waiting: Arc::default() }
+        let [slots, early_starts] = [slots, EARLY_STARTS_MAX].map(Semaphore::new).map(Arc::new);
+        Self { slots, early_starts, waiting: Arc::default() }
     }
 
     /// Uses half of the CPUs, leaving the rest to the leader and to Raft.
@@ -47,29 +86,49 @@ impl<T: Clone + Send + Sync + 'static> RenderPool<T> {
         subject: String,
         write: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let rendered = {
-            let mut waiting = lock(&self.waiting);
-            let begin = |subject: &String| self.begin(subject.clone(), write);
-            waiting.entry(subject).or_insert_with_key(begin).clone()
-        };
-        rendered.await
+        self.submit(subject, false, |_| write()).whole.await
     }
 
-    fn begin(&self, subject: String, write: impl FnOnce() -> T + Send + 'static) -> Waiting<T> {
-        let (slots, waiting) = (Arc::clone(&self.slots), Arc::clone(&self.waiting));
-        let job = tokio::spawn(async move {
-            let _slot = slots.acquire_owned().await.ok()?;
-            lock(&waiting).remove(&subject);
-            tokio::task::spawn_blocking(write).await.ok()
+    /// Queues a job, or joins a queued one with the same `subject`. A job that `has_opening` must send it before any
+    /// expensive work, because it can start without a slot.
+    pub(crate) fn submit(
+        &self,
+        subject: String,
+        has_opening: bool,
+        write: impl FnOnce(&Opening<T>) -> T + Send + 'static,
+    ) -> Job<T> {
+        let begin = |subject: &String| self.begin(subject.clone(), has_opening, write);
+        lock(&self.waiting).entry(subject).or_insert_with_key(begin).clone()
+    }
+
+    fn begin(
+        &self,
+        subject: String,
+        has_opening: bool,
+        write: impl FnOnce(&Opening<T>) -> T + Send + 'static,
+    ) -> Job<T> {
+        let (pool, (sender, opening)) = (self.clone(), oneshot::channel());
+        let whole = tokio::spawn(async move {
+            let mut turn = pool.slots.acquire_owned().map(Result::ok).boxed();
+            let overdue = sleep(OPENING_DELAY).then(|()| pool.early_starts.acquire());
+            let (_permit, turn) = tokio::select! {
+                slot = &mut turn => (None, ready(slot).boxed()),
+                permit = overdue, if has_opening => (permit.ok(), turn),
+            };
+            lock(&pool.waiting).remove(&subject);
+            let opening =
+                Opening { unsent: Cell::new(Some((sender, turn))), slot: Cell::new(None) };
+            tokio::task::spawn_blocking(move || write(&opening)).await.ok()
         });
-        job.map(|rendered| rendered.ok().flatten()).boxed().shared()
+        Job {
+            opening: opening.map(Result::ok).boxed().shared(),
+            whole: whole.map(|rendered| rendered.ok().flatten()).boxed().shared(),
+        }
     }
 }
 
 /// Ignores poisoning: every change to the map is a single call.
-fn lock<T>(
-    waiting: &Mutex<HashMap<String, Waiting<T>>>,
-) -> MutexGuard<'_, HashMap<String, Waiting<T>>> {
+fn lock<T>(waiting: &Mutex<HashMap<String, Job<T>>>) -> MutexGuard<'_, HashMap<String, Job<T>>> {
     waiting.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -130,6 +189,24 @@ mod tests {
         }
         assert_eq!(pool.write("other".to_owned(), || 7).await, Some(7));
         done.send(()).expect("the job is waiting");
+    }
+
+    #[tokio::test]
+    async fn a_queued_job_sends_its_opening_and_then_waits_for_a_slot() {
+        let pool = RenderPool::new(1);
+        let done = occupy(&pool);
+        is_occupied(&pool).await;
+        let released = Arc::new(AtomicUsize::new(0));
+        let seen = Arc::clone(&released);
+        let job = pool.submit("a".to_owned(), true, move |opening| {
+            opening.send(7);
+            seen.load(Ordering::SeqCst)
+        });
+        assert_eq!(job.opening.await, Some(7));
+        assert!(lock(&pool.waiting).is_empty(), "later requests need a newer state");
+        released.store(1, Ordering::SeqCst);
+        done.send(()).expect("the job is waiting");
+        assert_eq!(job.whole.await, Some(1));
     }
 
     #[tokio::test]

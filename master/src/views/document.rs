@@ -126,6 +126,14 @@ impl Document {
         self.tail.extend(other.tail);
     }
 
+    /// Returns an unfinished JSON object without its closing brace. Its chunks stay the first ones of this document.
+    pub(super) fn opening(&mut self) -> Self {
+        self.tail.pop();
+        self.seal();
+        self.tail.push(b'}');
+        Self { chunks: self.chunks.clone(), tail: Vec::new() }
+    }
+
     pub(crate) fn size(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.bytes.len()).sum::<usize>() + self.tail.len()
     }
@@ -151,9 +159,46 @@ impl Document {
         output
     }
 
+    /// Returns the first chunks of [`Self::into_gzip`] for any document that starts with this one's chunks.
+    pub(crate) fn into_gzip_prefix(self) -> Vec<Bytes> {
+        let mut chunks = self.into_gzip();
+        chunks.pop();
+        chunks
+    }
+
     fn seal(&mut self) {
         if !self.tail.is_empty() {
             self.chunks.push(Chunk::new(std::mem::take(&mut self.tail)));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use flate2::read::GzDecoder;
+
+    use super::*;
+
+    #[test]
+    fn an_opening_is_a_prefix_of_the_chunks_in_both_encodings() {
+        let build = || {
+            let mut object = Document::from(br#"{"a":1}"#.to_vec());
+            (object.opening(), object.with("b", Document::array([])))
+        };
+        let expected = r#"{"a":1,"b":[]}"#;
+        let (opening, whole) = build();
+        let (opening, whole) = (opening.into_chunks(), whole.into_chunks());
+        assert_eq!(opening, [r#"{"a":1"#]);
+        assert!(whole.starts_with(&opening));
+        assert_eq!(whole.concat(), expected.as_bytes());
+
+        let (opening, whole) = build();
+        let (opening, whole) = (opening.into_gzip_prefix(), whole.into_gzip());
+        assert!(opening.len() == 2 && whole.starts_with(&opening));
+        let mut text = String::new();
+        GzDecoder::new(&*whole.concat()).read_to_string(&mut text).expect("gzip");
+        assert_eq!(text, expected);
     }
 }

@@ -23,6 +23,7 @@ use super::http::read;
 use super::http::route::{Endpoint, parameter};
 use super::http::{caller, document, leader, outcome};
 use crate::auth::Permissions;
+use crate::service::documents::Source;
 use crate::service::master::Master;
 use crate::service::metrics;
 use crate::service::{leader_info, operator};
@@ -129,13 +130,16 @@ async fn cluster_view(
             .map_err(|error| ApiError::BadRequest(error.to_string()))?,
         None => ContentType::Json.as_str(),
     };
-    let subject = format!("{endpoint:?} with '{query}'");
+    let view = document::View {
+        subject: format!("{endpoint:?} with '{query}'"),
+        content_type,
+        has_opening: matches!(endpoint, Endpoint::State) && callback.is_none(),
+    };
     document::respond(
         master,
         parts,
-        &subject,
-        content_type,
-        move |master, state, permissions, renderer| {
+        view,
+        move |Source { master, state, permissions, renderer, send_opening }| {
             let json = match endpoint {
                 Endpoint::StateSummary => {
                     let hostname = master.config.public_hostname();
@@ -150,7 +154,7 @@ async fn cluster_view(
                     parameter(&query, "framework_id").as_deref(),
                 ),
                 Endpoint::Tasks => Document::json(&classic::tasks(state, &page(&query))),
-                _ => classic::state(state, renderer, &host(master, permissions)),
+                _ => classic::state(state, renderer, &host(master, permissions), send_opening),
             };
             match callback {
                 Some(name) => json.enclose(format!("{name}(").as_bytes(), b")"),

@@ -1,49 +1,71 @@
 //! Streams a large response from its shared chunks, without copying them into one buffer.
 
-use std::convert::Infallible;
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use http::Response;
+use futures::FutureExt;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
 use http::request::Parts;
+use http::{Method, Response};
 use hyper::body::{Frame, SizeHint};
 use protocol_server::http::gzip;
-use statemachine::State;
-use tokio::time::Sleep;
+use tokio::time::{Sleep, sleep};
 
 use super::body::{ApiError, Body, boxed};
 use super::{caller, read};
-use crate::auth::Permissions;
-use crate::service::documents::{self, PacedRequest};
+use crate::service::documents::{self, PacedRequest, RenderedDocument, Source, Variant};
 use crate::service::master::Master;
-use crate::views::cache::Renderer;
+use crate::service::operator::OperatorError;
+use crate::sessions::render_pool::{OPENING_DELAY, Waiting};
 use crate::views::document::Document;
 
 /// The pacer is consulted once for about this many bytes.
 const PACING_BYTES: usize = 256 << 10;
 
-/// Responds with a view of the latest state. `subject` must identify `build` and its parameters.
+/// A view of the state.
+pub(crate) struct View {
+    /// Identifies the function that builds the view, and its parameters.
+    pub(crate) subject: String,
+    pub(crate) content_type: &'static str,
+    /// See [`Variant::has_opening`].
+    pub(crate) has_opening: bool,
+}
+
+/// Responds with a view of the latest state. If rendering is slow, the view's opening is sent first, and the response has
+/// no `Content-Length`.
 pub(crate) async fn respond(
     master: &Arc<Master>,
     request: &Parts,
-    subject: &str,
-    content_type: &'static str,
-    build: impl FnOnce(&Master, &State, &Permissions, &Renderer<'_>) -> Document + Send + 'static,
+    View { subject, content_type, has_opening }: View,
+    build: impl FnOnce(Source<'_>) -> Document + Send + 'static,
 ) -> Result<Response<Body>, ApiError> {
-    let (permissions, accepts_gzip) =
-        (caller::permissions(master, request), gzip::is_accepted(&request.headers));
-    let request = PacedRequest::start(&master.documents);
-    let rendered = documents::render(master, permissions, subject, accepts_gzip, build).await?;
+    let variant = Variant {
+        subject,
+        accepts_gzip: gzip::is_accepted(&request.headers),
+        has_opening: has_opening && request.method != Method::HEAD,
+    };
+    let paced = PacedRequest::start(&master.documents);
+    let job = documents::render(master, caller::permissions(master, request), &variant, build);
+    let (rendered, rest) = tokio::select! {
+        biased;
+        whole = job.whole.clone() => (whole, None),
+        Some(opening) = sleep(OPENING_DELAY).then(|()| job.opening) => (Some(opening), Some(job.whole)),
+    };
+    let rendered = rendered
+        .ok_or_else(|| OperatorError::Unavailable(format!("cannot render {}", variant.subject)))?;
     let remaining = rendered.chunks.iter().map(Bytes::len).sum();
+    // A slow or long response starts at once, so that its client does not time out while others are served.
+    let starts_at_once = rest.is_some() || remaining > 4 * PACING_BYTES;
     let body = ChunkedBody {
         chunks: rendered.chunks,
+        rest,
         position: 0,
         remaining,
-        allowance: 0,
-        request,
+        allowance: if starts_at_once { PACING_BYTES.min(remaining) } else { 0 },
+        request: paced,
         delay: None,
     };
     let mut response = Response::new(boxed(body));
@@ -57,6 +79,8 @@ pub(crate) async fn respond(
 
 struct ChunkedBody {
     chunks: Arc<[Bytes]>,
+    /// The whole document, while `chunks` are only its opening.
+    rest: Option<Waiting<RenderedDocument>>,
     position: usize,
     remaining: usize,
     /// Bytes that the pacer has already granted.
@@ -67,18 +91,26 @@ struct ChunkedBody {
 
 impl hyper::body::Body for ChunkedBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = io::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        if self.position == self.chunks.len()
+            && let Some(rest) = &mut self.rest
+        {
+            let whole = ready!(rest.poll_unpin(context));
+            self.rest = None;
+            self.chunks = whole.ok_or_else(|| io::Error::other("rendering failed"))?.chunks;
+            self.remaining = self.chunks.iter().skip(self.position).map(Bytes::len).sum();
+        }
         let Some(chunk) = self.chunks.get(self.position).cloned() else { return Poll::Ready(None) };
         if self.allowance < chunk.len() {
             let bytes = PACING_BYTES.max(chunk.len()).min(self.remaining - self.allowance);
             let delay = self.request.delay(bytes);
             self.allowance += bytes;
-            self.delay = (!delay.is_zero()).then(|| Box::pin(tokio::time::sleep(delay)));
+            self.delay = (!delay.is_zero()).then(|| Box::pin(sleep(delay)));
         }
         if let Some(delay) = &mut self.delay {
             ready!(delay.as_mut().poll(context));
@@ -91,6 +123,9 @@ impl hyper::body::Body for ChunkedBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.remaining as u64)
+        match self.rest {
+            Some(_) => SizeHint::new(),
+            None => SizeHint::with_exact(self.remaining as u64),
+        }
     }
 }

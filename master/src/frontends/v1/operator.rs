@@ -103,8 +103,9 @@ async fn cluster_view(
     encoding: ContentType,
 ) -> Result<Response<Body>, ApiError> {
     let subject = format!("{} as {}", r#type.as_str_name(), encoding.as_str());
-    document::respond(master, parts, &subject, encoding.as_str(), move |_, state, _, renderer| {
-        let encoder = ResponseEncoder { state, renderer, encoding };
+    let view = document::View { subject, content_type: encoding.as_str(), has_opening: false };
+    document::respond(master, parts, view, move |source| {
+        let encoder = ResponseEncoder { state: source.state, renderer: source.renderer, encoding };
         match r#type {
             Type::GetTasks => encoder.get_tasks(),
             Type::GetAgents => encoder.get_agents(),

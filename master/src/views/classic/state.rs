@@ -81,8 +81,13 @@ impl<'a> LeaderInfo<'a> {
     }
 }
 
-/// Renders `/state`.
-pub(crate) fn state(state: &State, renderer: &Renderer<'_>, host: &Host) -> Document {
+/// Renders `/state`. Passes its first part to `send_opening` before it renders the lists.
+pub(crate) fn state(
+    state: &State,
+    renderer: &Renderer<'_>,
+    host: &Host,
+    send_opening: &dyn Fn(Document),
+) -> Document {
     let agents = || registered_agents(state);
     let recovered = recovered_agents(state).map(|it| AgentIdentity::of(state, it));
     let unreachable = state.agents.values().filter(|it| it.unreachable_since.is_some()).count();
@@ -112,7 +117,9 @@ pub(crate) fn state(state: &State, renderer: &Renderer<'_>, host: &Host) -> Docu
         external_log_file: flag("external_log_file"),
         flags: &host.flags,
     };
-    let object = Document::json(&fields)
+    let mut object = Document::json(&fields);
+    send_opening(object.opening());
+    let object = object
         .with("slaves", agents::all(state, renderer))
         .with("recovered_slaves", Document::json(&list(recovered)));
     frameworks::add_to(object, state, renderer, None)
