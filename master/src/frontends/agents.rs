@@ -18,8 +18,8 @@ use statemachine::{
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::auth::Realm;
-use crate::frontends::agent_health;
 use crate::frontends::http::Peer;
+use crate::frontends::{agent_health, agent_stream};
 use crate::leader::{Caller, ReplyTo, SubmitError};
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
@@ -90,7 +90,8 @@ impl Agents for AgentsService {
                     incoming,
                     Heartbeats::new(has_heartbeats),
                 ));
-                let mut response = Response::<ToAgents>::new(Box::pin(drain(opened)));
+                let mut response = Response::<ToAgents>::new(Box::pin(futures::stream::empty()));
+                agent_stream::attach(response.extensions_mut(), opened);
                 agent_health::add_token(response.metadata_mut(), session);
                 if has_heartbeats {
                     response.metadata_mut().insert(rpc::HEARTBEAT_HEADER, 1.into());
@@ -117,14 +118,6 @@ fn not_leader(master: &Master, leader_status: LeaderStatus) -> to_agent::Message
         _ => String::new(),
     };
     to_agent::Message::NotLeader(NotLeader { leader, masters: master.addresses() })
-}
-
-/// Streams the agent's queued messages until its session ends.
-fn drain(opened: Opened<Box<ToAgent>>) -> impl Stream<Item = Result<ToAgent, Status>> + Send {
-    futures::stream::unfold(opened, |mut opened| async move {
-        let message = opened.drain.next().await?;
-        Some((Ok(*message), opened))
-    })
 }
 
 /// Submits the agent's registration. The result is sent on its stream.

@@ -1,6 +1,7 @@
 //! Network front ends, which translate requests into service calls.
 
 pub(crate) mod agent_health;
+pub(crate) mod agent_stream;
 pub(crate) mod agents;
 pub(crate) mod chronos;
 pub(crate) mod classic;

@@ -28,18 +28,21 @@ use tower::ServiceExt;
 use super::capacity::{Capacity, Slot, link_descriptors};
 use crate::auth::Realm;
 use crate::config::Options;
-use crate::frontends::agent_health;
 use crate::frontends::agents::AgentsService;
 use crate::frontends::http::body::ApiError;
 use crate::frontends::http::{self as api, Body, Peer, boxed};
 use crate::frontends::quorum_auth::{QuorumAuth, is_raft};
 use crate::frontends::transport::{GrpcUpload, MeteredStream, PendingConnections, Socket, Upload};
 use crate::frontends::v0;
+use crate::frontends::{agent_health, agent_stream};
 use crate::quorum::features::FeatureGate;
 use crate::quorum::handoff::Handoff;
 use crate::quorum::rpc::QuorumService;
 use crate::service::master::Master;
 use crate::sessions::budget::{Budget, Class};
+
+const QUORUM_PREFIX: &str = "/mesolith.quorum.";
+const AGENTS_PREFIX: &str = "/mesolith.agents.";
 
 /// Maximum size of a request head.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -113,7 +116,24 @@ impl Services {
         handoff: &Handoff,
     ) -> Response<Body> {
         let path = request.uri().path();
-        if path.starts_with("/mesolith.quorum.") {
+        if path.starts_with(QUORUM_PREFIX) || path.starts_with(AGENTS_PREFIX) {
+            // Boxed, so that the frequent HTTP requests do not pay for the size of this future.
+            return Box::pin(self.handle_grpc(request, active, handoff)).await;
+        }
+        match self.master.get() {
+            Some(open) => api::handle(open.master.clone(), request).await,
+            None => early(path),
+        }
+    }
+
+    async fn handle_grpc(
+        &self,
+        request: Request<Upload>,
+        active: &ActiveRequest,
+        handoff: &Handoff,
+    ) -> Response<Body> {
+        let path = request.uri().path();
+        if path.starts_with(QUORUM_PREFIX) {
             if let Err(status) = self.quorum_auth.check(path, request.headers()).await {
                 return status.into_http::<tonic::body::Body>().map(boxed);
             }
@@ -126,29 +146,19 @@ impl Services {
             let request = request.map(|it| GrpcUpload::admitted(it, class, rpc::MAX_FRAME_BYTES));
             return grpc(self.quorum.clone().oneshot(request).await);
         }
-        let is_agents = path.starts_with("/mesolith.agents.");
-        match self.master.get().cloned() {
-            Some(open) if is_agents => {
-                let authenticated =
-                    open.master.access.authenticate(Realm::Agents, request.headers()).await;
-                let request = request.map(|upload| match authenticated {
-                    Ok(_) => {
-                        GrpcUpload::admitted(upload, Class::Agent, rpc::MAX_AGENT_MESSAGE_BYTES)
-                    }
-                    Err(_) => GrpcUpload::unauthenticated(upload),
-                });
-                if request.uri().path().starts_with(agent_health::PATH) {
-                    return grpc(agent_health::server(open.master).oneshot(request).await);
-                }
-                grpc(open.agents.oneshot(request).await)
-            }
-            Some(open) => api::handle(open.master, request).await,
-            None if is_agents => {
-                let status = Status::unavailable("this master has not joined a quorum yet");
-                status.into_http::<tonic::body::Body>().map(boxed)
-            }
-            None => early(path),
+        let Some(open) = self.master.get().cloned() else {
+            let status = Status::unavailable("this master has not joined a quorum yet");
+            return status.into_http::<tonic::body::Body>().map(boxed);
+        };
+        let authenticated = open.master.access.authenticate(Realm::Agents, request.headers()).await;
+        let request = request.map(|upload| match authenticated {
+            Ok(_) => GrpcUpload::admitted(upload, Class::Agent, rpc::MAX_AGENT_MESSAGE_BYTES),
+            Err(_) => GrpcUpload::unauthenticated(upload),
+        });
+        if request.uri().path().starts_with(agent_health::PATH) {
+            return grpc(agent_health::server(open.master).oneshot(request).await);
         }
+        agent_stream::with_attached(grpc(open.agents.oneshot(request).await))
     }
 }
 

@@ -21,6 +21,8 @@ pub(crate) struct GrpcUpload {
     upload: Upload,
     /// The start of an incomplete message.
     partial: ChargedBuffer,
+    /// Complete messages that tonic has not received yet.
+    complete: Bytes,
     message_bytes_max: usize,
     is_admitted: bool,
     is_from_agent: bool,
@@ -36,6 +38,7 @@ impl GrpcUpload {
         Self {
             upload,
             partial,
+            complete: Bytes::new(),
             message_bytes_max,
             is_admitted: true,
             is_from_agent: class == Class::Agent,
@@ -49,6 +52,18 @@ impl GrpcUpload {
             is_admitted: false,
             ..Self::admitted(upload, Class::Anonymous, UNAUTHENTICATED_BYTES_MAX)
         }
+    }
+
+    /// Takes one complete message. tonic's buffer never shrinks, so it must not receive a whole burst at once.
+    fn next_message(&mut self) -> Option<Bytes> {
+        // An empty slice would keep the connection's read buffer alive.
+        let mut complete = std::mem::take(&mut self.complete);
+        let &[_, length @ ..] = complete.first_chunk::<HEADER_BYTES>()?;
+        let end = HEADER_BYTES + u32::from_be_bytes(length) as usize;
+        if end < complete.len() {
+            self.complete = complete.split_off(end);
+        }
+        Some(complete)
     }
 
     /// Adds received data, and returns the messages that it completes.
@@ -127,10 +142,12 @@ impl Body for GrpcUpload {
             if let Poll::Ready(evicted) = self.partial.lease.eviction().poll(context) {
                 break Status::resource_exhausted(evicted.to_string());
             }
+            if let Some(message) = self.next_message() {
+                return Poll::Ready(Some(Ok(Frame::data(message))));
+            }
             match ready!(self.upload.poll_next(context)) {
                 Some(Ok(data)) => match self.push(data) {
-                    Ok(complete) if complete.is_empty() => {}
-                    Ok(complete) => return Poll::Ready(Some(Ok(Frame::data(complete)))),
+                    Ok(complete) => self.complete = complete,
                     Err(status) => break status,
                 },
                 Some(Err(error)) => return Poll::Ready(Some(Err(error.into()))),
