@@ -1,7 +1,6 @@
 """Runs an array of `true` on a local HyperQueue server with one worker, and prints the seconds that it took."""
 
 import argparse
-import tempfile
 import time
 from pathlib import Path
 
@@ -24,11 +23,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("count", type=int)
     parser.add_argument("slots", type=int)
+    parser.add_argument("directory", type=Path, help="a new directory for the output files")
     arguments = parser.parse_args()
-    with tempfile.TemporaryDirectory() as directory, LocalCluster() as cluster:
+    arguments.directory.mkdir()
+    with LocalCluster() as cluster:
         cluster.start_worker(WorkerConfig(cores=arguments.slots))
-        run(cluster, arguments.slots, Path(directory))
-        print(run(cluster, arguments.count, Path(directory)))
+        run(cluster, arguments.slots, arguments.directory)
+        print(run(cluster, arguments.count, arguments.directory))
 
 
 if __name__ == "__main__":

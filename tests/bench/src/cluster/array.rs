@@ -1,7 +1,12 @@
-//! Measures an array job of `true` on a real agent, in rounds that alternate with `HyperQueue` and a bare spawn.
+//! Measures `true` tasks per second on one real agent, in rounds that alternate with `HyperQueue`, Mesos and a bare spawn.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -9,10 +14,16 @@ use serde_json::{Value, json};
 
 use crate::cluster::jobs::{JOBS, define, delays, job};
 use crate::cluster::masters::Masters;
+use crate::cluster::mesos::Mesos;
 use crate::cluster::processes::Agent;
-use crate::cluster::scale::memory;
+use crate::cluster::scheduler::{Progress, emulate};
 use crate::cluster::services::{change, metric, read};
 use crate::cluster::spread::spread;
+
+const PEER: &str = "HyperQueue";
+/// Mesos runs this many times fewer tasks, so that its rounds take no longer.
+const MESOS_DIVISOR: u64 = 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Args)]
 pub(crate) struct Array {
@@ -23,39 +34,55 @@ pub(crate) struct Array {
     #[arg(long)]
     python: Option<PathBuf>,
     #[arg(long, default_value_t = 10_000)]
-    count: usize,
+    count: u64,
+    /// Concurrent tasks of the array job and of the peers
     #[arg(long, default_value_t = 16)]
     parallelism: u64,
+    /// Masters for the array job
     #[arg(long, default_value_t = 1)]
     masters: usize,
+    /// Concurrent command tasks of a framework, which has three masters
+    #[arg(long, default_value_t = 200)]
+    in_flight: u64,
     #[arg(long, default_value_t = 3)]
     rounds: usize,
 }
 
 impl Array {
     pub(crate) async fn run(self) {
-        let (mut own, mut peer, mut bare) = (Vec::new(), Vec::new(), Vec::new());
-        let rate = |seconds: f64| self.count as f64 / seconds;
-        for _ in 0..self.rounds {
-            own.push(rate(self.mesolith().await));
-            peer.extend(self.hyperqueue().map(rate));
-            bare.push(rate(self.bare_spawn()));
+        // Nothing is deleted until the end: some filesystems create files slowly after mass deletions.
+        let files = tempfile::tempdir().expect("a temporary directory");
+        fs::set_permissions(files.path(), Permissions::from_mode(0o755)).expect("its owner");
+        let mut rates = BTreeMap::<_, Vec<f64>>::new();
+        for round in 0..self.rounds {
+            let dir = |name: &str| files.path().join(format!("{name}-{round}"));
+            let results = [
+                (PEER, self.hyperqueue(&dir("hyperqueue"))),
+                ("array job", Some(self.array_job(&dir("array")).await)),
+                ("command tasks", Some(self.command_tasks(&dir("commands")).await)),
+                ("command tasks on Mesos", self.mesos(&dir("mesos")).await),
+                ("xargs", Some(self.bare_spawn())),
+            ];
+            for (name, rate) in results {
+                rates.entry(name).or_default().extend(rate);
+            }
         }
-        let ratios: Vec<f64> = own.iter().zip(&peer).map(|(own, peer)| own / peer).collect();
-        println!("tasks a second: {}", spread(own));
-        println!("with a bare spawn: {}", spread(bare));
-        if !peer.is_empty() {
-            println!("on HyperQueue: {}; ratios: {ratios:.2?}", spread(peer));
+        for (name, own) in rates.iter().filter(|(_, own)| !own.is_empty()) {
+            let ratios: Vec<_> =
+                own.iter().zip(&rates[PEER]).map(|(own, peer)| own / peer).collect();
+            println!(
+                "{name}: {} tasks a second; ratios to {PEER}: {ratios:.2?}",
+                spread(own.clone())
+            );
         }
     }
 
-    async fn mesolith(&self) -> f64 {
+    async fn array_job(&self, dir: &Path) -> f64 {
         let masters = Masters::start(self.masters, &[]).await;
         let leader = &masters.addresses[masters.leader().await];
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let agent = Agent::start(&self.mesolith, &masters.addresses, dir.path(), self.parallelism);
+        let _agent = Agent::start(&self.mesolith, &masters.addresses, dir, self.parallelism);
         while metric(leader, "master/slaves_active").await < 1.0 {
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let mut array = job("array");
         (array["shell"], array["mesolith"]) = (false.into(), json!({"count": self.count}));
@@ -64,24 +91,45 @@ impl Array {
         change(leader, "POST", &format!("{JOBS}/array/start"), &Value::Null).await;
         let seconds = delays(leader, &jobs).await[0] / 1000.0;
         assert_eq!(read(leader, &format!("{JOBS}/array")).await["successes"], 1);
-        println!("agent memory afterwards: {:.0} MB", memory(agent.process()) / 1e6);
-        seconds
+        self.count as f64 / seconds
     }
 
-    fn hyperqueue(&self) -> Option<f64> {
+    async fn command_tasks(&self, dir: &Path) -> f64 {
+        let masters = Masters::start(3, &[]).await;
+        let _agent = Agent::start(&self.mesolith, &masters.addresses, dir, self.in_flight);
+        run_framework(&masters.addresses[masters.leader().await], self.count).await
+    }
+
+    async fn mesos(&self, dir: &Path) -> Option<f64> {
+        let mesos = Mesos::start(dir, self.parallelism).await?;
+        Some(run_framework(&mesos.address, self.count.div_ceil(MESOS_DIVISOR)).await)
+    }
+
+    fn hyperqueue(&self, dir: &Path) -> Option<f64> {
         let mut command = Command::new(self.python.as_ref()?);
         command.args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/hyperqueue_array.py")]);
-        command.args([self.count.to_string(), self.parallelism.to_string()]);
+        command.args([self.count.to_string(), self.parallelism.to_string()]).arg(dir);
         let output = command.stdin(Stdio::null()).output().expect("Python runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let printed = String::from_utf8_lossy(&output.stdout);
-        Some(printed.lines().last().and_then(|it| it.parse().ok()).expect("a number of seconds"))
+        let seconds: Option<f64> = printed.lines().last().and_then(|it| it.parse().ok());
+        Some(self.count as f64 / seconds.expect("a number of seconds"))
     }
 
     fn bare_spawn(&self) -> f64 {
         let script = format!("seq {} | xargs -n1 -P{} true", self.count, self.parallelism);
         let began = Instant::now();
         assert!(Command::new("sh").args(["-c", &script]).status().expect("a shell").success());
-        began.elapsed().as_secs_f64()
+        self.count as f64 / began.elapsed().as_secs_f64()
     }
+}
+
+/// Runs `count` command tasks, and returns their rate from the first ACCEPT to the last acknowledgement.
+async fn run_framework(master: &str, count: u64) -> f64 {
+    let progress = Arc::new(Progress::default());
+    tokio::spawn(emulate(master.to_owned(), "bench".to_owned(), (1, count), progress.clone()));
+    while progress.ended.load(Ordering::Relaxed) < count {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    count as f64 / progress.first_accept.get().expect("tasks have run").elapsed().as_secs_f64()
 }

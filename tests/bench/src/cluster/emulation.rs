@@ -32,7 +32,8 @@ impl Schedulers {
         let progress = Arc::new(Progress::default());
         for number in 0..self.schedulers {
             let (leader, name) = (leader.to_owned(), format!("s{number}"));
-            tokio::spawn(scheduler::emulate(leader, name, self.connections, progress.clone()));
+            let limits = (self.connections, u64::MAX);
+            tokio::spawn(scheduler::emulate(leader, name, limits, progress.clone()));
         }
         progress
     }

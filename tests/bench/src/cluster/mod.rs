@@ -3,11 +3,13 @@
 mod agent;
 mod appends;
 mod array;
+mod churn;
 mod emulation;
 mod failover;
 mod jobs;
 mod launches;
 mod masters;
+mod mesos;
 mod population;
 mod processes;
 mod recovery;
@@ -37,6 +39,8 @@ pub(crate) enum Benchmark {
     Ui(ui::Ui),
     /// Master memory and idle CPU per agent and task
     Scale(scale::Scale),
+    /// Master memory while tasks and frameworks complete
+    Churn(churn::Churn),
     /// Master restart time
     Recovery(recovery::Recovery),
     /// Latencies of the built-in scheduler, with a real agent
@@ -45,7 +49,7 @@ pub(crate) enum Benchmark {
     ServicesScale(services::Size),
     /// Delay of scheduled runs among many jobs
     Schedules(jobs::Schedules),
-    /// Throughput of an array job on a real agent, compared with peers
+    /// Throughput of an array job and of command tasks on a real agent, compared with peers
     Array(array::Array),
     /// Start time of an urgent service on a full cluster
     Preemption(jobs::Preemption),
@@ -78,6 +82,7 @@ async fn dispatch(benchmark: Benchmark) {
         Benchmark::State(states) => states.run().await,
         Benchmark::Ui(ui) => ui.run().await,
         Benchmark::Scale(scale) => scale.run().await,
+        Benchmark::Churn(churn) => churn.run().await,
         Benchmark::Recovery(recovery) => recovery.run().await,
         Benchmark::Services(latency) => latency.run().await,
         Benchmark::ServicesScale(size) => size.run().await,

@@ -10,6 +10,7 @@ use clap::Args;
 
 use crate::cluster::emulation::Schedulers;
 use crate::cluster::masters::Masters;
+use crate::cluster::scale::memory;
 use crate::cluster::scheduler::capacity;
 use crate::cluster::spread::{quantile, sync_ms};
 
@@ -38,7 +39,7 @@ impl Processes {
     pub(crate) async fn run(self) {
         let masters = Masters::start(self.masters, &[]).await;
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let _agent = Agent::start(&self.mesolith, &masters.addresses, dir.path(), self.together);
+        let agent = Agent::start(&self.mesolith, &masters.addresses, dir.path(), self.together);
         let leader = masters.addresses[masters.leader().await].clone();
         let progress = self.schedulers.emulate(&leader);
         let ended = || progress.ended.load(Ordering::Relaxed);
@@ -56,6 +57,7 @@ impl Processes {
         let [half, most] = [0.5, 0.99].map(|part| quantile(&mut waits, part));
         println!("ms from ACCEPT to TASK_RUNNING: half within {half:.1}, 99 % within {most:.1}");
         println!("tasks a second, offered to acknowledged: {rate:.0}");
+        println!("agent memory afterwards: {:.0} MB", memory(agent.process()) / 1e6);
         println!("ms of one fdatasync: {:.2}", sync_ms());
     }
 }

@@ -1,7 +1,7 @@
 //! An emulated scheduler that fills each offer with small tasks and acknowledges every update.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use http_body_util::BodyExt;
@@ -36,6 +36,7 @@ pub(crate) fn capacity(tasks: u64) -> String {
 #[derive(Debug)]
 pub(crate) struct Progress {
     began: Instant,
+    pub(crate) first_accept: OnceLock<Instant>,
     /// Tasks whose `TASK_RUNNING` is acknowledged.
     pub(crate) started: AtomicU64,
     /// Tasks whose `TASK_FINISHED` is acknowledged.
@@ -46,8 +47,8 @@ pub(crate) struct Progress {
 
 impl Default for Progress {
     fn default() -> Self {
-        let (started, ended, waits) = Default::default();
-        Self { began: Instant::now(), started, ended, waits }
+        let (first_accept, started, ended, waits) = Default::default();
+        Self { began: Instant::now(), first_accept, started, ended, waits }
     }
 }
 
@@ -76,8 +77,14 @@ impl Progress {
 /// A call, and the counter to increment when it is accepted.
 type Step = (Call, Option<fn(&Progress) -> &AtomicU64>);
 
-/// Runs a scheduler until the master disconnects, sending calls on `lines` connections.
-pub(crate) async fn emulate(address: String, name: String, lines: usize, progress: Arc<Progress>) {
+/// Runs a scheduler that sends its calls on `lines` connections, until the master disconnects. After `limit` tasks, it
+/// tears down its framework; that requires a single connection, on which calls stay in order.
+pub(crate) async fn emulate(
+    address: String,
+    name: String,
+    (lines, limit): (usize, u64),
+    progress: Arc<Progress>,
+) {
     let subscribe = Call {
         r#type: Some(Type::Subscribe as i32),
         subscribe: Some(Subscribe { framework_info: info(&name), ..Subscribe::default() }),
@@ -95,8 +102,8 @@ pub(crate) async fn emulate(address: String, name: String, lines: usize, progres
         let pipe = Pipeline::open(&address, API.1, &headers).await.expect("a master");
         tokio::spawn(call(pipe, waiting.clone(), progress.clone()));
     }
-    let (mut decoder, mut body, mut id, mut count) =
-        (Decoder::default(), stream.into_body(), None, 0);
+    let (mut decoder, mut body, mut id) = (Decoder::default(), stream.into_body(), None);
+    let (mut count, mut finished) = (0, 0);
     while let Some(Ok(frame)) = body.frame().await {
         decoder.feed(frame.data_ref().map_or(&[], |data| data));
         while let Some(record) = decoder.next_record().expect("records") {
@@ -105,8 +112,10 @@ pub(crate) async fn emulate(address: String, name: String, lines: usize, progres
                 id = Some(subscribed.framework_id);
             }
             for offer in event.offers.into_iter().flat_map(|offers| offers.offers) {
-                let step = (accept_all(id.clone(), &offer, (&name, &mut count), &progress), None);
-                let _ = calls.send(step);
+                if count < limit {
+                    let numbers = (&*name, &mut count, limit);
+                    let _ = calls.send((accept_all(id.clone(), &offer, numbers, &progress), None));
+                }
             }
             if let Some(event::Update { status }) = event.update {
                 if status.state() == TaskState::TaskRunning {
@@ -118,7 +127,12 @@ pub(crate) async fn emulate(address: String, name: String, lines: usize, progres
                     TaskState::TaskFinished => Some(|it| &it.ended),
                     _ => panic!("unexpected update: {status:?}"),
                 };
+                finished += u64::from(status.state() == TaskState::TaskFinished);
                 let _ = calls.send((acknowledge(id.clone(), status), counter));
+                if finished == limit {
+                    let (framework_id, r#type) = (id.clone(), Some(Type::Teardown as i32));
+                    let _ = calls.send((Call { framework_id, r#type, ..Call::default() }, None));
+                }
             }
         }
     }
@@ -166,12 +180,13 @@ fn info(name: &str) -> FrameworkInfo {
 fn accept_all(
     framework_id: Option<FrameworkId>,
     offer: &Offer,
-    (name, count): (&str, &mut u64),
+    (name, count, limit): (&str, &mut u64, u64),
     progress: &Progress,
 ) -> Call {
+    progress.first_accept.get_or_init(Instant::now);
     let cpus = offer.resources.iter().filter(|resource| resource.name == "cpus");
     let cpus: f64 = cpus.filter_map(|it| it.scalar.as_ref()).map(|scalar| scalar.value).sum();
-    let tasks = (0..(cpus / CPUS).round() as u64).map(|_| {
+    let tasks = (0..((cpus / CPUS).round() as u64).min(limit - *count)).map(|_| {
         *count += 1;
         let id = format!("{name}.{count}.{}", progress.now_us());
         TaskInfo {

@@ -88,21 +88,29 @@ impl States {
             ratios.push(100.0 * slowed / rate);
             times.extend(polling.join_all().await.concat());
         }
+        let (first_bytes, times) = times.into_iter().unzip();
         println!("{} pollers of /state: {} ms each", self.pollers, spread(times));
+        println!("  ms until the first byte of the body: {}", spread(first_bytes));
         println!("tasks a second: {} without them, {} with", spread(alone), spread(with_pollers));
         println!("  that is {} % as many", spread(ratios));
         println!("ms of one fdatasync meanwhile: {}", spread(syncs));
     }
 }
 
-/// Polls until `until` and returns each response time in milliseconds.
-async fn poll(leader: String, until: Instant, interval: Duration) -> Vec<f64> {
+/// Polls until `until` and returns the milliseconds until the first and the last byte of each response.
+async fn poll(leader: String, until: Instant, interval: Duration) -> Vec<(f64, f64)> {
     let mut connection = Connection::open(&leader).await.expect("a master");
     let mut times = Vec::new();
     while Instant::now() < until {
         let began = Instant::now();
-        response_bytes(&mut connection, REQUESTS[0]).await;
-        times.push(began.elapsed().as_secs_f64() * 1000.0);
+        let response = connection.send(("GET", "/state"), &[], Vec::new()).await;
+        let mut body = response.filter(|it| it.status() == 200).expect("a response").into_body();
+        let mut first = None;
+        while let Some(frame) = body.frame().await {
+            frame.expect("the whole body");
+            first.get_or_insert_with(|| began.elapsed().as_secs_f64() * 1000.0);
+        }
+        times.push((first.expect("a body"), began.elapsed().as_secs_f64() * 1000.0));
         tokio::time::sleep_until(until.min(began + interval).into()).await;
     }
     times
