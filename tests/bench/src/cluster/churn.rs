@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use clap::Args;
+use tokio::task::JoinSet;
 
 use crate::cluster::emulation::join;
 use crate::cluster::masters::Masters;
@@ -32,9 +33,10 @@ impl Churn {
         let leader = &masters.addresses[leading];
         join(leader, 0..40, 100, u64::MAX).await;
         let progress = Arc::new(Progress::default());
+        let mut frameworks = JoinSet::new();
         for number in 0..FRAMEWORKS {
             let (leader, progress) = (leader.clone(), progress.clone());
-            tokio::spawn(async move {
+            frameworks.spawn(async move {
                 for generation in 0_u64.. {
                     let (name, limits) =
                         (format!("s{number}-{generation}"), (1, self.tasks_per_framework));
@@ -52,5 +54,6 @@ impl Churn {
             }
             println!("{end}: {}; {}", spread(own), spread(follower));
         }
+        frameworks.shutdown().await;
     }
 }
