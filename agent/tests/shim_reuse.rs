@@ -78,6 +78,18 @@ async fn a_launch_survives_the_death_of_an_idle_shim() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_shim_whose_task_used_much_cpu_time_is_not_reused() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, _agent) =
+        connected(work.path(), &[FLAGS, &["--switch_user=false"]].concat()).await;
+    // Fields 16 and 17 are the CPU time of reaped children, in ticks.
+    let busy = "until set -- $(cat /proc/$$/stat); [ $((${16} + ${17})) -gt 10 ]; do :; done";
+    let (first, _) = run(&master, work.path(), "busy".into(), (busy, "root")).await;
+    let (second, _) = run(&master, work.path(), "next".into(), ("true", "root")).await;
+    assert_ne!(first, second);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_background_process_does_not_outlive_its_task() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) =

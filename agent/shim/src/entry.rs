@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use agent_model::exit::Exit;
 use agent_model::launch::Process;
-use agent_sys::process::ProcessExt;
+use agent_sys::process::{ProcessExt, stat};
 use nix::sys::prctl::{set_child_subreaper, set_name};
 use nix::sys::signal::SigSet;
 use nix::unistd::{Gid, geteuid, getgroups, setgroups, setsid};
@@ -27,6 +27,8 @@ use crate::{exec_in_container, fork_server};
 
 /// How many containers one shim runs. Each leaks the memory that its first process allocated before `exec`.
 const CONTAINERS_MAX: u32 = 32;
+/// A shim is not reused after this much CPU time, in ticks of 10 ms: `posix/cpu` attributes it to the next container.
+const CPU_TICKS_MAX: u64 = 5;
 
 /// Exit status of a shim whose container was already claimed.
 const ALREADY_CLAIMED: i32 = 3;
@@ -62,13 +64,15 @@ enum Finished {
 /// Runs a container, and further ones for as long as the agent assigns them.
 fn shim(mut directory: RuntimeDirectory) -> i32 {
     let (own_process, groups) = (Process::find(std::process::id() as i32), getgroups());
+    let has_keyring = join_new_keyring();
     for remaining in (0..CONTAINERS_MAX).rev() {
         let record = match run(&directory, own_process, remaining > 0) {
             Ok(Finished::Exit(status)) => return status,
             Ok(Finished::Reusable(record)) => record,
             Err(error) => return fail(&directory, &error),
         };
-        let next = groups.as_ref().ok().and_then(|groups| reset(groups).ok()).and_then(|()| {
+        let reset = groups.as_ref().ok().and_then(|groups| reset(groups).ok());
+        let next = reset.filter(|()| !has_keyring || join_new_keyring()).and_then(|()| {
             channel::report(&Report::Idle);
             channel::next_container()
         });
@@ -108,7 +112,6 @@ fn run(
     own_process: Option<Process>,
     may_continue: bool,
 ) -> io::Result<Finished> {
-    join_new_keyring();
     // A new session shields the shim from the terminal's Ctrl-C, and from signals that a container makes another shim's
     // process send to its group. It fails only for a process group leader, which is already separate.
     let _ = setsid();
@@ -141,13 +144,19 @@ fn run(
     channel::report(&Report::Updated);
     let exit = running.supervise()?;
     // Only this process knows the status, so it waits for disk space.
-    if may_continue && exit.killed.is_none() && process_tree::reap(None).is_empty_tree {
+    if may_continue && exit.killed.is_none() && is_nearly_new(own_process) {
         let record = retry_while_disk_is_full(DISK_FULL_RETRY_DELAY, || directory.add_exit(&exit));
         return record.map(Finished::Reusable);
     }
     retry_while_disk_is_full(DISK_FULL_RETRY_DELAY, || directory.record_exit(&exit))?;
     running.finish();
     Ok(Finished::Exit(0))
+}
+
+/// Returns whether this shim has no children left, and has used little CPU time.
+fn is_nearly_new(shim: Process) -> bool {
+    process_tree::reap(None).is_empty_tree
+        && stat(shim.pid).is_some_and(|it| it.user_ticks + it.system_ticks <= CPU_TICKS_MAX)
 }
 
 /// Retries `write` while the disk or quota is full.

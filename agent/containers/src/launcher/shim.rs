@@ -145,9 +145,16 @@ impl Launcher for ShimLauncher {
                 Some(channel) => channel.receive().await.ok().flatten(),
                 None => None,
             };
-            if let Some(channel) = channel.filter(|_| report == Some(Report::Idle)) {
-                pool.add_idle(channel);
-            } else if let Ok(Some(shim)) = retry_on_shortage(|| directory.claimant()).await {
+            let has_exited = match channel {
+                Some(channel) if report == Some(Report::Idle) => {
+                    pool.add_idle(channel);
+                    true
+                }
+                Some(_) => false,
+                None => wait_for_release(&directory).await,
+            };
+            if !has_exited && let Ok(Some(shim)) = retry_on_shortage(|| directory.claimant()).await
+            {
                 wait_for_exit(shim, &directory).await;
             }
             let exit = retry_on_shortage(|| directory.exit()).await;
@@ -244,6 +251,25 @@ async fn outcome(directory: &RuntimeDirectory) -> Result<Process, LauncherError>
     ))
 }
 
+/// Waits until a reusable shim, which may outlive its container, has closed the control FIFO. Returns whether it has
+/// recorded the exit; for other shims, `false` at once.
+async fn wait_for_release(directory: &RuntimeDirectory) -> bool {
+    let spec = retry_on_shortage(|| directory.read_spec()).await;
+    if !spec.is_ok_and(|spec| spec.leaves_shim_reusable()) {
+        return false;
+    }
+    wait_for_closed_control(directory).await;
+    matches!(retry_on_shortage(|| directory.exit()).await, Ok(Some(_)))
+}
+
+/// Waits until the control FIFO reports an error, because its only reader, the shim, has closed it.
+async fn wait_for_closed_control(directory: &RuntimeDirectory) {
+    let watch = || kernel::watch_readable(open_control(directory)?.into());
+    if let Ok(control) = retry_on_shortage(watch).await {
+        let _ = control.ready(Interest::ERROR).await;
+    }
+}
+
 /// Waits for a process to exit, and reaps it if it is a child, as orphans are when the agent is PID 1.
 async fn wait_for_exit(shim: Process, directory: &RuntimeDirectory) {
     let watch = || shim.open()?.map(kernel::watch_readable).transpose();
@@ -256,13 +282,9 @@ async fn wait_for_exit(shim: Process, directory: &RuntimeDirectory) {
     let _ = waitpid(Pid::from_raw(shim.pid), Some(WaitPidFlag::WNOHANG));
 }
 
-/// Waits for a shim on kernels before Linux 5.3. The control FIFO reports an error when its only reader, the shim, exits.
+/// Waits for a shim on kernels before Linux 5.3.
 async fn wait_without_pidfd(shim: Process, directory: &RuntimeDirectory) {
-    let control =
-        open_control(directory).and_then(|control| kernel::watch_readable(control.into()));
-    if let Ok(control) = control {
-        let _ = control.ready(Interest::ERROR).await;
-    }
+    wait_for_closed_control(directory).await;
     let mut delay = START_POLL_INTERVAL;
     // A process that cannot be inspected is neither gone nor a zombie.
     while !shim.is_gone() && process::stat(shim.pid).is_none_or(|it| it.state != 'Z') {
@@ -370,6 +392,25 @@ mod tests {
     fn a_later_session_with_the_same_number_is_no_orphan() {
         check_orphan(0, Signal::SIGKILL);
         check_orphan(1, Signal::SIGTERM);
+    }
+
+    #[tokio::test]
+    async fn a_wait_without_a_channel_ends_although_the_shim_lives_on() {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let directory = RuntimeDirectory(temporary.path().to_owned());
+        prepare(&directory, &Spec::default()).expect("prepared");
+        let control = OpenOptions::new().read(true).write(true).open(directory.control());
+        let shim = Process::find(std::process::id() as i32).expect("this process");
+        directory
+            .claim(&shim, false)
+            .and_then(|_| directory.record_started(&shim))
+            .expect("written");
+        let mut released = std::pin::pin!(wait_for_release(&directory));
+        assert_eq!(timeout(START_POLL_INTERVAL, &mut released).await.ok(), None);
+        directory.record_exit(&Exit::default()).expect("written");
+        drop(control);
+        assert!(released.await);
+        assert!(wait_for_release(&directory).await, "a repeated wait");
     }
 
     #[tokio::test]

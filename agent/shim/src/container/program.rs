@@ -370,10 +370,10 @@ fn candidates(name: &str, environment: &[(String, String)]) -> Vec<PathBuf> {
     path.split(':').map(|directory| Path::new(directory).join(name)).collect()
 }
 
-/// Joins a new session keyring, so that a container cannot read the keys of the agent or of other containers.
-pub(crate) fn join_new_keyring() {
-    // If the agent's own container forbids this, it forbids keyring access for tasks too.
-    let _ = kernel::join_new_keyring();
+/// Joins a new session keyring, so that a container cannot read the keys of the agent or of other containers. Returns
+/// whether it succeeded: if the agent's own container forbids this, it forbids keyring access for tasks too.
+pub(crate) fn join_new_keyring() -> bool {
+    kernel::join_new_keyring().is_ok()
 }
 
 #[cfg(test)]
