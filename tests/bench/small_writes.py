@@ -58,8 +58,12 @@ def mesolith(directory: Path, binary: str) -> Write:
     for port in ports:
         start(directory, port, binary, "master", "--ip", "127.0.0.1", "--masters", ",".join(f"127.0.0.1:{it}" for it in ports))
     leader = wait("a leader", lambda: next(filter(serves, ports), None))
-    # Each call changes the weight, or it would commit nothing.
-    return writer(leader, "/api/v1", lambda number: {"type": "UPDATE_WEIGHTS", "update_weights": {"weight_infos": [{"role": "bench", "weight": number}]}})
+
+    def call(number: int) -> dict:
+        # Each call changes the weight, or it would commit nothing.
+        return {"type": "UPDATE_WEIGHTS", "update_weights": {"weight_infos": [{"role": "bench", "weight": number}]}}
+
+    return writer(leader, "/api/v1", call)
 
 
 def etcd(directory: Path) -> Write:
@@ -68,8 +72,9 @@ def etcd(directory: Path) -> Write:
     members = ",".join(f"{port}=http://127.0.0.1:{port + MEMBERS}" for port in ports)
     for port in ports:
         client, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{port + MEMBERS}"
-        flags = {"name": str(port), "data-dir": str(directory / str(port)), "initial-cluster": members, "logger": "zap", "log-level": "panic"}
-        flags |= {"listen-client-urls": client, "advertise-client-urls": client, "listen-peer-urls": peer, "initial-advertise-peer-urls": peer}
+        flags = {"name": str(port), "data-dir": str(directory / str(port)), "initial-cluster": members}
+        flags |= {"listen-client-urls": client, "advertise-client-urls": client, "logger": "zap", "log-level": "panic"}
+        flags |= {"listen-peer-urls": peer, "initial-advertise-peer-urls": peer}
         subprocess.Popen(["etcd", *(f"--{name}={value}" for name, value in flags.items())])
 
     def leads(port: int) -> bool:

@@ -15,7 +15,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("agent/core", "outlet state history decide"),
     (
         "agent/shim",
-        "allocator huge_pages cgroups container executable runtime_directory channel switchboard exec_in_container fork_server supervisor entry",
+        "allocator huge_pages cgroups container executable runtime_directory channel switchboard \
+         exec_in_container fork_server supervisor entry",
     ),
     ("statemachine", "types model allocator events commands codec invariants api"),
     ("scheduler", "model event codec host placement preemption services jobs engine"),
