@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use futures::FutureExt;
 use serde_json::{Value, json};
 
 use crate::cluster::jobs::{JOBS, define, delays, job};
@@ -127,9 +128,12 @@ impl Array {
 /// Runs `count` command tasks, and returns their rate from the first ACCEPT to the last acknowledgement.
 async fn run_framework(master: &str, count: u64) -> f64 {
     let progress = Arc::new(Progress::default());
-    tokio::spawn(emulate(master.to_owned(), "bench".to_owned(), (1, count), progress.clone()));
+    let framework = emulate(master.to_owned(), "bench".to_owned(), (1, count), progress.clone());
+    let mut framework = tokio::spawn(framework).fuse();
     while progress.ended.load(Ordering::Relaxed) < count {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        if let Ok(ended) = tokio::time::timeout(POLL_INTERVAL, &mut framework).await {
+            ended.expect("the framework does not panic");
+        }
     }
     count as f64 / progress.first_accept.get().expect("tasks have run").elapsed().as_secs_f64()
 }

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::cluster::scheduler::capacity;
-use crate::cluster::wire::get;
+use crate::cluster::services::read;
 
 /// The daemons, which are killed on drop.
 pub(crate) struct Mesos {
@@ -31,7 +31,7 @@ impl Mesos {
             command.spawn().expect("a script in MESOS_HOME")
         });
         let mesos = Self { address, processes };
-        while get(&mesos.address, "/state-summary").await != Some(200) {
+        while read(&mesos.address, "/state-summary").await["slaves"][0].is_null() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         Some(mesos)
