@@ -141,19 +141,17 @@ impl Launcher for ShimLauncher {
         let directory = self.directory(container_id);
         let (pool, channel) = (Arc::clone(&self.pool), self.pool.take_busy(container_id));
         async move {
-            let report = match &channel {
-                Some(channel) => channel.receive().await.ok().flatten(),
-                None => None,
-            };
-            let has_exited = match channel {
-                Some(channel) if report == Some(Report::Idle) => {
-                    pool.add_idle(channel);
-                    true
+            let is_released = match channel {
+                Some(channel) => {
+                    let is_idle = matches!(channel.receive().await, Ok(Some(Report::Idle)));
+                    if is_idle {
+                        pool.add_idle(channel);
+                    }
+                    is_idle
                 }
-                Some(_) => false,
                 None => wait_for_release(&directory).await,
             };
-            if !has_exited && let Ok(Some(shim)) = retry_on_shortage(|| directory.claimant()).await
+            if !is_released && let Ok(Some(shim)) = retry_on_shortage(|| directory.claimant()).await
             {
                 wait_for_exit(shim, &directory).await;
             }
