@@ -54,6 +54,13 @@ class Cluster:
         report = json.loads(line)
         self.masters = {member["name"]: member for member in report["masters"]}
         self.agents = {member["name"]: member for member in report["agents"]}
+        # The master lists an agent before that agent has stored its id. If killed then, it would return as a new agent.
+        deadline = time.monotonic() + START_SECONDS
+        while not all(self.has_stored_id(name) for name in self.agents):
+            if time.monotonic() > deadline:
+                self.stop()
+                raise RuntimeError(f"an agent did not store its id; files are kept in {self.directory}")
+            time.sleep(0.01)
         return self
 
     def __exit__(self, error=None, *_):
@@ -132,6 +139,11 @@ class Cluster:
 
     def member(self, name):
         return (self.masters | self.agents)[name]
+
+    def has_stored_id(self, agent):
+        """Returns whether an agent has logged a registration, which it does after the checkpoint's commit."""
+        with open(self.agents[agent]["log"], "rb") as log:
+            return b"registered with the leader" in log.read()
 
     def journal(self, master):
         """Returns the events of a master's journal, one dict each."""

@@ -89,8 +89,7 @@ class FragileCluster(Cluster):
         process = self.member(name)["process"]
         process.kill()
         process.wait()
-        with open(self.member(name)["log"], "rb") as log:
-            self.killed_unregistered |= name in self.agents and b"registered with the leader" not in log.read()
+        self.killed_unregistered |= name in self.agents and not self.has_stored_id(name)
 
     def set_faults(self, name, ahead_s=0, disk_fails=False, sync_ms=0):
         """Sets a master's clock offset and disk faults, in the file that preload.c reads."""
