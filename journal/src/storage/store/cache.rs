@@ -38,12 +38,7 @@ impl Cache {
 
     /// Iterates over the cached entries of `range`; empty if its start is not cached.
     pub(crate) fn range(&self, range: Range<u64>) -> impl Iterator<Item = (&RaftEntry, usize)> {
-        let skip = self.position(range.start).unwrap_or(self.entries.len());
-        self.entries
-            .iter()
-            .skip(skip)
-            .take_while(move |cached| cached.entry.log_id.index < range.end)
-            .map(|cached| (&cached.entry, cached.bytes))
+        self.within(range).map(|cached| (&cached.entry, cached.bytes))
     }
 
     /// Encodes the cached entries of `range`; empty if its start is not cached.
@@ -53,11 +48,7 @@ impl Cache {
 
     /// Iterates over the cached entries of `range` with their hashes; empty if its start is not cached.
     pub(crate) fn chained(&self, range: Range<u64>) -> impl Iterator<Item = Entry> {
-        let skip = self.position(range.start).unwrap_or(self.entries.len());
-        let entries = self.entries.range(skip.min(self.entries.len())..);
-        entries
-            .take_while(move |cached| cached.entry.log_id.index < range.end)
-            .map(|cached| Entry::with_hash(&cached.entry, cached.hash))
+        self.within(range).map(|cached| Entry::with_hash(&cached.entry, cached.hash))
     }
 
     /// Returns the term and chain hash of a cached entry.
@@ -91,6 +82,12 @@ impl Cache {
         while self.bytes > bytes && self.first().is_some_and(|first| first < end) {
             self.drop_one(VecDeque::pop_front);
         }
+    }
+
+    fn within(&self, range: Range<u64>) -> impl Iterator<Item = &CachedEntry> {
+        let skip = self.position(range.start).unwrap_or(self.entries.len());
+        let entries = self.entries.iter().skip(skip);
+        entries.take_while(move |cached| cached.entry.log_id.index < range.end)
     }
 
     fn position(&self, index: u64) -> Option<usize> {
