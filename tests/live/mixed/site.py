@@ -24,8 +24,10 @@ CREDENTIAL = {"principal": "agent", "secret": "s3cret"}
 class Site:
     """Every daemon is named by its port, logs to PORT.log and works in the directory PORT."""
 
-    def __init__(self, mesolith: str, mesos_home: Path, directory: Path, zk: str) -> None:
+    def __init__(self, mesolith: str, mesos_home: Path, directory: Path, zk: str, hostname: str) -> None:
         self.mesolith, self.mesos_home, self.directory, self.zk = mesolith, mesos_home, directory, zk
+        # The --hostname of the daemons that start next, or empty for none.
+        self.hostname = hostname
         first = free_ports(8)
         self.mesos_master, self.spare_master, self.spare_agent = first, first + 1, first + 2
         self.masters, self.agents = [first + 3, first + 4, first + 5], [first + 6, first + 7]
@@ -34,7 +36,8 @@ class Site:
         (directory / "credentials").write_text(json.dumps({"credentials": [CREDENTIAL]}))
 
     def start(self, port: int, *command: str | Path) -> None:
-        flags = ["--ip=127.0.0.1", "--hostname=127.0.0.1", f"--port={port}", f"--work_dir={self.directory / str(port)}"]
+        flags = ["--ip=127.0.0.1", f"--port={port}", f"--work_dir={self.directory / str(port)}"]
+        flags += [f"--hostname={self.hostname}"] if self.hostname else []
         with open(self.directory / f"{port}.log", "ab") as log:
             self.processes[port] = subprocess.Popen([*command, *flags], cwd=self.directory, stdout=log, stderr=log)
 
@@ -88,14 +91,14 @@ class Site:
 
 
 @contextlib.contextmanager
-def mesos_site(mesolith: str) -> Iterator[Site]:
+def mesos_site(mesolith: str, hostname: str = "127.0.0.1") -> Iterator[Site]:
     """Yields a site on which a Mesos master leads and two Mesos agents have started."""
     if not (mesos_home := os.environ.get("MESOS_HOME")):
         raise SkipTest("needs MESOS_HOME, an installation of Apache Mesos 1.11")
     if os.geteuid():
         raise SkipTest("needs root")
     with ZooKeeper() as zookeeper, workspace(mesolith) as directory:
-        site = Site(mesolith, Path(mesos_home), directory, zookeeper.url())
+        site = Site(mesolith, Path(mesos_home), directory, zookeeper.url(), hostname)
         site.start_mesos_master()
         for port in site.agents:
             site.start_mesos_agent(port)

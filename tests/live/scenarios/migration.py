@@ -68,7 +68,7 @@ def run_master(mesolith: str, rng: random.Random) -> None:
         assert "401" in cli(*command, "--credential", credential, status=1).stderr, "Mesos must not receive Mesolith's credential"
         assert migrate("--dry-run") == ["import"] * 7
         warning = cli(*command, "--from-credential", credential, "--dry-run").stderr
-        assert "rejects DRAIN_AGENT" in warning and "node8" in warning and "node7" not in warning, warning
+        assert "reject DRAIN_AGENT" in warning and "node8" in warning and "node7" not in warning, warning
         cli(mesolith, "role", "set", "eng", "--weight=9", master)
         assert migrate(status=1).count("replace") == 1
         assert not query(port, "GET_QUOTA")["status"].get("configs")

@@ -193,14 +193,14 @@ impl Migrate {
     }
 }
 
-/// Warns about the machines whose agents Mesos cannot drain. A machine that is down has no agents.
+/// Warns about the machines whose agents cannot be drained. A machine that is down has no agents.
 fn warn_of_scheduled_machines(mesos: &Settings) {
     let scheduled = mesos.windows.keys().filter(|machine| !mesos.down.contains(*machine));
     let machines: Vec<String> = scheduled.map(ToString::to_string).collect();
     if !machines.is_empty() {
         say(&format!(
-            "warning: Mesos rejects DRAIN_AGENT for machines in its maintenance schedule; after the import, remove \
-             these from that schedule: {}",
+            "warning: Mesos and Mesolith reject DRAIN_AGENT for machines in their maintenance schedule; after the \
+             import, remove these from the schedule of the masters that will drain them: {}",
             machines.join(", ")
         ));
     }
