@@ -64,6 +64,32 @@ async fn a_reused_shim_passes_nothing_to_the_next_task_and_exits_when_idle() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_task_in_a_recycled_runtime_directory_survives_an_agent_restart() {
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let (master, mut agent) =
+        connected(work.path(), &[FLAGS, &["--switch_user=false"]].concat()).await;
+    let count = |name: &str| std::fs::read_dir(work.path().join(name)).expect("listed").count();
+    // A shim that has used much CPU time exits instead of releasing its directory.
+    for attempt in 0..ATTEMPTS {
+        run(&master, work.path(), format!("t{attempt}"), ("true", "root")).await;
+        poll("removal of the runtime directory", || (count("run") == 0).then_some(()));
+        if count("meta/recycled") > 0 {
+            break;
+        }
+    }
+    assert!(count("meta/recycled") > 0);
+    let go = work.path().join("go");
+    let script = format!("until [ -e {} ]; do sleep 0.01; done; exit 3", go.display());
+    master.launch(task("next", &script)).await;
+    master.wait_state("next", v1::TaskState::TaskRunning).await;
+    agent.restart();
+    master.wait_connected(2).await;
+    std::fs::write(go, "").expect("written");
+    let status = master.wait_state("next", v1::TaskState::TaskFailed).await;
+    assert!(status.message().ends_with("status 3"), "{}", status.message());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_launch_survives_the_death_of_an_idle_shim() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let (master, _agent) =

@@ -30,6 +30,9 @@ pub const GPUS: &str = "gpus";
 /// The runtime directory in the work directory, unless a flag names another.
 pub const RUN: &str = "run";
 
+/// Emptied runtime directories, which later containers reuse.
+pub const RECYCLED: &str = "meta/recycled";
+
 /// The state of container networks.
 pub const NETWORKS: &str = "networks";
 /// The namespaces of `network/port_mapping`.

@@ -12,7 +12,7 @@
 //! | `exit` | shim | the [`Exit`] of a container that never started |
 
 use std::fs::{self, File, OpenOptions};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
@@ -33,6 +33,16 @@ struct Claim {
     /// Whether it is an agent, in which case the container never runs.
     #[serde(default)]
     gives_up: bool,
+}
+
+/// The last record of the claim file.
+#[derive(Debug, Serialize, Deserialize)]
+struct ExitRecord<E> {
+    #[serde(flatten)]
+    exit: E,
+    /// The directory's name. After a power failure, a reused directory may have the record of its previous container.
+    #[serde(default)]
+    container: Option<String>,
 }
 
 /// The size of the [`Claim`] record and of the init process's record after it.
@@ -144,7 +154,11 @@ impl RuntimeDirectory {
 
     /// Records the exit of a container that ran, and returns the file without syncing it.
     pub(crate) fn add_exit(&self, exit: &Exit) -> io::Result<File> {
-        self.add(2, &serde_json::to_vec(exit)?)
+        self.add(2, &serde_json::to_vec(&ExitRecord { exit, container: self.name() })?)
+    }
+
+    fn name(&self) -> Option<String> {
+        self.0.file_name().map(|name| name.to_string_lossy().into_owned())
     }
 
     pub fn exit(&self) -> io::Result<Option<Exit>> {
@@ -154,7 +168,9 @@ impl RuntimeDirectory {
         }
         let started = self.after_claim()?.unwrap_or_default();
         let exit = started.get(RECORD_BYTES..).filter(|exit| !exit.is_empty());
-        Ok(exit.map(serde_json::from_slice).transpose()?)
+        let record: Option<ExitRecord<Exit>> = exit.map(serde_json::from_slice).transpose()?;
+        let own = record.filter(|it| it.container.is_none() || it.container == self.name());
+        Ok(own.map(|record| record.exit))
     }
 
     pub fn record_volumes(&self, volumes: &[(MountedVolume, Inode)]) -> io::Result<()> {
@@ -168,6 +184,17 @@ impl RuntimeDirectory {
 
     pub fn write_spec(&self, spec: &Spec) -> io::Result<()> {
         replace(&self.spec(), spec, Durability::Volatile)
+    }
+
+    /// Empties the spec and the claim of a directory that has been moved from its container's path.
+    pub fn clear(&self) -> io::Result<()> {
+        let empty = |path| OpenOptions::new().write(true).truncate(true).open(path).map(drop);
+        empty(self.spec()).and_then(|()| empty(self.claim_file()))
+    }
+
+    /// Writes the spec of a [cleared](Self::clear) directory, before that is moved to its next container's path.
+    pub fn refill(&self, spec: &Spec) -> io::Result<()> {
+        OpenOptions::new().write(true).open(self.spec())?.write_all(&serde_json::to_vec(spec)?)
     }
 
     pub fn read_spec(&self) -> io::Result<Spec> {
@@ -199,7 +226,8 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 }
 
 fn read_all(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match fs::read(path) {
+    // If the directory was recycled meanwhile, the content may be another container's.
+    match fs::read(path).and_then(|bytes| path.metadata().map(|_| bytes)) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
@@ -274,6 +302,18 @@ mod tests {
         directory.record_exit(&exit).expect("write");
         assert_eq!(directory.exit().expect("read"), Some(exit));
         (temporary, directory)
+    }
+
+    #[test]
+    fn the_exit_of_a_previous_container_is_ignored() {
+        let (_temporary, parent) = directory();
+        let [first, second] = ["a", "b"].map(|id| RuntimeDirectory(parent.0.join(id)));
+        fs::create_dir(&first.0).expect("created");
+        let process = Process { pid: 10, start_time_ticks: 1 };
+        first.claim(&process, false).and_then(|_| first.record_started(&process)).expect("write");
+        first.record_exit(&Exit { status: Some(0), ..Exit::default() }).expect("write");
+        fs::rename(&first.0, &second.0).expect("moved");
+        assert_eq!(second.exit().expect("read"), None);
     }
 
     #[test]

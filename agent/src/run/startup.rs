@@ -170,7 +170,7 @@ pub(super) fn containerizer(
     };
     let launcher = ShimLauncher::new(executable.clone(), config.runtime_dir(), address.to_string())
         .map_err(|source| RunError::File { path: executable, source })?;
-    let launcher = Arc::new(launcher);
+    let launcher = Arc::new(launcher.recycling_in(config.work_dir.join(layout::RECYCLED)));
     let cache = config.fetcher.fetcher_cache_dir.clone().unwrap_or_default();
     let secrets = secrets(config, &modules.all)?;
     let stall_timeout = config.fetcher.fetcher_stall_timeout;

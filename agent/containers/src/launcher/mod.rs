@@ -3,6 +3,7 @@
 pub mod orphans;
 mod pool;
 pub mod recover;
+mod recycler;
 pub mod shim;
 
 use std::ffi::OsString;

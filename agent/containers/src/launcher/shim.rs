@@ -1,10 +1,10 @@
 //! The launcher that runs one shim per container and communicates through its runtime directory.
 
 use std::ffi::OsString;
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,18 +18,17 @@ use agent_shim::fork_server::ForkServer;
 use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::kernel::{self, is_shortage};
 use agent_sys::process::{self, ProcessExt};
-use agent_sys::remove::remove;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use nix::sys::signal::{Signal, kill};
-use nix::sys::stat::Mode;
 use nix::sys::wait::{WaitPidFlag, waitpid};
-use nix::unistd::{Pid, mkfifo};
+use nix::unistd::Pid;
 use tokio::io::Interest;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use super::pool::{Channel, ShimPool};
+use super::recycler::Recycler;
 use super::{Launcher, LauncherError};
 
 /// Maximum number of shims that start concurrently. More would only wait for CPU time.
@@ -54,6 +53,7 @@ pub struct ShimLauncher {
     agent: String,
     launches: Arc<Semaphore>,
     pool: Arc<ShimPool>,
+    recycler: Arc<Recycler>,
 }
 
 impl ShimLauncher {
@@ -62,7 +62,14 @@ impl ShimLauncher {
         let executable = Arc::new(Executable::new(executable));
         let fork_server = Arc::new(ForkServer::start(executable.clone())?);
         let launches = Arc::new(Semaphore::new(LAUNCHES));
-        Ok(Self { executable, fork_server, runtime_dir, agent, launches, pool: Arc::default() })
+        let (pool, recycler) = Default::default();
+        Ok(Self { executable, fork_server, runtime_dir, agent, launches, pool, recycler })
+    }
+
+    /// Keeps the runtime directories of terminated containers in `store` for later ones. It is emptied first.
+    #[must_use]
+    pub fn recycling_in(self, store: PathBuf) -> Self {
+        Self { recycler: Arc::new(Recycler::new(store)), ..self }
     }
 }
 
@@ -79,7 +86,7 @@ impl Launcher for ShimLauncher {
     ) -> BoxFuture<'static, Result<Process, LauncherError>> {
         let directory = self.directory(container_id);
         let spec = Spec { agent: self.agent.clone(), ..spec };
-        let fork_server = Arc::clone(&self.fork_server);
+        let (fork_server, recycler) = (Arc::clone(&self.fork_server), Arc::clone(&self.recycler));
         let (launches, pool) = (Arc::clone(&self.launches), Arc::clone(&self.pool));
         let (container_id, is_reusable) = (container_id.to_owned(), spec.leaves_shim_reusable());
         async move {
@@ -97,8 +104,9 @@ impl Launcher for ShimLauncher {
                     (owner.map_err(LauncherError::Shim)?, directory.clone());
                 let (fork_server, spec) = (Arc::clone(&fork_server), unwritten.take());
                 let idle = (is_reusable && tries == TRIES).then(|| pool.take_idle()).flatten();
+                let recycler = Arc::clone(&recycler);
                 let channel = run_blocking(move || {
-                    spec.map_or(Ok(()), |spec| prepare(&runtime_directory, &spec))?;
+                    spec.map_or(Ok(()), |spec| recycler.create(&runtime_directory, &spec))?;
                     let assigned = idle.filter(|it| it.assign(&runtime_directory).is_ok());
                     assigned.map_or_else(|| start(&fork_server, &runtime_directory.0, owner), Ok)
                 })
@@ -140,16 +148,18 @@ impl Launcher for ShimLauncher {
     fn wait(&self, container_id: &str) -> BoxFuture<'static, Exit> {
         let directory = self.directory(container_id);
         let (pool, channel) = (Arc::clone(&self.pool), self.pool.take_busy(container_id));
+        let recycler = Arc::clone(&self.recycler);
         async move {
-            let is_released = match channel {
-                Some(channel) => {
-                    let is_idle = matches!(channel.receive().await, Ok(Some(Report::Idle)));
-                    if is_idle {
-                        pool.add_idle(channel);
-                    }
-                    is_idle
+            let is_released = if let Some(channel) = channel {
+                let is_idle = matches!(channel.receive().await, Ok(Some(Report::Idle)));
+                if is_idle {
+                    pool.add_idle(channel);
+                    recycler.release(&directory);
                 }
-                None => wait_for_release(&directory).await,
+                is_idle
+            } else {
+                recycler.exclude(&directory);
+                wait_for_release(&directory).await
             };
             if !is_released && let Ok(Some(shim)) = retry_on_shortage(|| directory.claimant()).await
             {
@@ -163,6 +173,7 @@ impl Launcher for ShimLauncher {
 
     fn order(&self, container_id: &str, order: ShimCommand) {
         let directory = self.directory(container_id);
+        self.recycler.exclude(&directory);
         match send(&directory, order) {
             Err(error) if is_shortage(&error) => {
                 tokio::spawn(async move { retry_on_shortage(|| send(&directory, order)).await });
@@ -188,7 +199,7 @@ impl Launcher for ShimLauncher {
     fn remove(&self, container_id: &str) -> io::Result<()> {
         self.pool.take_busy(container_id);
         // The directory may contain the container's writable layer.
-        remove(&self.directory(container_id).0)
+        self.recycler.remove(&self.directory(container_id))
     }
 }
 
@@ -197,17 +208,6 @@ async fn run_blocking<T: Send + 'static>(
 ) -> Result<T, LauncherError> {
     let done = tokio::task::spawn_blocking(work).await.map_err(io::Error::other);
     done.and_then(|done| done).map_err(LauncherError::Shim)
-}
-
-fn prepare(directory: &RuntimeDirectory, spec: &Spec) -> io::Result<()> {
-    // Private: the environment may hold secrets, and the FIFO accepts kill commands.
-    DirBuilder::new().recursive(true).mode(0o700).create(&directory.0)?;
-    match mkfifo(&directory.control(), Mode::S_IRUSR | Mode::S_IWUSR) {
-        Ok(()) | Err(nix::Error::EEXIST) => {}
-        Err(error) => return Err(error.into()),
-    }
-    directory.open_claim()?;
-    directory.write_spec(spec)
 }
 
 /// Starts a shim, which reports on the returned channel once its container runs or has failed.
@@ -338,7 +338,10 @@ pub(crate) fn kill_orphans(directory: &RuntimeDirectory) {
 
 fn open_control(directory: &RuntimeDirectory) -> io::Result<File> {
     // Without `O_NONBLOCK`, this would block forever if the shim has exited.
-    OpenOptions::new().write(true).custom_flags(libc::O_NONBLOCK).open(directory.control())
+    let control =
+        OpenOptions::new().write(true).custom_flags(libc::O_NONBLOCK).open(directory.control())?;
+    // If the directory was recycled during that call, the reader is another container's shim.
+    directory.0.metadata().map(|_| control)
 }
 
 fn send(directory: &RuntimeDirectory, order: ShimCommand) -> io::Result<()> {
@@ -396,7 +399,7 @@ mod tests {
     async fn a_wait_without_a_channel_ends_although_the_shim_lives_on() {
         let temporary = tempfile::tempdir().expect("a temporary directory");
         let directory = RuntimeDirectory(temporary.path().to_owned());
-        prepare(&directory, &Spec::default()).expect("prepared");
+        Recycler::default().create(&directory, &Spec::default()).expect("created");
         let control = OpenOptions::new().read(true).write(true).open(directory.control());
         let shim = Process::find(std::process::id() as i32).expect("this process");
         directory
