@@ -28,16 +28,15 @@ impl Coalescer {
     }
 
     /// Checks whether an agent's free resources wait for the interval, so that more can accumulate. Once more than half
-    /// of the agent was in use, this lasts for the rest of its window, however many tasks terminate.
+    /// of the agent was in use, this lasts for the rest of its window, except while the whole agent is free.
     pub(super) fn is_coalescing(&mut self, state: &State, agent: AgentId) -> bool {
         let Some(window) = self.window(state.cluster.now, agent) else { return false };
-        let is_busy = state.agents.get(&agent).is_some_and(|agent| {
-            Quantities::of(&agent.used).share_of(&Quantities::of(&agent.total)) > 0.5
-        });
-        if is_busy {
+        let Some(known) = state.agents.get(&agent) else { return false };
+        if Quantities::of(&known.used).share_of(&Quantities::of(&known.total)) > 0.5 {
             self.busy.insert(agent, window);
         }
-        self.busy.get(&agent) == Some(&window)
+        let is_free = known.used.is_empty() && known.offers.is_empty();
+        !is_free && self.busy.get(&agent) == Some(&window)
     }
 
     /// Returns the agents that are being coalesced.

@@ -220,6 +220,15 @@ fn idle_frameworks_barely_reduce_utilization() {
     market.check_utilization(2 * 4000, 95);
 }
 
+/// Short tasks free the whole agent long before the allocation interval ends.
+#[test]
+fn a_free_agent_does_not_wait_for_more_resources() {
+    let mut market = Market::new(1);
+    market.join(workload(&[250], 200));
+    market.run(40);
+    market.check_utilization(4000, 92);
+}
+
 /// A long-running task blocks a large request. The agent idles for the rest of its window, but the window still ends.
 #[test]
 fn an_unsatisfiable_request_barely_reduces_utilization() {
