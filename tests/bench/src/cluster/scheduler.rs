@@ -16,6 +16,7 @@ use protocol::v1::{
     TaskInfo, TaskState, TaskStatus, environment,
 };
 use tokio::sync::{Mutex, mpsc};
+use tokio::task::JoinSet;
 
 use crate::cluster::wire::{Connection, Pipeline};
 
@@ -97,10 +98,12 @@ pub(crate) async fn emulate(
     let stream_id = stream.headers()["mesos-stream-id"].to_str().expect("text").to_owned();
     let (calls, waiting) = mpsc::unbounded_channel();
     let waiting = Arc::new(Mutex::new(waiting));
+    // If this future is cancelled, they stop too: the master would reject their remaining calls.
+    let mut callers = JoinSet::new();
     for _ in 0..lines {
         let headers = [kind, ("mesos-stream-id", stream_id.as_str())];
         let pipe = Pipeline::open(&address, API.1, &headers).await.expect("a master");
-        tokio::spawn(call(pipe, waiting.clone(), progress.clone()));
+        callers.spawn(call(pipe, waiting.clone(), progress.clone()));
     }
     let (mut decoder, mut body, mut id) = (Decoder::default(), stream.into_body(), None);
     let (mut count, mut finished) = (0, 0);
@@ -136,6 +139,8 @@ pub(crate) async fn emulate(
             }
         }
     }
+    // The responses to the last acknowledgements may arrive after the stream has ended.
+    callers.detach_all();
 }
 
 /// Sends the queued calls.
