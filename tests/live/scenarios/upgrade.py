@@ -85,11 +85,12 @@ def transfer(work: Workload, name: str) -> None:
 
 def check_old_master_is_rejected(work: Workload) -> None:
     cluster = work.cluster
+    journal_format = wait("the quorum", lambda: quorum(work))["feature_level"] + 1
     cluster.kill("master-2")
     downgraded = subprocess.run(
         [PREVIOUS, *cluster.masters["master-2"]["command"][1:]], capture_output=True, text=True, timeout=60, check=False
     )
-    assert downgraded.returncode != 0 and "format 4" in downgraded.stderr, downgraded.stderr
+    assert downgraded.returncode != 0 and f"has journal format {journal_format};" in downgraded.stderr, downgraded.stderr
     cluster.start("master-2")
 
     port = free_ports(1)
