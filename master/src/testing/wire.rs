@@ -7,10 +7,12 @@ use protocol::agents::{Hello, to_agent};
 use protocol::v1;
 use statemachine::framework::Description;
 use statemachine::resources::Resources;
+use statemachine::task::Acknowledge;
 use statemachine::{Command, Directive, Rejection, Session, State, Status};
 
 use crate::config::Config;
 use crate::service::effects;
+use crate::service::scheduler::acknowledge;
 use crate::wire::convert;
 
 #[derive(Parser)]
@@ -47,6 +49,15 @@ pub fn framework(info: &v1::FrameworkInfo) -> Description {
 /// Builds the message for a directive.
 pub fn directive(state: &State, directive: Directive) -> to_agent::Message {
     effects::directive_message(state, directive)
+}
+
+/// Builds the message for an acknowledgement that may reach its agent before its commit.
+pub fn early_acknowledgement(
+    committed: &State,
+    call: &Acknowledge,
+) -> Option<(Session, to_agent::Message)> {
+    let (session, early) = acknowledge::early_directive(committed, call)?;
+    Some((session, directive(committed, early)))
 }
 
 /// Builds the message that rejects a registration.

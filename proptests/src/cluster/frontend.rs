@@ -33,6 +33,8 @@ pub(super) struct Frontend {
     bug: Option<Bug>,
     tickets: u64,
     pending: BTreeMap<u64, Request>,
+    /// The tickets of the acknowledgements that were sent to their agent before their commit.
+    forwarded: BTreeSet<u64>,
     frameworks: BTreeMap<Session, FrameworkId>,
     agents: BTreeMap<Session, AgentId>,
     ended: BTreeSet<Session>,
@@ -40,8 +42,8 @@ pub(super) struct Frontend {
 
 impl Frontend {
     pub(super) fn new(services: Services, term: u64, bug: Option<Bug>) -> Self {
-        let (tickets, pending, frameworks, agents, ended) = Default::default();
-        Self { services, term, bug, tickets, pending, frameworks, agents, ended }
+        let (tickets, pending, forwarded, frameworks, agents, ended) = Default::default();
+        Self { services, term, bug, tickets, pending, forwarded, frameworks, agents, ended }
     }
 
     /// Submits a request whose reply is awaited.
@@ -55,7 +57,7 @@ impl Frontend {
         self.services.leader.submit(self.term, command, None);
     }
 
-    /// Submits a scheduler's call, or returns its rejection.
+    /// Submits a scheduler's call. Returns its rejection, or an acknowledgement that does not wait for its commit.
     pub(super) fn call(&mut self, request: Request) -> Option<Output> {
         let call = request.call?;
         if self.frameworks.get(&request.session) != Some(&call.framework)
@@ -63,8 +65,17 @@ impl Frontend {
         {
             return Some(Output::Response(call, false));
         }
+        // A busy master forwards none early, so a quarter of them wait here.
+        let early = match &request.command {
+            Command::Acknowledge(call) if !self.tickets.is_multiple_of(4) => {
+                wire::early_acknowledgement(&self.services.reader.state(), call)
+            }
+            _ => None,
+        };
         self.submit(request);
-        None
+        let (session, message) = early?;
+        self.forwarded.insert(self.tickets);
+        Some(Output::ToStream(session, message.into()))
     }
 
     /// Submits an agent's message, or returns its validation error.
@@ -108,6 +119,9 @@ impl Frontend {
                 if self.ended.contains(&request.session) {
                     self.ended(request.session);
                 }
+            }
+            if decided.ticket.is_some_and(|ticket| self.forwarded.remove(&ticket)) {
+                continue;
             }
             outputs.extend(
                 decided.effects.into_iter().filter_map(|effect| output(&release.state, effect)),

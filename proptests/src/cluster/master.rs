@@ -269,8 +269,8 @@ impl Master {
                 self.close_streams(env);
             }
             Report::Confirmed(request) => {
-                if let Some(rejection) = self.frontend.as_mut().and_then(|it| it.call(*request)) {
-                    self.send(rejection, env);
+                if let Some(output) = self.frontend.as_mut().and_then(|it| it.call(*request)) {
+                    self.send(output, env);
                 }
             }
             Report::Read { index, known } => {

@@ -208,6 +208,7 @@ impl Oracle {
         }
         let findings = [
             forward::event(transition),
+            self.updates.journaled(transition),
             conserved::event(transition),
             operator_settings::event(transition),
             self.deadlines.event(transition),

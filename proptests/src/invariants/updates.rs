@@ -1,10 +1,11 @@
 //! Every status update is delivered until its framework acknowledges it or is removed. None is
-//! skipped, and none is resent after its acknowledgement is committed.
+//! skipped, and none is resent after its acknowledgement is committed. The journal records exactly the acknowledgements
+//! that frameworks sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::task::Task;
-use statemachine::{Event, FrameworkMessage, State, UpdateId};
+use statemachine::{Event, FrameworkMessage, Reason, State, UpdateId};
 
 use super::{Transition, Violation, require};
 use crate::cluster::Output;
@@ -69,6 +70,27 @@ impl Updates {
             for update in of_task.flat_map(|(_, updates)| updates) {
                 self.acknowledged.remove(update);
             }
+        }
+    }
+
+    /// Checks that the journal neither invents an acknowledgement nor omits one.
+    pub(super) fn journaled(&self, transition: &Transition<'_>) -> Result<(), Violation> {
+        match transition.event {
+            Event::TaskAcknowledged(it) => require(
+                self.confirmed.contains(&it.update),
+                "no update is acknowledged except by its framework",
+                || format!("{:?} of task {} in the journal", it.update, it.key.task),
+            ),
+            // An agent that does not know the task has no earlier update to wait for.
+            Event::TaskUpdated(it) if it.status.reason != Some(Reason::RECONCILIATION) => {
+                let task = transition.before.tasks.get(&it.key);
+                let pending = task.and_then(|task| task.pending.as_ref()?.update);
+                let is_replaced = pending.zip(it.status.update).is_some_and(|(a, b)| a != b);
+                require(!is_replaced, "every acknowledgement is journaled", || {
+                    format!("{pending:?} of task {} is followed by another update", it.key.task)
+                })
+            }
+            _ => Ok(()),
         }
     }
 

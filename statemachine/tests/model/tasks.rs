@@ -167,6 +167,10 @@ impl Model {
             // No update follows a terminal one.
             return self.direct(id, acknowledgement);
         }
+        if let Some((previous, ..)) = task.pending.filter(|_| repeated.is_none()) {
+            // The next update proves that the framework acknowledged the previous one.
+            self.acknowledge(name.0, id, name.1.clone(), previous).expect("the framework exists");
+        }
         let fits = task.holds() || self.free(id).covers(&task.amounts);
         let stays = task.state.is_terminal() || !report.latest.is_terminal() && !fits;
         let latest = if stays { task.state } else { self.as_drained(name, report.latest) };

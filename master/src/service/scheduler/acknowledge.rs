@@ -1,12 +1,11 @@
 //! Takes acknowledgements of status updates off a launch's critical path.
 //!
 //! An agent sends a task's next update only after the previous one is acknowledged. That update is already committed,
-//! so its acknowledgement can reach the agent before its own commit. If it is lost with the leader, the framework at most
-//! receives the update again.
+//! so its acknowledgement can reach the agent before its own commit. If it is lost with the leader, the next leader
+//! records it when the framework repeats it, or when the agent sends the next update.
 
-use statemachine::framework::Framework;
 use statemachine::task::Acknowledge;
-use statemachine::{Directive, Session, State, TaskKey};
+use statemachine::{Directive, Session, State, Status, TaskKey};
 
 use crate::leader::ReplyTo;
 use crate::service::master::Master;
@@ -18,25 +17,31 @@ const QUEUED_MAX: usize = 4;
 pub(super) fn route(
     master: &Master,
     committed: &State,
-    framework: &Framework,
     call: &Acknowledge,
 ) -> (ReplyTo, Option<(Session, Directive)>) {
-    let routed = || {
-        let task =
-            committed.tasks.get(&TaskKey { framework: framework.id, task: call.task.clone() });
-        let task = task.filter(|task| Some(task.agent) == call.agent)?;
-        let pending = task.pending.as_ref().filter(|it| it.update == Some(call.update))?;
-        // The agent prunes a task after its terminal update, so that acknowledgement must be durable first.
-        if pending.state.is_terminal() {
-            return Some((ReplyTo::Acknowledgement { is_forwarded: false }, None));
-        }
-        let session = committed.agents.get(&task.agent)?.session()?;
-        let (framework, task) = (framework.wire_id.clone(), call.task.clone());
-        let directive = Directive::Acknowledge { framework, task, update: call.update };
-        Some((ReplyTo::Acknowledgement { is_forwarded: true }, Some((session, directive))))
-    };
-    (master.inbox.waiting() <= QUEUED_MAX)
-        .then(routed)
-        .flatten()
-        .unwrap_or((ReplyTo::Discard, None))
+    if master.inbox.waiting() > QUEUED_MAX || pending(committed, call).is_none() {
+        return (ReplyTo::Discard, None);
+    }
+    let directive = early_directive(committed, call);
+    (ReplyTo::Acknowledgement { is_forwarded: directive.is_some() }, directive)
+}
+
+/// Returns the directive of an acknowledgement that need not wait for its commit.
+pub(crate) fn early_directive(
+    committed: &State,
+    call: &Acknowledge,
+) -> Option<(Session, Directive)> {
+    // The agent prunes a task after its terminal update, so that acknowledgement must be durable first.
+    pending(committed, call).filter(|it| !it.state.is_terminal())?;
+    let session = committed.agents.get(&call.agent?)?.session()?;
+    let framework = committed.frameworks.get(&call.framework)?.wire_id.clone();
+    let (task, update) = (call.task.clone(), call.update);
+    Some((session, Directive::Acknowledge { framework, task, update }))
+}
+
+/// Returns the pending update that a call acknowledges.
+fn pending<'a>(committed: &'a State, call: &Acknowledge) -> Option<&'a Status> {
+    let key = TaskKey { framework: call.framework, task: call.task.clone() };
+    let task = committed.tasks.get(&key).filter(|task| Some(task.agent) == call.agent)?;
+    task.pending.as_deref().filter(|it| it.update == Some(call.update))
 }

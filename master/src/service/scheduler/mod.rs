@@ -3,7 +3,7 @@
 //!
 //! A front end passes each call to [`validate()`], then to [`subscribe()`] or [`submit()`].
 
-mod acknowledge;
+pub(crate) mod acknowledge;
 pub(crate) mod command;
 pub(crate) mod events;
 mod metrics;

@@ -84,9 +84,7 @@ async fn enqueue(
         return Ok(None);
     };
     let ((reply_to, directive), pending) = match &command {
-        Command::Acknowledge(call) => {
-            (acknowledge::route(master, &committed.state, &framework, call), None)
-        }
+        Command::Acknowledge(call) => (acknowledge::route(master, &committed.state, call), None),
         _ if r#type == Type::AcknowledgeOperationStatus => ((ReplyTo::Discard, None), None),
         _ => {
             let (sender, receiver) = oneshot::channel();

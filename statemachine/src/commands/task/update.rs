@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use crate::commands::draft::{Decide, Draft, Reply};
-use crate::events::task::status::TaskUpdated;
+use crate::events::task::status::{TaskAcknowledged, TaskUpdated};
 use crate::model::effect::{Directive, FrameworkMessage, TaskUpdate};
 use crate::model::task::Task;
 use crate::types::id::{AgentId, ExecutorId, FrameworkId, Session, TaskId, TaskKey};
 use crate::types::rejection::Rejection;
-use crate::types::status::{Status, TaskState};
+use crate::types::status::{Reason, Status, TaskState};
 
 /// A task status update. The agent retries it until it is acknowledged.
 #[derive(Clone, Debug, PartialEq)]
@@ -65,6 +65,14 @@ impl Update {
             // No update follows a terminal one.
             self.acknowledge(draft);
             return;
+        }
+        // An agent that knows the task sends its next update only after the framework's acknowledgement. A previous
+        // leader forwarded that one, and failed before its commit.
+        if !is_pending
+            && self.status.reason != Some(Reason::RECONCILIATION)
+            && let Some(update) = pending.and_then(|pending| pending.update)
+        {
+            draft.record(TaskAcknowledged { key: task.key.clone(), update });
         }
         // A terminal task stays terminal, regardless of what an earlier update reports.
         let stays = task.state.is_terminal()
@@ -128,7 +136,7 @@ impl Update {
 mod tests {
     use super::*;
     use crate::testing::World;
-    use crate::{Effect, UpdateId};
+    use crate::{Effect, Event, UpdateId};
 
     /// Launches one task `t` on the only agent.
     fn launched() -> (World, FrameworkId) {
@@ -227,6 +235,38 @@ mod tests {
         let again = world.subscription(Some("c-0000"), &["*"]);
         world.subscribe(again);
         assert_eq!(states(&world.received(framework)), []);
+    }
+
+    #[test]
+    fn the_next_update_records_a_lost_acknowledgement() {
+        let (mut world, framework) = launched();
+        world.update(framework, "t", TaskState::Starting, 1).expect("accepted");
+        let events = world.events.len();
+        world.update(framework, "t", TaskState::Running, 2).expect("accepted");
+        let [Event::TaskAcknowledged(first), Event::TaskUpdated(second)] = &world.events[events..]
+        else {
+            panic!("not an acknowledgement and an update: {:?}", &world.events[events..]);
+        };
+        assert_eq!(first.update, UpdateId([1; 16]));
+        assert_eq!(second.status.update, Some(UpdateId([2; 16])));
+    }
+
+    #[test]
+    fn an_agent_that_lost_the_task_proves_no_acknowledgement() {
+        let (mut world, framework) = launched();
+        world.update(framework, "t", TaskState::Running, 1).expect("accepted");
+        let lost = Status::by_master(TaskState::Lost, Reason::RECONCILIATION, "unknown", world.now);
+        world.must(Update {
+            agent: AgentId(0),
+            session: world.state.agents[&AgentId(0)].session().expect("connected"),
+            framework: "c-0000".into(),
+            task: "t".into(),
+            executor: None,
+            status: Arc::new(Status { update: Some(UpdateId([2; 16])), ..lost }),
+            latest: TaskState::Lost,
+        });
+        let task = &world.state.tasks[&key(framework)];
+        assert_eq!((task.state, task.acknowledged), (TaskState::Lost, None));
     }
 
     #[test]
