@@ -1,36 +1,11 @@
-//! The built-in scheduler: a second pure state machine in the cluster's journal.
+//! The built-in scheduler's stored data. The scheduler itself is in `scheduler-core`.
 //!
-//! It uses the cluster as a framework does. It reads the cluster's state, receives offers and makes scheduler calls,
-//! and its own [`Event`]s commit in the same journal entry as the launches that they describe. Tasks are not copied
-//! into its [`State`].
-//!
-//! The modules are layers, lowest first:
-//!
-//! - [`model`]: the replicated state.
-//! - `event`, `codec`: the facts that change it, and their stored form.
-//! - `host`: what the scheduler requires of the master.
-//! - [`placement`]: constraints and resource matching.
-//! - [`preemption`]: the choice of tasks to evict.
-//! - [`services`], [`jobs`]: commands, and the level-triggered plan for one service or job.
-//! - `engine`: the leader's [`Scheduler`], which tracks what changed and executes the plans.
+//! - [`stored`] decodes entries and snapshots of every release into the live types.
+//! - `compat` has the types of release 0.2.0, as a read-only view. They keep their paths at the root of this crate.
+
 #![forbid(unsafe_code)]
 
-mod codec;
-mod engine;
-mod event;
-mod host;
-pub mod jobs;
-pub mod model;
-pub mod placement;
-pub mod preemption;
-pub mod services;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
-#[cfg(test)]
-mod tests;
+mod compat;
+pub mod stored;
 
-pub use codec::{Entry, EntryWriter, Record};
-pub use engine::{Options, SESSION, Scheduler};
-pub use event::{Event, apply};
-pub use host::{Host, JobLaunch, Launch, View, Wire};
-pub use model::State;
+pub use compat::{Entry, Event, Record, State, apply, model, view};

@@ -43,6 +43,8 @@ const REMEDY: &str = "Restore the file from a copy of this member's directory, o
 const FENCED_FORMAT: u32 = 3;
 /// The format of a directory whose entries and snapshots may have parts that earlier versions would skip.
 const EXTENDED_FORMAT: u32 = 5;
+/// The format of a directory whose entries and snapshots may have parts that release 0.2.0 would skip.
+const WORKLOADS_FORMAT: u32 = 6;
 /// Entries that filesystems create, which a data directory may hold before its identity is written.
 const IGNORED: [&str; 1] = ["lost+found"];
 
@@ -92,7 +94,8 @@ impl Identity {
         let checked: IdentityFile =
             rmp_serde::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         let identity = checked.identity;
-        if ![FORMAT, FENCED_FORMAT, COMPACT_FORMAT, EXTENDED_FORMAT].contains(&identity.format) {
+        let known = [FORMAT, FENCED_FORMAT, COMPACT_FORMAT, EXTENDED_FORMAT, WORKLOADS_FORMAT];
+        if !known.contains(&identity.format) {
             return Err(OpenError::Format { path, found: identity.format, expected: FORMAT });
         }
         if checked.check != identity.check() {
@@ -145,6 +148,14 @@ impl Identity {
     /// When the identity cannot be read or written.
     pub fn allow_extended_entries(dir: &Path) -> Result<(), OpenError> {
         Self::raise_format(dir, EXTENDED_FORMAT)
+    }
+
+    /// Marks `dir` so that versions without typed workloads refuse to open it.
+    ///
+    /// # Errors
+    /// When the identity cannot be read or written.
+    pub fn allow_typed_workloads(dir: &Path) -> Result<(), OpenError> {
+        Self::raise_format(dir, WORKLOADS_FORMAT)
     }
 
     fn raise_format(dir: &Path, format: u32) -> Result<(), OpenError> {

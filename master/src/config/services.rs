@@ -30,8 +30,8 @@ fn role(text: &str) -> Result<String, protocol::role::RoleError> {
 }
 
 impl ServiceFlags {
-    pub(crate) fn scheduler(&self) -> scheduler::Options {
-        let mut options = scheduler::Options::default();
+    pub(crate) fn scheduler(&self) -> scheduler_core::Options {
+        let mut options = scheduler_core::Options::default();
         options.framework_name = self.services_framework_name.as_str().into();
         options.failure_retry_ms = self.failure_retry.as_millis().try_into().unwrap_or(u64::MAX);
         options

@@ -7,8 +7,8 @@ use chronos::api::{self, Request};
 use http::request::Parts;
 use http::{Method, Response, StatusCode};
 use marathon::Context;
-use scheduler::jobs::Command;
-use scheduler::services::Rejection;
+use scheduler_core::jobs::Command;
+use scheduler_core::services::Rejection;
 
 use super::marathon::{NO_LEADER, Writer, context, request_of};
 use crate::auth::Permissions;

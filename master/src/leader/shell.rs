@@ -63,7 +63,7 @@ pub(crate) struct Shell {
     pub(crate) outgoing: mpsc::Sender<Outgoing>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) allocator: Option<Arc<AllocatorModule>>,
-    pub(crate) scheduler: scheduler::Options,
+    pub(crate) scheduler: scheduler_core::Options,
     /// The last term in which this master led.
     pub(crate) led: Option<u64>,
     /// The address for clients, if it differs from the quorum address.
@@ -199,7 +199,7 @@ impl Shell {
         core.extra_settings = self.extra_settings;
         core.follow_whitelist(self.whitelist.as_ref());
         let committed = self.committed.machines().scheduler.clone();
-        core.scheduler = scheduler::Scheduler::new(committed, self.scheduler.clone());
+        core.scheduler = scheduler_core::Scheduler::new(committed, self.scheduler.clone());
         core.faults = self.faults.clone();
         core.delegation = self.allocator.as_ref().map(|_| Delegation::default());
         core.measured(self.meter.clone())

@@ -174,6 +174,7 @@ pub(crate) async fn fence_directory(committed: Reader, dir: PathBuf) {
     fence_at(FeatureLevel::COMPACT_STORAGE, &committed, &dir, Identity::allow_compact_segments)
         .await;
     fence_at(FeatureLevel::SCHEDULER, &committed, &dir, Identity::allow_extended_entries).await;
+    fence_at(FeatureLevel::WORKLOADS, &committed, &dir, Identity::allow_typed_workloads).await;
 }
 
 async fn fence_at(

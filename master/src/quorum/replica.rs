@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use journal::runtime::planted;
 use journal::{ApplyError, Committed, Machine, SnapshotSource};
-use scheduler::Entry;
+use scheduler::stored;
 use statemachine::State;
 use tokio::sync::broadcast;
 
@@ -25,7 +25,7 @@ pub struct CommittedState {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Machines {
     pub(crate) cluster: Arc<CommittedState>,
-    pub(crate) scheduler: scheduler::State,
+    pub(crate) scheduler: scheduler_core::State,
 }
 
 /// How many entries a subscriber may lag before it must read them from the journal files.
@@ -59,7 +59,7 @@ impl Default for Reader {
 
 /// The entries that this master has proposed, each with the state after it.
 type ProposedStates = VecDeque<(Bytes, States)>;
-type States = (State, scheduler::State);
+type States = (State, scheduler_core::State);
 
 /// Finds an entry by its payload's address, because the same content may have been proposed on another state.
 fn position(proposed: &ProposedStates, payload: &Bytes) -> Option<usize> {
@@ -113,7 +113,7 @@ impl Reader {
 
     /// Returns the built-in scheduler's newest committed state.
     #[cfg(feature = "simulation")]
-    pub fn scheduler(&self) -> scheduler::State {
+    pub fn scheduler(&self) -> scheduler_core::State {
         self.newest.load().scheduler.clone()
     }
 
@@ -132,7 +132,7 @@ impl Reader {
 #[derive(Debug, Default)]
 pub struct Replica {
     current: CommittedState,
-    scheduler: scheduler::State,
+    scheduler: scheduler_core::State,
     /// Applied entries that subscribers have not been notified of.
     unpublished: Vec<Committed>,
     /// The states that cached ones have replaced since the last publication.
@@ -159,7 +159,7 @@ impl Machine for Replica {
         } else {
             // No leader loop may be running.
             self.published.free_replaced_states();
-            let decoded = Entry::decode(&entry.payload);
+            let decoded = stored::entry(&entry.payload);
             let decoded = decoded.map_err(|error| ApplyError(error.to_string()))?;
             if !(planted("ReplicaSkipsEvents") && entry.index.is_multiple_of(10)) {
                 decoded.apply(&mut self.current.state, &mut self.scheduler);
@@ -278,8 +278,12 @@ mod tests {
             state.cluster.id = id.into();
             state
         };
-        reader.cache_proposed_state(lost.clone(), (proposed("lost"), scheduler::State::default()));
-        reader.cache_proposed_state(own.clone(), (proposed("own"), scheduler::State::default()));
+        reader.cache_proposed_state(
+            lost.clone(),
+            (proposed("lost"), scheduler_core::State::default()),
+        );
+        reader
+            .cache_proposed_state(own.clone(), (proposed("own"), scheduler_core::State::default()));
         let mut check = |payload: Bytes, id: &str| {
             let is_cached = id != "c";
             assert_eq!(replica.is_prepared(&payload), is_cached);

@@ -24,7 +24,7 @@ pub(super) fn write(state: &State, to: &mut dyn Write) -> io::Result<()> {
 }
 
 /// Reads a snapshot of any format, and the scheduler's state that follows its frames.
-pub(super) fn read(from: &mut dyn Read) -> io::Result<(State, scheduler::State)> {
+pub(super) fn read(from: &mut dyn Read) -> io::Result<(State, scheduler_core::State)> {
     let mut bytes = vec![0; FRAMED_SNAPSHOT.len()];
     from.read_exact(&mut bytes)?;
     if bytes == FRAMED_SNAPSHOT {
@@ -32,10 +32,10 @@ pub(super) fn read(from: &mut dyn Read) -> io::Result<(State, scheduler::State)>
         // Reading to the end verifies the file's trailer.
         let mut rest = Vec::new();
         from.read_to_end(&mut rest)?;
-        return Ok((state, scheduler::State::decode(&rest).map_err(io::Error::other)?));
+        return Ok((state, scheduler::stored::state(&rest).map_err(io::Error::other)?));
     }
     from.read_to_end(&mut bytes)?;
-    Ok((State::decode(&bytes).map_err(io::Error::other)?, scheduler::State::default()))
+    Ok((State::decode(&bytes).map_err(io::Error::other)?, scheduler_core::State::default()))
 }
 
 fn read_frames(from: &mut dyn Read) -> io::Result<State> {

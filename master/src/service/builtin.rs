@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use scheduler::View;
+use scheduler_core::View;
 use statemachine::{Settings, Time};
 use tokio::sync::Semaphore;
 

@@ -56,7 +56,7 @@ impl LeaderLoop {
             outgoing,
             meter: Arc::default(),
             allocator: None,
-            scheduler: scheduler::Options::default(),
+            scheduler: scheduler_core::Options::default(),
             led: None,
             public: None,
             whitelist: None,

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use protocol::v1::framework_info::{Capability, capability::Type};
 use protocol::v1::{self, FrameworkInfo};
-use scheduler::model::{Path, Spec, Uuid};
-use scheduler::{JobLaunch, Launch, Wire};
+use scheduler_core::model::{Path, Spec, Uuid};
+use scheduler_core::{JobLaunch, Launch, Wire};
 use statemachine::agent::Agent;
 use statemachine::framework::Description;
 use statemachine::offer::Operation;

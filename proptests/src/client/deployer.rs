@@ -1,6 +1,6 @@
 //! A simulated user of the built-in scheduler, who changes services through Marathon's API.
 
-use scheduler::model::{Scale, Service};
+use scheduler_core::model::{Scale, Service};
 use serde_json::{Value, json};
 use statemachine::{AgentId, State, TaskState};
 
@@ -51,7 +51,7 @@ pub fn remove_all(quorum: &Quorum, env: &mut Environment) {
 }
 
 /// Describes a service that could run as defined, but does not yet.
-pub fn unfinished(scheduler: &scheduler::State, cluster: &State) -> Option<String> {
+pub fn unfinished(scheduler: &scheduler_core::State, cluster: &State) -> Option<String> {
     let active = |agent: &AgentId| cluster.agents.get(agent).is_some_and(|it| it.is_active());
     let agents = cluster.agents.keys().filter(|it| active(it)).count();
     // A stateful instance waits for its agent, however long that takes.

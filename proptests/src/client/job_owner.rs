@@ -47,11 +47,11 @@ pub fn remove_all(quorum: &Quorum, env: &Environment) {
 }
 
 /// Describes an overdue slot, a manual run that has not ended, or an eviction that is not complete.
-pub fn unfinished(scheduler: &scheduler::State, cluster: &State) -> Option<String> {
+pub fn unfinished(scheduler: &scheduler_core::State, cluster: &State) -> Option<String> {
     let has_agents = cluster.agents.values().any(|it| it.is_active());
     let job = scheduler.jobs.values().find(|job| {
-        let is_manual = |it: &std::sync::Arc<scheduler::model::Run>| {
-            it.cause == scheduler::model::RunCause::Manual
+        let is_manual = |it: &std::sync::Arc<scheduler_core::model::Run>| {
+            it.cause == scheduler_core::model::RunCause::Manual
         };
         job.next.is_some_and(|it| it.after_ms(LATE_MS) < cluster.cluster.now)
             || has_agents && job.active.values().any(is_manual)

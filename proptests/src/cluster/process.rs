@@ -25,9 +25,9 @@ pub(super) enum Report {
         previous: u64,
         entry: Committed,
         after: Arc<CommittedState>,
-        services: Box<scheduler::State>,
+        services: Box<scheduler_core::State>,
     },
-    Restored(Arc<CommittedState>, Box<scheduler::State>),
+    Restored(Arc<CommittedState>, Box<scheduler_core::State>),
     Released(Box<Release<u64>>),
     LeadershipLost,
     /// A scheduler's call has passed the read barrier.

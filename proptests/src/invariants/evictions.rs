@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scheduler::model::{Eviction, Owner, Workload};
-use scheduler::{Event, State};
+use scheduler_core::model::{Eviction, Owner, Workload};
+use scheduler_core::{Event, State};
 use statemachine::AgentId;
 
 use super::{Violation, require};

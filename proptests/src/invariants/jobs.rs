@@ -1,8 +1,8 @@
 //! Every slot of a schedule runs once or is recorded as skipped, and every eviction is allowed and makes room.
 
-use scheduler::jobs::{COUNTED_SLOTS_MAX, parse_duration_ms};
-use scheduler::model::{Eviction, Job, Recurrence, RunCause, Schedule, Trigger};
-use scheduler::{Event, State};
+use scheduler_core::jobs::{COUNTED_SLOTS_MAX, parse_duration_ms};
+use scheduler_core::model::{Eviction, Job, Recurrence, RunCause, Schedule, Trigger};
+use scheduler_core::{Event, State};
 use statemachine::Time;
 use statemachine::resources::Quantities;
 

@@ -169,7 +169,7 @@ impl Oracle {
     /// Applies an entry for the first time, and checks each of its events.
     fn check(&mut self, entry: &Committed, index: usize) -> State {
         let mut after = self.agreement.state().clone();
-        let Ok(decoded) = scheduler::Entry::decode(&entry.payload) else { return after };
+        let Ok(decoded) = scheduler::stored::entry(&entry.payload) else { return after };
         let (batch, initial) = (&decoded.cluster, after.clone());
         if batch.at < after.cluster.now && !batch.records.is_empty() {
             let text = format!("{} after {}", batch.at, after.cluster.now);

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scheduler::model::{Instance, Scale, Service, StopCause, Uuid};
-use scheduler::{Event, State};
+use scheduler_core::model::{Instance, Scale, Service, StopCause, Uuid};
+use scheduler_core::{Event, State};
 use statemachine::{TaskState, Time};
 
 use super::evictions::Evictions;
@@ -69,7 +69,7 @@ impl Services {
             _ => super::jobs::event(&self.state, clusters[1], at, event),
         };
         let finding = finding.and(self.evictions.event(&self.state, event));
-        scheduler::apply(&mut self.state, at, event);
+        scheduler_core::apply(&mut self.state, at, event);
         self.history.insert(index, self.state.clone());
         finding
     }

@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::{thread, vec};
 
 use ::journal::{Entries, Entry, Kind, ReadError, Reader};
-use scheduler::Record;
+use scheduler_core::Record;
 use statemachine::{Batch, Time};
 
 use crate::journal::{Journal, JournalError};
@@ -29,7 +29,7 @@ pub struct Decoded {
 }
 
 /// An entry, and the built-in scheduler's events in it.
-pub(crate) type Item = Result<(Decoded, Vec<Record>), JournalError>;
+pub type Item = Result<(Decoded, Vec<Record>), JournalError>;
 
 /// An iterator over decoded entries. Stops after the first error other than a gap.
 #[derive(Debug)]
@@ -111,9 +111,15 @@ impl Iterator for Decoding<'_> {
 }
 
 impl Decoding<'_> {
-    /// Pairs each entry with the built-in scheduler's events in it.
-    pub fn with_scheduler(mut self) -> impl Iterator<Item = Item> {
-        std::iter::from_fn(move || self.next_with_scheduler())
+    /// Pairs each entry with the built-in scheduler's events in it, as release 0.2.0 has them.
+    pub fn with_scheduler(
+        self,
+    ) -> impl Iterator<Item = Result<(Decoded, Vec<scheduler::Record>), JournalError>> {
+        with_records(self).map(|item| {
+            let (decoded, records) = item?;
+            let (index, records) = (decoded.place.index, scheduler::view::records(&records));
+            Ok((decoded, records.map_err(|source| JournalError::Batch { index, source })?))
+        })
     }
 
     pub(crate) fn next_with_scheduler(&mut self) -> Option<Item> {
@@ -129,6 +135,11 @@ impl Decoding<'_> {
     }
 }
 
+/// Pairs each entry with the built-in scheduler's events in it.
+pub fn with_records(mut entries: Decoding<'_>) -> impl Iterator<Item = Item> {
+    std::iter::from_fn(move || entries.next_with_scheduler())
+}
+
 fn decode_chunk(reader: &Reader, start: u64, end: u64) -> Vec<Item> {
     // Also read the preceding entry, to verify the hash chain of the first one.
     let before = start.saturating_sub(1).max(reader.bounds().first);
@@ -142,7 +153,7 @@ fn decode(reader: &Reader, entry: Result<Entry, ReadError>) -> Item {
     let Entry { index, term, kind, payload, .. } = entry?;
     let (batch, records) = match kind {
         Kind::Normal => {
-            let entry = scheduler::Entry::decode(&payload);
+            let entry = scheduler::stored::entry(&payload);
             let entry = entry.map_err(|source| JournalError::Batch { index, source })?;
             (entry.cluster, entry.scheduler)
         }

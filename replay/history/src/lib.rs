@@ -30,7 +30,7 @@ pub mod past;
 pub mod placements;
 pub mod renderer;
 pub mod resolve;
-mod services;
+pub mod services;
 pub mod snapshot;
 pub mod subjects;
 pub mod suggest;

@@ -15,7 +15,7 @@ pub(crate) const MEMBERSHIP: &str = "JournalMembership";
 
 /// Returns the names of all state machine events.
 pub fn decision_names() -> impl Iterator<Item = &'static str> {
-    Event::KINDS.iter().map(|(_, name)| *name).chain(scheduler::Event::NAMES.iter().copied())
+    Event::KINDS.iter().map(|(_, name)| *name).chain(scheduler_core::Event::NAMES.iter().copied())
 }
 
 /// Returns the names of all events in the log, including internal Raft entries.
@@ -25,7 +25,11 @@ pub fn event_names() -> impl Iterator<Item = &'static str> {
 
 /// Returns the names of all commands.
 pub fn cause_names() -> impl Iterator<Item = &'static str> {
-    Command::NAMES.iter().chain(scheduler::services::CAUSES).chain(scheduler::jobs::CAUSES).copied()
+    Command::NAMES
+        .iter()
+        .chain(scheduler_core::services::CAUSES)
+        .chain(scheduler_core::jobs::CAUSES)
+        .copied()
 }
 
 /// One line of the event log. Its JSON form is a flat object of these fields and the facts.

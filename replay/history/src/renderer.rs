@@ -3,7 +3,7 @@
 use std::cell::LazyCell;
 use std::sync::Arc;
 
-use scheduler::{Entry, Record};
+use scheduler_core::{Entry, Record};
 use statemachine::{Batch, State, Time};
 
 use crate::facts::{self, Facts};
@@ -27,6 +27,13 @@ pub struct Place {
 #[derive(Clone, Debug)]
 pub struct LineRenderer(Names);
 
+/// Renders the next entry, with the built-in scheduler's events after the cluster's.
+pub fn render_entry(renderer: &mut LineRenderer, place: Place, entry: &Entry) -> Vec<Line> {
+    let mut lines = renderer.tell(place, &entry.cluster);
+    lines.extend(renderer.render_scheduler(place, entry.cluster.at, &entry.scheduler));
+    lines
+}
+
 impl LineRenderer {
     /// Creates a renderer for the entries that directly follow `state`.
     pub fn after(state: &State) -> Self {
@@ -42,11 +49,10 @@ impl LineRenderer {
         self.render_matching(place, batch, &Filter::default())
     }
 
-    /// Renders the next entry, with the built-in scheduler's events after the cluster's.
-    pub fn render(&mut self, place: Place, entry: &Entry) -> Vec<Line> {
-        let mut lines = self.tell(place, &entry.cluster);
-        lines.extend(self.render_scheduler(place, entry.cluster.at, &entry.scheduler));
-        lines
+    /// Renders the next entry, with the built-in scheduler's released events after the cluster's.
+    pub fn render(&mut self, place: Place, entry: &scheduler::Entry) -> Vec<Line> {
+        let scheduler = scheduler::view::live_records(&entry.scheduler);
+        render_entry(self, place, &Entry { cluster: entry.cluster.clone(), scheduler })
     }
 
     /// Renders the built-in scheduler's events of the batch that was rendered last.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use marathon::json::Fields;
 use marathon::schema::normalize;
 use marathon::{Context, Report};
-use scheduler::jobs::{Calendar, parse_duration_ms, parse_interval};
-use scheduler::model::{
+use scheduler_core::jobs::{Calendar, parse_duration_ms, parse_interval};
+use scheduler_core::model::{
     Job, JobName, JobSpec, Missed, Overlap, Recurrence, RetryPolicy, Schedule, Spec, Trigger,
 };
 use serde_json::{Value, json};

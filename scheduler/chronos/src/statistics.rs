@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use marathon::Context;
 use marathon::json::timestamp;
-use scheduler::model::{Job, RunOutcome};
+use scheduler_core::model::{Job, RunOutcome};
 use serde_json::{Value, json};
 
 use crate::views::{status_and_state, visible};

@@ -3,8 +3,8 @@
 use marathon::json::{Fields, timestamp};
 use protocol::v1::environment::Variable;
 use protocol::v1::{self, offer};
-use scheduler::model::{Instance, InstanceTask, Path, Scale, Uuid, Version};
-use scheduler::{JobLaunch, Launch};
+use scheduler_core::model::{Instance, InstanceTask, Path, Scale, Uuid, Version};
+use scheduler_core::{JobLaunch, Launch};
 use serde_json::Value;
 use statemachine::resources::Resources;
 use statemachine::{State, Time};

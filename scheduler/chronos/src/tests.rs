@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use marathon::{Context, Options};
 use protocol::access::Rights;
-use scheduler::jobs::Command;
-use scheduler::services::Rejection;
-use scheduler::testing::Harness;
-use scheduler::{Host, JobLaunch};
+use scheduler_core::jobs::Command;
+use scheduler_core::services::Rejection;
+use scheduler_core::testing::Harness;
+use scheduler_core::{Host, JobLaunch};
 use serde_json::{Value, json};
 use statemachine::resources::Resources;
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use marathon::Context;
 use marathon::json::{Fields, timestamp};
-use scheduler::jobs::{Calendar, demand};
-use scheduler::model::{Attempt, Job, JobSpec, Run, RunCause, RunOutcome, Trigger, Verdict};
-use scheduler::placement::explain;
+use scheduler_core::jobs::{Calendar, demand};
+use scheduler_core::model::{Attempt, Job, JobSpec, Run, RunCause, RunOutcome, Trigger, Verdict};
+use scheduler_core::placement::explain;
 use serde_json::{Value, json};
 use statemachine::Time;
 
@@ -109,7 +109,7 @@ pub(crate) fn detail(context: Context<'_>, job: &Job) -> Value {
     view.set("nextRuns", next_runs(&job.spec, job.next, NEXT_RUNS));
     view.set("satisfiedParents", job.satisfied.iter().map(|it| &**it).collect::<Value>());
     view.set("children", context.state.children_of(&job.name).map(|it| &**it).collect::<Value>());
-    let skip = |it: &scheduler::model::Skip| {
+    let skip = |it: &scheduler_core::model::Skip| {
         let cause = if it.is_overlap { "overlap" } else { "missed" };
         json!({"first": timestamp(it.first), "count": it.count, "cause": cause})
     };

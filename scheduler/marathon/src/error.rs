@@ -1,7 +1,7 @@
 //! The error responses of Marathon's API.
 
-use scheduler::model::Uuid;
-use scheduler::services::Rejection;
+use scheduler_core::model::Uuid;
+use scheduler_core::services::Rejection;
 use serde_json::{Value, json};
 
 /// The maximum number of field errors in a response.

@@ -1,7 +1,7 @@
 //! Derives Marathon's event stream from committed journal entries.
 
-use scheduler::model::{Instance, Kind, Outcome, Path, Service, StopCause, Uuid};
-use scheduler::{Entry, Event, Record};
+use scheduler_core::model::{Instance, Kind, Outcome, Path, Service, StopCause, Uuid};
+use scheduler_core::{Entry, Event, Record};
 use serde_json::{Value, json};
 use statemachine::task::TaskUpdated;
 use statemachine::{TaskId, TaskState, Time};
@@ -12,7 +12,11 @@ use crate::views::{Context, apps, deployments, tasks};
 
 /// Returns the events of one entry that the principal may view. `context` is at or after the entry, and `earlier` is a
 /// state before it, in which removed instances are found.
-pub fn of_entry(context: Context<'_>, earlier: &scheduler::State, entry: &Entry) -> Vec<Value> {
+pub fn of_entry(
+    context: Context<'_>,
+    earlier: &scheduler_core::State,
+    entry: &Entry,
+) -> Vec<Value> {
     let mut stream = Stream { context, earlier, at: entry.cluster.at, events: Vec::new() };
     for event in entry.cluster.records.iter().flat_map(|record| &record.events) {
         if let statemachine::Event::TaskUpdated(update) = event
@@ -39,7 +43,7 @@ pub fn event(name: &str, at: Time, mut fields: Value) -> Value {
 
 struct Stream<'a> {
     context: Context<'a>,
-    earlier: &'a scheduler::State,
+    earlier: &'a scheduler_core::State,
     at: Time,
     events: Vec<Value>,
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use scheduler::model::Spec;
+use scheduler_core::model::Spec;
 use serde_json::Value;
 use statemachine::Time;
 

@@ -3,9 +3,9 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use protocol::access::Rights;
-use scheduler::services::{Command, Rejection, Reply};
-use scheduler::testing::Harness;
-use scheduler::{Host, Launch};
+use scheduler_core::services::{Command, Rejection, Reply};
+use scheduler_core::testing::Harness;
+use scheduler_core::{Host, Launch};
 use serde_json::{Value, json};
 
 use crate::api::{Request, Transaction, read, write};
@@ -69,7 +69,7 @@ impl Api {
 
     /// Renders the first instance of a service.
     fn operation(&self, id: &str) -> Value {
-        let service = &self.harness.state().services[&scheduler::testing::path(id)];
+        let service = &self.harness.state().services[&scheduler_core::testing::path(id)];
         let instance = &self.harness.instances(id)[0];
         let none = vec![statemachine::resources::Resources::default(); instance.tasks.len()];
         let executor = service.current.spec.needs.executor.map(|_| &none[0]);

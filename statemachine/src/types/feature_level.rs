@@ -19,8 +19,10 @@ impl FeatureLevel {
     pub const COMPACT_STORAGE: Self = Self(3);
     /// Adds the built-in scheduler's events and state.
     pub const SCHEDULER: Self = Self(4);
+    /// Adds the scheduler's typed templates, and its events and fields that release 0.2.0 lacks.
+    pub const WORKLOADS: Self = Self(5);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::SCHEDULER;
+    pub const LATEST: Self = Self::WORKLOADS;
 
     /// Returns whether this is [`Self::INITIAL`].
     pub fn is_initial(&self) -> bool {

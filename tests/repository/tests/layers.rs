@@ -19,7 +19,7 @@ const LAYERS: &[(&str, &str)] = &[
          exec_in_container fork_server supervisor entry",
     ),
     ("statemachine", "types model allocator events commands codec invariants api"),
-    ("scheduler", "model event codec host placement preemption services jobs engine"),
+    ("scheduler/core", "model event codec host placement preemption services jobs engine"),
     ("scheduler/chronos", "schema definition task views statistics api"),
     ("scheduler/marathon", "json error schema definition task views events api"),
     ("journal", "runtime types storage reader raft service"),

@@ -61,8 +61,8 @@ fn the_core_has_no_io_clock_or_randomness() {
 
 #[test]
 fn the_scheduler_has_no_io_clock_or_randomness() {
-    check("scheduler", &["tokio", "rand", "getrandom", "hyper", "prost", "nix", "tracing"]);
-    check("scheduler", &crates_except(&["statemachine"]));
+    check("scheduler-core", &["tokio", "rand", "getrandom", "hyper", "prost", "nix", "tracing"]);
+    check("scheduler-core", &crates_except(&["statemachine"]));
     check("marathon", &crates_except(&["statemachine", "protocol"]));
 }
 

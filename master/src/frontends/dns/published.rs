@@ -9,7 +9,7 @@ use statemachine::{ExecutorKey, State, TaskState};
 /// `has_health_check` because it is costly to decode.
 pub(super) fn is_published(
     state: &State,
-    scheduler: &scheduler::State,
+    scheduler: &scheduler_core::State,
     task: &Task,
     has_health_check: bool,
 ) -> bool {
@@ -41,7 +41,7 @@ fn is_stopping(state: &State, task: &Task) -> bool {
 }
 
 /// The built-in scheduler withdraws an instance itself, and on a draining agent only once its replacement is ready.
-fn is_withdrawn(state: &State, scheduler: &scheduler::State, task: &Task) -> bool {
+fn is_withdrawn(state: &State, scheduler: &scheduler_core::State, task: &Task) -> bool {
     if scheduler.framework == Some(task.key.framework) {
         return scheduler.withholds(&task.key);
     }

@@ -114,7 +114,7 @@ impl Cluster {
     fn update(&mut self) {
         let masters = [(1, "10.0.1.1:5050"), (2, "10.0.1.2:5050"), (3, "[fd00::3]:5055")];
         let masters = masters.map(|(node, it)| (node, it.to_owned())).into();
-        self.zone.update(self.state.clone(), scheduler::State::default(), masters);
+        self.zone.update(self.state.clone(), scheduler_core::State::default(), masters);
     }
 
     /// Returns the sorted records of a name. An SRV record is shown as the first address of its target and its port.

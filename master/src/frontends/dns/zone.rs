@@ -19,7 +19,7 @@ use super::published::is_published;
 #[derive(Default)]
 pub(super) struct Zone {
     state: State,
-    scheduler: scheduler::State,
+    scheduler: scheduler_core::State,
     masters: Masters,
     index: Index,
     hosts: Hosts,
@@ -35,7 +35,12 @@ struct Cache {
 }
 
 impl Zone {
-    pub(super) fn update(&mut self, state: State, scheduler: scheduler::State, masters: Masters) {
+    pub(super) fn update(
+        &mut self,
+        state: State,
+        scheduler: scheduler_core::State,
+        masters: Masters,
+    ) {
         self.index.update(&self.state, &state);
         (self.state, self.scheduler) = (state, scheduler);
         (self.masters, self.cache) = (masters, Cache::default());

@@ -22,7 +22,7 @@ use http::request::Parts;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use journal::Committed;
-use scheduler::Entry;
+use scheduler::stored;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
@@ -231,8 +231,9 @@ impl Listener {
 
 fn lines(renderer: &mut LineRenderer, entry: &Committed) -> Result<Vec<Line>, Ended> {
     // Cannot fail: the entry was decoded when it was applied.
-    let decoded = Entry::decode(&entry.payload).map_err(|_| Ended)?;
-    Ok(renderer.render(Place { index: entry.index, term: entry.term, committed: true }, &decoded))
+    let decoded = stored::entry(&entry.payload).map_err(|_| Ended)?;
+    let place = Place { index: entry.index, term: entry.term, committed: true };
+    Ok(history::renderer::render_entry(renderer, place, &decoded))
 }
 
 /// Reads applied entries. Skips the journal's internal entries, which contain no events.

@@ -11,7 +11,7 @@ use http::{HeaderValue, Response, header};
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
 use marathon::api::Request;
-use scheduler::Entry;
+use scheduler::stored;
 use serde_json::{Value, json};
 use statemachine::Principal;
 use tokio::sync::{OwnedSemaphorePermit, broadcast};
@@ -33,8 +33,8 @@ struct Subscription {
     types: Vec<String>,
     applied: broadcast::Receiver<Applied>,
     /// A state before the entries that are still to be sent, and its successor with its index.
-    earlier: scheduler::State,
-    later: (u64, scheduler::State),
+    earlier: scheduler_core::State,
+    later: (u64, scheduler_core::State),
     _slot: OwnedSemaphorePermit,
 }
 
@@ -106,7 +106,7 @@ impl Subscription {
             if machines.scheduler.is_unused() {
                 continue;
             }
-            let entry = Entry::decode(&committed.payload).ok()?;
+            let entry = stored::entry(&committed.payload).ok()?;
             let permissions = self.master.access.permissions(self.principal.as_ref());
             let context = super::context(&self.master, &snapshot, &permissions);
             if let Some(chunk) =

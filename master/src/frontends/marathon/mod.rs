@@ -10,7 +10,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Response, StatusCode};
 use marathon::api::{self, Request};
 use marathon::{Context, Error};
-use scheduler::services::{Command, Rejection, Reply};
+use scheduler_core::services::{Command, Rejection, Reply};
 
 use crate::auth::Permissions;
 use crate::frontends::http::body::{self, ApiError, Body};

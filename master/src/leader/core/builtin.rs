@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use scheduler::services::{
+use scheduler_core::services::{
     Command as ServiceCommand, Rejection as ServiceRejection, Reply as ServiceReply, STEP_CAUSE,
 };
-use scheduler::{Event as SchedulerEvent, Host, Record, SESSION, Scheduler, View};
+use scheduler_core::{Event as SchedulerEvent, Host, Record, SESSION, Scheduler, View};
 use statemachine::allocator::Allocate;
 use statemachine::{AgentId, Command, Effect, Event, Rejection, Reply};
 
@@ -41,7 +41,7 @@ pub(crate) struct Transaction<'a> {
 }
 
 impl Transaction<'_> {
-    pub(crate) fn state(&self) -> &scheduler::State {
+    pub(crate) fn state(&self) -> &scheduler_core::State {
         self.scheduler.state()
     }
 
@@ -59,7 +59,7 @@ impl Transaction<'_> {
 
     pub(crate) fn decide_jobs(
         &mut self,
-        command: &scheduler::jobs::Command,
+        command: &scheduler_core::jobs::Command,
     ) -> Result<(), ServiceRejection> {
         self.host.begin(command.name(), self.caller.clone());
         self.scheduler.decide_jobs(self.host, command)

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
-use scheduler::{EntryWriter, Scheduler};
+use scheduler_core::{EntryWriter, Scheduler};
 use statemachine::allocator::Allocate;
 use statemachine::cluster::Tick;
 use statemachine::operation::Retell;

@@ -1,7 +1,7 @@
 //! Metrics of the built-in scheduler's jobs and evictions.
 
 use protocol_server::metrics::{Kind, Labelled, Metrics};
-use scheduler::State;
+use scheduler_core::State;
 
 pub(super) fn add(metrics: &mut Metrics, state: &State) {
     let jobs = || state.jobs.values().filter(|it| !it.is_removed);

@@ -1,7 +1,7 @@
 //! Metrics of the built-in scheduler's services and deployments.
 
 use protocol_server::metrics::{Kind, Labelled, Metrics};
-use scheduler::services::status;
+use scheduler_core::services::status;
 
 use crate::service::builtin::Snapshot;
 

@@ -260,7 +260,7 @@ impl Log<'_> {
         self.place
     }
 
-    fn read(&mut self, entry: &Decoded, scheduled: &[scheduler::Record]) {
+    fn read(&mut self, entry: &Decoded, scheduled: &[scheduler_core::Record]) {
         let Decoded { place, kind, batch } = entry;
         let Bookmark { next, renderer, filter } = &mut self.place;
         if place.index < *next {

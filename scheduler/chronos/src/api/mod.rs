@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 pub use marathon::api::Request;
 use marathon::{Context, Error};
-use scheduler::jobs::Command;
-use scheduler::model::Job;
-use scheduler::services::Rejection;
+use scheduler_core::jobs::Command;
+use scheduler_core::model::Job;
+use scheduler_core::services::Rejection;
 use serde_json::Value;
 
 pub use self::read::read;

@@ -2,7 +2,7 @@
 
 use marathon::json::{Fields, list};
 use marathon::{Context, Error};
-use scheduler::model::Job;
+use scheduler_core::model::Job;
 use serde_json::{Value, json};
 
 use super::{Request, Response, find, segments, unknown_route};

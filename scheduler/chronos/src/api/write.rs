@@ -5,11 +5,11 @@ use std::sync::Arc;
 use marathon::api::{authorize_definition, authorize_use};
 use marathon::json::Fields;
 use marathon::{Context, Error, Report};
-use scheduler::Event;
-use scheduler::jobs::{Calendar, Command, decide, parse_interval};
-use scheduler::model::{Job, JobName, JobSpec, Trigger, Workload};
-use scheduler::placement::{Demand, simulate};
-use scheduler::preemption::{is_withheld, select};
+use scheduler_core::Event;
+use scheduler_core::jobs::{Calendar, Command, decide, parse_interval};
+use scheduler_core::model::{Job, JobName, JobSpec, Trigger, Workload};
+use scheduler_core::placement::{Demand, simulate};
+use scheduler_core::preemption::{is_withheld, select};
 use serde_json::{Value, json};
 
 use super::{Request, Response, Transaction, find, segments, unknown_route};
@@ -164,7 +164,8 @@ fn heirs(context: Context<'_>, job: &Job) -> Vec<Value> {
 /// The principal must be allowed to run both the current and the new definition of every job that it affects.
 fn authorize(context: Context<'_>, command: &Command) -> Result<(), Error> {
     let check =
-        |name: &JobName, check: fn(Context<'_>, &scheduler::model::Spec) -> Result<(), Error>| {
+        |name: &JobName,
+         check: fn(Context<'_>, &scheduler_core::model::Spec) -> Result<(), Error>| {
             context.state.jobs.get(name).map_or(Ok(()), |it| check(context, &it.spec.task))
         };
     match command {

@@ -1,8 +1,8 @@
 //! Checks a principal against the ACLs that would apply if it ran a framework itself.
 
 use protocol::access::Action;
-use scheduler::Event;
-use scheduler::model::{Path, Spec, StopCause};
+use scheduler_core::Event;
+use scheduler_core::model::{Path, Spec, StopCause};
 
 use crate::error::Error;
 use crate::views::Context;

@@ -1,8 +1,8 @@
 //! Takes over the framework of a stopped Marathon.
 
 use protocol::access::{Action, runs_as};
-use scheduler::model::{Instance, Path};
-use scheduler::services::{Adoption, Command};
+use scheduler_core::model::{Instance, Path};
+use scheduler_core::services::{Adoption, Command};
 use serde_json::{Value, json};
 use statemachine::framework::Framework;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use scheduler::model::{Kind, Path, Scale};
-use scheduler::services::Change;
+use scheduler_core::model::{Kind, Path, Scale};
+use scheduler_core::services::Change;
 use serde_json::Value;
 
 use super::write::{Body, Converter, Intent};
@@ -140,7 +140,7 @@ fn replace(
 
 /// Deletes the apps and groups that a group's lists omit. Marathon's clients know no pods, so those stay.
 fn delete_omitted(
-    state: &scheduler::State,
+    state: &scheduler_core::State,
     id: &Path,
     group: &Value,
     listed: &BTreeSet<Path>,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use scheduler::model::{Instance, Kind, Path, Scale, Service};
-use scheduler::services::{Change, Command};
+use scheduler_core::model::{Instance, Kind, Path, Scale, Service};
+use scheduler_core::services::{Change, Command};
 use serde_json::{Value, json};
 
 use super::write::{Body, Converter, Intent};

@@ -11,8 +11,8 @@ mod selector;
 mod services;
 mod write;
 
-use scheduler::model::Uuid;
-use scheduler::services::{Command, Rejection, Reply};
+use scheduler_core::model::Uuid;
+use scheduler_core::services::{Command, Rejection, Reply};
 use serde_json::Value;
 
 pub use self::access::{authorize_definition, authorize_use};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use scheduler::model::{Deployment, Kind, Path, Service, Version};
+use scheduler_core::model::{Deployment, Kind, Path, Service, Version};
 use serde_json::{Value, json};
 
 use super::route::Route;

@@ -1,6 +1,6 @@
 //! Parses the path of a request.
 
-use scheduler::model::{Path, Uuid};
+use scheduler_core::model::{Path, Uuid};
 
 use crate::error::Error;
 use crate::task::parse_instance;
@@ -102,7 +102,7 @@ fn id(segments: &[&str]) -> Result<Path, Error> {
     segments
         .join("/")
         .parse()
-        .map_err(|error: scheduler::model::PathError| Error::invalid("/id", error.to_string()))
+        .map_err(|error: scheduler_core::model::PathError| Error::invalid("/id", error.to_string()))
 }
 
 fn deployment(text: &str) -> Result<Uuid, Error> {

@@ -1,7 +1,7 @@
 //! Creates, updates and deletes apps and pods.
 
-use scheduler::model::{Kind, Path};
-use scheduler::services::{Change, Definition};
+use scheduler_core::model::{Kind, Path};
+use scheduler_core::services::{Change, Definition};
 use serde_json::Value;
 
 use super::read::version;

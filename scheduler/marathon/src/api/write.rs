@@ -1,7 +1,7 @@
 //! Converts a request to a command, authorizes it, and decides it or only predicts it.
 
-use scheduler::model::{Kind, Path};
-use scheduler::services::{Change, Command, Reply, decide};
+use scheduler_core::model::{Kind, Path};
+use scheduler_core::services::{Change, Command, Reply, decide};
 use serde_json::{Value, json};
 
 use super::route::Route;

@@ -1,6 +1,6 @@
 //! Fills in the defaults of an app that depend on its other fields or on the state.
 
-use scheduler::model::Path;
+use scheduler_core::model::Path;
 use serde_json::Value;
 
 use super::policy::{Storage, complete_role, complete_strategies};

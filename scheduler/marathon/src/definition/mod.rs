@@ -10,8 +10,8 @@ mod shape;
 
 use std::sync::Arc;
 
-use scheduler::model::{Kind, Path, Scale, Spec, Version};
-use scheduler::services::Definition;
+use scheduler_core::model::{Kind, Path, Scale, Spec, Version};
+use scheduler_core::services::Definition;
 use serde_json::Value;
 
 pub(crate) use self::legacy::merge;
@@ -43,7 +43,7 @@ const IN_PLACE_FIELDS: [&str; 10] = [
 /// Reads the definitions of one request.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
-    pub(crate) state: &'a scheduler::State,
+    pub(crate) state: &'a scheduler_core::State,
     pub(crate) settings: &'a statemachine::Settings,
     /// The role of a service that names none.
     pub(crate) default_role: &'a str,
@@ -120,7 +120,7 @@ impl Reader<'_> {
 
 /// Reads an app that only describes a task, for another API.
 pub fn read_app(
-    state: &scheduler::State,
+    state: &scheduler_core::State,
     settings: &statemachine::Settings,
     default_role: &str,
     app: &Value,

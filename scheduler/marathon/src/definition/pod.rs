@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use scheduler::model::Path;
+use scheduler_core::model::Path;
 use serde_json::{Value, json};
 
 use super::Reader;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use protocol::v1;
-use scheduler::model::{
+use scheduler_core::model::{
     Amounts, BackoffPolicy, Constraint, DiskType, Field, Kind, Needs, Operator, Port, Spec,
     TaskPolicy, UnreachablePolicy, UpdatePolicy, Volume,
 };

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use scheduler::State;
-use scheduler::model::Path;
+use scheduler_core::State;
+use scheduler_core::model::Path;
 use serde_json::Value;
 
 use crate::json::Fields;

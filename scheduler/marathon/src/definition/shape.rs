@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use scheduler::model::Kind;
+use scheduler_core::model::Kind;
 use serde_json::{Value, json};
 
 use super::ports::Endpoint;

@@ -1,6 +1,6 @@
 //! The rules that apps and pods share.
 
-use scheduler::services::INSTANCES_MAX;
+use scheduler_core::services::INSTANCES_MAX;
 
 use super::Absent::{Optional, Or, Required};
 use super::Rule::{

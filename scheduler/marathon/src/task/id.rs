@@ -1,6 +1,6 @@
 //! Marathon's ids of tasks and instances.
 
-use scheduler::model::{Path, Uuid};
+use scheduler_core::model::{Path, Uuid};
 
 /// Returns Marathon's id of an instance, such as `prod_web.instance-<uuid>`.
 pub fn instance_name(service: &Path, instance: Uuid) -> String {
@@ -41,7 +41,7 @@ mod tests {
             ("", ""),
         ] {
             let id = format!("prod_web.v2.{prefix}{uuid}.{suffix}");
-            let expected = (scheduler::testing::path("prod/web.v2"), uuid, suffix);
+            let expected = (scheduler_core::testing::path("prod/web.v2"), uuid, suffix);
             assert_eq!(split_id(id.trim_end_matches('.')), Some(expected), "{id}");
         }
         for other in ["web", "web.1", &format!("Web.{uuid}"), &uuid.to_string()] {

@@ -8,8 +8,8 @@ mod recover;
 
 use prost::Message;
 use protocol::v1::{self, offer};
-use scheduler::Launch;
-use scheduler::model::{Instance, Kind, Path, Spec, Uuid};
+use scheduler_core::Launch;
+use scheduler_core::model::{Instance, Kind, Path, Spec, Uuid};
 use serde_json::Value;
 use statemachine::State;
 use statemachine::resources::Resources;

@@ -1,8 +1,8 @@
 //! Renders apps and the launch queue.
 
-use scheduler::model::{Failure, Instance, Scale, Service, Version};
-use scheduler::placement::{Obstacle, Shortage, explain};
-use scheduler::services::{Condition, Hold, condition, status};
+use scheduler_core::model::{Failure, Instance, Scale, Service, Version};
+use scheduler_core::placement::{Obstacle, Shortage, explain};
+use scheduler_core::services::{Condition, Hold, condition, status};
 use serde_json::{Value, json};
 use statemachine::resources::Name;
 
@@ -178,7 +178,7 @@ pub(crate) fn queue_entry(
     };
     let explanation =
         status.demand.filter(|_| explains).map(|it| explain(context.view, &it)).unwrap_or_default();
-    let rejection = |it: &scheduler::placement::Rejected| {
+    let rejection = |it: &scheduler_core::placement::Rejected| {
         let reason = rejection_name(&it.obstacle);
         json!({"reason": reason, "declined": it.agents, "processed": explanation.agents})
     };

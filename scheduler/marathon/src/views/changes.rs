@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use scheduler::Event;
-use scheduler::model::{ActionKind, Version};
-use scheduler::services::forecast;
+use scheduler_core::Event;
+use scheduler_core::model::{ActionKind, Version};
+use scheduler_core::services::forecast;
 use serde_json::{Value, json};
 
 use super::{Context, deployments};
@@ -48,7 +48,7 @@ pub(crate) fn dry_run(context: Context<'_>, events: &[Event], ignored: &[String]
     };
     let mut after = context.state.clone();
     for event in events {
-        scheduler::apply(&mut after, context.view.now, event);
+        scheduler_core::apply(&mut after, context.view.now, event);
     }
     let forecasts = forecast(context.state, context.view, events);
     let mut forecasts = forecasts.iter().peekable();

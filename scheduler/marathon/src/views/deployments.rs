@@ -1,6 +1,6 @@
 //! Renders deployments.
 
-use scheduler::model::{Action, ActionKind, Deployment, Kind, Outcome};
+use scheduler_core::model::{Action, ActionKind, Deployment, Kind, Outcome};
 use serde_json::{Value, json};
 
 use super::{Context, services};

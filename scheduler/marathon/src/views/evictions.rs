@@ -1,7 +1,7 @@
 //! Renders the preemptible roles and the evictions.
 
 use protocol::access::Action;
-use scheduler::model::Eviction;
+use scheduler_core::model::Eviction;
 use serde_json::{Value, json};
 
 use super::Context;

@@ -1,6 +1,6 @@
 //! Renders groups.
 
-use scheduler::model::{Kind, Path};
+use scheduler_core::model::{Kind, Path};
 use serde_json::{Value, json};
 
 use super::apps::{Embed, app};

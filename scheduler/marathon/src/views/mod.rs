@@ -14,8 +14,8 @@ pub(crate) mod tasks;
 use std::sync::Arc;
 
 use protocol::access::{Action, Rights};
-use scheduler::model::{Deployment, Kind, Path, Service, Spec};
-use scheduler::{State, View};
+use scheduler_core::model::{Deployment, Kind, Path, Service, Spec};
+use scheduler_core::{State, View};
 use statemachine::framework::Framework;
 
 use crate::error::Error;

@@ -1,7 +1,7 @@
 //! Renders pods and their status.
 
-use scheduler::model::{Instance, Kind, Service, Version};
-use scheduler::services::{Condition, condition};
+use scheduler_core::model::{Instance, Kind, Service, Version};
+use scheduler_core::services::{Condition, condition};
 use serde_json::{Value, json};
 use statemachine::TaskState;
 
@@ -20,7 +20,7 @@ pub(crate) fn definition(version: &Version, extensions: bool) -> Value {
 }
 
 pub(crate) fn status(context: Context<'_>, service: &Service) -> Value {
-    let progress = scheduler::services::status(context.state, context.view, service);
+    let progress = scheduler_core::services::status(context.state, context.view, service);
     let is_stable = service.rollout.is_none() && progress.healthy >= progress.desired;
     let version = timestamp(service.current.at);
     json!({

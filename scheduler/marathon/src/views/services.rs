@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use scheduler::model::{Instance, Kind, Scale, Service, Version};
-use scheduler::services::{Condition, Hold, condition, status};
+use scheduler_core::model::{Instance, Kind, Scale, Service, Version};
+use scheduler_core::services::{Condition, Hold, condition, status};
 use serde_json::{Value, json};
 
 use super::{Context, apps, changes, deployments, tasks};
@@ -105,7 +105,7 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> Value {
     });
     detail.set(
         "deployments",
-        own.take(scheduler::model::VERSIONS_MAX)
+        own.take(scheduler_core::model::VERSIONS_MAX)
             .map(|it| deployments::outcome(it))
             .collect::<Value>(),
     );

@@ -1,7 +1,7 @@
 //! Renders the tasks of apps.
 
 use protocol::v1;
-use scheduler::model::{Instance, InstanceTask, Service};
+use scheduler_core::model::{Instance, InstanceTask, Service};
 use serde_json::{Value, json};
 use statemachine::task::Task;
 use statemachine::{AgentId, TaskState};
@@ -74,7 +74,7 @@ pub(crate) fn task(context: Context<'_>, service: &Service, instance: &Instance)
         task.set("region", &*domain.region);
         task.set("zone", &*domain.zone);
     }
-    let volume = |it: &scheduler::model::Volume| {
+    let volume = |it: &scheduler_core::model::Volume| {
         let id = format!("{name}#{}", it.name);
         json!({"runSpecId": service.id.as_str(), "containerPath": &*it.name, "persistenceId": id})
     };

@@ -11,10 +11,10 @@ use statemachine::{AgentId, FrameworkId, Role, TaskId, TaskKey, Time};
 
 use super::deployment::{Deployment, Outcome};
 use super::eviction::{Eviction, Workload};
-use super::id::{Path, Uuid};
 use super::job::{Job, JobName, JobSpec};
 use super::service::{Instance, Service};
 use super::spec::Spec;
+use super::{Path, Uuid};
 
 /// The number of ended deployments whose outcome is retained.
 pub const FINISHED_DEPLOYMENTS_MAX: usize = 1000;
@@ -242,6 +242,6 @@ fn below<'a, V>(
     map: &'a OrdMap<Path, V>,
     group: &Path,
 ) -> impl Iterator<Item = (&'a Path, &'a V)> + use<'a, V> {
-    let prefix = group.children_prefix();
+    let prefix = scheduler_core::model::children_prefix(group);
     map.range(prefix.clone()..).take_while(move |(id, _)| id.as_str().starts_with(prefix.as_str()))
 }

@@ -1,4 +1,4 @@
-//! Ids of services, groups, instances and deployments.
+//! Ids of services, groups, instances and deployments. The methods of these types are part of the stable Rust API.
 
 use std::fmt;
 use std::str::FromStr;
@@ -79,15 +79,15 @@ impl Path {
         std::iter::successors(self.parent(), Self::parent)
     }
 
-    /// Returns the prefix that all paths below this group share. It sorts directly before them.
-    pub(crate) fn children_prefix(&self) -> Self {
-        if self.is_root() { self.clone() } else { Self(format!("{self}/").into()) }
-    }
-
     /// Returns the start of this service's task ids, such as `prod_web.instance-`.
     pub fn task_prefix(&self) -> String {
         format!("{}.instance-", self.segments().collect::<Vec<_>>().join("_"))
     }
+}
+
+/// Returns the prefix that all paths below a group share. It sorts directly before them.
+pub fn children_prefix(group: &Path) -> Path {
+    if group.is_root() { group.clone() } else { Path(format!("{group}/").into()) }
 }
 
 fn is_label(label: &str) -> bool {

@@ -14,7 +14,7 @@ mod state;
 
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
 pub use eviction::{EVICTIONS_MAX, Eviction, PREEMPTED, Victim, Workload};
-pub use id::{PATH_BYTES_MAX, Path, PathError, Uuid};
+pub use id::{PATH_BYTES_MAX, Path, PathError, Uuid, children_prefix};
 pub use job::{
     Attempt, AttemptEnd, HISTORY_MAX, Job, JobName, JobSpec, Missed, Overlap, RESULTS_MAX,
     Recurrence, RetryPolicy, Run, RunCause, RunOutcome, Schedule, Skip, Totals, Trigger, Verdict,

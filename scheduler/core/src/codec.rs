@@ -17,7 +17,6 @@ const EXTENDED: [u8; 4] = [0x83, 0xa1, b's', 0xc6];
 
 /// One journal entry, with the events of both state machines.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Entry {
     pub cluster: Batch,
     pub scheduler: Vec<Record>,

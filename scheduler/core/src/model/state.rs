@@ -1,0 +1,247 @@
+//! The root of the scheduler's state, and its indexes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use imbl::{OrdMap, OrdSet, Vector};
+use serde::{Deserialize, Serialize};
+use statemachine::task::Task;
+use statemachine::{AgentId, FrameworkId, Role, TaskId, TaskKey, Time};
+
+use super::deployment::{Deployment, Outcome};
+use super::eviction::{Eviction, Workload};
+use super::id::{Path, Uuid, children_prefix};
+use super::job::{Job, JobName, JobSpec};
+use super::service::{Instance, Service};
+use super::spec::Spec;
+
+/// The number of ended deployments whose outcome is retained.
+pub const FINISHED_DEPLOYMENTS_MAX: usize = 1000;
+
+/// Everything that the scheduler has decided. Clones share their contents.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct State {
+    /// The scheduler's framework, once it has subscribed.
+    pub framework: Option<FrameworkId>,
+    /// The latest version that was assigned.
+    pub version: Time,
+    /// Includes [removed](Service::is_removed) services.
+    pub services: OrdMap<Path, Arc<Service>>,
+    /// Includes the groups that were created implicitly.
+    pub groups: OrdMap<Path, Group>,
+    /// The running deployments.
+    pub deployments: OrdMap<Uuid, Arc<Deployment>>,
+    /// The ended deployments, oldest first.
+    pub finished: Vector<Arc<Deployment>>,
+    /// The reservations of removed instances that still exist on their agents.
+    pub releases: OrdMap<Uuid, Release>,
+    /// Includes [removed](Job::is_removed) jobs.
+    pub jobs: OrdMap<JobName, Arc<Job>>,
+    /// The roles whose tasks may be evicted, with the priority of other frameworks' tasks in them.
+    pub preemptible: OrdMap<Role, i32>,
+    /// The evictions whose freed resources are not used yet.
+    pub claims: OrdMap<AgentId, Arc<Eviction>>,
+    /// The latest evictions, oldest first.
+    pub evictions: Vector<Arc<Eviction>>,
+    /// The latest eviction of each victim in `evictions`. Derived.
+    #[serde(skip)]
+    pub victims: OrdMap<TaskKey, Arc<Eviction>>,
+    /// Pairs of a job and one that runs after it. Derived.
+    #[serde(skip)]
+    pub children: OrdSet<(JobName, JobName)>,
+    /// The owner of each task. Derived.
+    #[serde(skip)]
+    pub owners: OrdMap<TaskId, Owner>,
+    /// The number of uses of each service port. Derived.
+    #[serde(skip)]
+    pub service_ports: OrdMap<u16, u32>,
+}
+
+/// A folder of services.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Group {
+    /// The services and groups that are deployed before its members.
+    pub dependencies: Vec<Path>,
+    /// The version of the latest change within it.
+    pub version: Time,
+}
+
+/// The workload that a task belongs to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Owner {
+    Instance(Path, Uuid),
+    /// A job, the number of its run, and the index.
+    Attempt(JobName, u64, u32),
+}
+
+impl Owner {
+    /// Returns the service or job.
+    pub fn workload(&self) -> Workload {
+        match self {
+            Self::Instance(service, _) => Workload::Service(service.clone()),
+            Self::Attempt(job, ..) => Workload::Job(job.clone()),
+        }
+    }
+}
+
+/// A reservation whose volumes must be destroyed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    pub agent: AgentId,
+    /// The encoded labels that identify it.
+    pub labels: Bytes,
+}
+
+impl State {
+    /// Returns whether the scheduler was never used.
+    pub fn is_unused(&self) -> bool {
+        self.framework.is_none() && self.version == Time(0) && self.preemptible.is_empty()
+    }
+
+    /// Returns a service unless it is removed.
+    pub fn service(&self, id: &Path) -> Option<&Arc<Service>> {
+        self.services.get(id).filter(|service| !service.is_removed)
+    }
+
+    /// Returns a job unless it is removed.
+    pub fn job(&self, name: &str) -> Option<&Arc<Job>> {
+        self.jobs.get(name).filter(|job| !job.is_removed)
+    }
+
+    /// Iterates over the jobs that run after a job.
+    pub fn children_of<'a>(&'a self, parent: &'a JobName) -> impl Iterator<Item = &'a JobName> {
+        let pairs = self.children.range((parent.clone(), JobName::default())..);
+        pairs.take_while(move |(it, _)| it == parent).map(|(_, child)| child)
+    }
+
+    /// Returns the current definition of a workload's tasks.
+    pub fn spec_of(&self, workload: &Workload) -> Option<&Arc<Spec>> {
+        match workload {
+            Workload::Service(id) => Some(&self.services.get(id)?.current.spec),
+            Workload::Job(name) => Some(&self.jobs.get(name)?.spec.task),
+        }
+    }
+
+    /// Returns the priority of other frameworks' tasks in a role, if it or an ancestor is preemptible.
+    pub fn preemptible_priority(&self, role: &Role) -> Option<i32> {
+        let marked = self.preemptible.iter().filter(|(it, _)| role.is_within(it));
+        marked.max_by_key(|(it, _)| it.len()).map(|(_, priority)| *priority)
+    }
+
+    /// Iterates over the services below a group that are not removed.
+    pub fn services_in<'a>(
+        &'a self,
+        group: &Path,
+    ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+        below(&self.services, group).map(|(_, it)| it).filter(|service| !service.is_removed)
+    }
+
+    /// Iterates over the groups below a group, at any depth.
+    pub fn groups_in<'a>(
+        &'a self,
+        group: &Path,
+    ) -> impl Iterator<Item = (&'a Path, &'a Group)> + use<'a> {
+        below(&self.groups, group).filter(|(id, _)| !id.is_root())
+    }
+
+    /// Finds a running or retained deployment.
+    pub fn deployment(&self, id: Uuid) -> Option<&Arc<Deployment>> {
+        self.deployments.get(&id).or_else(|| self.finished.iter().rev().find(|it| it.id == id))
+    }
+
+    /// Returns the services whose latest deployment failed, not counting its automatic rollback.
+    pub fn failed_services(&self) -> BTreeSet<Path> {
+        let mut failed = BTreeSet::new();
+        for deployment in &self.finished {
+            match &deployment.outcome {
+                Some((_, Outcome::Failed { service, .. })) => {
+                    failed.insert(service.clone());
+                }
+                Some((_, Outcome::Succeeded)) if deployment.rollback_of.is_none() => {
+                    for action in deployment.actions() {
+                        failed.remove(&action.service);
+                    }
+                }
+                _ => {}
+            }
+        }
+        failed
+    }
+
+    /// Finds the instance that a task of the scheduler's framework belongs to.
+    pub fn instance_of(&self, task: &TaskId) -> Option<(&Arc<Service>, &Arc<Instance>)> {
+        let Owner::Instance(service, instance) = self.owners.get(task)? else { return None };
+        let service = self.services.get(service)?;
+        Some((service, service.instances.get(instance)?))
+    }
+
+    /// Returns whether a task belongs to an instance that must not receive traffic.
+    pub fn withholds(&self, task: &TaskKey) -> bool {
+        self.framework == Some(task.framework)
+            && self.instance_of(&task.task).is_some_and(|(_, it)| !it.accepts_traffic())
+    }
+
+    /// Looks up one of the scheduler's tasks that is not completed.
+    pub fn task<'a>(&self, cluster: &'a statemachine::State, id: &TaskId) -> Option<&'a Arc<Task>> {
+        cluster.tasks.get(&TaskKey { framework: self.framework?, task: id.clone() })
+    }
+
+    /// Rebuilds the derived fields after decoding.
+    pub(crate) fn reindex(&mut self) {
+        for service in self.services.clone().values() {
+            self.count_ports(service, true);
+            for instance in service.instances.values() {
+                self.index_tasks(&service.id, instance);
+            }
+        }
+        for job in self.jobs.clone().values() {
+            if !job.is_removed {
+                self.link_job(&job.name, &job.spec);
+            }
+            for run in job.active.values() {
+                let owner = |index: &u32| Owner::Attempt(job.name.clone(), run.number, *index);
+                self.owners
+                    .extend(run.running.iter().map(|(index, it)| (it.task.clone(), owner(index))));
+            }
+        }
+        for eviction in &self.evictions.clone() {
+            self.index_victims(eviction);
+        }
+    }
+
+    pub(crate) fn link_job(&mut self, name: &JobName, spec: &JobSpec) {
+        self.children.extend(spec.parents().iter().map(|it| (it.clone(), name.clone())));
+    }
+
+    pub(crate) fn index_victims(&mut self, eviction: &Arc<Eviction>) {
+        self.victims.extend(eviction.victims.iter().map(|it| (it.task.clone(), eviction.clone())));
+    }
+
+    pub(crate) fn index_tasks(&mut self, service: &Path, instance: &Instance) {
+        for task in &instance.tasks {
+            self.owners.insert(task.id.clone(), Owner::Instance(service.clone(), instance.id));
+        }
+    }
+
+    /// Adds the ports of a service's current version to the index, or removes them.
+    pub(crate) fn count_ports(&mut self, service: &Service, is_added: bool) {
+        for port in &service.current.spec.service_ports {
+            let uses = self.service_ports.get(port).copied().unwrap_or(0);
+            match if is_added { uses + 1 } else { uses.saturating_sub(1) } {
+                0 => self.service_ports.remove(port),
+                uses => self.service_ports.insert(*port, uses),
+            };
+        }
+    }
+}
+
+fn below<'a, V>(
+    map: &'a OrdMap<Path, V>,
+    group: &Path,
+) -> impl Iterator<Item = (&'a Path, &'a V)> + use<'a, V> {
+    let prefix = children_prefix(group);
+    map.range(prefix.clone()..).take_while(move |(id, _)| id.as_str().starts_with(prefix.as_str()))
+}

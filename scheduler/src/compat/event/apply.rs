@@ -1,0 +1,332 @@
+//! Applies events to the scheduler's state. It cannot fail, and does not read the cluster's state.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use statemachine::{TaskId, Time};
+
+use super::Event;
+use crate::compat::model::{
+    Action, Deployment, EVICTIONS_MAX, Eviction, FINISHED_DEPLOYMENTS_MAX, Instance, InstanceTask,
+    Outcome, Path, Phase, Release, Rollout, Scale, Service, Spec, State, Uuid, VERSIONS_MAX,
+    Version,
+};
+
+/// Applies one event that was decided at `at`.
+pub fn apply(state: &mut State, at: Time, event: &Event) {
+    // An event about an object that does not exist changes nothing.
+    let _ = state.try_apply(at, event);
+}
+
+impl State {
+    #[expect(clippy::too_many_lines, reason = "one short arm per event")]
+    fn try_apply(&mut self, at: Time, event: &Event) -> Option<()> {
+        match event {
+            Event::SchedulerRegistered { framework } => self.framework = Some(*framework),
+            Event::GroupDefined { group, version, dependencies } => {
+                self.touch_groups(group.ancestors().chain([group.clone()]), *version);
+                self.groups.get_mut(group)?.dependencies.clone_from(dependencies);
+            }
+            Event::GroupDeleted { group, version } => self.delete_group(group, *version),
+            Event::ServiceDefined { service, deployment, spec, scale, restarted_at } => {
+                self.define(service, *deployment, spec.as_ref(), *scale, *restarted_at)?;
+            }
+            Event::ServiceDeleted { service, version } => {
+                self.touch_groups(service.ancestors(), *version);
+                self.service_mut(service)?.is_removed = true;
+            }
+            Event::ServiceTerminated { service } => {
+                let removed = self.services.remove(service)?;
+                self.count_ports(&removed, false);
+                self.deployment_mut(removed.rollout?.deployment)?.pending.remove(service);
+            }
+            Event::BackoffChanged { service, backoff } => {
+                self.service_mut(service)?.backoff = *backoff;
+            }
+            Event::FailureRecorded { service, failure } => {
+                self.service_mut(service)?.last_failure = Some(failure.clone());
+            }
+            Event::DeploymentStarted { deployment, version, steps, rollback_of } => {
+                self.start_deployment(*deployment, *version, steps, *rollback_of);
+            }
+            Event::DeploymentAdvanced { deployment } => self.advance(*deployment, at)?,
+            Event::CanariesPromoted { service, .. } => {
+                let rollout = self.service_mut(service)?.rollout.as_mut()?;
+                (rollout.is_promoted, rollout.progress_at) = (true, at);
+            }
+            Event::RolloutProgressed { service, healthy, .. } => {
+                let rollout = self.service_mut(service)?.rollout.as_mut()?;
+                (rollout.healthy, rollout.progress_at) = (*healthy, at);
+            }
+            Event::RolloutFinished { deployment, service } => {
+                self.deployment_mut(*deployment)?.pending.remove(service);
+                let service = self.service_mut(service)?;
+                service.stable = service.target;
+                service.rollout.as_mut()?.phase = Phase::Done;
+            }
+            Event::DeploymentEnded { deployment, outcome } => {
+                self.end_deployment(*deployment, at, outcome)?;
+            }
+            Event::InstanceLaunched { service, instance } => {
+                self.service_mut(service)?.instances.insert(instance.id, instance.clone());
+                self.index_tasks(service, instance);
+            }
+            Event::HealthReported { service, instance, task, is_healthy, cause } => {
+                let task = self.task_mut(service, *instance, task)?;
+                record_health(task, at, *is_healthy, cause.as_ref());
+            }
+            Event::InstanceReady { service, instance } => {
+                self.instance_mut(service, *instance)?.ready_at = Some(at);
+            }
+            Event::InstanceWithdrawn { service, instance, stopping } => {
+                self.instance_mut(service, *instance)?.stopping = Some(*stopping);
+            }
+            Event::InstanceTaskEnded { service, instance, task, state } => {
+                self.task_mut(service, *instance, task)?.ended = Some(*state);
+            }
+            Event::InstanceStopped { service, instance } => {
+                let tasks = std::mem::take(&mut self.instance_mut(service, *instance)?.tasks);
+                self.unindex_tasks(&tasks);
+            }
+            Event::InstanceRemoved { service, instance } => {
+                let removed = self.service_mut(service)?.instances.remove(instance)?;
+                self.unindex_tasks(&removed.tasks);
+                let labels = removed.reservation.clone()?;
+                self.releases.insert(removed.id, Release { agent: removed.agent, labels });
+            }
+            Event::ReservationReleased { instance } => drop(self.releases.remove(instance)),
+            Event::JobDefined { job, spec, next } => self.define_job(job, at, spec, *next),
+            Event::JobDeleted { job } => self.delete_job(job)?,
+            Event::JobTerminated { job } => drop(self.jobs.remove(job)),
+            Event::JobMarkedSuccessful { job } => self.count_success(job, at)?,
+            Event::SlotsSkipped { job, skip, next } => self.skip_slots(job, *skip, *next)?,
+            Event::RunCreated { job, run, cause, due, arguments, next } => {
+                self.create_run(job, (*run, *cause, *due), arguments.clone(), *next)?;
+            }
+            Event::RunStopped { job, run, outcome } => {
+                self.run_mut(job, *run)?.stopping = Some(*outcome);
+            }
+            Event::RunEnded { job, run, outcome } => self.end_run(job, *run, at, *outcome)?,
+            Event::AttemptLaunched { job, run, attempt } => {
+                self.launch_attempt(job, *run, attempt)?;
+            }
+            Event::AttemptEnded { job, run, index, end, .. } => {
+                self.end_attempt(job, (*run, *index), end)?;
+            }
+            Event::PreemptibilitySet { role, priority } => {
+                self.preemptible.remove(role);
+                self.preemptible.insert(role.clone(), (*priority)?);
+            }
+            Event::TasksPreempted { eviction } => self.claim(eviction)?,
+            Event::ClaimReleased { agent } => drop(self.claims.remove(agent)),
+        }
+        Some(())
+    }
+
+    fn claim(&mut self, eviction: &Arc<Eviction>) -> Option<()> {
+        self.claims.insert(eviction.agent, eviction.clone());
+        self.evictions.push_back(eviction.clone());
+        self.index_victims(eviction);
+        let oldest =
+            (self.evictions.len() > EVICTIONS_MAX).then(|| self.evictions.pop_front())??;
+        for victim in &oldest.victims {
+            if self.victims.get(&victim.task) == Some(&oldest) {
+                self.victims.remove(&victim.task);
+            }
+        }
+        Some(())
+    }
+
+    fn service_mut(&mut self, id: &Path) -> Option<&mut Service> {
+        self.services.get_mut(id).map(Arc::make_mut)
+    }
+
+    fn deployment_mut(&mut self, id: Uuid) -> Option<&mut Deployment> {
+        self.deployments.get_mut(&id).map(Arc::make_mut)
+    }
+
+    fn instance_mut(&mut self, service: &Path, id: Uuid) -> Option<&mut Instance> {
+        self.service_mut(service)?.instances.get_mut(&id).map(Arc::make_mut)
+    }
+
+    fn task_mut(&mut self, service: &Path, id: Uuid, task: &TaskId) -> Option<&mut InstanceTask> {
+        self.instance_mut(service, id)?.tasks.iter_mut().find(|it| it.id == *task)
+    }
+
+    fn unindex_tasks(&mut self, tasks: &[InstanceTask]) {
+        for task in tasks {
+            self.owners.remove(&task.id);
+        }
+    }
+
+    /// Creates the groups that are missing, and sets their version.
+    fn touch_groups(&mut self, groups: impl Iterator<Item = Path>, version: Time) {
+        for group in groups {
+            self.groups.entry(group).or_default().version = version;
+        }
+    }
+
+    fn delete_group(&mut self, group: &Path, version: Time) {
+        let nested: Vec<Path> = self.groups_in(group).map(|(id, _)| id.clone()).collect();
+        for id in nested.iter().chain([group]) {
+            self.groups.remove(id);
+        }
+        self.touch_groups(group.ancestors(), version);
+    }
+
+    fn define(
+        &mut self,
+        id: &Path,
+        deployment: Uuid,
+        spec: Option<&Arc<Spec>>,
+        scale: Scale,
+        restarted_at: Time,
+    ) -> Option<()> {
+        let at = self.deployments.get(&deployment)?.version;
+        let before = self.services.get(id).cloned();
+        let previous = before.as_ref().map(|service| &service.current);
+        let spec = spec.or(previous.map(|version| &version.spec))?.clone();
+        let kept = previous.filter(|it| {
+            it.spec.fingerprint == spec.fingerprint && it.restarted_at == restarted_at
+        });
+        let changed_at = kept.map_or(at, |it| it.changed_at);
+        let scaled_at = kept.filter(|it| it.scale == scale).map_or(at, |it| it.scaled_at);
+        let current = Arc::new(Version { at, spec, scale, changed_at, scaled_at, restarted_at });
+        let mut service = match &before {
+            Some(before) => {
+                self.count_ports(before, false);
+                let backoff = before.backoff.filter(|_| kept.is_some());
+                Service { current, backoff, is_removed: false, ..Service::clone(before) }
+            }
+            None => new_service(id, current, deployment),
+        };
+        service.versions.insert(at, service.current.clone());
+        prune_versions(&mut service);
+        self.count_ports(&service, true);
+        self.services.insert(id.clone(), Arc::new(service));
+        self.touch_groups(id.ancestors(), at);
+        Some(())
+    }
+
+    fn start_deployment(
+        &mut self,
+        id: Uuid,
+        version: Time,
+        steps: &[Vec<Action>],
+        rollback_of: Option<Uuid>,
+    ) {
+        let mut steps = steps.to_vec();
+        for action in steps.iter_mut().flatten() {
+            let Some(service) = self.service_mut(&action.service) else { continue };
+            let stable = service.stable.and_then(|stable| service.versions.get(&stable));
+            let previous = Some(stable.unwrap_or(&service.current)).filter(|_| !service.is_removed);
+            action.previous = previous.cloned();
+            service.rollout = Some(Rollout {
+                previous: previous.map(|version| version.at),
+                is_promoted: rollback_of.is_some(),
+                ..queued(id)
+            });
+        }
+        self.version = version;
+        let deployment = Deployment {
+            id,
+            version,
+            steps: Arc::new(steps),
+            started_steps: 0,
+            pending: OrdSet::new(),
+            rollback_of,
+            outcome: None,
+        };
+        self.deployments.insert(id, Arc::new(deployment));
+    }
+
+    fn advance(&mut self, id: Uuid, at: Time) -> Option<()> {
+        let deployment = self.deployments.get(&id)?.clone();
+        let mut pending = OrdSet::new();
+        for action in deployment.steps.get(deployment.started_steps)? {
+            let Some(service) = self.service_mut(&action.service) else { continue };
+            let Some(rollout) = service.rollout.as_mut().filter(|it| it.deployment == id) else {
+                continue;
+            };
+            (rollout.phase, rollout.progress_at) = (Phase::Active, at);
+            service.target = Some(service.current.at);
+            pending.insert(action.service.clone());
+        }
+        let deployment = self.deployment_mut(id)?;
+        deployment.started_steps += 1;
+        deployment.pending = pending;
+        Some(())
+    }
+
+    fn end_deployment(&mut self, id: Uuid, at: Time, outcome: &Outcome) -> Option<()> {
+        let mut deployment = Arc::unwrap_or_clone(self.deployments.remove(&id)?);
+        for action in Arc::make_mut(&mut deployment.steps).iter_mut().flatten() {
+            action.previous = None;
+            let Some(service) = self.service_mut(&action.service) else { continue };
+            // A service that a successor has taken over switches its version when that one reaches it.
+            if service.rollout.take_if(|it| it.deployment == id).is_some() {
+                service.target = Some(service.current.at);
+            }
+        }
+        deployment.outcome = Some((at, outcome.clone()));
+        self.finished.push_back(Arc::new(deployment));
+        if self.finished.len() > FINISHED_DEPLOYMENTS_MAX {
+            self.finished.pop_front();
+        }
+        Some(())
+    }
+}
+
+fn queued(deployment: Uuid) -> Rollout {
+    Rollout {
+        deployment,
+        phase: Phase::Queued,
+        previous: None,
+        is_promoted: false,
+        healthy: 0,
+        progress_at: Time(0),
+    }
+}
+
+fn new_service(id: &Path, current: Arc<Version>, deployment: Uuid) -> Service {
+    Service {
+        id: id.clone(),
+        current,
+        versions: OrdMap::new(),
+        target: None,
+        stable: None,
+        rollout: Some(queued(deployment)),
+        is_removed: false,
+        instances: OrdMap::new(),
+        backoff: None,
+        last_failure: None,
+    }
+}
+
+fn prune_versions(service: &mut Service) {
+    let excess = service.versions.len().saturating_sub(VERSIONS_MAX);
+    if excess == 0 {
+        return;
+    }
+    let mut used: BTreeSet<Time> = service.instances.values().map(|it| it.version).collect();
+    used.extend(service.target.into_iter().chain(service.stable));
+    used.extend(service.rollout.and_then(|rollout| rollout.previous));
+    let oldest = service.versions.keys().take(excess).filter(|at| !used.contains(at));
+    for at in oldest.copied().collect::<Vec<_>>() {
+        service.versions.remove(&at);
+    }
+}
+
+fn record_health(task: &mut InstanceTask, at: Time, is_healthy: bool, cause: Option<&Arc<str>>) {
+    let health = task.health.get_or_insert_default();
+    if is_healthy {
+        health.failures = 0;
+        health.first_success.get_or_insert(at);
+        health.last_success = Some(at);
+    } else {
+        health.failures = health.failures.saturating_add(1);
+        health.last_failure = Some(at);
+        health.cause = cause.cloned();
+    }
+}

@@ -1,0 +1,186 @@
+//! The scheduler's events as release 0.2.0 has them.
+
+mod apply;
+mod jobs;
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use statemachine::{AgentId, FrameworkId, Role, TaskId, TaskState, Time};
+
+pub use self::apply::apply;
+use crate::compat::model::{
+    Action, Attempt, AttemptEnd, Backoff, Eviction, Failure, Instance, JobName, JobSpec, Outcome,
+    Path, RunCause, RunOutcome, Scale, Skip, Spec, Stopping, Uuid, Workload,
+};
+
+macro_rules! events {
+    ($($(#[$doc:meta])* $name:ident { $($(#[$meta:meta])* $field:ident: $type:ty),* $(,)? }),* $(,)?) => {
+        /// A committed fact about the scheduler's state.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum Event {
+            $($(#[$doc])* $name { $($(#[$meta])* $field: $type),* },)*
+        }
+
+        impl Event {
+            /// The names of all kinds.
+            pub const NAMES: &[&str] = &[$(stringify!($name)),*];
+
+            /// Returns the name of its kind.
+            pub fn name(&self) -> &'static str {
+                match self {
+                    $(Self::$name { .. } => stringify!($name),)*
+                }
+            }
+        }
+    };
+}
+
+events! {
+    /// The scheduler subscribed as a new framework.
+    SchedulerRegistered { framework: FrameworkId },
+    /// A group was created or changed.
+    GroupDefined { group: Path, version: Time, dependencies: Vec<Path> },
+    /// A group and the groups below it were deleted.
+    GroupDeleted { group: Path, version: Time },
+    /// A service has a new version.
+    ServiceDefined {
+        service: Path,
+        /// The deployment whose version it gets.
+        deployment: Uuid,
+        /// `None` keeps the current definition.
+        spec: Option<Arc<Spec>>,
+        scale: Scale,
+        restarted_at: Time,
+    },
+    /// A service was deleted. Its instances stop next.
+    ServiceDeleted { service: Path, version: Time },
+    /// The last instance of a deleted service has stopped.
+    ServiceTerminated { service: Path },
+    /// The launch delay of a service changed.
+    BackoffChanged { service: Path, backoff: Option<Backoff> },
+    /// A task failed or was rejected.
+    FailureRecorded { service: Path, failure: Arc<Failure> },
+    /// A deployment locked its services. It precedes the definitions that it deploys.
+    DeploymentStarted {
+        deployment: Uuid,
+        version: Time,
+        steps: Vec<Vec<Action>>,
+        rollback_of: Option<Uuid>,
+    },
+    /// A deployment started its next step.
+    DeploymentAdvanced { deployment: Uuid },
+    /// An operator allowed a service's update to proceed beyond its canaries.
+    CanariesPromoted { deployment: Uuid, service: Path },
+    /// More new instances are healthy than at any earlier time of the deployment.
+    RolloutProgressed { deployment: Uuid, service: Path, healthy: usize },
+    /// All instances of a service are current and healthy.
+    RolloutFinished { deployment: Uuid, service: Path },
+    /// A deployment ended and unlocked its services.
+    DeploymentEnded { deployment: Uuid, outcome: Outcome },
+    /// An instance's tasks were launched in this entry.
+    InstanceLaunched { service: Path, instance: Arc<Instance> },
+    /// An agent reported the result of a health check.
+    HealthReported {
+        service: Path,
+        instance: Uuid,
+        task: TaskId,
+        is_healthy: bool,
+        cause: Option<Arc<str>>,
+    },
+    /// An instance is running, healthy and ready for the first time.
+    InstanceReady { service: Path, instance: Uuid },
+    /// An instance was withdrawn from discovery, and will be killed.
+    InstanceWithdrawn { service: Path, instance: Uuid, stopping: Stopping },
+    /// One task of a pod terminated before the others.
+    InstanceTaskEnded { service: Path, instance: Uuid, task: TaskId, state: TaskState },
+    /// The tasks of a stateful instance terminated. It keeps its reservation.
+    InstanceStopped { service: Path, instance: Uuid },
+    /// An instance terminated or was expunged. Its reservation, if any, is released next.
+    InstanceRemoved { service: Path, instance: Uuid },
+    /// The reservation of a removed instance no longer exists.
+    ReservationReleased { instance: Uuid },
+    /// A job was created or changed. `next` is its next slot.
+    JobDefined { job: JobName, spec: Arc<JobSpec>, next: Option<Time> },
+    /// A job was deleted. Its runs were stopped just before.
+    JobDeleted { job: JobName },
+    /// The last run of a deleted job has ended.
+    JobTerminated { job: JobName },
+    /// An operator counted a success without a run.
+    JobMarkedSuccessful { job: JobName },
+    /// Slots before `next` did not run.
+    SlotsSkipped { job: JobName, skip: Skip, next: Option<Time> },
+    /// A run waits for its tasks to be launched. If its cause is the schedule, it uses up the slot `due`.
+    RunCreated {
+        job: JobName,
+        run: u64,
+        cause: RunCause,
+        due: Time,
+        arguments: Option<Arc<str>>,
+        /// The slot that follows `due`.
+        next: Option<Time>,
+    },
+    /// A run launches nothing more, and its tasks will be killed.
+    RunStopped { job: JobName, run: u64, outcome: RunOutcome },
+    /// A run has no tasks left.
+    RunEnded { job: JobName, run: u64, outcome: RunOutcome },
+    /// A job's task was launched in this entry.
+    AttemptLaunched { job: JobName, run: u64, attempt: Attempt },
+    /// A job's task terminated, or was abandoned on an unreachable agent.
+    AttemptEnded { job: JobName, run: u64, index: u32, task: TaskId, end: AttemptEnd },
+    /// An operator made a role preemptible, or with `None` ended that.
+    PreemptibilitySet { role: Role, priority: Option<i32> },
+    /// Tasks are evicted, and their agent is claimed.
+    TasksPreempted { eviction: Arc<Eviction> },
+    /// A claimed agent can be offered again.
+    ClaimReleased { agent: AgentId },
+}
+
+impl Event {
+    /// Returns the service that the event is about, if it is about exactly one.
+    pub fn service(&self) -> Option<&Path> {
+        match self {
+            Self::ServiceDefined { service, .. }
+            | Self::ServiceDeleted { service, .. }
+            | Self::ServiceTerminated { service }
+            | Self::BackoffChanged { service, .. }
+            | Self::FailureRecorded { service, .. }
+            | Self::CanariesPromoted { service, .. }
+            | Self::RolloutProgressed { service, .. }
+            | Self::RolloutFinished { service, .. }
+            | Self::InstanceLaunched { service, .. }
+            | Self::HealthReported { service, .. }
+            | Self::InstanceReady { service, .. }
+            | Self::InstanceWithdrawn { service, .. }
+            | Self::InstanceTaskEnded { service, .. }
+            | Self::InstanceStopped { service, .. }
+            | Self::InstanceRemoved { service, .. } => Some(service),
+            _ => None,
+        }
+    }
+
+    /// Returns the job that the event is about.
+    pub fn job(&self) -> Option<&JobName> {
+        match self {
+            Self::JobDefined { job, .. }
+            | Self::JobDeleted { job }
+            | Self::JobTerminated { job }
+            | Self::JobMarkedSuccessful { job }
+            | Self::SlotsSkipped { job, .. }
+            | Self::RunCreated { job, .. }
+            | Self::RunStopped { job, .. }
+            | Self::RunEnded { job, .. }
+            | Self::AttemptLaunched { job, .. }
+            | Self::AttemptEnded { job, .. } => Some(job),
+            _ => None,
+        }
+    }
+
+    /// Returns the service or job that the event is about.
+    pub fn workload(&self) -> Option<Workload> {
+        self.service()
+            .cloned()
+            .map(Workload::Service)
+            .or_else(|| self.job().cloned().map(Workload::Job))
+    }
+}

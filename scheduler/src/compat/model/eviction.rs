@@ -1,0 +1,70 @@
+//! The decision to preempt tasks for waiting work.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use statemachine::{AgentId, Reason, Role, TaskKey, Time};
+
+use super::Path;
+use super::job::JobName;
+
+/// The number of evictions that are retained.
+pub const EVICTIONS_MAX: usize = 1000;
+
+/// `REASON_CONTAINER_PREEMPTED`.
+pub const PREEMPTED: Reason = Reason(17);
+
+/// A service or a job.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Workload {
+    Service(Path),
+    Job(JobName),
+}
+
+/// Tasks on one agent that are killed to make room for instances or attempts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Eviction {
+    pub at: Time,
+    pub agent: AgentId,
+    pub claimant: Workload,
+    pub role: Role,
+    pub priority: i32,
+    /// The number of instances that fit afterwards.
+    pub instances: usize,
+    pub victims: Vec<Victim>,
+}
+
+/// A preempted task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Victim {
+    pub task: TaskKey,
+    pub role: Role,
+    pub priority: i32,
+}
+
+impl Eviction {
+    /// Says which work displaces a victim, and why that task was chosen.
+    pub fn explain(&self, victim: &Victim) -> String {
+        let Self { claimant, role, priority, .. } = self;
+        let ground = if victim.priority < *priority {
+            format!("its priority {} is below {priority}", victim.priority)
+        } else {
+            format!("role '{role}' is below its quota guarantee")
+        };
+        format!(
+            "Preempted by {claimant}, which had no room: role '{}' is preemptible and {ground}. The lowest \
+             priorities go first, then the largest and youngest tasks; {} on this agent had to go",
+            victim.role,
+            self.victims.len()
+        )
+    }
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Service(id) => write!(f, "service {id}"),
+            Self::Job(name) => write!(f, "job {name}"),
+        }
+    }
+}

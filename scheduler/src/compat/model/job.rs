@@ -1,0 +1,251 @@
+//! A job, its runs and their attempts.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use imbl::{OrdMap, OrdSet, Vector};
+use serde::{Deserialize, Serialize};
+use statemachine::{AgentId, TaskId, TaskState, Time};
+
+use super::spec::Spec;
+
+/// The number of ended runs, and of skips, that a job retains.
+pub const HISTORY_MAX: usize = 20;
+/// The number of indexes whose last attempt a run retains. Failures displace successes.
+pub const RESULTS_MAX: usize = 100;
+
+/// The unique name of a job.
+pub type JobName = Arc<str>;
+
+/// A workload that runs to completion.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    pub name: JobName,
+    /// Runs that are under way use the latest definition for their further attempts.
+    pub spec: Arc<JobSpec>,
+    pub defined_at: Time,
+    /// Whether the job was deleted, and remains only until its tasks have stopped.
+    pub is_removed: bool,
+    /// The next slot of its schedule.
+    pub next: Option<Time>,
+    /// Every slot up to this time has run or was skipped.
+    pub handled_until: Time,
+    /// The parents that have succeeded since its last run.
+    pub satisfied: OrdSet<JobName>,
+    /// The runs that have not ended, by number.
+    pub active: OrdMap<u64, Arc<Run>>,
+    /// The ended runs, oldest first.
+    pub history: Vector<Arc<Run>>,
+    /// Oldest first.
+    pub skips: Vector<Skip>,
+    pub totals: Totals,
+}
+
+/// The definition of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobSpec {
+    /// The needs, user and priority of each task.
+    pub task: Arc<Spec>,
+    pub trigger: Trigger,
+    /// A suspended job starts only manually.
+    pub is_suspended: bool,
+    /// The number of indexed tasks per run.
+    pub count: u32,
+    /// The maximum number of a run's tasks at a time.
+    pub parallelism: u32,
+    pub retry: RetryPolicy,
+    /// An attempt is killed and fails after this long.
+    pub time_limit_ms: Option<u64>,
+    /// An attempt fails when its agent has been unreachable for this long.
+    pub unreachable_ms: u64,
+    pub overlap: Overlap,
+    pub missed: Missed,
+    /// A slot counts as missed once it is this late.
+    pub lateness_ms: u64,
+    /// Whether a failed run also satisfies the job's children.
+    pub is_soft_error: bool,
+    /// The front end's document.
+    pub definition: Bytes,
+}
+
+/// What starts a job, besides an operator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Trigger {
+    Manual,
+    Schedule(Schedule),
+    /// All of these jobs have succeeded since its last run.
+    After(Vec<JobName>),
+}
+
+/// A series of times, called slots.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Schedule {
+    /// An IANA name, or an offset such as `+02:00`.
+    pub zone: Arc<str>,
+    pub rule: Recurrence,
+}
+
+/// The rule of a [`Schedule`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Recurrence {
+    Cron(Arc<str>),
+    /// Slot `n` is `start` plus `n` times the ISO 8601 `period`.
+    Interval {
+        start: Time,
+        period: Arc<str>,
+        repetitions: Option<u64>,
+    },
+}
+
+/// How often and when a failed index runs again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetryPolicy {
+    pub retries: u32,
+    /// The first delay. `None` is the master's default.
+    pub delay_ms: Option<u64>,
+    /// The growth per failure, in thousandths.
+    pub factor_permille: u32,
+}
+
+/// What a slot does while an earlier run has not ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Overlap {
+    Skip,
+    Queue,
+    Replace,
+    Allow,
+}
+
+/// What happens to missed slots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Missed {
+    Skip,
+    /// One run stands for all of them.
+    Latest,
+    All,
+}
+
+/// Consecutive slots that did not run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Skip {
+    pub first: Time,
+    /// Counting stops at 100.
+    pub count: u32,
+    /// Whether an earlier run was in the way. Otherwise the slots were missed.
+    pub is_overlap: bool,
+    pub at: Time,
+}
+
+/// The counters of a job since it was created.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Totals {
+    pub runs: u64,
+    pub successes: u64,
+    pub errors: u64,
+    pub errors_since_success: u64,
+    pub missed: u64,
+    pub overlaps: u64,
+    pub last_success: Option<Time>,
+    pub last_error: Option<Time>,
+}
+
+/// One execution of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Run {
+    /// Counts the job's runs, from 1.
+    pub number: u64,
+    pub cause: RunCause,
+    /// Its slot, or when it was requested.
+    pub due: Time,
+    /// Appended to the command.
+    pub arguments: Option<Arc<str>>,
+    pub count: u32,
+    pub started_at: Option<Time>,
+    /// All lower indexes have been launched.
+    pub next_index: u32,
+    pub running: OrdMap<u32, Attempt>,
+    /// The ended attempts whose index runs again, by time and index.
+    pub retries: OrdMap<(Time, u32), Attempt>,
+    pub succeeded: u32,
+    pub failed: u32,
+    /// The last attempts of some indexes that will not run again.
+    pub results: Vector<Attempt>,
+    /// The outcome that it gets once its tasks are killed.
+    pub stopping: Option<RunOutcome>,
+    pub outcome: Option<(Time, RunOutcome)>,
+}
+
+/// Why a run started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunCause {
+    Schedule,
+    Parents,
+    Manual,
+}
+
+/// How a run ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunOutcome {
+    Succeeded,
+    Failed,
+    /// An operator stopped it, or deleted the job.
+    Cancelled,
+    /// A later slot stopped it.
+    Replaced,
+}
+
+/// One task of a run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    pub index: u32,
+    /// Counts the launches of the index, from 0.
+    pub number: u32,
+    /// The number of earlier attempts that used up a retry.
+    pub failures: u32,
+    pub task: TaskId,
+    pub agent: AgentId,
+    pub launched_at: Time,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub end: Option<AttemptEnd>,
+}
+
+/// How an attempt ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttemptEnd {
+    pub at: Time,
+    pub state: TaskState,
+    pub message: Arc<str>,
+    pub verdict: Verdict,
+}
+
+/// What the end of an attempt means for its index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verdict {
+    Succeeded,
+    Failed,
+    /// It failed, and runs again at this time.
+    Retry(Time),
+    /// It was preempted or drained, and runs again at once without using up a retry.
+    Displaced,
+}
+
+impl JobSpec {
+    /// Returns the jobs that it runs after.
+    pub fn parents(&self) -> &[JobName] {
+        if let Trigger::After(parents) = &self.trigger { parents } else { &[] }
+    }
+}
+
+impl Job {
+    /// Finds an active or retained run.
+    pub fn run(&self, number: u64) -> Option<&Arc<Run>> {
+        self.active.get(&number).or_else(|| self.history.iter().find(|it| it.number == number))
+    }
+}
+
+impl Attempt {
+    /// Returns whether it ended its index with a success.
+    pub fn has_succeeded(&self) -> bool {
+        self.end.as_ref().is_some_and(|it| it.verdict == Verdict::Succeeded)
+    }
+}

@@ -1,0 +1,206 @@
+//! A service, its versions and its instances.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use statemachine::{AgentId, Reason, TaskId, TaskState, Time};
+
+use super::deployment::{Phase, Rollout};
+use super::spec::{Scale, Spec};
+use super::{Path, Uuid};
+
+/// The number of versions that a service retains, in addition to older ones that are in use.
+pub const VERSIONS_MAX: usize = 50;
+
+/// A long-running workload.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Service {
+    pub id: Path,
+    /// The latest definition.
+    pub current: Arc<Version>,
+    /// The retained versions, including the current one.
+    pub versions: OrdMap<Time, Arc<Version>>,
+    /// The version that is launched. It lags behind the current one until a deployment reaches this service.
+    pub target: Option<Time>,
+    /// The latest version that was deployed completely.
+    pub stable: Option<Time>,
+    /// Set while a deployment locks the service.
+    pub rollout: Option<Rollout>,
+    /// Whether the service was deleted, and remains only until its instances have stopped.
+    pub is_removed: bool,
+    pub instances: OrdMap<Uuid, Arc<Instance>>,
+    pub backoff: Option<Backoff>,
+    pub last_failure: Option<Arc<Failure>>,
+}
+
+/// One definition of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    /// Identifies the version. Later versions have later times, whatever the clock does.
+    pub at: Time,
+    pub spec: Arc<Spec>,
+    pub scale: Scale,
+    /// The latest version that replaced the instances.
+    pub changed_at: Time,
+    /// The latest version that changed the scale or replaced the instances.
+    pub scaled_at: Time,
+    /// Instances of earlier versions are outdated, even if their definition is the same.
+    pub restarted_at: Time,
+}
+
+/// One replica: a task, or a task group. A stateful instance outlives its tasks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Instance {
+    pub id: Uuid,
+    /// Counts the launches of a stateful instance, from 1.
+    pub incarnation: u32,
+    /// The version that it was launched with.
+    pub version: Time,
+    pub agent: AgentId,
+    pub launched_at: Time,
+    /// One per entry of [`Spec::tasks`]. Empty while a stateful instance is stopped.
+    pub tasks: Vec<InstanceTask>,
+    /// One per entry of [`Needs::ports`](super::Needs::ports).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<u16>,
+    /// When it was first running, healthy and ready.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ready_at: Option<Time>,
+    /// Set once it is withdrawn from discovery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopping: Option<Stopping>,
+    /// The encoded labels of a stateful instance's reservation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reservation: Option<Bytes>,
+}
+
+/// What the scheduler records about a task, beyond the cluster's state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InstanceTask {
+    pub id: TaskId,
+    /// `None` before the first result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<Box<Health>>,
+    /// The terminal state of a pod's task whose siblings still run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<TaskState>,
+}
+
+/// The results of a task's health check.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Health {
+    /// The number of consecutive failures; 0 if the task is healthy.
+    pub failures: u32,
+    pub first_success: Option<Time>,
+    /// When the task last became healthy. Agents do not report repeated successes.
+    pub last_success: Option<Time>,
+    pub last_failure: Option<Time>,
+    /// The cause of the latest failure.
+    pub cause: Option<Arc<str>>,
+}
+
+/// The decision to stop an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stopping {
+    pub cause: StopCause,
+    /// When it is killed.
+    pub kill_at: Time,
+}
+
+/// Why the scheduler stops an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StopCause {
+    /// A deployment replaces it.
+    Outdated,
+    /// The service has more instances than it requires.
+    Surplus,
+    /// It failed too many health checks.
+    Unhealthy,
+    /// Its agent is draining, or is scheduled for maintenance.
+    Evacuated,
+    /// An operator killed it.
+    Requested,
+    /// An operator killed it, and its volumes are destroyed.
+    Wiped,
+    /// The service was deleted.
+    Removed,
+    /// One task of the pod failed.
+    TaskFailed,
+    /// More urgent work needs its resources.
+    Preempted,
+}
+
+/// The current launch delay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backoff {
+    pub since: Time,
+    pub delay_ms: u64,
+}
+
+/// A task that terminated although the scheduler had not stopped it, or that was unhealthy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    pub task: TaskId,
+    pub agent: AgentId,
+    pub version: Time,
+    pub state: TaskState,
+    pub reason: Option<Reason>,
+    pub message: Arc<str>,
+    pub at: Time,
+}
+
+impl Service {
+    /// Returns the version that is launched, if a deployment has reached the service.
+    pub fn target(&self) -> Option<&Arc<Version>> {
+        self.versions.get(&self.target?)
+    }
+
+    /// Returns the version that an instance was launched with.
+    pub fn version_of(&self, instance: &Instance) -> &Arc<Version> {
+        self.versions.get(&instance.version).unwrap_or(&self.current)
+    }
+
+    /// Returns whether an instance must be replaced to run `version`.
+    pub fn is_outdated(&self, instance: &Instance, version: &Version) -> bool {
+        instance.version < version.restarted_at
+            || self.version_of(instance).spec.fingerprint != version.spec.fingerprint
+    }
+
+    /// Returns the rollout if the deployment is working on this service now.
+    pub fn active_rollout(&self) -> Option<&Rollout> {
+        self.rollout.as_ref().filter(|rollout| rollout.phase == Phase::Active)
+    }
+}
+
+impl Instance {
+    /// Returns whether it is a stateful instance without tasks.
+    pub fn is_stopped(&self) -> bool {
+        self.tasks.is_empty()
+    }
+
+    /// Returns whether discovery and load balancers may publish its running tasks: it has become ready, passes its
+    /// health checks, and is not withdrawn.
+    pub fn accepts_traffic(&self) -> bool {
+        self.ready_at.is_some()
+            && self.stopping.is_none()
+            && !self.is_stopped()
+            && self.tasks.iter().all(|task| task.ended.is_some() || task.health_failures() == 0)
+    }
+}
+
+impl InstanceTask {
+    /// Returns the number of consecutive failed health checks.
+    pub fn health_failures(&self) -> u32 {
+        self.health.as_ref().map_or(0, |health| health.failures)
+    }
+}
+
+impl Backoff {
+    /// Returns the end of the delay if it is still running. A clock that was set back ends it.
+    pub fn pending(self, now: Time) -> Option<Time> {
+        let until = self.since.after_ms(self.delay_ms);
+        (self.since..until).contains(&now).then_some(until)
+    }
+}

@@ -1,0 +1,120 @@
+//! The definition of a service, as far as decisions depend on it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::Path;
+use super::needs::Needs;
+
+/// A service's definition without its instance count.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Spec {
+    pub kind: Kind,
+    pub needs: Arc<Needs>,
+    /// One per entry of [`Needs::tasks`].
+    pub tasks: Vec<TaskPolicy>,
+    /// Whether an instance must pass a readiness check before it receives traffic.
+    pub has_readiness_check: bool,
+    /// Whether it has an external volume that only one instance at a time may use.
+    pub is_exclusive: bool,
+    /// Waiting instances are placed in descending order of priority.
+    pub priority: i32,
+    /// The services and groups that are deployed first.
+    pub dependencies: Vec<Path>,
+    /// The load balancer ports.
+    pub service_ports: Vec<u16>,
+    pub update: UpdatePolicy,
+    pub backoff: BackoffPolicy,
+    /// `None` never replaces an unreachable instance. Stateful and per-agent services ignore it.
+    pub unreachable: Option<UnreachablePolicy>,
+    /// Breaks ties when instances are chosen to stop.
+    pub stops_oldest_first: bool,
+    /// The delay between withdrawing an instance from discovery and killing it.
+    pub withdrawal_ms: u64,
+    /// A hash of everything that a running task depends on. Instances restart only when it changes.
+    pub fingerprint: u64,
+    /// The front end's document, from which tasks are rendered.
+    pub definition: Bytes,
+}
+
+/// The form in which an instance is launched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Kind {
+    /// One task.
+    App,
+    /// One task group.
+    Pod,
+}
+
+/// The desired number of instances.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Scale {
+    Count(u32),
+    /// One on every agent that satisfies the constraints.
+    PerAgent,
+}
+
+/// The supervision of one task of an instance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskPolicy {
+    /// The container's name in a pod, and `_app` otherwise. It is part of the task id.
+    pub name: Arc<str>,
+    /// The Unix user, if the definition names one. ACLs refer to it.
+    pub user: Option<Arc<str>>,
+    /// The number of consecutive failed health checks after which the instance is replaced, where 0 is never.
+    /// `None` if the task has no health check.
+    pub max_health_failures: Option<u32>,
+}
+
+/// How a deployment replaces instances.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdatePolicy {
+    /// The share of the instances that stays healthy, in millionths.
+    pub minimum_healthy_ppm: u32,
+    /// The share of additional instances that may exist, in millionths.
+    pub maximum_surge_ppm: u32,
+    /// The number of new instances after which an update waits for promotion; 0 does not wait.
+    pub canaries: u32,
+    /// How long a new instance must have been ready before it counts as healthy.
+    pub minimum_ready_ms: u64,
+    /// A deployment fails if no additional instance becomes healthy for this long.
+    pub deadline_ms: Option<u64>,
+    /// Whether a failed deployment is rolled back.
+    pub rolls_back: bool,
+}
+
+impl UpdatePolicy {
+    /// Returns the minimum number of healthy instances and the maximum number of instances during an update.
+    ///
+    /// The two always differ, so that an update can proceed. A service that is replaced `in_place` has no surge, and
+    /// lowers its minimum instead.
+    pub fn limits(&self, count: usize, in_place: bool) -> (usize, usize) {
+        let share = |ppm: u32| count as u64 * u64::from(ppm);
+        let floor = (share(self.minimum_healthy_ppm).div_ceil(1_000_000) as usize).min(count);
+        if in_place {
+            return (floor.min(count.saturating_sub(1)), count);
+        }
+        let ceiling = count + (share(self.maximum_surge_ppm) / 1_000_000) as usize;
+        (floor, ceiling.max(floor + 1))
+    }
+}
+
+/// The delay before a failed instance is launched again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackoffPolicy {
+    pub initial_ms: u64,
+    /// The growth per failure, in thousandths.
+    pub factor_permille: u32,
+    pub maximum_ms: u64,
+}
+
+/// What happens to an instance whose agent is unreachable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnreachablePolicy {
+    /// A replacement starts after this long.
+    pub replace_after_ms: u64,
+    /// The instance is removed after this long, and killed if it returns.
+    pub expunge_after_ms: u64,
+}
