@@ -134,6 +134,19 @@ impl Acls {
         self.permissive
     }
 
+    /// Returns whether `principal` may perform `action` on at least one object.
+    pub fn allow_any(&self, action: Action, principal: Option<&str>) -> bool {
+        let entries = self.entries.get(&action).into_iter().flatten();
+        for entry in entries.filter(|entry| entry.principals.covers(principal)) {
+            let allows =
+                entry.principals.r#type != Kind::None && entry.objects.r#type != Kind::None;
+            if allows || entry.objects.r#type != Kind::Some {
+                return allows;
+            }
+        }
+        self.permissive
+    }
+
     /// Returns whether `principal` may give a service or job this priority. Only positive ones are restricted.
     pub fn allow_priority(&self, principal: Option<&str>, priority: i32) -> bool {
         let contains =

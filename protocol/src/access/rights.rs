@@ -35,6 +35,12 @@ impl Rights {
         self.acls.as_ref().is_none_or(|acls| acls.allow_all(action, principal))
     }
 
+    /// Returns whether `action` is allowed on at least one object.
+    pub fn may_any(&self, action: Action) -> bool {
+        let principal = self.principal.as_deref();
+        self.acls.as_ref().is_none_or(|acls| acls.allow_any(action, principal))
+    }
+
     /// Like [`may`](Self::may), but returns a message for the client on denial.
     pub fn check(&self, action: Action, object: Option<&str>) -> Result<(), String> {
         if self.may(action, object) { Ok(()) } else { Err(self.denial(action, object)) }
