@@ -100,7 +100,7 @@ fn the_resolver_skips_dead_masters_and_refuses_other_hosts() {
         master.wait_connected(2).await;
         let script = format!("{LOOKUP}; cat /etc/resolv.conf");
         let output = output_of(&master, work.path(), task("plain", &script)).await;
-        assert_eq!(output, format!("{EXPECTED}nameserver {RESOLVER}\nnameserver {PEER}\n"));
+        assert_eq!(output, format!("{EXPECTED}nameserver {RESOLVER}\n"));
 
         let code = peer.run(|| {
             shell(&format!("ip route add {RESOLVER} via {HOST}"));

@@ -1,11 +1,11 @@
-//! Isolator for `--cluster-dns`: lists the agent's [`Resolver`] first in each container's `/etc/resolv.conf`.
+//! Isolator for `--cluster-dns`: makes the agent's [`Resolver`] the only name server in each container's `/etc/resolv.conf`.
 
 mod forwarder;
 
 use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use agent_config::Config;
 use agent_config::cluster_dns::ClusterDnsFlags;
@@ -16,27 +16,21 @@ use agent_shim::container::spec::Spec;
 pub use self::forwarder::Resolver;
 use super::{cni, etc_files, resolver};
 use crate::container::Container;
-use crate::images;
 use crate::isolators::Isolator;
-
-/// The C library ignores further name servers.
-const SERVERS_MAX: usize = 3;
 
 #[derive(Debug)]
 pub(crate) struct ClusterDns {
     address: Ipv4Addr,
     runtime_dir: PathBuf,
-    work_dir: PathBuf,
 }
 
 impl ClusterDns {
     /// Returns `None` without `--cluster-dns`.
     pub(crate) fn new(config: &Config, flags: &ClusterDnsFlags) -> Option<Self> {
-        flags.cluster_dns.is_some().then(|| Self {
-            address: flags.address(),
-            runtime_dir: config.runtime_dir(),
-            work_dir: config.work_dir.clone(),
-        })
+        flags
+            .cluster_dns
+            .is_some()
+            .then(|| Self { address: flags.address(), runtime_dir: config.runtime_dir() })
     }
 
     /// Writes the container's `resolv.conf`. Returns `None` if the container keeps the one that it has.
@@ -63,32 +57,16 @@ impl ClusterDns {
         if !dns.nameservers.iter().all(|server| defaults.contains(server)) {
             return Ok(None);
         }
-        let layers = images::layers(&self.work_dir);
-        let has_musl =
-            container.image.iter().flat_map(|it| &it.layers).any(|it| has_musl(&layers.join(it)));
         fs::create_dir_all(&directory)?;
-        fs::write(&file, resolver::format(&prepend(dns, self.address, has_musl)))?;
+        fs::write(&file, resolver::format(&with_only(dns, self.address)))?;
         file.canonicalize().map(Some)
     }
 }
 
-/// Puts `address` first, and keeps the other servers for when the agent is stopped. With musl they are dropped, because it
-/// asks all servers at once and accepts the first NXDOMAIN.
-fn prepend(mut dns: Dns, address: Ipv4Addr, has_musl: bool) -> Dns {
-    let address = address.to_string();
-    dns.nameservers.retain(|server| *server != address);
-    dns.nameservers.insert(0, address);
-    dns.nameservers.truncate(if has_musl { 1 } else { SERVERS_MAX });
-    dns.options.retain(|option| option != "rotate");
-    dns
-}
-
-fn has_musl(layer: &Path) -> bool {
-    // A symbolic link in a layer could point to the host's files.
-    let is_directory = |path: &Path| path.symlink_metadata().is_ok_and(|it| it.is_dir());
-    let lib = layer.join("lib");
-    let entries = is_directory(&lib).then(|| fs::read_dir(lib)).into_iter().flatten().flatten();
-    entries.flatten().any(|entry| entry.file_name().to_string_lossy().starts_with("ld-musl-"))
+/// Replaces the name servers. The host's servers would deny cluster names, and musl asks all servers at once and accepts
+/// the first NXDOMAIN. Any container can run a statically linked musl program.
+fn with_only(dns: Dns, address: Ipv4Addr) -> Dns {
+    Dns { nameservers: vec![address.to_string()], ..dns }
 }
 
 impl Isolator for ClusterDns {
@@ -124,22 +102,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_resolver_is_asked_first_and_alone_with_musl() {
-        let host = "nameserver 10.0.0.1\nnameserver 10.0.0.2\nnameserver 10.0.0.3\nsearch a\noptions rotate ndots:2\n";
-        let check = |has_musl, servers: &str| {
-            let dns = prepend(resolver::parse(host), Ipv4Addr::new(10, 0, 0, 9), has_musl);
-            assert_eq!(resolver::format(&dns), format!("{servers}search a\noptions ndots:2\n"));
-        };
-        check(false, "nameserver 10.0.0.9\nnameserver 10.0.0.1\nnameserver 10.0.0.2\n");
-        check(true, "nameserver 10.0.0.9\n");
-    }
-
-    #[test]
-    fn musl_is_recognized_by_its_loader() {
-        let layer = tempfile::tempdir().expect("a temporary directory");
-        fs::create_dir(layer.path().join("lib")).expect("created");
-        assert!(!has_musl(layer.path()));
-        fs::write(layer.path().join("lib/ld-musl-x86_64.so.1"), "").expect("written");
-        assert!(has_musl(layer.path()));
+    fn the_resolver_is_the_only_name_server() {
+        let host = "nameserver 10.0.0.1\nnameserver 10.0.0.2\nsearch a\noptions ndots:2\n";
+        let dns = with_only(resolver::parse(host), Ipv4Addr::new(10, 0, 0, 9));
+        assert_eq!(resolver::format(&dns), "nameserver 10.0.0.9\nsearch a\noptions ndots:2\n");
     }
 }
