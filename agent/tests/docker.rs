@@ -119,6 +119,27 @@ async fn the_stop_signal_of_the_image_is_used() {
     assert_eq!(status.message(), "Command terminated with signal User defined signal 1");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn stop_timeout_replaces_the_agents_grace_period() {
+    if !is_available(&[BUSYBOX]) {
+        return;
+    }
+    let [work, images] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    save_with(&json!({}), &images.path().join("tiny:1.tar"));
+    let registry = format!("--docker_registry={}", images.path().display());
+    let flags = ["--containerizers=docker,mesos", "--docker_stop_timeout=1days", &registry];
+    let (master, _agent) = connected(work.path(), &flags).await;
+    // PID 1 ignores SIGTERM, so each task ends only when its grace period does.
+    for (id, timeout, policy) in [("short", "1", None), ("policy", "-1", Some(Duration::ZERO))] {
+        let container = docker(&[("stop-timeout", timeout)]);
+        master.launch(in_container(task(id, "exec busybox sleep 1000"), &container)).await;
+        master.wait_state(id, TaskRunning).await;
+        master.kill(id, policy).await;
+        let status = master.wait_state(id, TaskKilled).await;
+        assert!(status.message().contains("Killed"), "{status:?}");
+    }
+}
+
 /// Image entrypoints often `chown` their standard streams.
 #[tokio::test(flavor = "multi_thread")]
 async fn standard_streams_never_use_the_host_dev_null() {

@@ -80,6 +80,10 @@ async fn output_goes_to_syslog_and_is_rotated() {
     let mut message = [0; 100];
     let length = server.recv(&mut message).expect("a message");
     assert_eq!(&message[..length], b"<30>tiny:1: hello\n");
+    let named = [parameters[0], parameters[1], ("log-opt", "tag={{.Name}}"), ("name", "shop_web")];
+    host.output(docker("named", "echo hello", &named)).await;
+    let length = server.recv(&mut message).expect("a message");
+    assert_eq!(&message[..length], b"<30>shop_web: hello\n");
 
     host.output(docker(
         "rotated",

@@ -4,6 +4,7 @@
 
 mod access;
 mod bridge;
+mod check_plans;
 mod checks;
 mod cluster_dns;
 mod command_tasks;

@@ -9,13 +9,26 @@ use protocol::v1::{self, CheckInfo, CommandInfo, HealthCheck, check_info, health
 /// Maximum delay, interval or timeout, which keeps deadlines from overflowing.
 pub const LONGEST: Duration = Duration::from_secs(365 * 86_400);
 
-/// Which of a task's two checks.
+/// Which of a task's checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckKind {
     /// `TaskInfo.health_check`: enough failures kill the task.
     Health,
     /// `TaskInfo.check`: results are only reported.
     General,
+    /// The health check with this index in the task's plan.
+    PlannedHealth(usize),
+    /// The readiness check with this index in the task's plan.
+    Readiness(usize),
+}
+
+/// What an attempt yields besides its [`CheckResult`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CheckDetails {
+    /// For the status update of a failure.
+    pub description: String,
+    /// The HTTP response, if the probe reads it.
+    pub response: Option<task_checks::Response>,
 }
 
 /// The result of one attempt.
@@ -99,6 +112,30 @@ pub enum Probe {
         path: String,
     },
     Tcp(SocketAddr),
+    /// A GET at the task's address, which follows no redirect.
+    TaskHttp(TaskRequest),
+    /// A connection to the task's address.
+    TaskTcp(TaskAddress),
+}
+
+/// The address at which a task serves its clients.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TaskAddress {
+    pub socket: SocketAddr,
+    /// A name whose addresses are tried if `socket` does not accept.
+    pub hostname: Option<String>,
+}
+
+/// A GET at a task's address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TaskRequest {
+    pub address: TaskAddress,
+    /// `http` or `https`.
+    pub scheme: &'static str,
+    /// The value of the `Host` header.
+    pub authority: String,
+    pub path: String,
+    pub reads_body: bool,
 }
 
 impl Probe {

@@ -2,6 +2,7 @@
 
 pub mod allocation;
 pub mod check;
+pub mod check_plan;
 pub mod container_id;
 pub mod environment;
 pub mod error_text;
@@ -10,6 +11,7 @@ pub mod keys;
 pub mod launch;
 pub mod layout;
 pub mod sandbox_layout;
+pub mod stop_timeout;
 pub mod tokens;
 pub mod totals;
 pub mod volume;

@@ -129,6 +129,11 @@ pub(super) fn settings(
         reregistration_timeout: config.executors.executor_reregistration_timeout,
         shutdown_grace: config.executors.executor_shutdown_grace_period,
         docker_stop_timeout: config.docker.docker_stop_timeout,
+        ignores_stop_timeout: config
+            .docker
+            .docker_ignore_parameters
+            .iter()
+            .any(|it| it == agent_model::stop_timeout::KEY),
         default_container: config.docker.default_container_info.clone(),
         recovery_timeout: config.executors.recovery_timeout,
         environment: config.executors.environment(),

@@ -285,12 +285,12 @@ impl Effects {
             let report = {
                 let (inputs, executor) = (self.inputs.clone(), executor.clone());
                 let container_id = container.id.clone();
-                move |kind, found, description| {
+                move |kind, found, details| {
                     let (inputs, executor) = (inputs.clone(), executor.clone());
                     let container_id = container_id.clone();
                     async move {
                         let (reply, continues) = oneshot::channel();
-                        let result = (kind, found, description);
+                        let result = (kind, found, details);
                         let input = Input::Checked { executor, container_id, result, reply };
                         inputs.send(input).await.is_ok() && continues.await.unwrap_or(false)
                     }

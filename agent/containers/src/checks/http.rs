@@ -33,12 +33,7 @@ pub(super) async fn get(
     let Ok(mut uri) = format!("{scheme}://{address}{}", escape(path)).parse::<Uri>() else {
         return Err("the path is invalid".to_owned());
     };
-    let provider = Arc::new(ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
-    let builder =
-        builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
-    let verifier = Arc::new(AnyCertificate(provider));
-    let tls = builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+    let tls = accepting_any_certificate()?;
     // On the host network, other ports belong to other containers.
     let has_all_ports = network.is_some();
     let is_own = |uri: &Uri| {
@@ -71,7 +66,16 @@ pub(super) async fn get(
     Err(format!("more than {REDIRECTS_MAX} redirects"))
 }
 
-fn root_cause(error: &(dyn Error + 'static)) -> String {
+pub(super) fn accepting_any_certificate() -> Result<ClientConfig, String> {
+    let provider = Arc::new(ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
+    let builder =
+        builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
+    let verifier = Arc::new(AnyCertificate(provider));
+    Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+}
+
+pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
 }
 

@@ -1,6 +1,7 @@
 //! Runs one check attempt: a command, an HTTP request or a TCP connection.
 
 use std::ffi::OsString;
+use std::io;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -11,14 +12,14 @@ use agent_shim::exec_in_container;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use protocol::v1::CommandInfo;
+use tokio::net::TcpStream;
 use tokio::process::Child;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::Attempt;
-use super::connect::connect;
-use super::http;
+use super::connect::{connect, connect_to_task};
 use super::output::OutputTail;
+use super::{Attempt, described, http, task_http, timed_out};
 use crate::container::base_spec::command_line;
 use crate::container::{CheckContext, secrets};
 
@@ -54,9 +55,9 @@ async fn run_command(info: &CommandInfo, context: &CheckContext, limit: Duration
         Ok(Ok(started)) => started,
         Ok(Err(error)) => {
             tracing::warn!(error, "cannot run check command");
-            return (CheckResult::Nothing, format!("cannot run the command: {error}"));
+            return described(CheckResult::Nothing, format!("cannot run the command: {error}"));
         }
-        Err(_) => return timed_out("command", limit),
+        Err(_) => return described(CheckResult::Nothing, timed_out("command", limit)),
     };
     let (input, leader) = (child.stdin.take(), child.id());
     let status = tokio::select! {
@@ -71,14 +72,27 @@ async fn run_command(info: &CommandInfo, context: &CheckContext, limit: Duration
     let (result, description) = match status.map(|it| it.ok().and_then(|it| it.code())) {
         Some(Some(code)) => (CheckResult::Exit(code), format!("command exited with status {code}")),
         Some(None) => (CheckResult::Nothing, "command was killed".to_owned()),
-        None => timed_out("command", limit),
+        None => (CheckResult::Nothing, timed_out("command", limit)),
     };
     let output = output.finish();
-    (result, if output.is_empty() { description } else { format!("{description}: {output}") })
+    described(
+        result,
+        if output.is_empty() { description } else { format!("{description}: {output}") },
+    )
 }
 
-fn timed_out(subject: &str, limit: Duration) -> Attempt {
-    (CheckResult::Nothing, format!("{subject} timed out after {} s", limit.as_secs_f64()))
+async fn run_connect(
+    port: u16,
+    connecting: impl Future<Output = io::Result<TcpStream>>,
+    limit: Duration,
+) -> Attempt {
+    let subject = format!("connection to port {port}");
+    let (result, description) = match timeout(limit, connecting).await {
+        Ok(Ok(_)) => (CheckResult::Connected(true), format!("{subject} succeeded")),
+        Ok(Err(error)) => (CheckResult::Connected(false), format!("{subject} failed: {error}")),
+        Err(_) => (CheckResult::Nothing, timed_out(&subject, limit)),
+    };
+    described(result, description)
 }
 
 /// Runs one attempt within the time `limit`.
@@ -88,30 +102,28 @@ pub(super) async fn attempt(probe: &Probe, context: &CheckContext, limit: Durati
         Probe::Command(command) => run_command(command, context, limit).await,
         Probe::Http { scheme, address, path } => {
             let subject = format!("GET {path:.100} on port {}", address.port());
-            match timeout(limit, http::get(scheme, network, *address, path)).await {
-                Ok(Ok(status)) => {
-                    (CheckResult::Status(status.as_u16()), format!("{subject} returned {status}"))
-                }
-                Ok(Err(cause)) => (CheckResult::Nothing, format!("{subject} failed: {cause}")),
-                Err(_) => timed_out(&subject, limit),
-            }
+            let (result, description) =
+                match timeout(limit, http::get(scheme, network, *address, path)).await {
+                    Ok(Ok(status)) => (
+                        CheckResult::Status(status.as_u16()),
+                        format!("{subject} returned {status}"),
+                    ),
+                    Ok(Err(cause)) => (CheckResult::Nothing, format!("{subject} failed: {cause}")),
+                    Err(_) => (CheckResult::Nothing, timed_out(&subject, limit)),
+                };
+            described(result, description)
         }
-        Probe::Tcp(address) => {
-            let subject = format!("connection to port {}", address.port());
-            match timeout(limit, connect(network, *address)).await {
-                Ok(Ok(_)) => (CheckResult::Connected(true), format!("{subject} succeeded")),
-                Ok(Err(error)) => {
-                    (CheckResult::Connected(false), format!("{subject} failed: {error}"))
-                }
-                Err(_) => timed_out(&subject, limit),
-            }
+        Probe::Tcp(address) => run_connect(address.port(), connect(network, *address), limit).await,
+        Probe::TaskHttp(request) => task_http::attempt(request, network, limit).await,
+        Probe::TaskTcp(address) => {
+            run_connect(address.socket.port(), connect_to_task(network, address), limit).await
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use agent_model::check::NO_PORT;
+    use agent_model::check::{NO_PORT, TaskAddress, TaskRequest};
     use protocol::tls::{Tls, TlsFlags};
     use protocol::v1::{CheckInfo, HealthCheck, health_check};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -213,6 +225,14 @@ mod tests {
             let check = HealthCheck { http: Some(http), ..Default::default() };
             let probe = Probe::of_health_check(&check).expect("a check");
             assert_eq!(run(&probe, &context()).await, CheckResult::Status(204), "{scheme}");
+            let probe = Probe::TaskHttp(TaskRequest {
+                address: TaskAddress { socket: ([127, 0, 0, 1], port).into(), hostname: None },
+                scheme,
+                authority: "agent_1.example:31000".to_owned(),
+                path: "/".to_owned(),
+                reads_body: true,
+            });
+            assert_eq!(run(&probe, &context()).await, CheckResult::Status(204), "{scheme}");
         }
     }
 
@@ -229,7 +249,7 @@ mod tests {
     async fn a_failed_command_is_described_by_the_end_of_its_output() {
         let value = Some("seq 100000; printf 'db\\n\\033unreachable' >&2; exit 7".to_owned());
         let probe = Probe::Command(Box::new(CommandInfo { value, ..Default::default() }));
-        let (_, description) = attempt(&probe, &context(), Duration::from_secs(600)).await;
+        let description = attempt(&probe, &context(), Duration::from_secs(600)).await.1.description;
         assert!(description.starts_with("command exited with status 7: ..."), "{description}");
         assert!(
             description.ends_with("99999 100000 db unreachable") && description.len() < 250,

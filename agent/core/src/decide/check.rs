@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use agent_model::check::{Check, CheckKind, CheckResult, seconds};
+use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult, seconds};
 use agent_model::keys::{ExecutorKey, TaskKey};
 use futures::channel::oneshot;
 use protocol::v1;
@@ -10,12 +10,13 @@ use protocol::v1::check_info::Type;
 use protocol::v1::check_status_info::{Command, Http, Tcp};
 use protocol::v1::task_status::Reason;
 
+use super::planned_check::PlannedChecks;
 use super::status::StatusReport;
 use super::{Effect, Transition};
 use crate::state::Task;
 
 /// The start of the message of an unhealthy status update.
-const FAILED: &str = "Health check failed: ";
+pub(super) const FAILED: &str = "Health check failed: ";
 
 /// The check results of a task so far.
 #[derive(Debug, Default)]
@@ -23,7 +24,9 @@ pub struct CheckState {
     /// Unset before the first result that counts.
     pub(super) healthy: Option<bool>,
     pub(super) check_status: Option<v1::CheckStatusInfo>,
-    started_at: Option<Instant>,
+    pub(super) started_at: Option<Instant>,
+    /// Set if the task has a check plan.
+    pub(super) planned: Option<Box<PlannedChecks>>,
 }
 
 impl CheckState {
@@ -38,16 +41,17 @@ impl CheckState {
             healthy,
             check_status: newest.and_then(|status| status.check_status),
             started_at: now.checked_sub(age.unwrap_or_default()),
+            planned: PlannedChecks::of(task).map(Box::new),
         }
     }
 }
 
 /// The task being checked.
 #[derive(Debug, Clone, Copy)]
-struct Subject<'a> {
-    key: &'a ExecutorKey,
-    task: &'a TaskKey,
-    container_id: &'a str,
+pub(super) struct Subject<'a> {
+    pub(super) key: &'a ExecutorKey,
+    pub(super) task: &'a TaskKey,
+    pub(super) container_id: &'a str,
 }
 
 impl Transition<'_> {
@@ -55,14 +59,17 @@ impl Transition<'_> {
     pub(super) fn begin_checks(&mut self, key: &ExecutorKey, task: &TaskKey, container_id: &str) {
         let Some(known) = self.state.tasks.get(task) else { return };
         let Some(info) = &known.info else { return };
-        // A task with an unsupported check was rejected at launch.
-        let checks = Check::all_of(info).unwrap_or_default();
+        let mut checked = CheckState::from_statuses(known, self.now, self.clock);
+        let checks = match &checked.planned {
+            Some(planned) => planned.remaining(self.task_ip(container_id)),
+            // A task with an unsupported check was rejected at launch.
+            None => Check::all_of(info).unwrap_or_default(),
+        };
         let general =
             info.check.as_ref().map(|check| status_of(check.r#type(), CheckResult::Nothing));
-        if checks.is_empty() {
+        if checks.is_empty() && checked.planned.is_none() {
             return;
         }
-        let mut checked = CheckState::from_statuses(known, self.now, self.clock);
         checked.check_status = checked.check_status.or(general);
         let exceeded_failures = exceeded_failures(known);
         self.live.containers.entry(container_id.to_owned()).or_default().checked = checked;
@@ -80,20 +87,26 @@ impl Transition<'_> {
         &mut self,
         key: &ExecutorKey,
         container_id: &str,
-        (kind, result, description): (CheckKind, CheckResult, String),
+        (kind, result, details): (CheckKind, CheckResult, CheckDetails),
         reply: oneshot::Sender<bool>,
     ) {
         let task = self.state.task_in(key, container_id);
         let known = task.as_ref().and_then(|task| self.state.tasks.get(task));
-        let continues = known
+        let mut continues = known
             .is_some_and(|it| it.state() == v1::TaskState::TaskRunning && !exceeded_failures(it));
         if let Some(task) = task.filter(|_| continues) {
             let subject = Subject { key, task: &task, container_id };
             match kind {
                 CheckKind::Health => {
-                    self.apply_health_result(subject, result.is_healthy(), &description);
+                    self.apply_health_result(subject, result.is_healthy(), &details.description);
                 }
                 CheckKind::General => self.apply_general_result(subject, result),
+                CheckKind::PlannedHealth(index) => {
+                    self.apply_planned_health_result(subject, index, result, details);
+                }
+                CheckKind::Readiness(index) => {
+                    continues = !self.apply_readiness_result(subject, index, result, details);
+                }
             }
         }
         self.effect(Effect::ConfirmCheck(reply, continues));
@@ -137,7 +150,7 @@ impl Transition<'_> {
         }
     }
 
-    fn report_check(
+    pub(super) fn report_check(
         &mut self,
         key: &ExecutorKey,
         task: &TaskKey,
@@ -154,7 +167,7 @@ impl Transition<'_> {
 }
 
 /// Returns whether the task has failed enough consecutive health checks to be killed.
-fn exceeded_failures(task: &Task) -> bool {
+pub(super) fn exceeded_failures(task: &Task) -> bool {
     let health = task.info.as_ref().and_then(|info| info.health_check.as_ref());
     health.is_some_and(|health| task.failures >= health.consecutive_failures().max(1))
 }
@@ -172,7 +185,7 @@ pub(super) fn kill_cause(task: &Task) -> Option<String> {
 }
 
 /// Converts a result to its wire format. A missing result is an empty status.
-fn status_of(kind: Type, result: CheckResult) -> v1::CheckStatusInfo {
+pub(super) fn status_of(kind: Type, result: CheckResult) -> v1::CheckStatusInfo {
     let mut status = v1::CheckStatusInfo { r#type: Some(kind.into()), ..Default::default() };
     match (kind, result) {
         (Type::Command, CheckResult::Exit(code)) => {

@@ -9,6 +9,7 @@ use agent_model::exit::Exit;
 use agent_model::keys::{ExecutorKey, TaskKey};
 use agent_model::launch::{ContainerLaunch, LaunchFailure, ParentExecutor, Process};
 use agent_model::sandbox_layout;
+use agent_model::stop_timeout;
 use agent_model::tokens::{self, Claims};
 use protocol::access::user_of;
 use protocol::agents::{ExecutorExited, from_agent};
@@ -23,7 +24,7 @@ use super::live::{LiveContainer, Termination};
 use super::status::StatusReport;
 use super::termination::{command_ended, executor_ended, limit_exceeded, not_launched};
 use super::volumes::LiveVolumes;
-use super::{Effect, Timer, Transition};
+use super::{Effect, Settings, Timer, Transition};
 use crate::state::apply::framework_id;
 use crate::state::event::Event;
 use crate::state::{Executor, Task};
@@ -112,8 +113,7 @@ impl Transition<'_> {
             share,
             environment,
             max_completion: limit.copied().map(duration),
-            grace: task
-                .map_or(DEFAULT_KILL_GRACE, |it| kill_grace(it, self.settings.docker_stop_timeout)),
+            grace: task.map_or(DEFAULT_KILL_GRACE, |it| kill_grace(it, self.settings)),
         })
     }
 
@@ -401,10 +401,16 @@ pub(super) fn duration(info: v1::DurationInfo) -> Duration {
     Duration::from_nanos(u64::try_from(info.nanoseconds).unwrap_or(0))
 }
 
-/// Returns the grace period of the task's kill policy, or the default.
-pub(super) fn kill_grace(task: &v1::TaskInfo, docker_default: Duration) -> Duration {
-    let policy = task.kill_policy.as_ref().and_then(|policy| policy.grace_period.as_ref());
-    let is_docker =
-        task.container.as_ref().is_some_and(|it| it.r#type() == v1::container_info::Type::Docker);
-    policy.copied().map_or(if is_docker { docker_default } else { DEFAULT_KILL_GRACE }, duration)
+/// Returns the grace period of the task's kill policy, else of its Docker parameter `stop-timeout`, else the default.
+pub(super) fn kill_grace(task: &v1::TaskInfo, settings: &Settings) -> Duration {
+    let policy = task.kill_policy.as_ref().and_then(|policy| policy.grace_period).map(duration);
+    let docker =
+        task.container.as_ref().filter(|it| it.r#type() == v1::container_info::Type::Docker);
+    let of_docker = docker.map(|container| {
+        let parameters = container.docker.iter().flat_map(|it| &it.parameters);
+        let given = parameters.rev().find(|it| it.key == stop_timeout::KEY);
+        let given = given.filter(|_| !settings.ignores_stop_timeout);
+        given.and_then(|it| stop_timeout::parse(&it.value)).unwrap_or(settings.docker_stop_timeout)
+    });
+    policy.or(of_docker).unwrap_or(DEFAULT_KILL_GRACE)
 }

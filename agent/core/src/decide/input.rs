@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use agent_model::check::{CheckKind, CheckResult};
+use agent_model::check::{CheckDetails, CheckKind, CheckResult};
 use agent_model::exit::Exit;
 use agent_model::keys::ExecutorKey;
 use agent_model::launch::{LaunchFailure, Process, VolumeOutcome};
@@ -53,7 +53,7 @@ pub enum Input {
         executor: ExecutorKey,
         container_id: String,
         /// The result, and a description for the status update of a failure.
-        result: (CheckKind, CheckResult, String),
+        result: (CheckKind, CheckResult, CheckDetails),
         reply: oneshot::Sender<bool>,
     },
     /// A container has terminated.

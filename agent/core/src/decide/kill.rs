@@ -42,8 +42,7 @@ impl Transition<'_> {
         policy: Option<&v1::KillPolicy>,
     ) {
         let Some(task) = self.state.tasks.get(key) else { return };
-        let own =
-            task.info.as_ref().map(|info| kill_grace(info, self.settings.docker_stop_timeout));
+        let own = task.info.as_ref().map(|info| kill_grace(info, self.settings));
         let requested = policy.and_then(|policy| policy.grace_period).map(duration);
         let grace = requested.or(own).unwrap_or(super::container::DEFAULT_KILL_GRACE);
         let is_running = task.state() == v1::TaskState::TaskRunning;

@@ -20,6 +20,7 @@ mod launch;
 mod leave;
 pub mod live;
 mod oversubscribe;
+mod planned_check;
 mod reconcile;
 mod recover;
 mod resources;
@@ -72,6 +73,8 @@ pub struct Settings {
     pub shutdown_grace: Duration,
     /// Grace period of DOCKER tasks without a kill policy.
     pub docker_stop_timeout: Duration,
+    /// Whether `--docker-ignore-parameters` lists `stop-timeout`.
+    pub ignores_stop_timeout: bool,
     /// Container of command tasks and custom executors that specify none.
     pub default_container: Option<protocol::v1::ContainerInfo>,
     pub recovery_timeout: Duration,

@@ -71,6 +71,8 @@ impl Transition<'_> {
             if let Some(live) = container_id.and_then(|id| self.live.containers.get(id)) {
                 status.healthy = live.checked.healthy;
                 status.check_status.clone_from(&live.checked.check_status);
+                let planned = live.checked.planned.as_ref().filter(|_| !update.state.is_terminal());
+                status.labels = planned.map(|planned| planned.report.to_labels());
             } else if let Some(last) = self.state.tasks.get(task).and_then(|it| it.statuses.last())
             {
                 // The task terminated while the agent was down.

@@ -26,6 +26,7 @@ pub(super) fn settings(number: u8, generation: Generation) -> Settings {
         session_id: format!("{number}.{generation}"),
         limited: Vec::new(),
         docker_stop_timeout: Duration::ZERO,
+        ignores_stop_timeout: false,
         default_container: None,
         tokens: None,
         acls: None,

@@ -70,8 +70,9 @@ pub(crate) fn apply(container: &Container, spec: &mut Spec) -> Result<(), String
 fn driver(container: &Container, name: &str) -> Parsed<LogDriver> {
     let options = &container.docker.logging;
     let id: String = container.id.chars().filter(char::is_ascii_alphanumeric).collect();
-    let (short_id, container_name) =
-        (id.get(..12).unwrap_or(&id), format!("mesos-{}", container.id));
+    let short_id = id.get(..12).unwrap_or(&id);
+    let container_name =
+        container.docker.name.clone().unwrap_or_else(|| format!("mesos-{}", container.id));
     let image = container.requested_image().map_or("", |it| it.name);
     let mut tag = options.option("tag").unwrap_or("{{.ID}}").to_owned();
     let values = [

@@ -24,6 +24,8 @@ use super::Container;
 pub struct DockerOptions {
     /// Whether the task is authorized to act as root, whichever user the program runs as.
     pub(crate) has_root_authority: bool,
+    /// The container's name for log drivers.
+    pub(crate) name: Option<String>,
     pub(crate) process: ProcessOptions,
     pub(crate) security: SecurityOptions,
     pub(crate) limits: LimitOptions,

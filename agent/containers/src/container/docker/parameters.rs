@@ -2,6 +2,7 @@
 
 use agent_model::allocation::Allocation;
 use agent_model::allocation::scalar;
+use agent_model::stop_timeout;
 use protocol::v1::linux_info::IpcMode;
 use protocol::v1::{CommandInfo, ContainerInfo, TtyInfo, environment};
 
@@ -11,7 +12,7 @@ use crate::container::docker_dns::DockerDns;
 use crate::images::Runtime;
 
 /// Metadata, settings of the Docker client, and settings that Mesos overrides or current kernels discard.
-const HARMLESS: [&str; 18] = [
+const HARMLESS: [&str; 17] = [
     "annotation",
     "attach",
     "blkio-weight",
@@ -29,7 +30,6 @@ const HARMLESS: [&str; 18] = [
     "no-healthcheck",
     "rm",
     "sig-proxy",
-    "stop-timeout",
 ];
 
 const NATIVE_PLATFORM: &str =
@@ -103,6 +103,10 @@ fn process(
             let runtime = Runtime { stop_signal: value.into(), ..Runtime::default() };
             runtime.stop_signal().ok_or("requires a signal, such as SIGQUIT or SIGRTMIN+3")?;
             options.stop_signal = Some(runtime.stop_signal);
+        }
+        // The core applies it when it kills the task.
+        stop_timeout::KEY => {
+            stop_timeout::parse(value).ok_or("requires a whole number of seconds, or -1")?;
         }
         "env-file" => options.env_files.push(value.into()),
         "env" => match value.split_once('=') {
@@ -190,6 +194,7 @@ fn container(
     value: &str,
 ) -> Parsed<bool> {
     match key {
+        "name" => options.name = values::container_name(value)?,
         "hostname" => info.hostname = Some(value.into()),
         "domainname" => options.sysctls.push(("kernel.domainname".into(), value.into())),
         "sysctl" => options.sysctls.push(values::sysctl(value)?),

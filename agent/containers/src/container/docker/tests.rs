@@ -36,7 +36,7 @@ fn invalid_and_unsupported_parameters_are_rejected_by_name() {
                  volume=/a:/b:moon mount=type=bind,src=a,dst=/b sysctl=net/../vm=1 sysctl=net..a=1 pid=container:a \
                  net=container:a publish=a publish=host:1:2 publish=1-3:1-2 gpus=all runtime=nvidia \
                  dns=a workdir=a stop-signal=MOON init=yes env==a \
-                 security-opt=apparmor=custom ip=10.0.0.1";
+                 security-opt=apparmor=custom ip=10.0.0.1 name=-a name=a/b stop-timeout=5s stop-timeout=";
     for case in cases.split(' ') {
         let error = translated(parameters(case), &[]).expect_err(case);
         let (key, _) = case.split_once('=').expect("a key");

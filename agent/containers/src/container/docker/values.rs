@@ -44,6 +44,21 @@ pub(super) fn capability(text: &str) -> Parsed<u64> {
     parsed.map(|it| it.bitmask()).map_err(|_| format!("names the unknown capability '{text}'"))
 }
 
+/// Parses a container's name. An empty one is unset, and Docker drops a leading slash.
+pub(super) fn container_name(text: &str) -> Parsed<Option<String>> {
+    let name = text.strip_prefix('/').unwrap_or(text);
+    let is_valid = (2..=255).contains(&name.len())
+        && name.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || "_.-".contains(it));
+    if !is_valid && !text.is_empty() {
+        return Err(
+            "requires 2 to 255 characters from a-zA-Z0-9_.-, starting with a letter or digit"
+                .into(),
+        );
+    }
+    Ok(is_valid.then(|| name.to_owned()))
+}
+
 /// Parses `NAME=SOFT[:HARD]`.
 pub(super) fn ulimit(text: &str) -> Parsed<RLimit> {
     let (name, values) = text.split_once('=').ok_or("requires NAME=SOFT[:HARD]")?;

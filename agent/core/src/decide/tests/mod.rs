@@ -199,6 +199,7 @@ pub(super) fn settings() -> Settings {
         registration_timeout: second,
         reregistration_timeout: second,
         docker_stop_timeout: Duration::from_secs(3),
+        ignores_stop_timeout: false,
         default_container: None,
         shutdown_grace: second,
         recovery_timeout: second,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use agent_model::check::{CheckKind, CheckResult};
+use agent_model::check::{CheckDetails, CheckKind, CheckResult};
 use agent_model::exit::{Exit, KillReason};
 use agent_model::launch::RecoveredContainer;
 use futures::channel::oneshot;
@@ -35,7 +35,7 @@ impl World {
         self.take(Input::Checked {
             executor,
             container_id,
-            result: (kind, found, String::new()),
+            result: (kind, found, CheckDetails::default()),
             reply,
         });
         count(self) - before

@@ -1,0 +1,144 @@
+//! Applies the results of the checks in a task's plan, and keeps the report that its status updates carry.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult};
+use agent_model::check_plan::{TaskIp, checks_of};
+use agent_model::error_text::shorten;
+use protocol::v1::check_info::Type;
+use protocol::v1::task_status::Reason;
+use task_checks::{Plan, ReadinessResult, Report, Response};
+
+use super::Transition;
+use super::check::{FAILED, Subject, exceeded_failures, status_of};
+use crate::state::Task;
+
+/// Marathon preserves a failed request as a response with this status.
+const GATEWAY_TIMEOUT: u16 = 504;
+
+/// A task's plan, with one result for each of its checks.
+#[derive(Debug)]
+pub(super) struct PlannedChecks {
+    plan: Plan,
+    pub(super) report: Report,
+}
+
+impl PlannedChecks {
+    /// Reads a task's plan, and its results from before an agent restart.
+    pub(super) fn of(task: &Task) -> Option<Self> {
+        let plan = Plan::of(task.info.as_ref()?)?;
+        let report = task.statuses.iter().rev().find_map(|status| Report::of(status));
+        Some(Self { report: report.unwrap_or_default().sized_for(&plan), plan })
+    }
+
+    /// Returns the checks to run: all but the readiness checks that have passed.
+    pub(super) fn remaining(&self, ip: TaskIp) -> Vec<Check> {
+        let mut checks = checks_of(&self.plan, ip);
+        checks.retain(|check| match check.kind {
+            CheckKind::Readiness(index) => {
+                !self.report.readiness[index].as_ref().is_some_and(|it| it.is_ready)
+            }
+            _ => true,
+        });
+        checks
+    }
+}
+
+impl Transition<'_> {
+    /// Returns the first address of a container, or the agent's if it has none.
+    pub(super) fn task_ip(&self, container_id: &str) -> TaskIp {
+        let networks =
+            self.live.containers.get(container_id).into_iter().flat_map(|it| &it.networks);
+        let mut addresses = networks.flat_map(|network| &network.ip_addresses);
+        let of_agent = || self.settings.ip.parse().unwrap_or(Ipv4Addr::LOCALHOST.into());
+        let own = addresses.find_map(|it| it.ip_address().parse().ok());
+        own.map_or_else(|| TaskIp::Agent(of_agent()), TaskIp::Container)
+    }
+
+    /// Applies the result of one health check. Each failure is reported, and a success only if it is a change.
+    pub(super) fn apply_planned_health_result(
+        &mut self,
+        Subject { key, task, container_id }: Subject<'_>,
+        index: usize,
+        result: CheckResult,
+        details: CheckDetails,
+    ) {
+        let (now, clock_ms) = (self.now, (self.clock * 1000.0) as u64);
+        let Some(live) = self.live.containers.get_mut(container_id) else { return };
+        let checked = &mut live.checked;
+        let Some(PlannedChecks { plan, report }) = checked.planned.as_deref_mut() else { return };
+        let Some((check, own)) = plan.health.get(index).zip(report.health.get_mut(index)) else {
+            return;
+        };
+        let (was_passing, passes) = (own.is_passing(), result.is_healthy());
+        let age = checked.started_at.map(|started_at| now.saturating_duration_since(started_at));
+        let is_in_grace_period = was_passing.is_none()
+            && age.is_some_and(|age| age < Duration::from_millis(check.grace_period_ms));
+        let is_ignored =
+            check.ignores_informational && matches!(result, CheckResult::Status(100..200));
+        if is_ignored || (!passes && is_in_grace_period) {
+            return;
+        }
+        let message = (!passes).then(|| format!("{FAILED}{}", details.description));
+        if passes {
+            own.first_success_ms.get_or_insert(clock_ms);
+            (own.failures, own.last_success_ms) = (0, Some(clock_ms));
+            if was_passing == Some(true) {
+                return;
+            }
+        } else {
+            own.failures = own.failures.saturating_add(1);
+            (own.last_failure_ms, own.cause) = (Some(clock_ms), Some(shorten(details.description)));
+        }
+        checked.healthy = report.is_healthy();
+        // Schedulers count each unhealthy update with the first reason as a failure.
+        let reason = if checked.healthy == Some(passes) {
+            Reason::TaskHealthCheckStatusUpdated
+        } else {
+            Reason::TaskCheckStatusUpdated
+        };
+        self.report_check(key, task, reason, message);
+        if self.state.tasks.get(task).is_some_and(exceeded_failures) {
+            self.kill_emulated(task, key, None);
+        }
+    }
+
+    /// Applies the result of one readiness check, which is reported if it is a change. Returns whether it passed.
+    pub(super) fn apply_readiness_result(
+        &mut self,
+        Subject { key, task, container_id }: Subject<'_>,
+        index: usize,
+        result: CheckResult,
+        details: CheckDetails,
+    ) -> bool {
+        let Some(live) = self.live.containers.get_mut(container_id) else { return false };
+        let checked = &mut live.checked;
+        let Some(PlannedChecks { plan, report }) = checked.planned.as_deref_mut() else {
+            return false;
+        };
+        let Some((check, own)) = plan.readiness.get(index).zip(report.readiness.get_mut(index))
+        else {
+            return false;
+        };
+        let is_ready =
+            matches!(result, CheckResult::Status(code) if check.ready_statuses.contains(&code));
+        let response = check.preserves_response.then(|| {
+            details.response.unwrap_or_else(|| Response {
+                status: GATEWAY_TIMEOUT,
+                content_type: "text/plain".to_owned(),
+                body: details.description,
+            })
+        });
+        let latest = Some(ReadinessResult { is_ready, response });
+        if *own != latest {
+            *own = latest;
+            // A master of the previous release reads only this field.
+            if index == 0 && checked.check_status.is_some_and(|it| it.r#type() == Type::Http) {
+                checked.check_status = Some(status_of(Type::Http, result));
+            }
+            self.report_check(key, task, Reason::TaskCheckStatusUpdated, None);
+        }
+        is_ready
+    }
+}

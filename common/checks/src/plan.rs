@@ -1,0 +1,152 @@
+//! The checks of one task.
+
+use protocol::v1::TaskInfo;
+use serde::{Deserialize, Serialize};
+
+/// The maximum number of health checks of a task, and of its readiness checks.
+pub const CHECKS_MAX: usize = 8;
+
+/// Distinguishes a plan from a framework's own `TaskInfo.data`.
+const PREFIX: &[u8] = b"mesolith.checks\n";
+
+/// All checks of a task.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Plan {
+    /// The task is healthy while all of them pass.
+    pub health: Vec<HealthCheck>,
+    /// Each runs until it first passes.
+    pub readiness: Vec<ReadinessCheck>,
+}
+
+/// A check that runs as long as its task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthCheck {
+    pub probe: Probe,
+    pub timing: Timing,
+    /// Failures before the first success do not count for this long after the task's start.
+    pub grace_period_ms: u64,
+    /// Whether an HTTP status from 100 to 199 is neither a success nor a failure.
+    #[serde(default)]
+    pub ignores_informational: bool,
+}
+
+/// A request that must succeed once before the task receives traffic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadinessCheck {
+    pub request: Http,
+    pub timing: Timing,
+    pub ready_statuses: Vec<u16>,
+    /// Whether the result includes the response.
+    #[serde(default)]
+    pub preserves_response: bool,
+}
+
+/// When a check runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timing {
+    pub delay_ms: u64,
+    pub interval_ms: u64,
+    /// 0 is unlimited.
+    pub timeout_ms: u64,
+}
+
+/// What one attempt does. A command has no variables of its own, so a plan cannot refer to secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Probe {
+    /// Runs a shell command in the container.
+    Shell(String),
+    /// Runs a program in the container. The first argument names it.
+    Exec(Vec<String>),
+    Http(Http),
+    /// Opens a connection.
+    Tcp {
+        address: Address,
+        port: u16,
+    },
+}
+
+/// A GET request. Certificates are not verified.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Http {
+    pub address: Address,
+    /// The port that the task listens on.
+    pub port: u16,
+    pub uses_tls: bool,
+    pub path: String,
+}
+
+/// Where a check connects to, from within the container's network.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Address {
+    /// 127.0.0.1. As in Mesos, redirects are followed.
+    Loopback,
+    /// Like `Loopback`, at `::1`.
+    LoopbackV6,
+    /// The address that clients reach: the container's own, or else the agent's. As in Marathon, no redirect is
+    /// followed.
+    Task {
+        /// The agent's host name.
+        hostname: String,
+        /// The port at which clients reach the task through that name, if they do. Both form the `Host` header.
+        host_port: Option<u16>,
+    },
+}
+
+impl Plan {
+    /// Encodes the plan for `TaskInfo.data`.
+    pub fn encode(&self) -> Vec<u8> {
+        [PREFIX, &serde_json::to_vec(self).unwrap_or_default()].concat()
+    }
+
+    /// Returns a task's plan, unless it has none or one that this version cannot run.
+    pub fn of(task: &TaskInfo) -> Option<Self> {
+        let plan: Self = serde_json::from_slice(task.data().strip_prefix(PREFIX)?).ok()?;
+        (plan.health.len().max(plan.readiness.len()) <= CHECKS_MAX).then_some(plan)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIMING: &str = r#""timing":{"delay_ms":1,"interval_ms":2,"timeout_ms":3}"#;
+
+    fn decode(text: &str) -> Option<Plan> {
+        Plan::of(&TaskInfo { data: Some(text.to_owned().into()), ..TaskInfo::default() })
+    }
+
+    fn with_probes(probes: &[&str]) -> String {
+        let check = |it: &&str| format!(r#"{{"probe":{it},{TIMING},"grace_period_ms":4,"new":1}}"#);
+        let checks: Vec<_> = probes.iter().map(check).collect();
+        format!("mesolith.checks\n{{\"health\":[{}],\"new\":1}}", checks.join(","))
+    }
+
+    /// Checkpoints and journals contain this encoding.
+    #[test]
+    fn the_encoding_is_stable() {
+        let address = r#"{"task":{"hostname":"a","host_port":31000}}"#;
+        let text = format!(
+            "mesolith.checks\n{{\"health\":[{{\"probe\":{{\"tcp\":{{\"address\":{address},\"port\":80}}}},{TIMING},\
+             \"grace_period_ms\":4,\"ignores_informational\":false}}],\"readiness\":[{{\"request\":{{\"address\":\"loopback\",\
+             \"port\":81,\"uses_tls\":true,\"path\":\"/\"}},{TIMING},\"ready_statuses\":[200],\"preserves_response\":true}}]}}"
+        );
+        assert_eq!(decode(&text).expect("a plan").encode(), text.as_bytes());
+    }
+
+    #[test]
+    fn unknown_fields_are_skipped() {
+        let plan = decode(&with_probes(&[r#"{"shell":"true"}"#])).expect("a plan");
+        assert_eq!(plan.health[0].probe, Probe::Shell("true".to_owned()));
+    }
+
+    #[test]
+    fn other_data_is_not_a_plan() {
+        let too_many = with_probes(&[r#"{"shell":"true"}"#; CHECKS_MAX + 1]);
+        for text in ["", "{}", "mesolith.checks\n{", &with_probes(&[r#"{"grpc":1}"#]), &too_many] {
+            assert_eq!(decode(text), None, "{text}");
+        }
+    }
+}

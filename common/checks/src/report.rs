@@ -1,0 +1,133 @@
+//! The results of a task's planned checks.
+
+use protocol::v1::{Label, Labels, TaskStatus};
+use serde::{Deserialize, Serialize};
+
+use crate::Plan;
+
+/// A preserved response body is truncated to this size.
+pub const BODY_BYTES_MAX: usize = 4096;
+
+/// The key of the status label. Unlike `TaskStatus.data`, labels remain in the stored statuses of agents and masters.
+const LABEL: &str = "mesolith.checks";
+
+/// The latest result of each check, in the order of the [`Plan`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    pub health: Vec<HealthResult>,
+    /// `None` before a check's first attempt.
+    pub readiness: Vec<Option<ReadinessResult>>,
+}
+
+/// The history of one health check. Times are milliseconds since the epoch, by the agent's clock.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HealthResult {
+    /// The number of consecutive failures.
+    pub failures: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_success_ms: Option<u64>,
+    /// As of this report. A repeated success causes no status update.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_success_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_failure_ms: Option<u64>,
+    /// The cause of the latest failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
+}
+
+/// The latest attempt of a readiness check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadinessResult {
+    pub is_ready: bool,
+    /// Set if the check preserves it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub response: Option<Response>,
+}
+
+/// A preserved HTTP response.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Response {
+    pub status: u16,
+    /// The media type, without parameters.
+    pub content_type: String,
+    pub body: String,
+}
+
+impl HealthResult {
+    /// Returns whether the check passes, or `None` before its first result that counts.
+    pub fn is_passing(&self) -> Option<bool> {
+        (self.failures > 0 || self.first_success_ms.is_some()).then_some(self.failures == 0)
+    }
+}
+
+impl Report {
+    /// Returns the report with one entry for each check of `plan`.
+    #[must_use]
+    pub fn sized_for(mut self, plan: &Plan) -> Self {
+        self.health.resize(plan.health.len(), HealthResult::default());
+        self.readiness.resize(plan.readiness.len(), None);
+        self
+    }
+
+    /// Returns false if any health check fails, true if there are some and all pass, and otherwise `None`.
+    pub fn is_healthy(&self) -> Option<bool> {
+        if self.health.iter().any(|it| it.failures > 0) {
+            return Some(false);
+        }
+        let all_pass = self.health.iter().all(|it| it.is_passing() == Some(true));
+        (all_pass && !self.health.is_empty()).then_some(true)
+    }
+
+    /// Returns whether every readiness check has passed.
+    pub fn is_ready(&self) -> bool {
+        self.readiness.iter().all(|it| it.as_ref().is_some_and(|it| it.is_ready))
+    }
+
+    /// Returns the report of a status update, if it has one.
+    pub fn of(status: &TaskStatus) -> Option<Self> {
+        let label = status.labels.as_ref()?.labels.iter().find(|it| it.key == LABEL)?;
+        serde_json::from_str(label.value()).ok()
+    }
+
+    /// Encodes the report as the labels of a status update.
+    pub fn to_labels(&self) -> Labels {
+        let value = serde_json::to_string(self).ok();
+        Labels { labels: vec![Label { key: LABEL.to_owned(), value }] }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_is_healthy_only_if_all_checks_pass() {
+        let pending = HealthResult::default;
+        let passing = || HealthResult { first_success_ms: Some(1), ..pending() };
+        let failing = || HealthResult { failures: 1, ..passing() };
+        for (health, expected) in [
+            (vec![], None),
+            (vec![passing(), pending()], None),
+            (vec![passing(), passing()], Some(true)),
+            (vec![passing(), failing()], Some(false)),
+            (vec![pending(), failing()], Some(false)),
+        ] {
+            let report = Report { health, readiness: Vec::new() };
+            assert_eq!(report.is_healthy(), expected, "{report:?}");
+        }
+    }
+
+    /// Checkpoints and journals contain this encoding.
+    #[test]
+    fn the_encoding_is_stable() {
+        let text = r#"{"health":[{"failures":1,"first_success_ms":2,"last_success_ms":3,"last_failure_ms":4,"cause":"a"}],"readiness":[null,{"is_ready":true,"response":{"status":200,"content_type":"b","body":"c"}}]}"#;
+        let label = Label { key: "mesolith.checks".to_owned(), value: Some(text.to_owned()) };
+        let labels = Labels { labels: vec![label] };
+        let status = TaskStatus { labels: Some(labels.clone()), ..TaskStatus::default() };
+        let report = Report::of(&status).expect("a report");
+        assert_eq!((report.to_labels(), report.is_ready()), (labels, false));
+    }
+}
