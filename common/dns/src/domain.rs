@@ -23,7 +23,7 @@ impl Domain {
             return None;
         }
         let character = |byte: &u8| match byte.to_ascii_lowercase() {
-            byte @ (b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_') => char::from(byte),
+            byte @ (b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'*') => char::from(byte),
             _ => '?',
         };
         let labels = name.iter().take(count).map(|label| label.iter().map(character).collect());

@@ -41,6 +41,32 @@ pub struct DnsFlags {
     #[arg(long, help_heading = "DNS", env = "MESOLITH_DNS_RESOLVERS", value_name = "IP[:PORT],...",
           value_delimiter = ',', value_parser = dns::parse_server, requires = "dns_forward_networks")]
     pub dns_resolvers: Vec<SocketAddr>,
+    /// Where the addresses of a task's name come from, as `IPSources` in Mesos-DNS. The first source that has any is
+    /// used, and the agent's address if none has
+    #[arg(
+        long,
+        help_heading = "DNS",
+        env = "MESOLITH_DNS_IP_SOURCES",
+        value_name = "SOURCE,...",
+        value_delimiter = ',',
+        value_enum,
+        default_value = "netinfo,mesos,host"
+    )]
+    pub(crate) dns_ip_sources: Vec<IpSource>,
+}
+
+/// A source of a task's addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum IpSource {
+    /// The container's networks
+    Netinfo,
+    /// The agent's address
+    Host,
+    /// The address of a DOCKER container
+    Docker,
+    /// The status label that older network modules of Mesos set
+    Mesos,
 }
 
 impl DnsFlags {
@@ -115,6 +141,7 @@ mod tests {
             "--dns-ttl=500ms",
             "--dns-ttl=2days",
             "--dns-domain=a..b",
+            "--dns-ip-sources=host,moon",
             "--dns-port=53 --dns-resolvers=192.0.2.1",
             "--dns-port=53 --dns-forward-networks=10.0.0.0/8",
             "--dns-port=53 --dns-forward-networks=10.0.0.1 --dns-resolvers=192.0.2.1",

@@ -34,6 +34,7 @@ mod work_dir;
 mod zookeeper;
 
 pub use self::dns::DnsFlags;
+pub(crate) use self::dns::IpSource;
 pub use self::modules::{AllocatorModuleFlags, ModuleFlags};
 pub use access::AccessFlags;
 pub use allocation::AllocationFlags;

@@ -1,6 +1,7 @@
 //! Opens the DNS port at startup, and serves it once the journal is open.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use dns::{Listener, Server};
 use journal::Journal;
@@ -9,6 +10,7 @@ use super::RunError;
 use crate::config::{Config, DnsFlags};
 use crate::frontends;
 use crate::quorum::replica::Reader;
+use crate::service::names::Names;
 
 pub(super) struct DnsPort<'a> {
     flags: &'a DnsFlags,
@@ -27,8 +29,12 @@ impl<'a> DnsPort<'a> {
         Ok(Some(Self { flags, address, listener }))
     }
 
-    /// Serves queries until the result is dropped.
-    pub(super) fn serve(self, journal: &Journal, committed: &Reader) -> Result<Server, RunError> {
+    /// Serves queries until the server is dropped.
+    pub(super) fn serve(
+        self,
+        journal: &Journal,
+        committed: &Reader,
+    ) -> Result<(Server, Arc<dyn Names>), RunError> {
         frontends::dns::serve(self.listener, self.flags, journal.clone(), committed.clone())
             .map_err(|source| RunError::Listen { address: self.address, source })
     }

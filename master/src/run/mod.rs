@@ -40,6 +40,7 @@ use crate::service::documents::Documents;
 use crate::service::effects;
 use crate::service::master::Master;
 use crate::service::modules::MasterModules;
+use crate::service::names::Names;
 use crate::service::queries::Queries;
 use crate::sessions::confirmed::Confirmed;
 use crate::sessions::rejection_log::RejectionLog;
@@ -251,9 +252,14 @@ async fn join_and_serve(
         return Err(error.into());
     }
     join_state.send_replace(JoinState::Open(Box::new(journal.clone())));
-    let _dns = dns_port.map(|port| port.serve(&journal, &committed)).transpose()?;
-    let tasks =
-        start((config, options, access, modules), journal.clone(), (committed, counters), services);
+    let dns = dns_port.map(|port| port.serve(&journal, &committed)).transpose()?;
+    let (_dns, names) = dns.unzip();
+    let tasks = start(
+        (config, options, access, modules),
+        journal.clone(),
+        (committed, counters, names),
+        services,
+    );
     bootstrap::form((config, connect_options), &journal, assignment).await?;
     tokio::select! {
         () = Box::pin(tasks) => Ok(()),
@@ -267,7 +273,7 @@ async fn join_and_serve(
 fn start(
     (config, options, access, modules): (&Arc<Config>, &Arc<Options>, Access, MasterModules),
     journal: Journal,
-    (committed, counters): (Reader, Counters),
+    (committed, counters, names): (Reader, Counters, Option<Arc<dyn Names>>),
     services: &Services,
 ) -> impl Future<Output = ()> + use<> {
     let (inbox, requests) = inbox();
@@ -312,6 +318,7 @@ fn start(
         rejected_agents: RejectionLog::default(),
         render_pool: RenderPool::for_host(),
         documents,
+        names,
         budget: services.budget.clone(),
         listeners: Arc::new(Semaphore::new(config.max_operator_event_stream_subscribers as usize)),
         started: clock::wall(),

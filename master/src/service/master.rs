@@ -21,6 +21,7 @@ use crate::quorum::replica::Reader;
 use crate::service::builtin::Builtin;
 use crate::service::documents::Documents;
 use crate::service::modules::MasterModules;
+use crate::service::names::Names;
 use crate::service::queries::Queries;
 use crate::service::render::Rendered;
 use crate::sessions::budget::Budget;
@@ -55,6 +56,8 @@ pub(crate) struct Master {
     pub(crate) render_pool: RenderPool<Rendered>,
     pub(crate) queries: Arc<Queries>,
     pub(crate) documents: Arc<Documents>,
+    /// Set with `--dns-port`.
+    pub(crate) names: Option<Arc<dyn Names>>,
     /// The memory of requests in flight.
     pub(crate) budget: Budget,
     /// Slots for event subscribers.

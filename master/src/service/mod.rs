@@ -8,6 +8,7 @@ pub(crate) mod leader_info;
 pub(crate) mod master;
 pub(crate) mod metrics;
 pub(crate) mod modules;
+pub(crate) mod names;
 pub(crate) mod operator;
 pub(crate) mod queries;
 pub(crate) mod render;

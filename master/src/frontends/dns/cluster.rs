@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use dns::{Answer, Service};
 use protocol::address::split;
-use statemachine::State;
+use statemachine::{FrameworkId, State};
 
 use super::group::sorted;
 use super::hosts::Hosts;
@@ -19,25 +19,31 @@ type Endpoint<'a> = (&'a str, Option<u16>);
 #[derive(Default)]
 struct Names(HashMap<String, Answer>);
 
-/// Returns all records by name. The addresses of each name are sorted and distinct.
+/// Returns all records by name. The addresses of each name are sorted and distinct. The masters are the scheduler of the
+/// framework `builtin`.
 pub(super) fn records(
     state: &State,
+    builtin: Option<FrameworkId>,
     masters: &Masters,
     index: &Index,
     hosts: &Hosts,
 ) -> HashMap<String, Answer> {
     let mut names = Names::default();
+    let all: Vec<_> = masters.iter().filter_map(|(_, address)| endpoint(address)).collect();
     let mut schedulers = HashMap::<&str, Vec<Endpoint<'_>>>::new();
     for (id, entry) in &index.frameworks {
         let is_connected = state.frameworks.get(id).is_some_and(|it| it.disconnected_at.is_none());
         let host = entry.host.as_deref().filter(|_| is_connected);
-        schedulers.entry(&entry.name).or_default().extend(host.map(|host| (host, entry.port)));
+        let endpoints = schedulers.entry(&entry.name).or_default();
+        endpoints.extend(host.map(|host| (host, entry.port)));
+        if builtin == Some(*id) {
+            endpoints.extend(&all);
+        }
     }
     for (name, endpoints) in schedulers {
         names.insert(hosts, name, &[&format!("_framework._tcp.{name}")], &endpoints);
     }
     // These come last, so that a framework cannot take their names.
-    let all: Vec<_> = masters.iter().filter_map(|(_, address)| endpoint(address)).collect();
     for (number, master) in all.iter().enumerate() {
         names.insert(hosts, &format!("master{number}"), &[], &[*master]);
     }

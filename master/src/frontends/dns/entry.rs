@@ -35,6 +35,8 @@ pub(super) struct TaskEntry {
     pub(super) names: Vec<String>,
     /// The name of this task alone.
     pub(super) instance: String,
+    /// The name in its `TaskInfo`.
+    pub(super) task_name: String,
     pub(super) has_health_check: bool,
     /// The container's addresses, if it reported any.
     pub(super) addresses: Vec<IpAddr>,
@@ -62,6 +64,7 @@ impl TaskEntry {
                 .map(|name| format!("{name}.{framework}"))
                 .collect(),
             instance: format!("{instance}.{framework}"),
+            task_name: info.name.clone(),
             has_health_check: info.health_check.is_some(),
             addresses: addresses(task),
             ports,

@@ -19,6 +19,7 @@ pub(super) enum Scope {
 /// The protocol of an SRV name, and its port name if it has one.
 pub(super) type ServiceName = (Protocol, Option<String>);
 
+#[derive(Clone)]
 pub(super) struct Member {
     pub(super) entry: Arc<TaskEntry>,
     pub(super) agent: Vec<IpAddr>,
@@ -52,6 +53,12 @@ impl Group {
     pub(super) fn new(scope: Scope, members: Vec<Member>) -> Self {
         let addresses = sorted(members.iter().flat_map(|it| it.addresses(scope)).copied());
         Self { scope, members, addresses, endpoints: None }
+    }
+
+    /// Returns the names that have SRV records.
+    pub(super) fn service_names(&mut self) -> Vec<ServiceName> {
+        let all = self.endpoints.get_or_insert_with(|| endpoints(&self.members, self.scope));
+        all.keys().cloned().collect()
     }
 
     /// Returns up to `count` SRV records in random order, or `None` if no task has such a port.

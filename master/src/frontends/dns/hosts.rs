@@ -15,7 +15,7 @@ const CONCURRENT_LOOKUPS_MAX: usize = 16;
 /// A host name, and its addresses unless the lookup failed.
 pub(super) type Resolved = (String, Option<Vec<IpAddr>>);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Hosts(HashMap<String, (Vec<IpAddr>, Instant)>);
 
 impl Hosts {

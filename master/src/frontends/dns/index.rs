@@ -8,13 +8,15 @@ use statemachine::task::Task;
 use statemachine::{FrameworkId, State, TaskKey};
 
 use super::entry::{FrameworkEntry, TaskEntry};
+use super::ip_sources::IpSources;
 use super::labels::reversed;
 use super::published::is_running;
 
 #[derive(Default)]
 pub(super) struct Index {
     pub(super) frameworks: BTreeMap<FrameworkId, FrameworkEntry>,
-    tasks: BTreeMap<TaskKey, Arc<TaskEntry>>,
+    pub(super) sources: IpSources,
+    pub(super) tasks: BTreeMap<TaskKey, Arc<TaskEntry>>,
     /// Every name of every task, with its labels reversed.
     names: BTreeSet<(String, TaskKey)>,
 }
@@ -60,7 +62,10 @@ impl Index {
     fn insert(&mut self, task: &Task) {
         self.remove(&task.key);
         let framework = self.frameworks.get(&task.key.framework).filter(|_| is_running(task));
-        if let Some(entry) = framework.and_then(|framework| TaskEntry::new(task, &framework.name)) {
+        if let Some(mut entry) =
+            framework.and_then(|framework| TaskEntry::new(task, &framework.name))
+        {
+            entry.addresses = self.sources.select(task, &entry.addresses);
             self.names.extend(name_keys(&entry, &task.key));
             self.tasks.insert(task.key.clone(), Arc::new(entry));
         }

@@ -1,10 +1,13 @@
 //! Service discovery: answers DNS queries with the names of Mesos-DNS, from this master's committed state.
 
 mod cluster;
+mod documents;
 mod entry;
 mod group;
 mod hosts;
+pub(crate) mod http_api;
 mod index;
+mod ip_sources;
 mod labels;
 mod published;
 #[cfg(test)]
@@ -18,11 +21,15 @@ use std::time::{Duration, Instant};
 
 use dns::{Action, Handler, Listener, Query, Response, Server, Upstreams};
 use journal::Journal;
+use serde_json::Value;
 use tokio::time::sleep;
 
+use self::ip_sources::IpSources;
 use self::zone::Zone;
+use crate::auth::Permissions;
 use crate::config::DnsFlags;
 use crate::quorum::replica::Reader;
+use crate::service::names::{NameQuery, Names};
 
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// A query updates the zone unless the last update is more recent than this.
@@ -32,25 +39,28 @@ const UPDATE_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Updates discard cached record sets. They are spaced by this multiple of the time that the last one cost.
 const UPDATE_SPACING: u32 = 10;
 
-/// Serves queries until the result is dropped.
+/// Serves queries until the server is dropped.
 pub(crate) fn serve(
     listener: Listener,
     flags: &DnsFlags,
     journal: Journal,
     committed: Reader,
-) -> io::Result<Server> {
+) -> io::Result<(Server, Arc<dyn Names>)> {
     let resolvers = Upstreams::new(FORWARD_TIMEOUT);
     resolvers.set(flags.dns_resolvers.iter().copied());
+    let zone = Zone::new(IpSources(flags.dns_ip_sources.clone()));
     let discovery = Arc::new(Discovery {
         flags: flags.clone(),
         resolvers,
         journal,
         committed,
-        view: Mutex::default(),
+        view: Mutex::new(View { zone, ..View::default() }),
     });
-    listener.serve(discovery.clone(), async move {
+    let names: Arc<dyn Names> = discovery.clone();
+    let server = listener.serve(discovery.clone(), async move {
         tokio::join!(discovery.update_periodically(), discovery.resolve_hosts());
-    })
+    })?;
+    Ok((server, names))
 }
 
 struct Discovery {
@@ -100,7 +110,8 @@ impl Discovery {
         (view.update_time, view.lookup_time) = (began.elapsed(), Duration::ZERO);
     }
 
-    fn answer(&self, query: &Query, name: &str) -> Response {
+    /// Returns the view, updated if that is due, or `None` until this master has caught up.
+    fn current(&self) -> Option<MutexGuard<'_, View>> {
         let mut view = self.lock();
         let interval = ((view.update_time + view.lookup_time) * UPDATE_SPACING)
             .clamp(UPDATE_INTERVAL_MIN, UPDATE_INTERVAL_MAX);
@@ -109,9 +120,11 @@ impl Discovery {
         if view.updated_at.is_none_or(is_outdated) {
             self.update(&mut view);
         }
-        if view.updated_at.is_none() {
-            return query.fail();
-        }
+        view.updated_at.is_some().then_some(view)
+    }
+
+    fn answer(&self, query: &Query, name: &str) -> Response {
+        let Some(mut view) = self.current() else { return query.fail() };
         let began = Instant::now();
         let answer = view.zone.lookup(name, query.kind(), query.records_max());
         view.lookup_time = view.lookup_time.max(began.elapsed());
@@ -136,6 +149,27 @@ impl Discovery {
                 self.lock().zone.add_hosts(resolved);
             }
         }
+    }
+}
+
+impl std::fmt::Debug for Discovery {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Discovery").field("flags", &self.flags).finish_non_exhaustive()
+    }
+}
+
+impl Names for Discovery {
+    fn read(&self, query: &NameQuery, permissions: &Permissions) -> Option<(Value, u64)> {
+        let mut view = self.current()?;
+        let index = view.index;
+        let is_lookup = matches!(query, NameQuery::Hosts(_) | NameQuery::Services(_));
+        if is_lookup && permissions.can_view_all() {
+            return Some((documents::render(&mut view.zone, &self.flags, query, index), index));
+        }
+        // DNS queries do not wait while the whole state is read.
+        let build = view.zone.detach(|state| permissions.redacted(state));
+        drop(view);
+        Some((documents::render(&mut build(), &self.flags, query, index), index))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests of the names and of which tasks are published. The `dns` crate tests the protocol.
 
+mod documents;
+
 use std::sync::Arc;
 
 use bytes::Bytes;

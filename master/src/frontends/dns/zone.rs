@@ -1,27 +1,29 @@
 //! Looks up names in one version of the state.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use dns::{Answer, RecordKind};
 use protocol::address::split;
-use statemachine::State;
+use statemachine::{State, TaskKey};
 
 use super::cluster::{self, Masters};
-use super::entry::Protocol;
+use super::entry::{Protocol, TaskEntry};
 use super::group::{Group, Member, Scope, ServiceName, sample};
 use super::hosts::{Hosts, Resolved};
 use super::index::Index;
+use super::ip_sources::IpSources;
 use super::published::is_published;
 
 /// All names of the domain. They are given without the domain and in lower case.
 #[derive(Default)]
 pub(super) struct Zone {
-    state: State,
+    pub(super) state: State,
     scheduler: scheduler_core::State,
     masters: Masters,
-    index: Index,
+    pub(super) index: Index,
     hosts: Hosts,
     cache: Cache,
 }
@@ -35,6 +37,42 @@ struct Cache {
 }
 
 impl Zone {
+    pub(super) fn new(sources: IpSources) -> Self {
+        let mut zone = Self::default();
+        zone.index.sources = sources;
+        zone
+    }
+
+    /// Returns a function that builds a separate zone from a part of this zone's state. Only that function is costly.
+    pub(super) fn detach<F: FnOnce(&State) -> State>(
+        &self,
+        filter: F,
+    ) -> impl FnOnce() -> Self + use<F> {
+        let mut zone = Self { hosts: self.hosts.clone(), ..Self::new(self.index.sources.clone()) };
+        let (state, scheduler, masters) =
+            (self.state.clone(), self.scheduler.clone(), self.masters.clone());
+        move || {
+            zone.update(filter(&state), scheduler, masters);
+            zone
+        }
+    }
+
+    /// Returns a running task with its agent's addresses, if it is published.
+    pub(super) fn member(&self, key: &TaskKey, entry: &Arc<TaskEntry>) -> Option<Member> {
+        let task = self.state.tasks.get(key)?;
+        is_published(&self.state, &self.scheduler, task, entry.has_health_check).then_some(())?;
+        let (host, _) = split(&self.state.agents.get(&task.agent)?.description.address)?;
+        Some(Member { entry: entry.clone(), agent: self.hosts.addresses(host) })
+    }
+
+    /// Returns the records of masters, agents and schedulers.
+    pub(super) fn cluster_records(&mut self) -> &HashMap<String, Answer> {
+        let builtin = self.scheduler.framework;
+        let build =
+            || cluster::records(&self.state, builtin, &self.masters, &self.index, &self.hosts);
+        self.cache.cluster.get_or_insert_with(build)
+    }
+
     pub(super) fn update(
         &mut self,
         state: State,
@@ -65,6 +103,9 @@ impl Zone {
 
     /// Returns up to `count` records in random order, or `None` if the name does not exist.
     pub(super) fn lookup(&mut self, name: &str, kind: RecordKind, count: usize) -> Option<Answer> {
+        // Mesos-DNS ignores wildcard labels.
+        let name =
+            &*if name.contains(".*") { Cow::Owned(name.replace(".*", "")) } else { name.into() };
         let on_agent = name.strip_suffix(".slave");
         on_agent
             .and_then(|name| self.lookup_tasks(Scope::Agent, name, kind, count))
@@ -89,26 +130,19 @@ impl Zone {
     }
 
     fn group(&mut self, scope: Scope, name: &str) -> Option<&mut Group> {
-        let vacant = match self.cache.groups.entry((scope, name.to_owned())) {
-            Entry::Occupied(group) => return group.into_mut().as_mut(),
-            Entry::Vacant(vacant) => vacant,
-        };
-        let mut running = self.index.find(name).peekable();
-        running.peek()?;
-        let members = running.filter_map(|(key, entry)| {
-            let task = self.state.tasks.get(key)?;
-            is_published(&self.state, &self.scheduler, task, entry.has_health_check)
-                .then_some(())?;
-            let (host, _) = split(&self.state.agents.get(&task.agent)?.description.address)?;
-            Some(Member { entry: entry.clone(), agent: self.hosts.addresses(host) })
-        });
-        let members: Vec<_> = members.collect();
-        vacant.insert((!members.is_empty()).then(|| Group::new(scope, members))).as_mut()
+        let key = (scope, name.to_owned());
+        if !self.cache.groups.contains_key(&key) {
+            let mut running = self.index.find(name).peekable();
+            running.peek()?;
+            let members: Vec<_> = running.filter_map(|(key, it)| self.member(key, it)).collect();
+            let group = (!members.is_empty()).then(|| Group::new(scope, members));
+            self.cache.groups.insert(key.clone(), group);
+        }
+        self.cache.groups.get_mut(&key)?.as_mut()
     }
 
     fn lookup_cluster(&mut self, name: &str, kind: RecordKind, count: usize) -> Option<Answer> {
-        let build = || cluster::records(&self.state, &self.masters, &self.index, &self.hosts);
-        let all = self.cache.cluster.get_or_insert_with(build).get(name)?;
+        let all = self.cluster_records().get(name)?;
         let services = sample(&all.services, service_count(kind, count)).cloned().collect();
         Some(Answer { addresses: select(&all.addresses, kind, count), services })
     }

@@ -136,6 +136,7 @@ async fn dispatch(
         Route::Events => Box::pin(events::handle(master, parts)).await,
         Route::Marathon => Ok(Box::pin(marathon::handle(master, parts, body)).await),
         Route::Chronos => Ok(Box::pin(super::chronos::handle(master, parts, body)).await),
+        Route::Dns => Box::pin(super::dns::http_api::handle(master, parts)).await,
         Route::Ping => Ok(marathon::ping()),
         Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),
         Route::Files(endpoint) => Box::pin(files::handle(master, endpoint, parts)).await,

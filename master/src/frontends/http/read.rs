@@ -40,7 +40,7 @@ pub(crate) fn mark_now(master: &Master, response: &mut Response<Body>) {
 }
 
 /// Sets the `Mesolith-Index` header.
-pub(super) fn mark(response: &mut Response<Body>, index: u64) {
+pub(crate) fn mark(response: &mut Response<Body>, index: u64) {
     response.headers_mut().insert(INDEX, HeaderValue::from(index));
 }
 

@@ -19,6 +19,8 @@ pub(crate) enum Route {
     Ready,
     Backup,
     Chronos,
+    /// The HTTP API of Mesos-DNS.
+    Dns,
     /// Marathon's API, and its liveness check.
     Marathon,
     Ping,
@@ -82,6 +84,12 @@ const ROUTES: &[(&str, Route)] = &[
     ("backup", Route::Backup),
     ("scheduler", Route::Chronos),
     ("v1/scheduler", Route::Chronos),
+    ("v1/hosts", Route::Dns),
+    ("v1/services", Route::Dns),
+    ("v1/enumerate", Route::Dns),
+    ("v1/axfr", Route::Dns),
+    ("v1/config", Route::Dns),
+    ("v1/version", Route::Dns),
     ("v2", Route::Marathon),
     ("ping", Route::Ping),
     ("ui", Route::Ui),
@@ -144,9 +152,12 @@ impl Route {
             // The backup handler has stricter rules of its own.
             Self::Ready | Self::Backup | Self::Ping => return None,
             Self::Marathon | Self::Chronos => Realm::Services,
-            Self::Prometheus | Self::Explain | Self::Unhealthy | Self::Events | Self::Files(_) => {
-                Realm::ReadOnly
-            }
+            Self::Prometheus
+            | Self::Explain
+            | Self::Unhealthy
+            | Self::Events
+            | Self::Dns
+            | Self::Files(_) => Realm::ReadOnly,
             Self::Held if method == Method::GET => Realm::ReadOnly,
             Self::Ui if method.is_safe() => Realm::ReadOnly,
             Self::Operator | Self::Held | Self::KillTask | Self::Ui => Realm::ReadWrite,
