@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod compat;
+mod specs;
 pub mod stored;
 
 pub use compat::{Entry, Event, Record, State, apply, model, view};

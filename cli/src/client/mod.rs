@@ -31,7 +31,7 @@ pub(crate) use operator::{OperatorError, Undecided, is_undecided};
 pub(crate) use resolve::{can_appear, sendable};
 pub(crate) use sandbox::{OutputError, Sandbox};
 pub(crate) use scheduler::Subscription;
-pub(crate) use services::{ServiceError, ServiceResponse};
+pub(crate) use services::ServiceError;
 pub(crate) use source::MasterSource;
 pub(crate) use trust::{
     ClientSecurity, OtherCluster, credential, principal, set_credential, trust,

@@ -1,21 +1,16 @@
-//! The client of the built-in scheduler's APIs.
+//! The client of the typed API of services and jobs.
 
 use std::fmt::Write;
 
+use anyhow::Context;
 use http::{Method, StatusCode};
-use serde_json::Value;
+use scheduler_api::types::Problem;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::http as wire;
 use super::leader::{IDEMPOTENCY_KEY, Leader, new_key};
 use super::operator::OperatorError;
-
-/// A successful response.
-#[derive(Debug)]
-pub(crate) struct ServiceResponse {
-    /// The deployment that the request started.
-    pub(crate) deployment: Option<String>,
-    pub(crate) body: Value,
-}
 
 /// A request that the master rejected.
 #[derive(Debug, thiserror::Error)]
@@ -25,74 +20,68 @@ pub(crate) struct ServiceError {
     message: String,
 }
 
+impl ServiceError {
+    /// Returns whether an error says that the service, job or deployment does not exist.
+    pub(crate) fn is_not_found(error: &anyhow::Error) -> bool {
+        error.downcast_ref::<Self>().is_some_and(|it| it.status == StatusCode::NOT_FOUND)
+    }
+}
+
 impl Leader {
-    /// Sends a request to a route under `/v2`. A null body is not sent.
-    pub(crate) async fn services(
+    /// Reads a route under `/api/workloads`.
+    pub(crate) async fn workloads<R: DeserializeOwned>(&self, path: &str) -> anyhow::Result<R> {
+        self.change_workloads(Method::GET, path, &()).await
+    }
+
+    /// Sends a request to a route under `/api/workloads`. `()` stands for no body, in both directions.
+    pub(crate) async fn change_workloads<R: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
-        body: &Value,
-    ) -> anyhow::Result<ServiceResponse> {
-        self.builtin(method, format!("/v2/{path}"), body).await
+        body: &impl Serialize,
+    ) -> anyhow::Result<R> {
+        let body = Some(serde_json::to_vec(body)?).filter(|it| it != b"null").unwrap_or_default();
+        let bytes = self.exchange(method, &format!("/api/workloads/{path}"), &body).await?;
+        let text = if bytes.is_empty() { b"null" } else { &bytes[..] };
+        serde_json::from_slice(text).context("cannot parse the master's response")
     }
 
-    /// Sends a request to Mesolith's routes for jobs.
-    pub(crate) async fn jobs(
-        &self,
-        method: Method,
-        path: &str,
-        body: &Value,
-    ) -> anyhow::Result<Value> {
-        Ok(self.builtin(method, format!("/v1/scheduler/mesolith/jobs{path}"), body).await?.body)
-    }
-
-    async fn builtin(
-        &self,
-        method: Method,
-        path: String,
-        body: &Value,
-    ) -> anyhow::Result<ServiceResponse> {
+    async fn exchange(&self, method: Method, path: &str, body: &[u8]) -> anyhow::Result<Vec<u8>> {
         let key = new_key();
         let mut headers = vec![("content-type", "application/json")];
         // The key marks the request as a change, whose outcome is unknown without a response.
         headers.extend((method != Method::GET).then_some((IDEMPOTENCY_KEY, key.as_str())));
-        let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         let (address, response) =
-            self.request((method, &path), &headers, &body).await.map_err(OperatorError::from)?;
+            self.request((method, path), &headers, body).await.map_err(OperatorError::from)?;
         let status = response.status();
-        let deployment = response
-            .headers()
-            .get("marathon-deployment-id")
-            .and_then(|it| it.to_str().ok())
-            .map(str::to_owned);
         let bytes = wire::body(&address, response).await?;
-        let body = serde_json::from_slice(&bytes).unwrap_or_default();
         if status.is_success() {
-            return Ok(ServiceResponse { deployment, body });
+            return Ok(bytes.into());
         }
-        let message = describe(&body).unwrap_or_else(|| {
-            format!("{address} returned {status}: {}", String::from_utf8_lossy(&bytes).trim())
-        });
+        let message = match serde_json::from_slice(&bytes) {
+            Ok(problem) => describe(problem),
+            Err(_) if status == StatusCode::NOT_FOUND => anyhow::bail!(
+                "{address} has no API for services and jobs of this release; upgrade the masters, or use their `mesolith`"
+            ),
+            Err(_) => {
+                format!("{address} returned {status}: {}", String::from_utf8_lossy(&bytes).trim())
+            }
+        };
         Err(ServiceError { status, message }.into())
-    }
-
-    /// Reads a route under `/v2`.
-    pub(crate) async fn read_services(&self, path: &str) -> anyhow::Result<Value> {
-        Ok(self.services(Method::GET, path, &Value::Null).await?.body)
     }
 }
 
-fn describe(error: &Value) -> Option<String> {
-    if let Some(id) = error["deployments"][0]["id"].as_str() {
-        return Some(format!("deployment {id} is still running; wait for it, or pass --force"));
+fn describe(Problem { message, details, deployments }: Problem) -> String {
+    if let Some(lock) = deployments.first() {
+        return format!("deployment {} is still running; wait for it, or pass --force", lock.id);
     }
-    let Some(details) = error["details"].as_array() else {
-        return error["message"].as_str().map(str::to_owned);
-    };
+    if details.is_empty() {
+        return message;
+    }
     let mut text = String::from("invalid definition");
     for (index, detail) in details.iter().enumerate() {
-        let (path, cause) = (detail["path"].as_str()?, detail["errors"][0].as_str()?);
-        let _ = write!(text, "{} {path}: {cause}", if index == 0 { ":" } else { ";" });
+        let separator = if index == 0 { ":" } else { ";" };
+        let _ = write!(text, "{separator} {}: {}", detail.path, detail.errors.join(", "));
     }
-    Some(text)
+    text
 }

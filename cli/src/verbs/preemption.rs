@@ -7,10 +7,9 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use scheduler_api::types::{self, Preemptible, Victim};
 use serde::Serialize;
-use serde_json::{Value, json};
 
-use super::definitions::{items, text};
 use super::details::section;
 use super::{Masters, block_on};
 use crate::table::{self, Row};
@@ -54,28 +53,26 @@ impl Preemption {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = &self.masters.leader();
         let route = |role: &str| {
-            format!("mesolith/preemption/roles/{}", utf8_percent_encode(role, NON_ALPHANUMERIC))
+            format!("preemption/roles/{}", utf8_percent_encode(role, NON_ALPHANUMERIC))
         };
         block_on(Box::pin(async {
             match self.verb {
                 Verb::Allow { role, priority } => {
-                    let body = json!({"priority": priority});
+                    let body = Preemptible { priority };
                     leader
-                        .services(Method::PUT, &route(&role), &body)
+                        .change_workloads::<()>(Method::PUT, &route(&role), &body)
                         .await
                         .context("cannot allow preemption")?;
                 }
                 Verb::Revoke { role } => {
                     leader
-                        .services(Method::DELETE, &route(&role), &Value::Null)
+                        .change_workloads::<()>(Method::DELETE, &route(&role), &())
                         .await
                         .context("cannot revoke preemption")?;
                 }
                 Verb::List { json } => {
-                    let report = leader
-                        .read_services("mesolith/preemption")
-                        .await
-                        .context("cannot list preemption")?;
+                    let report =
+                        leader.workloads("preemption").await.context("cannot list preemption")?;
                     table::print_report(&Report(report), json)?;
                 }
             }
@@ -85,26 +82,25 @@ impl Preemption {
 }
 
 #[derive(Serialize)]
-struct Report(Value);
+struct Report(types::Preemption);
 
 #[derive(Serialize)]
-struct EvictionRow<'a>(&'a Value);
+struct EvictionRow<'a>(&'a Victim);
 
 impl Row for EvictionRow<'_> {
     const HEADINGS: &'static [&'static str] = &["EVICTED", "TASK", "ROLE", "FOR"];
 
     fn cells(&self) -> Vec<String> {
-        ["at", "taskId", "role", "claimant"].map(|it| text(&self.0[it]).to_owned()).into()
+        let Victim { at, task_id, role, claimant, .. } = self.0;
+        [at, task_id, role, claimant].map(String::clone).into()
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let roles = items(&self.0["roles"])
-            .iter()
-            .map(|it| format!("{} (priority {})", text(&it["role"]), it["priority"]));
+        let roles = self.0.roles.iter().map(|it| format!("{} (priority {})", it.role, it.priority));
         let roles = roles.collect::<Vec<_>>().join(", ");
         write!(f, "Preemptible roles: {}", if roles.is_empty() { "none" } else { &roles })?;
-        section(f, &items(&self.0["evictions"]).iter().map(EvictionRow).collect::<Vec<_>>())
+        section(f, &self.0.evictions.iter().map(EvictionRow).collect::<Vec<_>>())
     }
 }

@@ -37,7 +37,7 @@ impl ServiceFlags {
         options
     }
 
-    pub(crate) fn marathon(&self) -> marathon::Options {
-        marathon::Options { default_role: self.services_role.clone() }
+    pub(crate) fn api(&self) -> scheduler_api::Options {
+        scheduler_api::Options { default_role: self.services_role.clone() }
     }
 }

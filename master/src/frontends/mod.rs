@@ -3,7 +3,6 @@
 pub(crate) mod agent_health;
 pub(crate) mod agent_stream;
 pub(crate) mod agents;
-pub(crate) mod chronos;
 pub(crate) mod classic;
 pub(crate) mod dns;
 pub(crate) mod extensions;
@@ -17,3 +16,4 @@ pub(crate) mod transport;
 pub(crate) mod ui;
 pub(crate) mod v0;
 pub(crate) mod v1;
+pub(crate) mod workloads;

@@ -18,7 +18,6 @@ mod unhealthy;
 
 pub(crate) use allocator_module::AllocatorModule;
 pub use allocator_module::AllocatorSession;
-pub(crate) use core::Transaction;
 pub use core::{Caller, Core, Decided, Input, Proposal, Release, WINDOW_BATCHES};
 pub(crate) use inbox::{Inbox, ReplyTo, SubmitError, inbox};
 pub(crate) use plan::Plan;

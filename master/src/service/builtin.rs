@@ -2,24 +2,37 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use scheduler_api::{Api, Call, Context, HeldPorts, Request, Response};
 use scheduler_core::View;
 use statemachine::{Settings, Time};
 use tokio::sync::Semaphore;
 
 use super::master::Master;
+use crate::auth::Permissions;
 use crate::config::{Config, Options};
+use crate::leader::Caller;
 use crate::quorum::replica::Machines;
 use crate::wire::builtin::BuiltinWire;
 
 /// The number of reads that are rendered at a time.
 const CONCURRENT_READS: usize = 2;
+/// The number of changes that are prepared at a time. A parsed body is many times larger than its text.
+const CONCURRENT_PREPARATIONS: usize = 2;
+/// The total size of the prepared definitions that wait for their commit.
+const PREPARED_BYTES_MAX: usize = 64 << 20;
+/// How often a change is prepared before it is rejected. Each time, another change of the same objects has succeeded.
+const ATTEMPTS_MAX: usize = 100;
 
 /// What reads of the scheduler's state need besides the state.
 #[derive(Debug)]
 pub(crate) struct Builtin {
-    pub(crate) marathon: marathon::Options,
+    options: scheduler_api::Options,
     settings: Settings,
     readers: Arc<Semaphore>,
+    preparers: Arc<Semaphore>,
+    prepared_bytes: Semaphore,
+    ports: HeldPorts,
 }
 
 /// The committed states, and the flags to evaluate them with.
@@ -32,8 +45,14 @@ pub(crate) struct Snapshot {
 
 impl Builtin {
     pub(crate) fn new(config: &Config, options: &Options) -> Self {
-        let readers = Arc::new(Semaphore::new(CONCURRENT_READS));
-        Self { marathon: options.services.marathon(), settings: config.settings(), readers }
+        Self {
+            options: options.services.api(),
+            settings: config.settings(),
+            readers: Arc::new(Semaphore::new(CONCURRENT_READS)),
+            preparers: Arc::new(Semaphore::new(CONCURRENT_PREPARATIONS)),
+            prepared_bytes: Semaphore::new(PREPARED_BYTES_MAX),
+            ports: HeldPorts::default(),
+        }
     }
 }
 
@@ -42,6 +61,15 @@ impl Snapshot {
         let whitelist = master.config.allowlists.whitelist.as_ref().map(|it| it.hosts.get());
         let settings = Settings { whitelist, ..master.builtin.settings.clone() };
         Self { machines: master.committed.machines(), settings, now: master.now() }
+    }
+
+    pub(crate) fn context<'a>(
+        &'a self,
+        master: &'a Master,
+        permissions: &'a Permissions,
+    ) -> Context<'a> {
+        let (state, options) = (&self.machines.scheduler, &master.builtin.options);
+        Context { state, view: self.view(), permissions, options }
     }
 
     pub(crate) fn view(&self) -> View<'_> {
@@ -62,4 +90,76 @@ pub(crate) async fn read<R: Send + 'static>(
         render(&master, &Snapshot::latest(&master))
     });
     rendering.await.ok()
+}
+
+/// A request to change services or jobs.
+#[derive(Clone, Debug)]
+pub(crate) struct PendingChange {
+    pub(crate) api: Api,
+    pub(crate) request: Request,
+    pub(crate) body: Bytes,
+    pub(crate) key: Option<Arc<str>>,
+    pub(crate) permissions: Permissions,
+}
+
+/// The result of [`change`].
+#[derive(Debug)]
+pub(crate) enum Changed {
+    /// The leader loop decided it, and the decision is committed.
+    Decided(Response),
+    /// It did not reach the leader loop.
+    Nothing(Response),
+    ShuttingDown,
+    /// Leadership was lost before the commit.
+    Unknown,
+}
+
+/// Parses, bounds and authorizes a change on a blocking thread, and only then passes it to the leader loop.
+pub(crate) async fn change(
+    master: &Arc<Master>,
+    term: u64,
+    caller: Caller,
+    pending: PendingChange,
+) -> Changed {
+    for _ in 0..ATTEMPTS_MAX {
+        let Ok(permit) = master.builtin.preparers.clone().acquire_owned().await else { break };
+        let (own, PendingChange { api, request, body, key, permissions }) =
+            (master.clone(), pending.clone());
+        // The thread keeps the permit if the client disconnects.
+        let preparation = tokio::task::spawn_blocking(move || {
+            let (snapshot, call) =
+                (Snapshot::latest(&own), Call { api, request, body: &body, key });
+            (
+                scheduler_api::prepare(
+                    snapshot.context(&own, &permissions),
+                    call,
+                    &own.builtin.ports,
+                ),
+                permit,
+            )
+        });
+        let (prepared, permit) = match preparation.await {
+            Ok((Ok(prepared), permit)) => (prepared, permit),
+            Ok((Err(response), _)) => return Changed::Nothing(response),
+            Err(_) => return Changed::ShuttingDown,
+        };
+        let bytes = prepared.bytes().min(PREPARED_BYTES_MAX);
+        let _held = master.builtin.prepared_bytes.acquire_many(bytes as u32).await;
+        drop(permit);
+        match master
+            .inbox
+            .transact(term, bytes, caller.clone(), move |it| prepared.decide(it))
+            .await
+        {
+            Ok(decided) if decided.is_outdated() => {}
+            Ok(decided) => {
+                let snapshot = Snapshot::latest(master);
+                return Changed::Decided(
+                    decided.respond(snapshot.context(master, &pending.permissions)),
+                );
+            }
+            Err(_) => return Changed::Unknown,
+        }
+    }
+    Changed::Nothing(scheduler_api::conflicted(pending.api))
 }

@@ -6,13 +6,12 @@ use futures::FutureExt;
 use journal::{Journal, runtime};
 use protocol::access::Rights;
 use protocol::rpc::ConnectOptions;
+use scheduler_api::{Api, Call, Context, HeldPorts, Request};
+use scheduler_core::View;
 use statemachine::cluster::FeatureLevel;
 use statemachine::{Command, Session, Settings};
 use tokio::sync::mpsc;
 
-use crate::auth::Permissions;
-use crate::frontends::chronos;
-use crate::frontends::marathon::writer;
 use crate::leader::{
     Caller, Decided, Inbox, Outgoing, Release, ReplyTo, Shell, WINDOW_BATCHES, inbox, lead,
 };
@@ -20,12 +19,16 @@ use crate::quorum::features::FeatureGate;
 pub use crate::quorum::features::SimulatedPeers;
 use crate::quorum::leadership::{LeaderStatus, LeadershipWatch};
 use crate::quorum::replica::Reader;
+use crate::wire::builtin::BuiltinWire;
 
 /// A handle on a running leader loop.
 #[derive(Clone, Debug)]
 pub struct LeaderLoop {
     inbox: Inbox,
     status: LeadershipWatch,
+    committed: Reader,
+    settings: Arc<Settings>,
+    ports: HeldPorts,
 }
 
 impl LeaderLoop {
@@ -44,6 +47,13 @@ impl LeaderLoop {
         let mut features = FeatureGate::new(Some(max_level), ConnectOptions::default());
         features.simulated_peers = Some(peers);
         features.attach(&committed);
+        let handle = Self {
+            inbox,
+            status: status.clone(),
+            committed: committed.clone(),
+            settings: settings.clone(),
+            ports: HeldPorts::default(),
+        };
         runtime::spawn(lead(Shell {
             journal,
             committed,
@@ -62,7 +72,6 @@ impl LeaderLoop {
             whitelist: None,
             faults: crate::leader::AgentFaults::default(),
         }));
-        let handle = Self { inbox, status: status.clone() };
         runtime::spawn(async move {
             while let Some(next) = released.recv().await {
                 deliver(match next {
@@ -96,17 +105,40 @@ impl LeaderLoop {
         let _ = self.inbox.submit(term, (command, 0), Caller::default(), ticket).now_or_never();
     }
 
-    /// Queues a write request of Marathon's API, unless the inbox is full. The response is discarded.
-    pub fn change_services(&self, term: u64, request: marathon::api::Request) {
-        let write = writer(request, Permissions(Rights::ALL), marathon::Options::default());
-        let _ = self.inbox.transact(term, 0, Caller::default(), write).now_or_never();
+    /// Sends a change through Marathon's API. The response is discarded.
+    pub fn change_services(&self, term: u64, request: Request) {
+        self.change(term, Api::Marathon, request, None);
     }
 
     /// Like [`Self::change_services`], for Chronos's API.
-    pub fn change_jobs(&self, term: u64, request: marathon::api::Request) {
-        let write =
-            chronos::writer(request, Permissions(Rights::ALL), marathon::Options::default());
-        let _ = self.inbox.transact(term, 0, Caller::default(), write).now_or_never();
+    pub fn change_jobs(&self, term: u64, request: Request) {
+        self.change(term, Api::Chronos, request, None);
+    }
+
+    /// Prepares a change on the committed state and decides it, as the front end does. The response is discarded.
+    pub fn change(&self, term: u64, api: Api, request: Request, key: Option<Arc<str>>) {
+        let (this, body) = (self.clone(), request.body.to_string());
+        runtime::spawn(async move {
+            loop {
+                let call =
+                    Call { api, request: request.clone(), body: body.as_bytes(), key: key.clone() };
+                let Some(prepared) = this.prepare(call) else { return };
+                let decided =
+                    this.inbox.transact(term, 0, Caller::default(), move |it| prepared.decide(it));
+                if !decided.await.is_ok_and(|it| it.is_outdated()) {
+                    return;
+                }
+            }
+        });
+    }
+
+    fn prepare(&self, call: Call<'_>) -> Option<Box<scheduler_api::Prepared>> {
+        let (machines, options) = (self.committed.machines(), &scheduler_api::Options::default());
+        let (cluster, settings) = (&machines.cluster.state, &*self.settings);
+        let view = View { cluster, settings, now: cluster.cluster.now, wire: &BuiltinWire };
+        let context =
+            Context { state: &machines.scheduler, view, permissions: &Rights::ALL, options };
+        scheduler_api::prepare(context, call, &self.ports).ok()
     }
 }
 

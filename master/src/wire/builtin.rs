@@ -58,12 +58,12 @@ impl Wire for BuiltinWire {
     }
 
     fn reservation_labels(&self, framework: &str, service: &Path, instance: Uuid) -> Bytes {
-        marathon::task::reservation_labels(framework, service, instance).into()
+        scheduler_render::reservation_labels(framework, service, instance).into()
     }
 
     fn launch(&self, cluster: &State, launch: &Launch<'_>) -> Result<Operation, String> {
         let role = &launch.version.spec.needs.role;
-        let operation = marathon::task::operation(cluster, launch, |it| {
+        let operation = scheduler_render::instance(cluster, launch, |it| {
             convert::resources::write(it, Some(role))
         });
         validate(cluster, (launch.framework, launch.instance.agent), role, operation)
@@ -71,14 +71,14 @@ impl Wire for BuiltinWire {
 
     fn launch_job(&self, cluster: &State, launch: &JobLaunch<'_>) -> Result<Operation, String> {
         let role = &launch.job.spec.task.needs.role;
-        let operation = chronos::task::operation(cluster, launch, |it| {
+        let operation = scheduler_render::attempt(cluster, launch, |it| {
             convert::resources::write(it, Some(role))
         });
         validate(cluster, (launch.framework, launch.attempt.agent), role, operation)
     }
 
     fn is_ready(&self, spec: &Spec, task: &Task) -> bool {
-        marathon::task::is_ready(spec, task)
+        scheduler_render::is_ready(spec, task)
     }
 }
 

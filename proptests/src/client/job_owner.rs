@@ -1,6 +1,6 @@
 //! A simulated user of the built-in scheduler, who changes jobs through Chronos's API.
 
-use marathon::api::Request;
+use scheduler_api::Request;
 use serde_json::{Value, json};
 use statemachine::State;
 

@@ -208,14 +208,14 @@ impl Master {
     }
 
     /// Queues a write request of Marathon's API, if this master leads.
-    pub fn change_services(&self, request: marathon::api::Request) {
+    pub fn change_services(&self, request: scheduler_api::Request) {
         if let Some((term, services)) = self.term().zip(self.services.as_ref()) {
             services.leader.change_services(term, request);
         }
     }
 
     /// Queues a write request of Chronos's API, if this master leads.
-    pub fn change_jobs(&self, request: marathon::api::Request) {
+    pub fn change_jobs(&self, request: scheduler_api::Request) {
         if let Some((term, services)) = self.term().zip(self.services.as_ref()) {
             services.leader.change_jobs(term, request);
         }

@@ -86,7 +86,8 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             Scale::Count(count) => it.text("deployment", deployment).number("instances", *count),
             Scale::PerAgent => it.text("deployment", deployment).text("scale", "per-agent"),
         },
-        Event::ServiceDeleted { .. }
+        Event::RequestCompleted { .. }
+        | Event::ServiceDeleted { .. }
         | Event::ServiceTerminated { .. }
         | Event::JobDeleted { .. }
         | Event::JobTerminated { .. }

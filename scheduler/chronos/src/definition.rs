@@ -1,89 +1,71 @@
-//! Turns the document of a job into the scheduler's definition.
+//! Translates the document of a job to the typed definition.
 
 use std::sync::Arc;
 
-use marathon::json::Fields;
-use marathon::schema::normalize;
-use marathon::{Context, Report};
-use scheduler_core::jobs::{Calendar, parse_duration_ms, parse_interval};
-use scheduler_core::model::{
-    Job, JobName, JobSpec, Missed, Overlap, Recurrence, RetryPolicy, Schedule, Spec, Trigger,
+use scheduler_admission::definition::{JobDefinition, Missed, Overlap};
+use scheduler_admission::json::Fields;
+use scheduler_admission::schema::normalize;
+use scheduler_admission::{Context, Reader, Source};
+use scheduler_core::jobs::{Calendar, parse_duration_ms};
+use scheduler_core::model::{Job, JobName, JobSpec, Recurrence, Timetable, Trigger};
+use scheduler_core::template::{
+    Amount, Artifact, Command, Container, Image, Labels, Mount, MountSource, NamedNetwork, Network,
+    Parameter, Placement, Resources, Rule, Runtime, Seconds, Template, Variable,
 };
 use serde_json::{Value, json};
 
 use crate::schema::{JOB, coerce};
 
-/// Task ids contain the name, and they are file names on the agent.
-const NAME_BYTES_MAX: usize = 128;
-const DEFINITION_BYTES_MAX: usize = 128 << 10;
-const SCHEDULE_BYTES_MAX: usize = 1024;
-const LATENESS_MS: u64 = 60_000;
-const UNREACHABLE_MS: u64 = 15 * 60_000;
-
-/// The fields of a job that the errors of its app refer to.
-const APP_FIELDS: [(&str, &str); 9] = [
-    ("/cmd", "/command"),
-    ("/env", "/environmentVariables"),
-    ("/user", "/runAsUser"),
-    ("/role", "/mesolith/role"),
-    ("/gpus", "/mesolith/gpus"),
-    ("/secrets", "/mesolith/secrets"),
-    ("/container/docker", "/container"),
-    ("/networks(0)/name", "/container/networkName"),
-    ("/networks", "/container/network"),
+/// The starts of typed fields, and their names in a job.
+const FIELDS: [(&str, &str); 14] = [
+    ("template/containers(0)/environment", "environmentVariables"),
+    ("template/containers(0)/image/name", "container/image"),
+    ("template/containers(0)/image", "container"),
+    ("template/containers(0)/mounts", "container/volumes"),
+    ("template/containers(0)/resources/gpus", "mesolith/gpus"),
+    ("template/containers(0)/resources/", ""),
+    ("template/containers(0)/", ""),
+    ("template/network", "container/networkName"),
+    ("placement/constraints", "constraints"),
+    ("placement/", "mesolith/"),
+    ("schedule/timeZone", "scheduleTimeZone"),
+    ("schedule/expression", "schedule"),
+    ("count", "mesolith/count"),
+    ("parallelism", "mesolith/parallelism"),
 ];
-
-/// Parses the stored document of a job.
-pub(crate) fn document(spec: &JobSpec) -> Value {
-    serde_json::from_slice(&spec.definition).unwrap_or_default()
-}
 
 /// Reads one document. Errors are reported below `path`.
 pub(crate) fn read(
-    context: Context<'_>,
+    reader: &mut Reader<'_>,
     given: &Value,
     path: &str,
-    report: &mut Report,
 ) -> Option<(JobName, Arc<JobSpec>)> {
-    let (errors, mut given) = (report.errors.len(), given.clone());
+    if reader.is_exhausted() {
+        return None;
+    }
+    let (errors, mut given) = (reader.report.errors.len(), given.clone());
     coerce(JOB, &mut given);
-    let mut job = normalize(JOB, &given, path, report);
-    if report.errors.len() > errors {
+    let mut job = normalize(JOB, &given, path, &mut reader.report);
+    if reader.report.errors.len() > errors {
         return None;
     }
     complete(&mut job);
-    let mut error = |(field, cause): (&str, String)| report.error(format!("{path}/{field}"), cause);
-    let name: JobName = job["name"].text().into();
-    check(&job).unwrap_or_else(&mut error);
-    let trigger = trigger(context, &mut job).map_err(&mut error);
-    let lateness_ms = job["epsilon"].as_str().map_or(Ok(LATENESS_MS), parse_duration_ms);
-    let lateness_ms = lateness_ms.map_err(|cause| error(("epsilon", cause)));
-    let task = task(context, &job, path, report);
-    let (extensions, flag) = (&job["mesolith"], |field: &str| job[field].flag());
-    let duration = |field: &str| extensions.get(field).map(Fields::milliseconds);
-    let count = extensions["count"].as_u64().unwrap_or(1) as u32;
-    let missed = missed(&job);
-    let spec = JobSpec {
-        task: task?,
-        trigger: trigger.ok()?,
-        is_suspended: flag("disabled"),
-        count,
-        parallelism: extensions["parallelism"].as_u64().map_or(count, |it| it as u32),
-        retry: RetryPolicy {
-            retries: job["retries"].number() as u32,
-            delay_ms: duration("retryDelaySeconds"),
-            factor_permille: duration("retryFactor").map_or(1000, |it| it as u32),
-        },
-        time_limit_ms: Some(job["maxCompletionTime"].milliseconds()).filter(|it| *it > 0),
-        unreachable_ms: duration("unreachableSeconds").unwrap_or(UNREACHABLE_MS),
-        overlap: overlap(&job, missed),
-        missed,
-        // The leader handles a slot some milliseconds after its time.
-        lateness_ms: lateness_ms.ok()?.max(1000),
-        is_soft_error: flag("softError"),
-        definition: job.to_string().into(),
+    restore_schedule(reader.context, &mut job);
+    let definition =
+        definition(&job, &mut |field, cause| reader.report.error(format!("{path}/{field}"), cause));
+    let locate = |field: &str| {
+        let renamed = FIELDS.iter().find_map(|(from, to)| Some((*to, field.strip_prefix(from)?)));
+        let (start, rest) = renamed.unwrap_or(("", field));
+        format!("{path}/{start}{rest}")
     };
-    (report.errors.len() == errors).then(|| (name, Arc::new(spec)))
+    let source = Source { document: job.to_string().into_bytes(), locate: &locate };
+    reader.job(definition, source).filter(|_| reader.report.errors.len() == errors)
+}
+
+/// Translates the document of a job that journal format 5 stored without a template.
+pub fn stored_template(spec: &JobSpec) -> (Template, Option<Timetable>) {
+    let job = serde_json::from_slice(&spec.definition).unwrap_or_default();
+    (template(&job), timetable(&job))
 }
 
 /// Removes the empty values that Chronos's listings have, and replaces `uris`.
@@ -111,59 +93,15 @@ fn complete(job: &mut Value) {
     job.sort_all_objects();
 }
 
-fn check(job: &Value) -> Result<(), (&'static str, String)> {
-    let name = job["name"].text();
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || " _.#-".contains(c);
-    let starts_well = name.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
-    if !starts_well
-        || name.ends_with(' ')
-        || name.len() > NAME_BYTES_MAX
-        || !name.chars().all(is_allowed)
+/// Replaces a schedule as it is listed with the one that was given, so that the series does not start again.
+fn restore_schedule(context: Context<'_>, job: &mut Value) {
+    let Some(earlier) = context.state.job(job["name"].text()) else { return };
+    if let Some(Timetable { expression, time_zone }) = &earlier.spec.timetable
+        && listed_schedule(earlier).as_deref() == Some(job["schedule"].text().trim())
+        && time_zone.as_deref() == job["scheduleTimeZone"].as_str()
     {
-        let cause = format!(
-            "must be up to {NAME_BYTES_MAX} letters, digits, spaces and _.#-, and start with a letter, a digit or _"
-        );
-        Err(("name", cause))
-    } else if job["command"].text().trim().is_empty() && job["container"].is_null() {
-        Err(("command", "is required without a container".into()))
-    } else if job.to_string().len() > DEFINITION_BYTES_MAX {
-        Err(("", format!("must be at most {DEFINITION_BYTES_MAX} bytes")))
-    } else {
-        Ok(())
+        job.set("schedule", expression.as_str());
     }
-}
-
-fn trigger(context: Context<'_>, job: &mut Value) -> Result<Trigger, (&'static str, String)> {
-    let zone = job["scheduleTimeZone"].as_str();
-    zone.map_or(Ok(()), Calendar::check_zone).map_err(|cause| ("scheduleTimeZone", cause))?;
-    let text = match (job["schedule"].as_str(), job["parents"].items()) {
-        (None, []) => return Ok(Trigger::Manual),
-        (None, parents) => {
-            return Ok(Trigger::After(parents.iter().map(|it| it.text().into()).collect()));
-        }
-        (Some(text), []) if text.len() <= SCHEDULE_BYTES_MAX => text.trim(),
-        (Some(_), []) => {
-            return Err(("schedule", format!("must be at most {SCHEDULE_BYTES_MAX} bytes")));
-        }
-        (Some(_), _) => return Err(("parents", "a job has either a schedule or parents".into())),
-    };
-    // An update with the same schedule, as it was given or as it is listed, must not start the series again.
-    if let Some(earlier) = context.state.job(job["name"].text()) {
-        let mut stored = document(&earlier.spec);
-        let is_same = stored["schedule"] == job["schedule"]
-            || listed_schedule(earlier).as_deref() == Some(text);
-        if is_same && stored["scheduleTimeZone"] == job["scheduleTimeZone"] {
-            job.set("schedule", stored.extract("schedule"));
-            return Ok(earlier.spec.trigger.clone());
-        }
-    }
-    let schedule = if text.starts_with('R') {
-        parse_interval(text, zone, context.view.now)
-    } else {
-        Ok(Schedule { zone: zone.unwrap_or("UTC").into(), rule: Recurrence::Cron(text.into()) })
-    };
-    let checked = schedule.and_then(|it| Calendar::new(&it).map(|_| it));
-    checked.map(Trigger::Schedule).map_err(|cause| ("schedule", cause))
 }
 
 /// Returns an ISO 8601 schedule as Chronos lists it: with the next start and the remaining repetitions.
@@ -176,81 +114,133 @@ pub(crate) fn listed_schedule(job: &Job) -> Option<String> {
     Some(format!("R{remaining}/{}/{period}", calendar.format(job.next.unwrap_or(*start))))
 }
 
-fn missed(job: &Value) -> Missed {
-    match job["mesolith"]["missed"].as_str() {
-        Some("all") => Missed::All,
-        Some("skip") => Missed::Skip,
+fn timetable(job: &Value) -> Option<Timetable> {
+    Some(Timetable {
+        expression: job["schedule"].owned()?,
+        time_zone: job["scheduleTimeZone"].owned(),
+    })
+}
+
+fn definition(job: &Value, error: &mut dyn FnMut(&str, String)) -> JobDefinition {
+    let (extensions, schedule) = (&job["mesolith"], timetable(job));
+    if let Some(Err(cause)) = job["scheduleTimeZone"].as_str().map(Calendar::check_zone)
+        && schedule.is_none()
+    {
+        error("scheduleTimeZone", cause);
+    }
+    let epsilon = job["epsilon"].as_str().map(parse_duration_ms);
+    let lateness_ms = epsilon.and_then(|it| it.map_err(|cause| error("epsilon", cause)).ok());
+    let mut constraints = Vec::new();
+    for (index, parts) in job["constraints"].items().iter().enumerate() {
+        match Rule::of_parts(&parts.items().iter().map(Fields::text).collect::<Vec<_>>()) {
+            Ok(rule) if rule.operator.eq_ignore_ascii_case("EQUALS") => {
+                constraints.push(Rule { operator: "IS".into(), ..rule });
+            }
+            Ok(rule) => constraints.push(rule),
+            Err(cause) => error(&format!("constraints({index})"), cause.into()),
+        }
+    }
+    let priority =
+        extensions["priority"].as_i64().unwrap_or(job["highPriority"].flag().into()) as i32;
+    let role = extensions["role"].as_str().map(Into::into);
+    let count = |field: &str| extensions[field].as_u64().map(|it| it as u32);
+    let overlap: Option<Overlap> = serde_json::from_value(extensions["overlap"].clone()).ok();
+    let missed: Option<Missed> = serde_json::from_value(extensions["missed"].clone()).ok();
+    JobDefinition {
+        name: job["name"].text().to_owned(),
+        template: template(job),
+        placement: Placement { role, priority, constraints, ..Placement::default() },
+        schedule,
+        parents: job["parents"].texts(),
+        suspended: job["disabled"].flag(),
+        count: count("count"),
+        parallelism: count("parallelism"),
+        retries: job["retries"].number() as u32,
+        retry_delay: extensions["retryDelaySeconds"].as_f64().map(Seconds::of),
+        retry_factor: extensions["retryFactor"].as_f64(),
+        time_limit: job["maxCompletionTime"].as_f64().map(Seconds::of),
+        unreachable: extensions["unreachableSeconds"].as_f64().map(Seconds::of),
+        overlap: overlap.or(job["concurrent"].flag().then_some(Overlap::Allow)),
         // Only Chronos 2 has `epsilon`, and it skips late runs.
-        None if job["epsilon"].is_string() => Missed::Skip,
-        _ => Missed::Latest,
+        missed: missed.or(job["epsilon"].is_string().then_some(Missed::Skip)),
+        lateness_ms,
+        soft_error: job["softError"].flag(),
     }
 }
 
-fn overlap(job: &Value, missed: Missed) -> Overlap {
-    match job["mesolith"]["overlap"].as_str() {
-        Some("allow") => Overlap::Allow,
-        Some("queue") => Overlap::Queue,
-        Some("replace") => Overlap::Replace,
-        None if job["concurrent"].flag() => Overlap::Allow,
-        None if missed == Missed::All => Overlap::Queue,
-        _ => Overlap::Skip,
-    }
-}
-
-fn task(context: Context<'_>, job: &Value, path: &str, report: &mut Report) -> Option<Arc<Spec>> {
-    let (spec, own) = marathon::read_app(
-        context.state,
-        context.view.settings,
-        &context.options.default_role,
-        &app(job),
-    );
-    for error in own.errors {
-        let renamed = APP_FIELDS
-            .iter()
-            .find_map(|(from, to)| Some(format!("{to}{}", error.path.strip_prefix(from)?)));
-        report.error(format!("{path}{}", renamed.unwrap_or(error.path)), error.message);
-    }
-    spec
-}
-
-/// Describes a job's task as an app. Its command is only validated; [`crate::task`] renders the real one.
-fn app(job: &Value) -> Value {
+fn template(job: &Value) -> Template {
     let (extensions, container) = (&job["mesolith"], &job["container"]);
-    let variables = job["environmentVariables"]
-        .items()
-        .iter()
-        .map(|it| (it["name"].text().to_owned(), it["value"].clone()));
-    let secrets = || extensions["secrets"].entries();
-    let references = secrets().map(|(name, _)| (name.clone(), json!({"secret": name})));
-    let constraint = |parts: &Value| {
-        let is_equals =
-            |index: usize, it: &Value| index == 1 && it.text().eq_ignore_ascii_case("EQUALS");
-        let parts = parts.items().iter().enumerate();
-        parts
-            .map(|(index, it)| if is_equals(index, it) { "IS".into() } else { it.clone() })
-            .collect::<Value>()
+    let text =
+        |name: &str, value: &Value| (name.to_owned(), Variable::Text(value.text().to_owned()));
+    let owner = (!job["owner"].text().is_empty()).then(|| text("CHRONOS_JOB_OWNER", &job["owner"]));
+    let variables =
+        job["environmentVariables"].items().iter().map(|it| text(it["name"].text(), &it["value"]));
+    let secret = |(name, it): (&String, &Value)| {
+        (name.clone(), Variable::Secret { secret: it.text().into() })
     };
-    let mut app = json!({
-        "id": "job", "cmd": "true", "portDefinitions": [], "user": job["runAsUser"], "role": extensions["role"],
-        "cpus": job["cpus"], "mem": job["mem"], "disk": job["disk"], "gpus": extensions["gpus"], "fetch": job["fetch"],
-        "env": variables.chain(references).collect::<Value>(),
-        "secrets": secrets().map(|(name, source)| (name.clone(), json!({"source": source}))).collect::<Value>(),
-        "constraints": job["constraints"].items().iter().map(constraint).collect::<Value>(),
-        "taskKillGracePeriodSeconds": extensions["killGracePeriodSeconds"],
-        "mesolith": {"priority": extensions["priority"].as_i64().unwrap_or(job["highPriority"].flag().into())},
-    });
-    if container.is_object() {
-        let docker =
-            ["image", "forcePullImage", "parameters"].map(|it| (it, container[it].clone()));
-        app["container"] = json!({"type": container["type"], "docker": Value::from_iter(docker), "volumes": container["volumes"]});
-        let network = match container["network"].text() {
-            "BRIDGE" => json!({"mode": "container/bridge"}),
-            "USER" => json!({"mode": "container", "name": container["networkName"]}),
-            _ => return app,
-        };
-        app["networks"] = json!([network]);
-        app["container"]["portMappings"] = json!([]);
-        app.extract("portDefinitions");
+    let secrets = extensions["secrets"].entries().map(secret);
+    let artifact = |it: &Value| Artifact {
+        uri: it["uri"].text().to_owned(),
+        extract: it["extract"].flag(),
+        executable: it["executable"].flag(),
+        cache: it["cache"].flag(),
+        destination: it["destPath"].owned(),
+    };
+    let mount = |it: &Value| Mount {
+        path: it["containerPath"].text().to_owned(),
+        source: MountSource::Host(it["hostPath"].text().to_owned()),
+        read_only: it["mode"] != "RW",
+    };
+    let (amount, gpus) =
+        (|name: &str| Amount::of(job[name].number()), extensions["gpus"].number() as u32);
+    let own = Container {
+        command: command(job),
+        user: job["runAsUser"].owned(),
+        image: container.is_object().then(|| Box::new(image(container))),
+        resources: Resources {
+            cpus: amount("cpus"),
+            mem: amount("mem"),
+            disk: amount("disk"),
+            gpus,
+        },
+        environment: owner.into_iter().chain(variables).chain(secrets).collect(),
+        mounts: container["volumes"].items().iter().map(mount).collect(),
+        artifacts: job["fetch"].items().iter().map(artifact).collect(),
+        kill_grace_period: extensions["killGracePeriodSeconds"].as_f64().map(Seconds::of),
+        ..Container::default()
+    };
+    let (name, labels) = (container["networkName"].text().to_owned(), Labels::new());
+    let network = match container["network"].text() {
+        "BRIDGE" => Network::Bridge { labels },
+        "USER" => Network::Named(vec![NamedNetwork { name, labels }]),
+        _ => Network::Host,
+    };
+    Template { containers: vec![own], network, ..Template::default() }
+}
+
+fn image(container: &Value) -> Image {
+    let parameter =
+        |it: &Value| Parameter { key: it["key"].text().into(), value: it["value"].text().into() };
+    Image {
+        name: container["image"].text().to_owned(),
+        runtime: if container["type"] == "DOCKER" { Runtime::Docker } else { Runtime::Mesos },
+        force_pull: container["forcePullImage"].flag(),
+        parameters: container["parameters"].items().iter().map(parameter).collect(),
+        ..Image::default()
     }
-    app
+}
+
+/// `arguments` apply only without a shell.
+fn command(job: &Value) -> Command {
+    let (program, mut arguments) = (job["command"].text().to_owned(), job["arguments"].texts());
+    if program.trim().is_empty() {
+        return Command::Entrypoint(arguments);
+    }
+    if job["shell"].flag() {
+        return Command::Shell(program);
+    }
+    // Outside Docker, the first argument is the program's own name.
+    let has_name = !arguments.is_empty() && job["container"]["type"] != "DOCKER";
+    let argv0 = has_name.then(|| arguments.remove(0)).filter(|it| *it != program);
+    Command::Exec { program, arguments, argv0 }
 }

@@ -1,10 +1,10 @@
 //! The fields of a job in Chronos 2 and 3, and Mesolith's additions.
 
-use marathon::schema::Absent::{Optional, Or, Required};
-use marathon::schema::Rule::{
+use scheduler_admission::schema::Absent::{Optional, Or, Required};
+use scheduler_admission::schema::Rule::{
     Flag, Integer, List, Map, Number, Object, OneOf, ReadOnly, Scalar, Text, Unsupported,
 };
-use marathon::schema::{Field, Rule};
+use scheduler_admission::schema::{Field, Rule};
 use serde_json::Value;
 
 /// The maximum number of indexes in a run.

@@ -2,12 +2,12 @@
 
 use std::fmt::Write;
 
-use marathon::Context;
-use marathon::json::timestamp;
+use scheduler_admission::Context;
+use scheduler_admission::json::timestamp;
 use scheduler_core::model::{Job, RunOutcome};
 use serde_json::{Value, json};
 
-use crate::views::{status_and_state, visible};
+use crate::views::status_and_state;
 
 const PERCENTILES: [(&str, usize); 5] = [
     ("median", 50),
@@ -51,7 +51,7 @@ pub(crate) fn of_job(context: Context<'_>, job: &Job) -> Value {
 pub(crate) fn ranking(context: Context<'_>, name: &str) -> Option<Value> {
     (name == "mean" || PERCENTILES.iter().any(|(it, _)| *it == name)).then_some(())?;
     let seconds = |job: &Job| histogram(job)[name].as_f64().unwrap_or_default() / 1000.0;
-    let mut ranked: Vec<_> = visible(context).map(|it| (seconds(it), &it.name)).collect();
+    let mut ranked: Vec<_> = context.jobs().map(|it| (seconds(it), &it.name)).collect();
     ranked.sort_by(|a, b| b.0.total_cmp(&a.0));
     Some(
         ranked
@@ -64,7 +64,7 @@ pub(crate) fn ranking(context: Context<'_>, name: &str) -> Option<Value> {
 /// Names contain no commas or quotes, so neither format needs escapes.
 pub(crate) fn graph(context: Context<'_>, is_dot: bool) -> String {
     let mut text = String::new();
-    for job in visible(context) {
+    for job in context.jobs() {
         let (name, (status, state)) = (&job.name, status_and_state(job));
         let _ = if is_dot {
             writeln!(text, "  \"{name}\";")
@@ -73,7 +73,7 @@ pub(crate) fn graph(context: Context<'_>, is_dot: bool) -> String {
         };
     }
     for (name, parent) in
-        visible(context).flat_map(|job| job.spec.parents().iter().map(|it| (&job.name, it)))
+        context.jobs().flat_map(|job| job.spec.parents().iter().map(|it| (&job.name, it)))
     {
         let _ = if is_dot {
             writeln!(text, "  \"{parent}\" -> \"{name}\";")

@@ -6,6 +6,7 @@
 //!
 //! The modules are layers, lowest first:
 //!
+//! - [`template`]: what a task runs.
 //! - [`model`]: the replicated state.
 //! - `event`, `codec`: the facts that change it, and their stored form.
 //! - `host`: what the scheduler requires of the master.
@@ -24,6 +25,7 @@ pub mod model;
 pub mod placement;
 pub mod preemption;
 pub mod services;
+pub mod template;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]

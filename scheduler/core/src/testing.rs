@@ -406,6 +406,7 @@ pub fn job_spec() -> JobSpec {
         missed: Missed::Latest,
         lateness_ms: 60_000,
         is_soft_error: false,
+        timetable: None,
         definition: Bytes::new(),
     }
 }
@@ -445,5 +446,7 @@ pub fn spec(fingerprint: u64) -> Spec {
         withdrawal_ms: 2000,
         fingerprint,
         definition: Bytes::new(),
+        template: Arc::default(),
+        labels_in_place: false,
     }
 }

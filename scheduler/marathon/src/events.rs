@@ -6,9 +6,11 @@ use serde_json::{Value, json};
 use statemachine::task::TaskUpdated;
 use statemachine::{TaskId, TaskState, Time};
 
-use crate::json::{Fields, document, timestamp};
-use crate::task::{instance_name, parse_instance};
-use crate::views::{Context, apps, deployments, tasks};
+use crate::definition::document;
+use crate::views::{apps, deployments, tasks};
+use scheduler_admission::json::{Fields, timestamp};
+use scheduler_admission::{Context, state_name};
+use scheduler_render::{instance_name, parse_instance};
 
 /// Returns the events of one entry that the principal may view. `context` is at or after the entry, and `earlier` is a
 /// state before it, in which removed instances are found.
@@ -92,11 +94,9 @@ impl<'a> Stream<'a> {
         state: TaskState,
         message: &str,
     ) {
-        let (context, name) = (self.context, tasks::state_name(state));
-        let (agent, host) = (
-            context.view.cluster.agent_text(instance.agent),
-            tasks::hostname(context, instance.agent),
-        );
+        let (context, name) = (self.context, state_name(state));
+        let (agent, host) =
+            (context.view.cluster.agent_text(instance.agent), context.hostname(instance.agent));
         let known = context.state.task(context.view.cluster, task);
         self.push(
             "status_update_event",
@@ -161,7 +161,7 @@ impl<'a> Stream<'a> {
                 if stopping.cause == StopCause::Unhealthy {
                     let mut fields = subject(service, instance, &instance.tasks.first()?.id);
                     fields.set("reason", "too many failed health checks");
-                    fields.set("host", tasks::hostname(self.context, instance.agent));
+                    fields.set("host", self.context.hostname(instance.agent));
                     fields.set("slaveId", self.context.view.cluster.agent_text(instance.agent));
                     self.push("unhealthy_instance_kill_event", fields);
                 }
@@ -190,7 +190,7 @@ impl<'a> Stream<'a> {
         }
         let app = apps::definition(service, version, false);
         let old =
-            before.map(|it| document(&it.spec)["healthChecks"][0].clone()).unwrap_or_default();
+            before.map(|it| document(id, &it.spec)["healthChecks"][0].clone()).unwrap_or_default();
         let new = app["healthChecks"][0].clone();
         self.push(
             "api_post_event",
@@ -211,7 +211,8 @@ impl<'a> Stream<'a> {
             let mut failed = fields.clone();
             failed.set(
                 "healthCheck",
-                document(&service.version_of(instance).spec)["healthChecks"][0].clone(),
+                document(&service.id, &service.version_of(instance).spec)["healthChecks"][0]
+                    .clone(),
             );
             self.push("failed_health_check_event", failed);
         }

@@ -3,18 +3,23 @@
 //! The stored form of a live type extends that of the released type, so decoding it drops the later fields. A later
 //! variant must be replaced here first. Applying the view of an event must give the view of the next state.
 
+use std::sync::Arc;
+
 use scheduler_core as live;
+use scheduler_core::model::{JobSpec, Path, Spec};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use statemachine::DecodeError;
 
 use super::codec::Record;
 use super::event::Event;
-use super::model::State;
+use super::model::{self, State};
+use crate::specs::{Rewrite, rewrite_event, rewrite_state};
+use crate::stored::{Templates, convert};
 
 /// Returns the view of a state.
 pub fn state(state: &live::State) -> Result<State, DecodeError> {
-    let mut view: State = transcode(state)?;
+    let mut view: State = transcode(&rewrite_state(state.clone(), &Documents))?;
     view.reindex();
     Ok(view)
 }
@@ -24,7 +29,7 @@ pub fn records(records: &[live::Record]) -> Result<Vec<Record>, DecodeError> {
     let mut viewed = Vec::new();
     for live::Record { cause, principal, origin, events } in records {
         let events = events.iter().filter(|it| Event::NAMES.contains(&it.name()));
-        let events = events.map(transcode).collect::<Result<Vec<Event>, _>>()?;
+        let events = events.cloned().map(event).collect::<Result<Vec<Event>, _>>()?;
         if !events.is_empty() {
             let (cause, principal, origin) = (cause.clone(), principal.clone(), origin.clone());
             viewed.push(Record { cause, principal, origin, events });
@@ -41,7 +46,50 @@ pub fn live_records(records: &[Record]) -> Vec<live::Record> {
         origin: origin.clone(),
         events: events.iter().filter_map(|it| transcode(it).ok()).collect(),
     };
-    records.iter().map(record).collect()
+    let mut converted: Vec<live::Record> = records.iter().map(record).collect();
+    convert(&mut converted);
+    converted
+}
+
+/// Returns a definition that masters of release 0.2.0 store and run alike, or `None` if that release lacks one of its
+/// settings.
+pub fn service_for_level_4(id: &Path, spec: &Arc<Spec>) -> Option<Arc<Spec>> {
+    let documented = Documents.service(id, spec).map_or_else(|| spec.clone(), Arc::new);
+    let stored = transcode(&transcode::<model::Spec>(&documented).ok()?).ok()?;
+    (Templates.service(id, &stored)? == *documented).then_some(documented)
+}
+
+/// Like [`service_for_level_4`], for a job.
+pub fn job_for_level_4(name: &str, spec: &Arc<JobSpec>) -> Option<Arc<JobSpec>> {
+    let documented = Documents.job(name, spec).map_or_else(|| spec.clone(), Arc::new);
+    let stored = transcode(&transcode::<model::JobSpec>(&documented).ok()?).ok()?;
+    (Templates.job(name, &stored)? == *documented).then_some(documented)
+}
+
+fn event(mut event: live::Event) -> Result<Event, DecodeError> {
+    rewrite_event(&mut event, &Documents);
+    transcode(&event)
+}
+
+/// Adds the documents from which release 0.2.0 renders tasks. It describes the task of a job as an app.
+struct Documents;
+
+impl Rewrite for Documents {
+    fn service(&self, id: &Path, spec: &Spec) -> Option<Spec> {
+        (spec.definition.is_empty() && !spec.template.is_empty()).then(|| Spec {
+            definition: marathon::document(id, spec).to_string().into(),
+            ..spec.clone()
+        })
+    }
+
+    fn job(&self, name: &str, spec: &JobSpec) -> Option<JobSpec> {
+        let app = self.service(&"job".parse().ok()?, &spec.task);
+        (!spec.task.template.is_empty()).then(|| JobSpec {
+            task: app.map_or_else(|| spec.task.clone(), Arc::new),
+            definition: chronos::document(name, spec).to_string().into(),
+            ..spec.clone()
+        })
+    }
 }
 
 fn transcode<T: DeserializeOwned>(value: &impl Serialize) -> Result<T, DecodeError> {

@@ -63,7 +63,15 @@ fn the_core_has_no_io_clock_or_randomness() {
 fn the_scheduler_has_no_io_clock_or_randomness() {
     check("scheduler-core", &["tokio", "rand", "getrandom", "hyper", "prost", "nix", "tracing"]);
     check("scheduler-core", &crates_except(&["statemachine"]));
-    check("marathon", &crates_except(&["statemachine", "protocol"]));
+    check("scheduler-api", &crates_except(&["statemachine", "protocol"]));
+}
+
+#[test]
+fn a_format_imports_no_other_and_a_launch_parses_no_document() {
+    check("marathon", &["chronos", "scheduler-api"]);
+    check("chronos", &["marathon", "scheduler-api"]);
+    check("scheduler-admission", &["marathon", "chronos"]);
+    check("scheduler-render", &["marathon", "chronos", "scheduler-admission"]);
 }
 
 #[test]

@@ -3,18 +3,24 @@
 mod file;
 mod logs;
 mod source;
+mod template;
 
+use scheduler_api::template::{Amount, Seconds};
+use scheduler_api::types::Victim;
 use serde_json::Value;
 
 pub(super) use self::file::read;
 pub(super) use self::logs::Logs;
 pub(super) use self::source::Source;
+pub(super) use self::template::{Outline, container, placement};
 use crate::say::say;
 
+/// Reads a string of a Marathon or Chronos document.
 pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
+/// Reads a list of a Marathon or Chronos document.
 pub(super) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
@@ -27,25 +33,32 @@ pub(super) fn pair(text: &str) -> Result<(String, String), &'static str> {
 }
 
 /// Parses a flag's number. JSON has no NaN or infinity, and would send them as an absent field.
-pub(super) fn amount(text: &str) -> Result<f64, &'static str> {
+pub(super) fn number(text: &str) -> Result<f64, &'static str> {
     text.parse().ok().filter(|it: &f64| it.is_finite()).ok_or("expected a number")
 }
 
-/// Warns about the `ignoredFields` of a response.
-pub(super) fn warn_of_ignored(response: &Value, label: &str) {
-    for field in items(&response["ignoredFields"]) {
-        say(&format!("warning: {label}ignoring the unknown field {}", text(field)));
+/// Parses a flag's amount of a resource.
+pub(super) fn amount(text: &str) -> Result<Amount, String> {
+    number(text)?.try_into()
+}
+
+/// Parses a flag's duration.
+pub(super) fn seconds(text: &str) -> Result<Seconds, String> {
+    let duration = protocol::duration_text::parse(text).map_err(|error| error.to_string())?;
+    duration.as_secs_f64().try_into().map_err(|_| "must be at most one year".into())
+}
+
+/// Warns about the unknown fields of a document.
+pub(super) fn warn_of_ignored(fields: &[String], label: &str) {
+    for field in fields {
+        say(&format!("warning: {label}ignoring the unknown field {field}"));
     }
 }
 
-/// Formats the `evicts` of a dry run.
-pub(super) fn evictions(prediction: &Value) -> impl Iterator<Item = String> {
-    items(&prediction["evicts"]).iter().map(|it| {
-        format!(
-            "  would evict {} (role {}, priority {})",
-            text(&it["taskId"]),
-            text(&it["role"]),
-            it["priority"]
-        )
-    })
+/// Formats the evictions of a dry run.
+pub(super) fn evictions(victims: &[Victim]) -> impl Iterator<Item = String> {
+    let line = |it: &Victim| {
+        format!("  would evict {} (role {}, priority {})", it.task_id, it.role, it.priority)
+    };
+    victims.iter().map(line)
 }

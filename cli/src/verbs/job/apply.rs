@@ -7,11 +7,12 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use clap::Args;
 use http::Method;
+use scheduler_api::types::JobChanges;
 use serde_json::Value;
 
 use crate::client::Leader;
 use crate::plain::plain;
-use crate::verbs::definitions::{evictions, items, read, text, warn_of_ignored};
+use crate::verbs::definitions::{evictions, read, warn_of_ignored};
 
 /// Create or replace jobs from a file of Chronos definitions
 ///
@@ -42,30 +43,28 @@ impl Apply {
     }
 }
 
-/// Sends one definition or a list of them.
+/// Sends one of Chronos's definitions or a list of them.
 pub(super) async fn define(
     leader: &Leader,
     body: &Value,
     is_dry_run: bool,
-) -> anyhow::Result<Value> {
-    let response = leader.jobs(Method::PUT, &format!("?dryRun={is_dry_run}"), body).await?;
-    warn_of_ignored(&response, "");
-    Ok(response)
+) -> anyhow::Result<JobChanges> {
+    let path = format!("chronos/jobs?dryRun={is_dry_run}");
+    let changes: JobChanges = leader.change_workloads(Method::PUT, &path, body).await?;
+    warn_of_ignored(&changes.ignored_fields, "");
+    Ok(changes)
 }
 
 /// Prints what happened to each job, or would happen.
-pub(super) fn print(response: &Value) -> anyhow::Result<ExitCode> {
-    for job in items(&response["jobs"]) {
-        let (name, action) = (text(&job["name"]), text(&job["action"]));
-        let mut lines = vec![format!(
-            "{name}: {}{action}",
-            if job["launches"].is_null() { "" } else { "would be " }
-        )];
-        lines.extend(items(&job["nextRuns"]).iter().map(|it| format!("  runs at {}", text(it))));
+pub(super) fn print(changes: &JobChanges) -> anyhow::Result<ExitCode> {
+    for job in &changes.jobs {
+        let mood = if job.launches.is_some() { "would be " } else { "" };
+        let mut lines = vec![format!("{}: {mood}{}", job.name, job.action)];
+        lines.extend(job.next_runs.iter().map(|it| format!("  runs at {it}")));
         lines.extend(
-            job.get("launches").map(|it| format!("  {} of {it} tasks fit now", job["fitting"])),
+            job.fitting.zip(job.launches).map(|(it, all)| format!("  {it} of {all} tasks fit now")),
         );
-        lines.extend(evictions(job));
+        lines.extend(evictions(job.evicts.as_deref().unwrap_or_default()));
         lines.iter().try_for_each(|line| writeln!(io::stdout(), "{}", plain(line)))?;
     }
     Ok(ExitCode::SUCCESS)

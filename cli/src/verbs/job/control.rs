@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use clap::Args;
 use http::Method;
-use serde_json::Value;
+use scheduler_api::template::Command;
+use scheduler_api::types::{Attempt, Job, JobChanges, Run, RunState, StartedRun};
 
 use super::apply::print;
-use super::target::{encode, find, run};
+use super::target::{encode, find, run, tasks};
 use crate::client::Leader;
 use crate::exit;
 use crate::say::say;
-use crate::verbs::definitions::{Logs, items, text};
+use crate::verbs::definitions::Logs;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Waiting for a run outlasts an outage of the masters of this length.
@@ -69,23 +70,23 @@ pub(super) struct ShowLogs {
 impl Named {
     pub(super) async fn post(self, leader: &Leader, action: &str) -> anyhow::Result<ExitCode> {
         find(leader, &self.name).await?;
-        print(
-            &leader
-                .jobs(Method::POST, &format!("/{}/{action}", encode(&self.name)), &Value::Null)
-                .await?,
-        )
+        let path = format!("jobs/{}/{action}", encode(&self.name));
+        let changes: Option<JobChanges> = leader.change_workloads(Method::POST, &path, &()).await?;
+        print(&changes.unwrap_or_default())
     }
 
     pub(super) async fn remove(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         find(leader, &self.name).await?;
-        leader.jobs(Method::DELETE, &format!("/{}", encode(&self.name)), &Value::Null).await?;
+        let path = format!("jobs/{}", encode(&self.name));
+        leader.change_workloads::<JobChanges>(Method::DELETE, &path, &()).await?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
 impl Start {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let has_shell = find(leader, &self.job.name).await?["definition"]["shell"] == true;
+        let containers = find(leader, &self.job.name).await?.template.containers;
+        let has_shell = containers.iter().all(|it| matches!(it.command, Command::Shell(_)));
         let is_one_word = |it: &String| !it.is_empty() && !it.contains(char::is_whitespace);
         anyhow::ensure!(
             has_shell || self.arguments.iter().all(is_one_word),
@@ -106,27 +107,32 @@ pub(super) async fn start(
     arguments: &str,
     detach: bool,
 ) -> anyhow::Result<ExitCode> {
-    let path = format!("/{}/start?arguments={}", encode(name), encode(arguments));
-    let number = leader.jobs(Method::POST, &path, &Value::Null).await?["run"].as_u64();
+    let path = format!("jobs/{}/start?arguments={}", encode(name), encode(arguments));
+    let StartedRun { run: number } = leader.change_workloads(Method::POST, &path, &()).await?;
     if detach {
-        writeln!(io::stdout(), "{}", number.unwrap_or_default())?;
+        writeln!(io::stdout(), "{number}")?;
         return Ok(ExitCode::SUCCESS);
     }
     let leader = &leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
     let (mut logs, mut shown) = (Logs::new(None, true), String::new());
     loop {
         let job = find(leader, name).await?;
-        let run = run(&job, number)?;
-        if run["count"] == 1 {
-            logs.print(leader, text(&job["frameworkId"]), &task_ids(run, None)).await?;
+        let run = run(&job, Some(number))?;
+        if run.count == 1 {
+            logs.print(
+                leader,
+                job.framework_id.as_deref().unwrap_or_default(),
+                &task_ids(run, None),
+            )
+            .await?;
         }
         let line = progress(&job, run);
         if line != shown {
-            say(&format!("run {} {line}", run["number"]));
+            say(&format!("run {number} {line}"));
             shown = line;
         }
-        if run["endedAt"].is_string() {
-            return Ok(if run["state"] == "succeeded" {
+        if run.ended_at.is_some() {
+            return Ok(if run.state == RunState::Succeeded {
                 ExitCode::SUCCESS
             } else {
                 exit::FAILED.into()
@@ -136,31 +142,28 @@ pub(super) async fn start(
     }
 }
 
-fn progress(job: &Value, run: &Value) -> String {
-    let failure = items(&run["tasks"])
-        .iter()
-        .filter(|it| it["state"] != "TASK_FINISHED")
-        .find_map(|it| it["message"].as_str());
-    let detail = match text(&run["state"]) {
-        "waiting" => job["reason"].as_str(),
-        "retrying" | "failed" => failure,
+fn progress(job: &Job, run: &Run) -> String {
+    let mut failed = tasks(run).iter().filter(|it| it.state.as_deref() != Some("TASK_FINISHED"));
+    let detail = match run.state {
+        RunState::Waiting => job.reason.clone(),
+        RunState::Retrying | RunState::Failed => failed.find_map(|it| it.message.clone()),
         _ => None,
     };
-    let counts = (run["count"] != 1).then(|| {
-        format!("{} of {} succeeded, {} failed", run["succeeded"], run["count"], run["failed"])
-    });
-    [Some(text(&run["state"])), counts.as_deref(), detail]
+    let counts = (run.count != 1)
+        .then(|| format!("{} of {} succeeded, {} failed", run.succeeded, run.count, run.failed));
+    [Some(run.state.to_string()), counts, detail]
         .into_iter()
         .flatten()
         .collect::<Vec<_>>()
         .join(": ")
 }
 
-fn task_ids(run: &Value, index: Option<u64>) -> Vec<&str> {
+fn task_ids(run: &Run, index: Option<u64>) -> Vec<&str> {
     let tasks =
-        items(&run["tasks"]).iter().filter(|it| index.is_none_or(|index| it["index"] == index));
-    let has_sandbox = |it: &&Value| !matches!(text(&it["state"]), "TASK_STAGING" | "TASK_ERROR");
-    tasks.filter(has_sandbox).map(|it| text(&it["taskId"])).collect()
+        tasks(run).iter().filter(|it| index.is_none_or(|index| u64::from(it.index) == index));
+    let has_sandbox =
+        |it: &&Attempt| !matches!(it.state.as_deref(), Some("TASK_STAGING" | "TASK_ERROR"));
+    tasks.filter(has_sandbox).map(|it| it.task_id.as_str()).collect()
 }
 
 impl ShowLogs {
@@ -169,17 +172,14 @@ impl ShowLogs {
         loop {
             let job = find(leader, &self.job.name).await?;
             let run = run(&job, self.run)?;
-            let (tasks, has_ended) = (task_ids(run, self.index), run["endedAt"].is_string());
-            let code = logs.print(leader, text(&job["frameworkId"]), &tasks).await?;
+            let (tasks, has_ended) = (task_ids(run, self.index), run.ended_at.is_some());
+            let code =
+                logs.print(leader, job.framework_id.as_deref().unwrap_or_default(), &tasks).await?;
             if has_ended || !self.follow {
-                anyhow::ensure!(
-                    !tasks.is_empty(),
-                    "run {} has no such task on record",
-                    run["number"]
-                );
+                anyhow::ensure!(!tasks.is_empty(), "run {} has no such task on record", run.number);
                 return Ok(code);
             }
-            self.run = run["number"].as_u64();
+            self.run = Some(run.number);
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

@@ -4,14 +4,13 @@ use std::fmt;
 use std::process::ExitCode;
 
 use clap::Args;
-use http::Method;
+use scheduler_api::types::{Attempt, Job, JobSummary, Jobs, Run, Skip};
 use serde::Serialize;
-use serde_json::Value;
 
-use super::target::{find, run};
+use super::target::{find, run, tasks};
 use crate::client::Leader;
 use crate::table::{self, Row, or_dash};
-use crate::verbs::definitions::{items, text};
+use crate::verbs::definitions::Outline;
 use crate::verbs::details::{fields, section};
 
 /// List jobs with their schedules and latest results
@@ -40,8 +39,7 @@ pub(super) struct Show {
 
 impl List {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let all = leader.jobs(Method::GET, "", &Value::Null).await?;
-        table::print(&items(&all["jobs"]).iter().map(JobRow).collect::<Vec<_>>(), self.json)?;
+        table::print(&leader.workloads::<Jobs>("jobs").await?.jobs, self.json)?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -57,116 +55,104 @@ impl Show {
     }
 }
 
-fn joined(list: &Value) -> String {
-    items(list).iter().map(text).collect::<Vec<_>>().join(", ")
-}
-
-fn trigger(job: &Value) -> String {
-    match (job["schedule"].as_str(), items(&job["parents"])) {
-        (Some(schedule), _) => {
-            format!("{schedule} {}", text(&job["timeZone"])).trim_end().to_owned()
-        }
-        (None, []) => "manual".into(),
-        (None, _) => format!("after {}", joined(&job["parents"])),
+fn trigger(job: &JobSummary) -> String {
+    match (&job.schedule, &job.time_zone) {
+        (Some(schedule), Some(zone)) => format!("{schedule} {zone}"),
+        (Some(schedule), None) => schedule.clone(),
+        (None, _) if job.parents.is_empty() => "manual".into(),
+        (None, _) => format!("after {}", job.parents.join(", ")),
     }
 }
 
-/// Formats fields of any type, with a dash for those that are absent.
-fn cells(of: &Value, names: &[&str]) -> Vec<String> {
-    let cell = |it: &Value| if it.is_number() { it.to_string() } else { or_dash(text(it)) };
-    names.iter().map(|name| cell(&of[name])).collect()
+fn optional(text: Option<&String>) -> String {
+    or_dash(text.map_or("", String::as_str))
 }
 
-#[derive(Serialize)]
-struct JobRow<'a>(&'a Value);
-
-impl Row for JobRow<'_> {
+impl Row for JobSummary {
     const HEADINGS: &'static [&'static str] =
         &["JOB", "STATE", "NEXT", "SUCCESSES", "ERRORS", "LAST", "TRIGGER"];
 
     fn cells(&self) -> Vec<String> {
-        let last = items(&self.0["runs"]).iter().rfind(|it| it["endedAt"].is_string());
-        let mut cells = cells(self.0, &["name", "state", "next", "successes", "errors"]);
-        cells.extend([or_dash(last.map_or("", |it| text(&it["state"]))), trigger(self.0)]);
-        cells
+        let last =
+            self.runs.iter().rfind(|it| it.ended_at.is_some()).map(|it| it.state.to_string());
+        vec![
+            self.name.clone(),
+            self.state.clone(),
+            optional(self.next.as_ref()),
+            self.successes.to_string(),
+            self.errors.to_string(),
+            optional(last.as_ref()),
+            trigger(self),
+        ]
     }
 }
 
-#[derive(Serialize)]
-struct RunRow<'a>(&'a Value);
-
-impl Row for RunRow<'_> {
+impl Row for Run {
     const HEADINGS: &'static [&'static str] =
         &["RUN", "STATE", "CAUSE", "DUE", "ENDED", "TASKS", "SUCCEEDED", "FAILED"];
 
     fn cells(&self) -> Vec<String> {
-        cells(
-            self.0,
-            &["number", "state", "cause", "due", "endedAt", "count", "succeeded", "failed"],
-        )
+        let mut cells =
+            vec![self.number.to_string(), self.state.to_string(), self.cause.to_string()];
+        cells.extend([self.due.clone(), optional(self.ended_at.as_ref())]);
+        cells.extend([self.count, self.succeeded, self.failed].map(|it| it.to_string()));
+        cells
     }
 }
 
-#[derive(Serialize)]
-struct SkipRow<'a>(&'a Value);
-
-impl Row for SkipRow<'_> {
+impl Row for Skip {
     const HEADINGS: &'static [&'static str] = &["SKIPPED", "TIMES", "CAUSE"];
 
     fn cells(&self) -> Vec<String> {
-        cells(self.0, &["first", "count", "cause"])
+        vec![self.first.clone(), self.count.to_string(), self.cause.to_string()]
     }
 }
 
-#[derive(Serialize)]
-struct TaskRow<'a>(&'a Value);
-
-impl Row for TaskRow<'_> {
+impl Row for Attempt {
     const HEADINGS: &'static [&'static str] =
         &["INDEX", "TASK", "STATE", "HOST", "RETRY", "MESSAGE"];
 
     fn cells(&self) -> Vec<String> {
-        cells(self.0, &["index", "taskId", "state", "host", "retryAt", "message"])
+        let rest = [&self.state, &self.host, &self.retry_at, &self.message]
+            .map(|it| optional(it.as_ref()));
+        [self.index.to_string(), self.task_id.clone()].into_iter().chain(rest).collect()
     }
 }
 
 #[derive(Serialize)]
 struct Report {
     #[serde(flatten)]
-    job: Value,
+    job: Job,
     #[serde(skip)]
     run: Option<u64>,
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (job, definition) = (&self.job, &self.job["definition"]);
+        let (job, summary) = (&self.job, &self.job.summary);
+        let outline = Outline::of(&job.template, "task");
         let results = format!(
             "{} succeeded, {} failed, {} missed, {} skipped for overlap",
-            job["successes"], job["errors"], job["missed"], job["overlaps"]
+            summary.successes, summary.errors, summary.missed, summary.overlaps
         );
         fields(
             f,
             &[
-                ("Job", text(&job["name"])),
-                ("State", text(&job["state"])),
-                ("Trigger", &trigger(job)),
-                ("Next runs", &joined(&job["nextRuns"])),
-                ("Parents done", &joined(&job["satisfiedParents"])),
-                ("Runs before", &joined(&job["children"])),
-                ("Command", text(&definition["command"])),
-                ("Image", text(&definition["container"]["image"])),
-                (
-                    "Resources",
-                    &format!("{} CPUs, {} MB per task", definition["cpus"], definition["mem"]),
-                ),
+                ("Job", &summary.name),
+                ("State", &summary.state),
+                ("Trigger", &trigger(summary)),
+                ("Next runs", &job.next_runs.join(", ")),
+                ("Parents done", &job.satisfied_parents.join(", ")),
+                ("Runs before", &job.children.join(", ")),
+                ("Command", &outline.command),
+                ("Image", &outline.image),
+                ("Resources", &outline.resources),
                 ("Runs", &results),
-                ("Waiting", text(&job["reason"])),
+                ("Waiting", job.reason.as_deref().unwrap_or_default()),
             ],
         )?;
-        section(f, &items(&job["runs"]).iter().map(RunRow).collect::<Vec<_>>())?;
-        section(f, &items(&job["skips"]).iter().map(SkipRow).collect::<Vec<_>>())?;
-        let tasks = run(job, self.run).map_or(&[][..], |it| items(&it["tasks"]));
-        section(f, &tasks.iter().map(TaskRow).collect::<Vec<_>>())
+        section(f, &summary.runs)?;
+        section(f, &job.skips)?;
+        section(f, run(job, self.run).map_or(&[][..], tasks))
     }
 }

@@ -1,17 +1,19 @@
 //! `mesolith job run`: defines a job from flags.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::Args;
-use protocol::duration_text;
-use serde_json::{Value, json};
+use http::Method;
+use scheduler_api::definition::{JobDefinition, Timetable};
+use scheduler_api::template::{Amount, Container, Resources, Seconds, Template};
+use scheduler_api::types::DefineJobs;
+use serde::de::DeserializeOwned;
 
-use super::apply::{define, print};
+use super::apply::print;
 use super::control::start;
 use super::target::find;
 use crate::client::Leader;
-use crate::verbs::definitions::{amount, items, pair};
+use crate::verbs::definitions::{amount, container, number, pair, placement, seconds};
 
 /// Create or replace a job without a file
 ///
@@ -56,32 +58,32 @@ pub(super) struct Define {
     retries: Option<u32>,
 
     /// Delay before the first retry [default: the master's --failure-retry]
-    #[arg(long, value_name = "DURATION", value_parser = duration_text::parse)]
-    retry_delay: Option<Duration>,
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    retry_delay: Option<Seconds>,
 
     /// Growth of the delay with each further retry [default: 1]
-    #[arg(long, value_name = "FACTOR", value_parser = amount)]
+    #[arg(long, value_name = "FACTOR", value_parser = number)]
     retry_factor: Option<f64>,
 
     /// Kill a task after this long, and count it as failed
-    #[arg(long, value_name = "DURATION", value_parser = duration_text::parse)]
-    time_limit: Option<Duration>,
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    time_limit: Option<Seconds>,
 
     /// Higher priorities are placed first, and can evict tasks in preemptible roles [default: 0]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     priority: Option<i32>,
 
     /// CPUs per task
-    #[arg(long, default_value_t = 0.1, value_parser = amount)]
-    cpus: f64,
+    #[arg(long, default_value = "0.1", value_parser = amount)]
+    cpus: Amount,
 
     /// Memory per task, in MB
-    #[arg(long, value_name = "MB", default_value_t = 128.0, value_parser = amount)]
-    mem: f64,
+    #[arg(long, value_name = "MB", default_value = "128", value_parser = amount)]
+    mem: Amount,
 
     /// Disk space per task, in MB
-    #[arg(long, value_name = "MB", default_value_t = 0.0, value_parser = amount)]
-    disk: f64,
+    #[arg(long, value_name = "MB", default_value = "0", value_parser = amount)]
+    disk: Amount,
 
     /// GPUs per task
     #[arg(long)]
@@ -126,11 +128,15 @@ impl Define {
             && let Ok(job) = find(leader, &self.name).await
         {
             anyhow::ensure!(
-                job["schedule"].is_null() && items(&job["parents"]).is_empty(),
+                job.summary.schedule.is_none() && job.summary.parents.is_empty(),
                 "it has a schedule or parents, which this would remove; use `job start`, or another name"
             );
         }
-        let response = define(leader, &self.definition(), self.dry_run).await?;
+        let (path, body) = (
+            format!("jobs?dryRun={}", self.dry_run),
+            DefineJobs { jobs: vec![self.definition()?] },
+        );
+        let response = leader.change_workloads(Method::PUT, &path, &body).await?;
         if self.runs_now() && !self.dry_run {
             start(leader, &self.name, "", self.detach).await
         } else {
@@ -142,21 +148,38 @@ impl Define {
         self.schedule.is_none() && self.after.is_empty()
     }
 
-    fn definition(&self) -> Value {
-        let seconds = |duration: Option<Duration>| duration.map(|it| it.as_secs_f64());
-        json!({
-            "name": self.name, "command": self.command.join(" "), "runAsUser": self.user,
-            "schedule": self.schedule, "scheduleTimeZone": self.time_zone, "parents": self.after,
-            "cpus": self.cpus, "mem": self.mem, "disk": self.disk,
-            "retries": self.retries.or(self.runs_now().then_some(0)), "maxCompletionTime": seconds(self.time_limit),
-            "container": self.image.as_ref().map(|it| json!({"image": it})),
-            "environmentVariables": self.env.iter().map(|(name, value)| json!({"name": name, "value": value})).collect::<Value>(),
-            "constraints": self.constraint.iter().map(|it| it.splitn(3, ':').collect::<Value>()).collect::<Value>(),
-            "mesolith": {
-                "role": self.role, "priority": self.priority, "gpus": self.gpus, "count": self.count,
-                "parallelism": self.parallelism, "overlap": self.overlap, "missed": self.missed,
-                "retryDelaySeconds": seconds(self.retry_delay), "retryFactor": self.retry_factor,
-            },
+    fn definition(&self) -> anyhow::Result<JobDefinition> {
+        let Self { cpus, mem, disk, .. } = *self;
+        let own = Container {
+            user: self.user.clone().filter(|it| !it.is_empty()),
+            resources: Resources { cpus, mem, disk, gpus: self.gpus.unwrap_or(0) },
+            ..container(&self.command, self.image.as_deref(), &self.env)
+        };
+        let timetable = |expression| Timetable { expression, time_zone: self.time_zone.clone() };
+        Ok(JobDefinition {
+            name: self.name.clone(),
+            template: Template { containers: vec![own], ..Template::default() },
+            placement: placement(
+                self.role.as_deref(),
+                self.priority.unwrap_or(0),
+                &self.constraint,
+            )?,
+            schedule: self.schedule.clone().map(timetable),
+            parents: self.after.clone(),
+            count: self.count,
+            parallelism: self.parallelism,
+            retries: self.retries.unwrap_or(if self.runs_now() { 0 } else { 2 }),
+            retry_delay: self.retry_delay,
+            retry_factor: self.retry_factor,
+            time_limit: self.time_limit,
+            overlap: word(self.overlap.as_deref())?,
+            missed: word(self.missed.as_deref())?,
+            ..JobDefinition::default()
         })
     }
+}
+
+/// Converts a flag's value to the enumeration of the same words.
+fn word<T: DeserializeOwned>(text: Option<&str>) -> serde_json::Result<Option<T>> {
+    serde_json::from_value(text.into())
 }

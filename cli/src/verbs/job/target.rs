@@ -1,50 +1,44 @@
 //! Finds the job that a command names.
 
 use anyhow::Context;
-use http::{Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use scheduler_api::types::{Attempt, Job, Jobs, Run};
 
 use crate::client::{Leader, ServiceError};
-use crate::verbs::definitions::{items, text};
 
 pub(super) fn encode(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
 /// Reads a job's details, or fails with the names that are similar.
-pub(super) async fn find(leader: &Leader, name: &str) -> anyhow::Result<Value> {
+pub(super) async fn find(leader: &Leader, name: &str) -> anyhow::Result<Job> {
     // Other names would select another route.
     if !name.is_empty() && !name.contains('/') {
-        match leader.jobs(Method::GET, &format!("/{}", encode(name)), &Value::Null).await {
-            Err(error)
-                if error
-                    .downcast_ref::<ServiceError>()
-                    .is_some_and(|it| it.status == StatusCode::NOT_FOUND) => {}
+        match leader.workloads(&format!("jobs/{}", encode(name))).await {
+            Err(error) if ServiceError::is_not_found(&error) => {}
             found => return found,
         }
     }
-    let all = leader.jobs(Method::GET, "", &Value::Null).await?;
-    let near = replay::near(name, items(&all["jobs"]).iter().map(|it| text(&it["name"])));
-    Err(replay::Unknown {
-        what: "job",
-        name: name.to_owned(),
-        place: "in this cluster".into(),
-        near,
-    }
-    .into())
+    let all: Jobs = leader.workloads("jobs").await?;
+    let near = replay::near(name, all.jobs.iter().map(|it| it.name.as_str()));
+    let (name, place) = (name.to_owned(), "in this cluster".into());
+    Err(replay::Unknown { what: "job", name, place, near }.into())
 }
 
 /// Returns the run with this number, or else the latest one that has started.
-pub(super) fn run(job: &Value, number: Option<u64>) -> anyhow::Result<&Value> {
-    let runs = items(&job["runs"]).iter();
+pub(super) fn run(job: &Job, number: Option<u64>) -> anyhow::Result<&Run> {
+    let mut runs = job.summary.runs.iter();
     match number {
         Some(number) => runs
-            .into_iter()
-            .find(|it| it["number"] == number)
+            .find(|it| it.number == number)
             .with_context(|| format!("run {number} is not in the job's history")),
         None => runs
-            .max_by_key(|it| (it["startedAt"].is_string(), it["number"].as_u64()))
+            .max_by_key(|it| (it.started_at.is_some(), it.number))
             .context("the job has not run yet"),
     }
+}
+
+/// Returns the tasks of a run that the master retains.
+pub(super) fn tasks(run: &Run) -> &[Attempt] {
+    run.tasks.as_deref().unwrap_or_default()
 }

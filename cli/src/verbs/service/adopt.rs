@@ -4,10 +4,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use http::Method;
-use serde::Serialize;
-use serde_json::{Value, json};
+use scheduler_api::types::{AdoptFramework, AdoptedService, Adoption};
 
-use super::target::{items, text};
 use crate::client::Leader;
 use crate::table::{self, Row};
 
@@ -36,25 +34,20 @@ pub(super) struct Adopt {
     json: bool,
 }
 
-#[derive(Serialize)]
-struct ServiceRow<'a>(&'a Value);
-
-impl Row for ServiceRow<'_> {
+impl Row for AdoptedService {
     const HEADINGS: &'static [&'static str] = &["SERVICE", "RUNNING", "STOPPED"];
 
     fn cells(&self) -> Vec<String> {
-        let row = self.0;
-        vec![text(&row["id"]).to_owned(), row["running"].to_string(), row["stopped"].to_string()]
+        vec![self.id.clone(), self.running.to_string(), self.stopped.to_string()]
     }
 }
 
 impl Adopt {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let path = format!("mesolith/adoption?dryRun={}", self.dry_run);
-        let request = json!({"frameworkId": self.framework});
-        let response = leader.services(Method::POST, &path, &request).await?;
-        let rows: Vec<_> = items(&response.body["services"]).iter().map(ServiceRow).collect();
-        table::print(&rows, self.json)?;
+        let path = format!("adoption?dryRun={}", self.dry_run);
+        let request = AdoptFramework { framework_id: self.framework };
+        let adoption: Adoption = leader.change_workloads(Method::POST, &path, &request).await?;
+        table::print(&adoption.services, self.json)?;
         Ok(ExitCode::SUCCESS)
     }
 }

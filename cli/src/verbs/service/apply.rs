@@ -9,7 +9,7 @@ use clap::Args;
 use super::deploy::DeployFlags;
 use super::submissions::submissions;
 use crate::client::Leader;
-use crate::verbs::definitions::{items, read, text};
+use crate::verbs::definitions::read;
 
 /// Create or replace services from a file of Marathon apps, pods or groups
 ///
@@ -33,16 +33,15 @@ impl Apply {
         let apply = async {
             let submissions = submissions(read(&self.file)?)?;
             let may_destroy = self.destroy_volumes || self.flags.dry_run;
-            for group in
-                submissions.iter().filter(|it| it.route.starts_with("groups") && !may_destroy)
+            for group in submissions
+                .iter()
+                .filter(|it| it.route.starts_with("marathon/groups") && !may_destroy)
             {
                 let prediction = group.check(leader, self.flags.force).await?;
-                if let Some(it) =
-                    items(&prediction["services"]).iter().find(|it| it["destroysVolumes"] == true)
-                {
+                if let Some(it) = prediction.services.iter().find(|it| it.destroys_volumes) {
                     bail!(
                         "it omits {}, whose persistent volumes would be destroyed; pass --destroy-volumes",
-                        text(&it["id"])
+                        it.id
                     );
                 }
             }

@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use clap::Args;
 use http::Method;
-use serde_json::{Value, json};
+use scheduler_api::types::{RollBackService, ScaleService};
 
 use super::deploy::{DeployFlags, Submission, follow_all};
-use super::target::{ServiceId, items, route, set_instances, text};
+use super::target::ServiceId;
 use crate::client::Leader;
 use crate::say::say;
 
@@ -29,16 +29,10 @@ pub(super) struct Scale {
 
 impl Scale {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let service = self.id.find(leader).await?;
-        ensure!(
-            service["perAgent"] != true,
-            "it runs on every matching agent; change its constraints instead"
-        );
-        // Only apps have partial updates.
-        let mut update =
-            if service["kind"] == "app" { json!({}) } else { service["definition"].clone() };
-        set_instances(&mut update, self.instances.into());
-        self.flags.deploy(leader, &[Submission::new(Method::PUT, route(&service), update)]).await
+        self.id.find(leader).await?;
+        let (route, body) =
+            (self.id.route() + "/scale", ScaleService { instances: self.instances });
+        self.flags.deploy(leader, &[Submission::new(Method::POST, route, &body)]).await
     }
 }
 
@@ -56,8 +50,8 @@ pub(super) struct Restart {
 impl Restart {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         self.id.find(leader).await?;
-        let route = format!("mesolith/services{}/restart", self.id.0);
-        self.flags.deploy(leader, &[Submission::new(Method::POST, route, Value::Null)]).await
+        let route = self.id.route() + "/restart";
+        self.flags.deploy(leader, &[Submission::new(Method::POST, route, &())]).await
     }
 }
 
@@ -83,62 +77,22 @@ pub(super) struct Rollback {
 
 impl Rollback {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let service = self.id.find(leader).await?;
+        self.id.find(leader).await?;
         let flags =
             DeployFlags { dry_run: self.dry_run, detach: self.detach, force: self.to.is_some() };
-        let submission = if let Some(version) = &self.to {
-            Submission::new(Method::PUT, route(&service), json!({"version": version}))
-        } else if let Some(deployment) = service["deployment"].as_str() {
-            let running =
-                leader.read_services(&format!("mesolith/deployments/{deployment}")).await?;
-            if let Some(created) =
-                items(&running["actions"]).iter().find(|it| it["action"] == "start")
-            {
-                bail!(
-                    "the running deployment creates {}; use `service remove`, or --to",
-                    text(&created["service"])
-                );
-            }
-            Submission::new(Method::DELETE, format!("deployments/{deployment}"), Value::Null)
-        } else {
-            let route = format!("{}?partialUpdate=false", route(&service));
-            Submission::new(Method::PUT, route, previous(leader, &service).await?)
-        };
-        flags.deploy(leader, &[submission]).await
+        let (route, body) = (self.id.route() + "/rollback", RollBackService { version: self.to });
+        flags.deploy(leader, &[Submission::new(Method::POST, route, &body)]).await
     }
 }
 
-/// Finds the latest different definition whose deployment did not fail, and gives it the current number of instances.
-async fn previous(leader: &Leader, service: &Value) -> anyhow::Result<Value> {
-    let has_failed = |version: &Value| {
-        items(&service["deployments"])
-            .iter()
-            .any(|it| it["version"] == *version && it["state"] != "succeeded")
-    };
-    let separator = if service["kind"] == "app" { "/" } else { "::" };
-    let mut current = None;
-    for version in items(&service["versions"]).iter().map(|it| &it["version"]) {
-        let path =
-            format!("{}{separator}versions/{}?embed=mesolith", route(service), text(version));
-        let mut definition = leader.read_services(&path).await?;
-        set_instances(&mut definition, service["desired"].clone());
-        if let Some(fields) = definition.as_object_mut() {
-            fields.retain(|field, _| !field.starts_with("version"));
-        }
-        if *current.get_or_insert_with(|| definition.clone()) != definition && !has_failed(version)
-        {
-            return Ok(definition);
-        }
-    }
-    bail!("it has no earlier definition that was deployed; see `mesolith service history`")
-}
-
-async fn running_deployment(id: &ServiceId, leader: &Leader) -> anyhow::Result<String> {
-    let service = id.find(leader).await?;
-    service["deployment"]
-        .as_str()
-        .map(str::to_owned)
-        .with_context(|| format!("no deployment of {} is running", id.0))
+/// Promotes or cancels the deployment that locks a service, and returns its id.
+async fn steer(id: &ServiceId, leader: &Leader, action: &str) -> anyhow::Result<String> {
+    let deployment = id.find(leader).await?.summary.deployment;
+    let deployment = deployment.with_context(|| format!("no deployment of {} is running", id.0))?;
+    leader
+        .change_workloads::<()>(Method::POST, &format!("deployments/{deployment}/{action}"), &())
+        .await?;
+    Ok(deployment)
 }
 
 /// Continue an update beyond its canaries
@@ -155,14 +109,7 @@ pub(super) struct Promote {
 
 impl Promote {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let deployment = running_deployment(&self.id, leader).await?;
-        leader
-            .services(
-                Method::POST,
-                &format!("mesolith/deployments/{deployment}/promote"),
-                &Value::Null,
-            )
-            .await?;
+        let deployment = steer(&self.id, leader, "promote").await?;
         follow_all(leader, &[deployment], self.detach).await
     }
 }
@@ -177,10 +124,7 @@ pub(super) struct Cancel {
 
 impl Cancel {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let deployment = running_deployment(&self.id, leader).await?;
-        leader
-            .services(Method::DELETE, &format!("deployments/{deployment}?force=true"), &Value::Null)
-            .await?;
+        let deployment = steer(&self.id, leader, "cancel").await?;
         say(&format!("deployment {deployment} cancelled"));
         Ok(ExitCode::SUCCESS)
     }
@@ -206,12 +150,10 @@ impl Remove {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let service = self.id.find(leader).await?;
         ensure!(
-            self.destroy_volumes
-                || service["stateful"] != true
-                || items(&service["instances"]).is_empty(),
+            self.destroy_volumes || !service.summary.stateful || service.instances.is_empty(),
             "its persistent volumes would be destroyed; pass --destroy-volumes, or scale it to 0 to keep them"
         );
         let flags = DeployFlags { dry_run: false, force: true, detach: self.detach };
-        flags.deploy(leader, &[Submission::new(Method::DELETE, route(&service), Value::Null)]).await
+        flags.deploy(leader, &[Submission::new(Method::DELETE, self.id.route(), &())]).await
     }
 }

@@ -9,9 +9,14 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use http::Method;
-use serde_json::Value;
+use scheduler_api::types::{
+    Deployment, DeploymentProgress, DeploymentState, Plan, ServiceState, ServiceSummary, Started,
+};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
-use super::target::{change, items, text};
+use super::target::change;
 use crate::client::Leader;
 use crate::exit;
 use crate::plain::plain;
@@ -49,19 +54,13 @@ pub(super) struct Submission {
 }
 
 impl Submission {
-    pub(super) fn new(method: Method, route: String, body: Value) -> Self {
-        Self { method, route, body, label: None }
+    pub(super) fn new(method: Method, route: String, body: &impl Serialize) -> Self {
+        Self { method, route, body: json!(body), label: None }
     }
 
-    async fn send(
-        &self,
-        leader: &Leader,
-        query: &str,
-    ) -> anyhow::Result<crate::client::ServiceResponse> {
-        let separator = if self.route.contains('?') { '&' } else { '?' };
-        let sent = leader
-            .services(self.method.clone(), &format!("{}{separator}{query}", self.route), &self.body)
-            .await;
+    async fn send<R: DeserializeOwned>(&self, leader: &Leader, query: &str) -> anyhow::Result<R> {
+        let path = format!("{}?{query}", self.route);
+        let sent = leader.change_workloads(self.method.clone(), &path, &self.body).await;
         match &self.label {
             Some(label) => sent.context(label.clone()),
             None => sent,
@@ -69,16 +68,16 @@ impl Submission {
     }
 
     /// Validates the change without applying it.
-    pub(super) async fn check(&self, leader: &Leader, force: bool) -> anyhow::Result<Value> {
-        Ok(self.send(leader, &format!("dryRun=true&force={force}")).await?.body)
+    pub(super) async fn check(&self, leader: &Leader, force: bool) -> anyhow::Result<Plan> {
+        self.send(leader, &format!("dryRun=true&force={force}")).await
     }
 
     /// Checks the change, and warns about unknown fields.
-    async fn predict(&self, leader: &Leader, force: bool) -> anyhow::Result<Value> {
-        let prediction = self.check(leader, force).await?;
+    async fn predict(&self, leader: &Leader, force: bool) -> anyhow::Result<Plan> {
+        let plan = self.check(leader, force).await?;
         let label = self.label.as_ref().map(|it| format!("{it}: ")).unwrap_or_default();
-        warn_of_ignored(&prediction, &label);
-        Ok(prediction)
+        warn_of_ignored(&plan.ignored_fields, &label);
+        Ok(plan)
     }
 }
 
@@ -100,32 +99,30 @@ impl DeployFlags {
         }
         let mut deployments = Vec::new();
         for submission in submissions {
-            deployments.extend(
-                submission.send(leader, &format!("force={}", self.force)).await?.deployment,
-            );
+            let started: Started =
+                submission.send(leader, &format!("force={}", self.force)).await?;
+            deployments.push(started.deployment_id);
         }
         follow_all(leader, &deployments, self.detach).await
     }
 }
 
-fn print_prediction(prediction: &Value) -> io::Result<()> {
+fn print_prediction(plan: &Plan) -> io::Result<()> {
     let mut out = io::stdout();
-    if items(&prediction["services"]).is_empty() {
+    if plan.services.is_empty() {
         writeln!(out, "no changes")?;
     }
-    for service in items(&prediction["services"]) {
-        let mut lines = vec![format!("{} {}", text(&service["action"]), text(&service["id"]))];
-        lines.extend(items(&service["changes"]).iter().map(|it| format!("  {}", change(it))));
-        let (stops, launches, fitting) =
-            (&service["stops"], &service["launches"], &service["fitting"]);
+    for service in &plan.services {
+        let mut lines = vec![format!("{} {}", service.action, service.id)];
+        lines.extend(service.changes.iter().map(|it| format!("  {}", change(it))));
         lines.push(format!(
-            "  first step: stop {stops}, launch {launches}, of which {fitting} fit now"
+            "  first step: stop {}, launch {}, of which {} fit now",
+            service.stops, service.launches, service.fitting
         ));
-        lines.extend(service["reason"].as_str().map(|it| format!("  does not fit: {it}")));
-        lines.extend(evictions(service));
+        lines.extend(service.reason.iter().map(|it| format!("  does not fit: {it}")));
+        lines.extend(evictions(&service.evicts));
         lines.extend(
-            (service["destroysVolumes"] == true)
-                .then(|| "  destroys its persistent volumes".to_owned()),
+            service.destroys_volumes.then(|| "  destroys its persistent volumes".to_owned()),
         );
         lines.iter().try_for_each(|line| writeln!(out, "{}", plain(line)))?;
     }
@@ -145,10 +142,12 @@ pub(super) async fn follow_all(
             continue;
         }
         let Some(ended) = follow(&leader, id).await? else { continue };
-        if ended["state"] != "succeeded" {
+        if ended.state != DeploymentState::Succeeded {
             code = exit::FAILED.into();
         }
-        if let Some(rollback) = ended["successor"].as_str().filter(|_| ended["state"] == "failed") {
+        if let Some(rollback) =
+            ended.successor.as_ref().filter(|_| ended.state == DeploymentState::Failed)
+        {
             say("rolling back");
             follow(&leader, rollback).await?;
         }
@@ -157,32 +156,28 @@ pub(super) async fn follow_all(
 }
 
 /// Prints progress until the deployment ends. Returns `None` if it waits for promotion instead.
-async fn follow(leader: &Leader, id: &str) -> anyhow::Result<Option<Value>> {
+async fn follow(leader: &Leader, id: &str) -> anyhow::Result<Option<Deployment>> {
     let mut shown: BTreeMap<String, String> = BTreeMap::new();
     loop {
-        let deployment = leader.read_services(&format!("mesolith/deployments/{id}")).await?;
-        let pending = items(&deployment["pending"]);
-        if deployment["state"] != "running" {
-            let cause =
-                deployment["cause"].as_str().map(|it| format!(": {it}")).unwrap_or_default();
-            let is_noop = items(&deployment["actions"]).is_empty();
-            say(&if is_noop {
+        let DeploymentProgress { deployment, pending } =
+            leader.workloads(&format!("deployments/{id}")).await?;
+        if deployment.state != DeploymentState::Running {
+            let cause = deployment.cause.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+            say(&if deployment.actions.is_empty() {
                 "no changes".into()
             } else {
-                format!("deployment {id} {}{cause}", text(&deployment["state"]))
+                format!("deployment {id} {}{cause}", deployment.state)
             });
             return Ok(Some(deployment));
         }
-        for service in pending {
+        for service in &pending {
             let line = progress(service, &deployment);
-            if shown.insert(text(&service["id"]).to_owned(), line.clone()).as_ref() != Some(&line) {
+            if shown.insert(service.id.clone(), line.clone()).as_ref() != Some(&line) {
                 say(&line);
             }
         }
-        if let Some(first) =
-            pending.first().filter(|_| pending.iter().all(|it| it["state"] == "canary"))
-        {
-            let id = text(&first["id"]);
+        let are_canaries = pending.iter().all(|it| it.state == ServiceState::Canary);
+        if let Some(ServiceSummary { id, .. }) = pending.first().filter(|_| are_canaries) {
             say(&format!(
                 "continue with `mesolith service promote {id}`, or undo with `mesolith service rollback {id}`"
             ));
@@ -192,25 +187,26 @@ async fn follow(leader: &Leader, id: &str) -> anyhow::Result<Option<Value>> {
     }
 }
 
-fn progress(service: &Value, deployment: &Value) -> String {
-    let mut line = format!(
-        "{}: {}/{} updated and healthy",
-        text(&service["id"]),
-        service["updated"],
-        service["desired"]
-    );
-    for count in
-        ["staged", "unhealthy", "stopping", "waiting"].into_iter().filter(|it| service[*it] != 0)
-    {
-        let _ = write!(line, ", {} {count}", service[count]);
+fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
+    let mut line =
+        format!("{}: {}/{} updated and healthy", service.id, service.updated, service.desired);
+    let counts = [
+        (service.staged, "staged"),
+        (service.unhealthy, "unhealthy"),
+        (service.stopping, "stopping"),
+        (service.waiting, "waiting"),
+    ];
+    for (count, state) in counts.into_iter().filter(|(count, _)| *count > 0) {
+        let _ = write!(line, ", {count} {state}");
     }
     // The remaining delay would print a line per poll.
-    if let Some(reason) = service["reason"].as_str().filter(|it| !it.starts_with("backing off")) {
+    if let Some(reason) = service.reason.as_ref().filter(|it| !it.starts_with("backing off")) {
         let _ = write!(line, "; {reason}");
     }
-    let failure = &service["lastFailure"];
-    if failure["version"] == deployment["version"] {
-        let _ = write!(line, "; last failure: {}", text(&failure["message"]));
+    if let Some(failure) =
+        service.last_failure.as_ref().filter(|it| it.version == deployment.version)
+    {
+        let _ = write!(line, "; last failure: {}", failure.message);
     }
     line
 }

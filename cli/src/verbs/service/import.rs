@@ -5,15 +5,15 @@ use std::process::ExitCode;
 use anyhow::ensure;
 use clap::Args;
 use http::Method;
+use scheduler_api::types::Services;
 use serde_json::{Value, json};
 
 use super::deploy::{DeployFlags, Submission};
 use super::submissions::{single, submissions};
-use super::target::{items, set_instances, text};
 use crate::client::{Leader, ServiceError};
 use crate::exit;
 use crate::say::{chain, say};
-use crate::verbs::definitions::Source;
+use crate::verbs::definitions::{Source, items, text};
 
 const EXAMPLES: &str = "\
 Marathon is not changed, so its instances keep running until you stop them there, or take them over
@@ -71,11 +71,11 @@ impl Import {
             .await?;
         ensure!(root["apps"].is_array(), "the response is not a Marathon group");
         inventory.add(&root);
-        let existing = leader.read_services("mesolith/services").await?;
+        let existing: Services = leader.workloads("services").await?;
         let (total, mut accepted, mut is_complete) = (inventory.services.len(), Vec::new(), true);
         for mut service in inventory.services {
             let id = text(&service["id"]).to_owned();
-            let known = items(&existing["services"]).iter().find(|it| it["id"] == id);
+            let known = existing.services.iter().find(|it| it.id == id);
             if !self.flags.force && known.is_some() {
                 say(&format!("skipping {id}: it exists already"));
                 continue;
@@ -88,8 +88,8 @@ impl Import {
                 say(&format!("{id} has volumes, and is imported with 0 instances"));
             }
             if is_stateful || self.suspended {
-                let kept = known.filter(|_| !self.suspended).map(|it| it["desired"].clone());
-                set_instances(&mut service, kept.unwrap_or_else(|| 0.into()));
+                let kept = known.filter(|_| !self.suspended).map(|it| it.desired);
+                set_instances(&mut service, kept.unwrap_or(0));
             }
             let collection = if service.get("containers").is_some() { "pods" } else { "apps" };
             match single(collection, service.clone())?.check(leader, self.flags.force).await {
@@ -102,13 +102,25 @@ impl Import {
             }
         }
         say(&format!("importing {} of {total} services", accepted.len()));
-        let group = |it: Value| Submission::new(Method::PUT, "groups".into(), it);
+        let group = |it: Value| Submission::new(Method::PUT, "marathon/groups".into(), &it);
         let mut all: Vec<Submission> = inventory.groups.into_iter().map(group).collect();
         if !accepted.is_empty() {
             all.extend(submissions(accepted)?);
         }
         let code = self.flags.deploy(leader, &all).await?;
         Ok(if is_complete { code } else { exit::FAILED.into() })
+    }
+}
+
+/// Sets the instance count in the definition of an app or pod.
+fn set_instances(definition: &mut Value, count: usize) {
+    let Some(fields) = definition.as_object_mut() else { return };
+    if !fields.contains_key("containers") {
+        fields.insert("instances".into(), count.into());
+    } else if let Some(scaling) =
+        fields.entry("scaling").or_insert_with(|| json!({})).as_object_mut()
+    {
+        scaling.insert("instances".into(), count.into());
     }
 }
 

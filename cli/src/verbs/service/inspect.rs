@@ -4,12 +4,13 @@ use std::fmt;
 use std::process::ExitCode;
 
 use clap::Args;
+use scheduler_api::types::{Deployment, Instance, Service, ServiceSummary, Services, Version};
 use serde::Serialize;
-use serde_json::Value;
 
-use super::target::{ServiceId, change, items, text};
+use super::target::{ServiceId, change};
 use crate::client::Leader;
 use crate::table::{self, Row, or_dash};
+use crate::verbs::definitions::Outline;
 use crate::verbs::details::{fields, section};
 
 /// List services with their health
@@ -31,134 +32,101 @@ pub(super) struct Inspect {
     json: bool,
 }
 
-#[derive(Serialize)]
-struct ServiceRow<'a>(&'a Value);
-
-impl Row for ServiceRow<'_> {
+impl Row for ServiceSummary {
     const HEADINGS: &'static [&'static str] =
         &["SERVICE", "STATE", "SERVING", "UNHEALTHY", "VERSION", "REASON"];
 
     fn cells(&self) -> Vec<String> {
-        let (service, field) = (self.0, |name: &str| text(&self.0[name]).to_owned());
-        let serving = format!("{}/{}", service["serving"], service["desired"]);
         vec![
-            field("id"),
-            field("state"),
-            serving,
-            service["unhealthy"].to_string(),
-            field("version"),
-            field("reason"),
+            self.id.clone(),
+            self.state.to_string(),
+            format!("{}/{}", self.serving, self.desired),
+            self.unhealthy.to_string(),
+            self.version.clone(),
+            self.reason.clone().unwrap_or_default(),
         ]
     }
 }
 
-#[derive(Serialize)]
-struct InstanceRow<'a>(&'a Value);
-
-impl Row for InstanceRow<'_> {
+impl Row for Instance {
     const HEADINGS: &'static [&'static str] = &["INSTANCE", "STATE", "HOST", "PORTS", "DETAIL"];
 
     fn cells(&self) -> Vec<String> {
-        let (instance, field) = (self.0, |name: &str| or_dash(text(&self.0[name])));
-        let ports: Vec<String> = items(&instance["ports"]).iter().map(Value::to_string).collect();
-        let causes = items(&instance["tasks"]).iter().filter_map(|it| it["cause"].as_str());
-        let outdated = (instance["outdated"] == true).then_some("outdated");
-        let detail: Vec<&str> =
-            instance["stopCause"].as_str().or(outdated).into_iter().chain(causes).collect();
-        vec![
-            field("id"),
-            field("state"),
-            field("host"),
-            or_dash(&ports.join(",")),
-            detail.join("; "),
-        ]
+        let ports: Vec<String> = self.ports.iter().map(u16::to_string).collect();
+        let causes = self.tasks.iter().filter_map(|it| it.cause.as_deref());
+        let first = self.stop_cause.as_deref().or(self.outdated.then_some("outdated"));
+        let detail: Vec<&str> = first.into_iter().chain(causes).collect();
+        let (host, ports) = (or_dash(&self.host), or_dash(&ports.join(",")));
+        vec![self.id.clone(), self.state.to_string(), host, ports, detail.join("; ")]
     }
 }
 
 #[derive(Serialize)]
 struct VersionRow<'a> {
     #[serde(flatten)]
-    version: &'a Value,
-    deployment: Option<&'a Value>,
+    version: &'a Version,
+    deployment: Option<&'a Deployment>,
 }
 
 impl Row for VersionRow<'_> {
     const HEADINGS: &'static [&'static str] = &["VERSION", "DEPLOYMENT", "CHANGES"];
 
     fn cells(&self) -> Vec<String> {
-        let deployment = self.deployment.unwrap_or(&Value::Null);
-        let mut changes: Vec<String> = items(&self.version["changes"]).iter().map(change).collect();
-        changes.extend((self.version["restarted"] == true).then(|| "restarted".to_owned()));
-        changes.extend(deployment["rollbackOf"].is_string().then(|| "rollback".to_owned()));
-        changes.extend(deployment["cause"].as_str().map(str::to_owned));
-        vec![
-            text(&self.version["version"]).to_owned(),
-            or_dash(text(&deployment["state"])),
-            changes.join("; "),
-        ]
+        let Self { version, deployment } = self;
+        let mut changes: Vec<String> = version.changes.iter().flatten().map(change).collect();
+        changes.extend(version.restarted.then(|| "restarted".to_owned()));
+        changes.extend(
+            deployment.and_then(|it| it.rollback_of.as_ref()).map(|_| "rollback".to_owned()),
+        );
+        changes.extend(deployment.and_then(|it| it.cause.clone()));
+        let state = deployment.map(|it| it.state.to_string()).unwrap_or_default();
+        vec![version.version.clone(), or_dash(&state), changes.join("; ")]
     }
 }
 
 #[derive(Serialize)]
-struct Report(Value);
+struct Report(Service);
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (service, failure) = (&self.0, &self.0["lastFailure"]);
-        let definition = &service["definition"];
+        let (service, outline) = (&self.0.summary, Outline::of(&self.0.template, "instance"));
         let counts = format!(
             "{} of {} serving, {} updated",
-            service["serving"], service["desired"], service["updated"]
+            service.serving, service.desired, service.updated
         );
-        let resources = definition
-            .get("cpus")
-            .map(|cpus| format!("{cpus} CPUs, {} MB per instance", definition["mem"]));
-        let waiting =
-            service["reason"].as_str().map(|it| format!("{} instances: {it}", service["waiting"]));
-        let evacuating = (service["evacuating"] != 0)
-            .then(|| format!("{} instances wait for their replacements", service["evacuating"]));
-        let last_failure = failure["message"].as_str().map(|message| {
-            format!(
-                "{} on {} at {}: {message}",
-                text(&failure["state"]),
-                text(&failure["host"]),
-                text(&failure["timestamp"])
-            )
+        let waiting = service.reason.as_ref().map(|reason| match service.waiting {
+            0 => reason.clone(),
+            count => format!("{count} instances: {reason}"),
         });
+        let evacuating = (service.evacuating > 0)
+            .then(|| format!("{} instances wait for their replacements", service.evacuating));
+        let failure = service.last_failure.as_ref();
+        let failure = failure
+            .map(|it| format!("{} on {} at {}: {}", it.state, it.host, it.timestamp, it.message));
         fields(
             f,
             &[
-                ("Service", text(&service["id"])),
-                ("State", text(&service["state"])),
+                ("Service", &service.id),
+                ("State", &service.state.to_string()),
                 ("Instances", &counts),
-                ("Command", text(&definition["cmd"])),
-                ("Image", text(&service["image"])),
-                ("Resources", &resources.unwrap_or_default()),
-                ("Role", text(&service["role"])),
-                ("Version", text(&service["version"])),
-                ("Deployment", text(&service["deployment"])),
-                (
-                    "Waiting",
-                    waiting
-                        .as_deref()
-                        .filter(|_| service["waiting"] != 0)
-                        .unwrap_or(text(&service["reason"])),
-                ),
+                ("Command", &outline.command),
+                ("Image", &outline.image),
+                ("Resources", &outline.resources),
+                ("Role", &service.role),
+                ("Version", &service.version),
+                ("Deployment", service.deployment.as_deref().unwrap_or_default()),
+                ("Waiting", &waiting.unwrap_or_default()),
                 ("Draining", &evacuating.unwrap_or_default()),
-                ("Last failure", &last_failure.unwrap_or_default().replace('\n', " ")),
+                ("Last failure", &failure.unwrap_or_default().replace('\n', " ")),
             ],
         )?;
-        section(f, &items(&service["instances"]).iter().map(InstanceRow).collect::<Vec<_>>())
+        section(f, &self.0.instances)
     }
 }
 
 impl List {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let all = leader.read_services("mesolith/services").await?;
-        table::print(
-            &items(&all["services"]).iter().map(ServiceRow).collect::<Vec<_>>(),
-            self.json,
-        )?;
+        table::print(&leader.workloads::<Services>("services").await?.services, self.json)?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -170,15 +138,12 @@ impl Inspect {
     }
 
     pub(super) async fn history(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let service = self.id.find(leader).await?;
-        let deployment = |version: &Value| {
-            items(&service["deployments"]).iter().find(|it| it["version"] == version["version"])
-        };
-        let rows: Vec<_> = items(&service["versions"])
-            .iter()
-            .map(|version| VersionRow { version, deployment: deployment(version) })
-            .collect();
-        table::print(&rows, self.json)?;
+        let Service { versions, deployments, .. } = self.id.find(leader).await?;
+        let rows = versions.iter().map(|version| VersionRow {
+            version,
+            deployment: deployments.iter().find(|it| it.version == version.version),
+        });
+        table::print(&rows.collect::<Vec<_>>(), self.json)?;
         Ok(ExitCode::SUCCESS)
     }
 }

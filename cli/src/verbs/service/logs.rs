@@ -4,9 +4,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::Value;
+use scheduler_api::types::Service;
 
-use super::target::{ServiceId, items, text};
+use super::target::ServiceId;
 use crate::client::Leader;
 use crate::verbs::definitions;
 
@@ -35,8 +35,13 @@ impl Logs {
         let mut logs = definitions::Logs::new(self.tail, self.follow);
         loop {
             let service = self.id.find(leader).await?;
-            let code =
-                logs.print(leader, text(&service["frameworkId"]), &task_ids(&service)).await?;
+            let code = logs
+                .print(
+                    leader,
+                    service.framework_id.as_deref().unwrap_or_default(),
+                    &task_ids(&service),
+                )
+                .await?;
             if !self.follow {
                 return Ok(code);
             }
@@ -45,13 +50,10 @@ impl Logs {
     }
 }
 
-fn task_ids(service: &Value) -> Vec<&str> {
-    let tasks = items(&service["instances"]).iter().flat_map(|it| items(&it["tasks"]));
-    let ids: Vec<&str> =
-        tasks.filter(|it| it["state"] != "TASK_STAGING").map(|it| text(&it["id"])).collect();
-    if ids.is_empty() {
-        service["lastFailure"]["taskId"].as_str().into_iter().collect()
-    } else {
-        ids
-    }
+fn task_ids(service: &Service) -> Vec<&str> {
+    let tasks = service.instances.iter().flat_map(|it| &it.tasks);
+    let started = tasks.filter(|it| it.state.as_deref() != Some("TASK_STAGING"));
+    let ids: Vec<&str> = started.map(|it| it.id.as_str()).collect();
+    let failed = service.summary.last_failure.iter().map(|it| it.task_id.as_str());
+    if ids.is_empty() { failed.collect() } else { ids }
 }

@@ -1,17 +1,21 @@
 //! `mesolith service run`: defines a service from flags.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::Args;
 use http::Method;
-use serde_json::{Map, Value, json};
+use scheduler_api::definition::{ServiceDefinition, Update};
+use scheduler_api::template::{
+    Amount, Command, Container, Disk, HealthCheck, Labels, Network, Port, PortReference, Probe,
+    Resources, Seconds, Template, Vantage, Volume,
+};
+use scheduler_api::types::DefineServices;
 
 use super::deploy::{DeployFlags, Submission};
 use super::target::ServiceId;
 use crate::client::Leader;
-use crate::verbs::definitions::{amount, pair};
+use crate::verbs::definitions::{amount, container, pair, placement, seconds};
 
 const EXAMPLES: &str = "\
 Running it again with the same name replaces the definition in a rolling update. The command gets
@@ -39,12 +43,12 @@ pub(super) struct Run {
     per_agent: bool,
 
     /// CPUs per instance
-    #[arg(long, default_value_t = 0.1, value_parser = amount)]
-    cpus: f64,
+    #[arg(long, default_value = "0.1", value_parser = amount)]
+    cpus: Amount,
 
     /// Memory per instance, in MB
-    #[arg(long, value_name = "MB", default_value_t = 128.0, value_parser = amount)]
-    mem: f64,
+    #[arg(long, value_name = "MB", default_value = "128", value_parser = amount)]
+    mem: Amount,
 
     /// GPUs per instance
     #[arg(long, default_value_t = 0)]
@@ -99,8 +103,8 @@ pub(super) struct Run {
     canaries: u32,
 
     /// Fail the deployment, and roll an update back, after this long without progress
-    #[arg(long, value_name = "DURATION", default_value = "10mins", value_parser = protocol::duration_text::parse)]
-    deadline: Duration,
+    #[arg(long, value_name = "DURATION", default_value = "10mins", value_parser = seconds)]
+    deadline: Seconds,
 
     #[command(flatten)]
     flags: DeployFlags,
@@ -112,88 +116,84 @@ pub(super) struct Run {
 
 impl Run {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let mut app = self.definition()?;
-        if self.instances.is_none()
-            && let Some(existing) = self.id.look_up(leader).await?
-        {
-            app["instances"] = existing["definition"]["instances"].clone();
-        }
-        let route = format!("apps{}?partialUpdate=false", self.id.0);
-        self.flags.deploy(leader, &[Submission::new(Method::PUT, route, app)]).await
+        let body = DefineServices { services: vec![self.definition()?] };
+        self.flags.deploy(leader, &[Submission::new(Method::PUT, "services".into(), &body)]).await
     }
 
-    fn definition(&self) -> anyhow::Result<Value> {
-        let map = |pairs: &[(String, String)]| {
-            pairs.iter().map(|(key, it)| (key.clone(), json!(it))).collect::<Map<_, _>>()
+    fn definition(&self) -> anyhow::Result<ServiceDefinition> {
+        let volume = |(name, size): &(String, String)| {
+            let size = size.parse().with_context(|| format!("invalid size of --volume {name}"))?;
+            Ok(Volume { name: name.clone(), size, max_size: None, disk: Disk::Root })
         };
-        let mut volumes = Vec::new();
-        for (name, size) in &self.volume {
-            let size: u64 =
-                size.parse().with_context(|| format!("invalid size of --volume {name}"))?;
-            volumes.push(json!({"containerPath": name, "persistent": {"size": size}}));
-        }
-        let mut app = json!({
-            "cmd": self.command.join(" "),
-            "instances": self.instances,
-            "cpus": self.cpus,
-            "mem": self.mem,
-            "gpus": self.gpus,
-            "env": map(&self.env),
-            "labels": map(&self.label),
-            "constraints": self.constraint.iter().map(|it| it.splitn(3, ':').collect()).collect::<Vec<Vec<_>>>(),
-            "role": self.role,
-            "user": self.user,
-            "healthChecks": self.health_check().into_iter().collect::<Value>(),
-            "mesolith": {
-                "perAgent": self.per_agent,
-                "priority": self.priority,
-                "canaries": self.canaries,
-                "deadlineSeconds": self.deadline.as_secs_f64(),
-                "autoRollback": true,
+        let (network, ports) = self.network()?;
+        let own = Container {
+            user: self.user.clone().filter(|it| !it.is_empty()),
+            resources: Resources {
+                cpus: self.cpus,
+                mem: self.mem,
+                gpus: self.gpus,
+                ..Resources::default()
             },
+            labels: self.label.iter().cloned().collect(),
+            ports,
+            health_checks: self.health_check().into_iter().collect(),
+            ..container(&self.command, self.image.as_deref(), &self.env)
+        };
+        let volumes = self.volume.iter().map(volume).collect::<anyhow::Result<_>>()?;
+        Ok(ServiceDefinition {
+            id: self.id.0.clone(),
+            instances: self.instances,
+            per_agent: self.per_agent,
+            template: Template { containers: vec![own], network, volumes, ..Template::default() },
+            placement: placement(self.role.as_deref(), self.priority, &self.constraint)?,
+            update: Update {
+                canaries: self.canaries,
+                deadline: Some(self.deadline),
+                auto_rollback: true,
+                ..Update::default()
+            },
+            ..ServiceDefinition::default()
+        })
+    }
+
+    fn health_check(&self) -> Option<HealthCheck> {
+        let http = self.health_http.as_ref().map(|path| Probe::Http {
+            port: PortReference::Index(0),
+            path: if path.starts_with('/') { path.clone() } else { format!("/{path}") },
+            tls: false,
+            ipv6: false,
+            from: Vantage::Container,
         });
-        if self.image.is_some() || !volumes.is_empty() {
-            app["container"] = json!({"docker": self.image.as_ref().map(|it| json!({"image": it})), "volumes": volumes});
-        }
-        self.add_ports(&mut app)?;
-        Ok(app)
+        let command = self.health_command.clone().map(|it| Probe::Command(Command::Shell(it)));
+        Some(HealthCheck {
+            probe: http.or(command)?,
+            delay: Seconds::default(),
+            interval: Seconds::of(2.0),
+            timeout: Seconds::of(5.0),
+            grace_period: Seconds::of(300.0),
+            max_failures: 3,
+        })
     }
 
-    fn health_check(&self) -> Option<Value> {
-        let http =
-            self.health_http.as_ref().map(|path| json!({"protocol": "MESOS_HTTP", "path": path}));
-        let mut check = http.or_else(|| {
-            Some(
-                json!({"protocol": "COMMAND", "command": {"value": self.health_command.as_ref()?}}),
-            )
-        })?;
-        (check["delaySeconds"], check["intervalSeconds"], check["timeoutSeconds"]) =
-            (0.into(), 2.into(), 5.into());
-        Some(check)
-    }
-
-    fn add_ports(&self, app: &mut Value) -> anyhow::Result<()> {
+    fn network(&self) -> anyhow::Result<(Network, Vec<Port>)> {
+        let named = |name: &str| Port { name: Some(name.into()), host: Some(0), ..Port::default() };
         let mapped: Vec<(&str, &str)> =
             self.port.iter().filter_map(|it| it.split_once(':')).collect();
-        if mapped.is_empty() {
-            if !self.port.is_empty() {
-                app["portDefinitions"] =
-                    self.port.iter().map(|name| json!({"name": name})).collect();
-            }
-            return Ok(());
+        if self.port.is_empty() {
+            return Ok((Network::Host, vec![named("default")]));
+        } else if mapped.is_empty() {
+            return Ok((Network::Host, self.port.iter().map(|it| named(it)).collect()));
         }
         ensure!(
             mapped.len() == self.port.len(),
             "either every --port or none must have a container port"
         );
-        let mapping = |(name, port): &(&str, &str)| {
+        let mapping = |(name, port): (&str, &str)| {
             let port: u16 =
                 port.parse().with_context(|| format!("invalid container port of --port {name}"))?;
-            Ok(json!({"name": name, "containerPort": port}))
+            Ok(Port { container: Some(port).filter(|it| *it != 0), ..named(name) })
         };
-        app["container"]["portMappings"] =
-            mapped.iter().map(mapping).collect::<anyhow::Result<_>>()?;
-        app["networks"] = json!([{"mode": "container/bridge"}]);
-        Ok(())
+        let ports = mapped.into_iter().map(mapping).collect::<anyhow::Result<_>>()?;
+        Ok((Network::Bridge { labels: Labels::new() }, ports))
     }
 }

@@ -1,4 +1,4 @@
-//! Turns definitions into requests.
+//! Turns Marathon's definitions into requests.
 
 use anyhow::{Context, bail, ensure};
 use http::Method;
@@ -35,10 +35,7 @@ pub(super) fn submissions(documents: Vec<Value>) -> anyhow::Result<Vec<Submissio
         }
     }
     if apps.len() > 1 {
-        others.insert(
-            0,
-            Submission::new(Method::PUT, "apps?partialUpdate=false".into(), apps.into()),
-        );
+        others.insert(0, Submission::new(Method::PUT, "marathon/apps".into(), &apps));
     } else if let Some(app) = apps.pop() {
         others.insert(0, single("apps", app)?);
     }
@@ -54,8 +51,8 @@ pub(super) fn single(collection: &str, document: Value) -> anyhow::Result<Submis
     } else {
         name.parse::<ServiceId>().map_err(anyhow::Error::msg)?.0
     };
-    let route = format!("{collection}{id}?partialUpdate=false");
-    Ok(Submission { label: Some(name), ..Submission::new(Method::PUT, route, document) })
+    let route = format!("marathon/{collection}{id}");
+    Ok(Submission { label: Some(name), ..Submission::new(Method::PUT, route, &document) })
 }
 
 #[cfg(test)]
@@ -67,7 +64,7 @@ mod tests {
         std::fs::write(&file, text).expect("written");
         let documents = crate::verbs::definitions::read(file.path()).expect("valid");
         let all = submissions(documents).expect("definitions");
-        all.into_iter().map(|it| it.route.replace("?partialUpdate=false", "")).collect()
+        all.into_iter().map(|it| it.route.replace("marathon/", "")).collect()
     }
 
     #[test]

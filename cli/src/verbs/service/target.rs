@@ -1,13 +1,11 @@
-//! Finds the service that a command names, and reads fields of responses.
+//! Finds the service that a command names.
 
 use std::str::FromStr;
 
-use http::StatusCode;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use scheduler_api::types::{FieldChange, Service, Services};
 
 use crate::client::{Leader, ServiceError};
-pub(super) use crate::verbs::definitions::{items, text};
 
 const PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
 
@@ -28,55 +26,25 @@ impl FromStr for ServiceId {
 }
 
 impl ServiceId {
-    /// Reads the service's details, if it exists.
-    pub(super) async fn look_up(&self, leader: &Leader) -> anyhow::Result<Option<Value>> {
-        match leader.read_services(&format!("mesolith/services{}", self.0)).await {
-            Err(error)
-                if error
-                    .downcast_ref::<ServiceError>()
-                    .is_some_and(|it| it.status == StatusCode::NOT_FOUND) =>
-            {
-                Ok(None)
-            }
-            found => found.map(Some),
-        }
+    /// Returns the service's route.
+    pub(super) fn route(&self) -> String {
+        format!("services{}", self.0)
     }
 
     /// Reads the service's details, or fails with the names that are similar.
-    pub(super) async fn find(&self, leader: &Leader) -> anyhow::Result<Value> {
-        if let Some(service) = self.look_up(leader).await? {
-            return Ok(service);
+    pub(super) async fn find(&self, leader: &Leader) -> anyhow::Result<Service> {
+        match leader.workloads(&self.route()).await {
+            Err(error) if ServiceError::is_not_found(&error) => {}
+            found => return found,
         }
-        let all = leader.read_services("mesolith/services").await?;
-        let near = replay::near(&self.0, items(&all["services"]).iter().map(|it| text(&it["id"])));
-        Err(replay::Unknown {
-            what: "service",
-            name: self.0.clone(),
-            place: "in this cluster".into(),
-            near,
-        }
-        .into())
+        let all: Services = leader.workloads("services").await?;
+        let near = replay::near(&self.0, all.services.iter().map(|it| it.id.as_str()));
+        let (name, place) = (self.0.clone(), "in this cluster".into());
+        Err(replay::Unknown { what: "service", name, place, near }.into())
     }
 }
 
-/// Returns the route of a service under `/v2`.
-pub(super) fn route(service: &Value) -> String {
-    format!("{}s{}", text(&service["kind"]), text(&service["id"]))
-}
-
-/// Sets the instance count in the definition of an app or pod.
-pub(super) fn set_instances(definition: &mut Value, count: Value) {
-    let Some(fields) = definition.as_object_mut() else { return };
-    if !fields.contains_key("containers") {
-        fields.insert("instances".into(), count);
-    } else if let Some(scaling) =
-        fields.entry("scaling").or_insert_with(|| serde_json::json!({})).as_object_mut()
-    {
-        scaling.insert("instances".into(), count);
-    }
-}
-
-/// Formats one entry of a `changes` list.
-pub(super) fn change(change: &Value) -> String {
-    format!("{}: {} -> {}", text(&change["path"]), change["from"], change["to"])
+/// Formats one difference between two versions.
+pub(super) fn change(change: &FieldChange) -> String {
+    format!("{}: {} -> {}", change.path, change.from, change.to)
 }

@@ -30,6 +30,13 @@ fn call(parts: &Parts, body: &[u8]) -> Option<Tag> {
     Some(Tag::of(&(key.as_bytes(), parts.method.as_str(), parts.uri.path(), body)))
 }
 
+/// Identifies a change of services or jobs across retries. Its response is stored, so the key includes the principal.
+pub(crate) fn workload_key(parts: &Parts, body: &[u8]) -> Option<std::sync::Arc<str>> {
+    let (key, hash) = (parts.headers.get(IDEMPOTENCY_KEY)?, blake3::hash(body));
+    let request = (parts.method.as_str(), parts.uri.path(), parts.uri.query(), hash.as_bytes());
+    Some(Tag::of(&(key.as_bytes(), caller::authenticated(parts), request)).to_string().into())
+}
+
 /// Parses `If-Match`. Returns `None` if the request is unconditional.
 fn if_match(headers: &HeaderMap) -> Result<Option<Tag>, ApiError> {
     let Some(value) = headers.get(IF_MATCH).filter(|value| *value != "*") else { return Ok(None) };

@@ -134,8 +134,9 @@ async fn dispatch(
         Route::Ready => Box::pin(ready::handle(master)).await,
         Route::Backup => Box::pin(backup::handle(master, parts)).await,
         Route::Events => Box::pin(events::handle(master, parts)).await,
-        Route::Marathon => Ok(Box::pin(marathon::handle(master, parts, body)).await),
-        Route::Chronos => Ok(Box::pin(super::chronos::handle(master, parts, body)).await),
+        Route::Workloads(api) => {
+            Ok(Box::pin(super::workloads::handle(master, api, parts, body)).await)
+        }
         Route::Dns => Box::pin(super::dns::http_api::handle(master, parts)).await,
         Route::Ping => Ok(marathon::ping()),
         Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),

@@ -4,6 +4,7 @@ use http::Method;
 pub(crate) use protocol_server::http::query::{decode, pairs, parameter, parameters};
 
 use crate::auth::Realm;
+use scheduler_api::Api;
 
 /// A handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,11 +19,11 @@ pub(crate) enum Route {
     Events,
     Ready,
     Backup,
-    Chronos,
     /// The HTTP API of Mesos-DNS.
     Dns,
-    /// Marathon's API, and its liveness check.
-    Marathon,
+    /// The APIs of services and jobs.
+    Workloads(Api),
+    /// Marathon's liveness check.
     Ping,
     /// The web UI and its API.
     Ui,
@@ -73,6 +74,7 @@ pub(crate) enum Endpoint {
 const ROUTES: &[(&str, Route)] = &[
     ("api/v1/scheduler", Route::Scheduler),
     ("api/v1", Route::Operator),
+    ("api/workloads", Route::Workloads(Api::Workloads)),
     ("metrics/snapshot", Route::Classic(Endpoint::MetricsSnapshot)),
     ("metrics", Route::Prometheus),
     ("explain", Route::Explain),
@@ -82,15 +84,15 @@ const ROUTES: &[(&str, Route)] = &[
     ("events", Route::Events),
     ("ready", Route::Ready),
     ("backup", Route::Backup),
-    ("scheduler", Route::Chronos),
-    ("v1/scheduler", Route::Chronos),
+    ("scheduler", Route::Workloads(Api::Chronos)),
+    ("v1/scheduler", Route::Workloads(Api::Chronos)),
     ("v1/hosts", Route::Dns),
     ("v1/services", Route::Dns),
     ("v1/enumerate", Route::Dns),
     ("v1/axfr", Route::Dns),
     ("v1/config", Route::Dns),
     ("v1/version", Route::Dns),
-    ("v2", Route::Marathon),
+    ("v2", Route::Workloads(Api::Marathon)),
     ("ping", Route::Ping),
     ("ui", Route::Ui),
     ("files/browse", Route::Files(Files::Browse)),
@@ -151,7 +153,7 @@ impl Route {
             Self::Scheduler => Realm::Scheduler,
             // The backup handler has stricter rules of its own.
             Self::Ready | Self::Backup | Self::Ping => return None,
-            Self::Marathon | Self::Chronos => Realm::Services,
+            Self::Workloads(_) => Realm::Services,
             Self::Prometheus
             | Self::Explain
             | Self::Unhealthy

@@ -10,8 +10,8 @@ use http::request::Parts;
 use http::{HeaderValue, Response, header};
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
-use marathon::api::Request;
 use scheduler::stored;
+use scheduler_api::Request;
 use serde_json::{Value, json};
 use statemachine::Principal;
 use tokio::sync::{OwnedSemaphorePermit, broadcast};
@@ -108,7 +108,7 @@ impl Subscription {
             }
             let entry = stored::entry(&committed.payload).ok()?;
             let permissions = self.master.access.permissions(self.principal.as_ref());
-            let context = super::context(&self.master, &snapshot, &permissions);
+            let context = snapshot.context(&self.master, &permissions);
             if let Some(chunk) =
                 self.encode(&marathon::events::of_entry(context, &self.earlier, &entry))
             {

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use marathon::Error;
-use marathon::api::{Request, Response};
 use protocol::access::Action;
+use scheduler_api::{Error, Request, Response};
 use serde_json::json;
 
 use crate::auth::Permissions;

@@ -40,29 +40,26 @@ pub(crate) struct Transaction<'a> {
     caller: Caller,
 }
 
-impl Transaction<'_> {
-    pub(crate) fn state(&self) -> &scheduler_core::State {
-        self.scheduler.state()
+impl scheduler_api::Transaction for Transaction<'_> {
+    fn states(&self) -> (&scheduler_core::State, View<'_>) {
+        (self.scheduler.state(), self.host.view())
     }
 
-    pub(crate) fn view(&self) -> View<'_> {
-        self.host.view()
-    }
-
-    pub(crate) fn decide(
-        &mut self,
-        command: &ServiceCommand,
-    ) -> Result<ServiceReply, ServiceRejection> {
+    fn decide(&mut self, command: &ServiceCommand) -> Result<ServiceReply, ServiceRejection> {
         self.host.begin(command.name(), self.caller.clone());
         self.scheduler.decide(self.host, command)
     }
 
-    pub(crate) fn decide_jobs(
+    fn decide_jobs(
         &mut self,
         command: &scheduler_core::jobs::Command,
     ) -> Result<(), ServiceRejection> {
         self.host.begin(command.name(), self.caller.clone());
         self.scheduler.decide_jobs(self.host, command)
+    }
+
+    fn remember(&mut self, receipt: scheduler_core::model::Receipt) {
+        self.scheduler.remember(self.host, receipt);
     }
 }
 

@@ -1,46 +1,39 @@
 //! Responds to GET requests from the committed state.
 
-use marathon::json::{Fields, list};
-use marathon::{Context, Error};
+use scheduler_admission::json::{Fields, list};
+use scheduler_admission::{Context, Error, Request, Response};
 use scheduler_core::model::Job;
 use serde_json::{Value, json};
 
-use super::{Request, Response, find, segments, unknown_route};
-use crate::definition::document;
-use crate::statistics;
-use crate::views::{self, visible};
+use super::unknown_route;
+use crate::describe::document;
+use crate::{statistics, views};
 
 /// The default number of search results.
 const SEARCH_LIMIT: usize = 10;
 
 /// Responds to a GET.
 pub fn read(context: Context<'_>, request: &Request) -> Response {
-    route(context, request).unwrap_or_else(|error| Response::error(request, &error))
+    route(context, request).unwrap_or_else(|error| super::error(&error))
 }
 
 fn route(context: Context<'_>, request: &Request) -> Result<Response, Error> {
-    let all = |key, render: fn(&Job) -> Value| Response {
-        status: 200,
-        is_json: true,
-        body: list(key, visible(context).map(|it| render(it))),
+    let all = |key, render: fn(&Job) -> Value| {
+        Response::new(200, list(key, context.jobs().map(|it| render(it))))
     };
-    Ok(match segments(request)[..] {
+    let json = |body: Value| Response::json(200, &body);
+    Ok(match request.segments()[..] {
         ["jobs"] => all(None, views::chronos),
         ["jobs", "summary"] => all(Some("jobs"), summary),
-        ["jobs", "search"] => Response::json(&search(context, request)?),
-        ["job", name] => Response::json(&views::chronos(find(context, name)?)),
-        ["job", "stat", name] => Response::json(&statistics::of_job(context, find(context, name)?)),
-        ["stats", name] => {
-            statistics::ranking(context, name).map_or_else(unknown_route, |it| Response::json(&it))
+        ["jobs", "search"] => json(search(context, request)?),
+        ["job", name] => json(views::chronos(context.job(name)?)),
+        ["job", "stat", name] => json(statistics::of_job(context, context.job(name)?)),
+        ["stats", name] => json(statistics::ranking(context, name).ok_or_else(unknown_route)?),
+        ["graph", format @ ("csv" | "dot")] => {
+            let text = statistics::graph(context, format == "dot").into_bytes();
+            Response { is_json: false, ..Response::new(200, text) }
         }
-        ["graph", format @ ("csv" | "dot")] => Response {
-            status: 200,
-            is_json: false,
-            body: statistics::graph(context, format == "dot").into_bytes(),
-        },
-        ["mesolith", "jobs"] => all(Some("jobs"), views::summary),
-        ["mesolith", "jobs", name] => Response::json(&views::detail(context, find(context, name)?)),
-        _ => unknown_route(),
+        _ => return Err(unknown_route()),
     })
 }
 
@@ -64,8 +57,8 @@ fn search(context: Context<'_>, request: &Request) -> Result<Value, Error> {
             |part: &str| texts.iter().any(|it| it.to_lowercase().contains(&part.to_lowercase()));
         request.parameters(parameter).all(is_in)
     };
-    let found = visible(context).filter(|job| {
-        let document = document(&job.spec);
+    let found = context.jobs().filter(|job| {
+        let document = document(&job.name, &job.spec);
         let (name, command) = (&*job.name, document["command"].text());
         matches("name", &[name])
             && matches("command", &[command])

@@ -22,7 +22,7 @@ use statemachine::{Session, Time};
 use self::agenda::Agenda;
 use crate::event::{Event, apply};
 use crate::host::Host;
-use crate::model::{State, Workload};
+use crate::model::{Receipt, State, Workload};
 use crate::services::{self, Command, Rejection, Reply};
 
 /// The session of the scheduler's framework. No stream has it, so the master drops its messages.
@@ -98,6 +98,14 @@ impl Scheduler {
             step.record(event);
         }
         Ok(())
+    }
+
+    /// Records the result of the request that was just decided, if the feature level allows that.
+    pub fn remember(&mut self, host: &mut dyn Host, receipt: Receipt) {
+        if host.view().cluster.cluster.feature_level >= FeatureLevel::WORKLOADS {
+            let event = Event::RequestCompleted { receipt: Arc::new(receipt) };
+            Step { scheduler: self, host }.record(&event);
+        }
     }
 
     /// Rejects a client's command that would take over or remove the scheduler's framework while it is in use.

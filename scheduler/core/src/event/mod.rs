@@ -11,7 +11,7 @@ use statemachine::{AgentId, FrameworkId, Role, TaskId, TaskState, Time};
 pub use self::apply::apply;
 use crate::model::{
     Action, Attempt, AttemptEnd, Backoff, Eviction, Failure, Instance, JobName, JobSpec, Outcome,
-    Path, RunCause, RunOutcome, Scale, Skip, Spec, Stopping, Uuid, Workload,
+    Path, Receipt, RunCause, RunOutcome, Scale, Skip, Spec, Stopping, Uuid, Workload,
 };
 
 macro_rules! events {
@@ -39,6 +39,8 @@ macro_rules! events {
 events! {
     /// The scheduler subscribed as a new framework.
     SchedulerRegistered { framework: FrameworkId },
+    /// The request that caused the preceding events had an idempotency key.
+    RequestCompleted { receipt: Arc<Receipt> },
     /// A group was created or changed.
     GroupDefined { group: Path, version: Time, dependencies: Vec<Path> },
     /// A group and the groups below it were deleted.

@@ -126,7 +126,7 @@ fn check_limits(state: &State, defined: &[(JobName, Arc<JobSpec>)]) -> Result<()
         return Err(invalid(name, "name", "it is defined twice".into()));
     }
     let added = names.iter().filter(|it| !state.jobs.contains_key(**it)).count();
-    let size = |spec: &JobSpec| spec.definition.len() + spec.task.definition.len() + 1024;
+    let size = |spec: &JobSpec| spec.definition.len() + spec.task.bytes() + 1024;
     if added > 0 && state.jobs.len() + added > JOBS_MAX {
         Err(Rejection::Conflict(format!("the cluster can have at most {JOBS_MAX} jobs")))
     } else if defined.iter().map(|(_, it)| size(it)).sum::<usize>() > CHANGE_BYTES_MAX {

@@ -64,8 +64,22 @@ pub struct JobSpec {
     pub lateness_ms: u64,
     /// Whether a failed run also satisfies the job's children.
     pub is_soft_error: bool,
-    /// The front end's document.
+    /// The Chronos document that it was translated from, for that API's responses. Empty for other sources.
     pub definition: Bytes,
+    /// The text that the schedule was parsed from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timetable: Option<Timetable>,
+}
+
+/// A schedule as a definition states it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Timetable {
+    /// A cron expression, or an ISO 8601 interval such as `R//PT10M`.
+    pub expression: String,
+    /// An IANA name, or an offset such as `+02:00`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
 }
 
 /// What starts a job, besides an operator.

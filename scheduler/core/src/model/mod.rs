@@ -8,6 +8,7 @@ mod eviction;
 mod id;
 mod job;
 mod needs;
+mod receipt;
 mod service;
 mod spec;
 mod state;
@@ -17,9 +18,11 @@ pub use eviction::{EVICTIONS_MAX, Eviction, PREEMPTED, Victim, Workload};
 pub use id::{PATH_BYTES_MAX, Path, PathError, Uuid, children_prefix};
 pub use job::{
     Attempt, AttemptEnd, HISTORY_MAX, Job, JobName, JobSpec, Missed, Overlap, RESULTS_MAX,
-    Recurrence, RetryPolicy, Run, RunCause, RunOutcome, Schedule, Skip, Totals, Trigger, Verdict,
+    Recurrence, RetryPolicy, Run, RunCause, RunOutcome, Schedule, Skip, Timetable, Totals, Trigger,
+    Verdict,
 };
 pub use needs::{Amounts, Constraint, DiskType, Field, Needs, Operator, Port, Volume};
+pub use receipt::{RECEIPT_BYTES_MAX, RECEIPTS_MAX, Receipt, Receipts, Reply};
 pub use service::{
     Backoff, Failure, Health, Instance, InstanceTask, Service, StopCause, Stopping, VERSIONS_MAX,
     Version,

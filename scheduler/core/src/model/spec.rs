@@ -1,4 +1,4 @@
-//! The definition of a service, as far as decisions depend on it.
+//! The definition of a service: its template, and what decisions depend on.
 
 use std::sync::Arc;
 
@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::id::Path;
 use super::needs::Needs;
+use crate::template::{Template, is_default};
 
 /// A service's definition without its instance count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,8 +36,21 @@ pub struct Spec {
     pub withdrawal_ms: u64,
     /// A hash of everything that a running task depends on. Instances restart only when it changes.
     pub fingerprint: u64,
-    /// The front end's document, from which tasks are rendered.
+    /// The Marathon document that it was translated from, for that API's responses. Empty for other sources.
     pub definition: Bytes,
+    /// What each instance runs.
+    #[serde(default, skip_serializing_if = "Template::is_empty")]
+    pub template: Arc<Template>,
+    /// Whether a change of only the labels keeps the running instances.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub labels_in_place: bool,
+}
+
+impl Spec {
+    /// Returns the size of the parts whose size a client chooses.
+    pub fn bytes(&self) -> usize {
+        self.definition.len() + self.template.encode().len()
+    }
 }
 
 /// The form in which an instance is launched.

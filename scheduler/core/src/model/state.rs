@@ -13,6 +13,7 @@ use super::deployment::{Deployment, Outcome};
 use super::eviction::{Eviction, Workload};
 use super::id::{Path, Uuid, children_prefix};
 use super::job::{Job, JobName, JobSpec};
+use super::receipt::Receipts;
 use super::service::{Instance, Service};
 use super::spec::Spec;
 
@@ -46,6 +47,8 @@ pub struct State {
     pub claims: OrdMap<AgentId, Arc<Eviction>>,
     /// The latest evictions, oldest first.
     pub evictions: Vector<Arc<Eviction>>,
+    #[serde(skip_serializing_if = "Receipts::is_empty")]
+    pub receipts: Receipts,
     /// The latest eviction of each victim in `evictions`. Derived.
     #[serde(skip)]
     pub victims: OrdMap<TaskKey, Arc<Eviction>>,
@@ -98,7 +101,10 @@ pub struct Release {
 impl State {
     /// Returns whether the scheduler was never used.
     pub fn is_unused(&self) -> bool {
-        self.framework.is_none() && self.version == Time(0) && self.preemptible.is_empty()
+        self.receipts.is_empty()
+            && self.framework.is_none()
+            && self.version == Time(0)
+            && self.preemptible.is_empty()
     }
 
     /// Returns a service unless it is removed.

@@ -20,6 +20,8 @@ pub const SERVICES_MAX: usize = 100_000;
 pub const INSTANCES_MAX: u32 = 100_000;
 /// The maximum size of the definitions in one change, which must fit into one journal entry.
 pub const CHANGE_BYTES_MAX: usize = 16 << 20;
+/// The maximum number of dependencies of a service or group.
+pub const DEPENDENCIES_MAX: usize = 1000;
 /// An upper estimate of what the events of one service or group add to its definition.
 const EVENT_BYTES: usize = 1024;
 
@@ -88,6 +90,10 @@ impl<'a> Builder<'a> {
             self.events.push(Event::GroupDeleted { group: group.clone(), version });
         }
         for (group, dependencies) in change.groups.iter().cloned() {
+            if dependencies.len() > DEPENDENCIES_MAX {
+                let cause = format!("must be at most {DEPENDENCIES_MAX}");
+                return Err(invalid(&group, "dependencies", cause));
+            }
             self.bytes += dependencies.iter().map(|it| it.as_str().len() + 2).sum::<usize>();
             self.events.push(Event::GroupDefined { group, version, dependencies });
         }
@@ -153,8 +159,7 @@ impl<'a> Builder<'a> {
         self.actions.insert(id.clone(), action);
         let spec =
             Some(spec.clone()).filter(|_| existing.is_none_or(|it| it.current.spec != *spec));
-        // The scheduler's fields repeat parts of the definition.
-        self.bytes += spec.as_ref().map_or(0, |spec| 2 * spec.definition.len());
+        self.bytes += spec.as_ref().map_or(0, |spec| spec.bytes());
         let (service, deployment) = (id.clone(), self.id);
         self.events.push(Event::ServiceDefined { service, deployment, spec, scale, restarted_at });
         Ok(())

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use statemachine::{FrameworkId, Role, Time};
+use statemachine::{FrameworkId, Role};
 
 use crate::event::Event;
+pub use crate::model::Reply;
 use crate::model::{Instance, JobName, Path, Scale, Spec, Uuid};
 
 /// A request about services.
@@ -61,13 +62,6 @@ pub struct Definition {
     pub scale: Scale,
     /// Whether to replace the instances even if the definition is unchanged.
     pub restart: bool,
-}
-
-/// The result of a [`Command`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reply {
-    Done,
-    Deployment { id: Uuid, version: Time },
 }
 
 /// Why a [`Command`] changed nothing.

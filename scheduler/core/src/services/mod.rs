@@ -12,7 +12,7 @@ mod surplus;
 mod survey;
 
 pub(crate) use change::reverse;
-pub use change::{CHANGE_BYTES_MAX, INSTANCES_MAX, SERVICES_MAX};
+pub use change::{CHANGE_BYTES_MAX, DEPENDENCIES_MAX, INSTANCES_MAX, SERVICES_MAX};
 pub use command::{
     Adoption, CAUSES, Change, Command, Decision, Definition, Rejection, Reply, STEP_CAUSE,
 };

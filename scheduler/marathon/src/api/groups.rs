@@ -6,17 +6,21 @@ use scheduler_core::model::{Kind, Path, Scale};
 use scheduler_core::services::Change;
 use serde_json::Value;
 
-use super::write::{Body, Converter, Intent};
-use crate::definition::of_version;
-use crate::error::Error;
-use crate::json::Fields;
+use scheduler_admission::json::Fields;
+use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
+
+use crate::definition::read;
 
 const FIELDS: [&str; 8] =
     ["id", "apps", "groups", "pods", "dependencies", "scaleBy", "version", "enforceRole"];
 
-pub(super) fn define(converter: &mut Converter<'_>, base: &Path) -> Result<Intent, Error> {
-    let (state, body) = (converter.context.state, &converter.request.body);
-    let is_creation = converter.request.method == "POST";
+pub(super) fn define(
+    reader: &mut Reader<'_>,
+    request: &Request,
+    base: &Path,
+) -> Result<Intent, Error> {
+    let (state, body) = (reader.context.state, &request.body);
+    let is_creation = request.method == "POST";
     let id = group_id(base, &body["id"], is_creation)?;
     let exists = id.is_root() || state.groups.contains_key(&id);
     if is_creation && state.services_in(&id).next().is_some() {
@@ -35,7 +39,7 @@ pub(super) fn define(converter: &mut Converter<'_>, base: &Path) -> Result<Inten
         }
         for service in state.services_in(&id) {
             let Scale::Count(count) = service.current.scale else { continue };
-            let mut definition = of_version(&service.id, &service.current);
+            let mut definition = Intent::version(&service.id, &service.current);
             definition.scale = Scale::Count((f64::from(count) * factor).ceil() as u32);
             change.services.push(definition);
         }
@@ -45,9 +49,9 @@ pub(super) fn define(converter: &mut Converter<'_>, base: &Path) -> Result<Inten
             "is not supported for groups: roll back the deployment or each app",
         ));
     } else {
-        replace(converter, &id, body, "", &mut change);
+        replace(reader, &id, body, "", &mut change);
     }
-    converter.deploy(change, if is_creation { 201 } else { 200 }, Body::Deployment)
+    Intent::deploy(request, change, if is_creation { 201 } else { 200 }, Body::Deployment)
 }
 
 /// Resolves the id of the document. A wrong one must not fall back to `base`, whose apps would be deleted.
@@ -69,14 +73,11 @@ fn group_id(base: &Path, given: &Value, is_creation: bool) -> Result<Path, Error
 }
 
 /// Replaces the apps, groups and dependencies that a document lists. The length of a path limits the recursion.
-fn replace(
-    converter: &mut Converter<'_>,
-    id: &Path,
-    group: &Value,
-    path: &str,
-    change: &mut Change,
-) {
-    let (state, report) = (converter.context.state, &mut converter.reader.report);
+fn replace(reader: &mut Reader<'_>, id: &Path, group: &Value, path: &str, change: &mut Change) {
+    let (state, report) = (reader.context.state, &mut reader.report);
+    if report.is_full() {
+        return;
+    }
     if !group.is_object() {
         return report.error(format!("{path}/"), "must be an object");
     }
@@ -115,8 +116,7 @@ fn replace(
     let mut listed = BTreeSet::new();
     for (kind, field) in [(Kind::App, "apps"), (Kind::Pod, "pods")] {
         for (index, it) in group[field].items().iter().enumerate() {
-            let definition =
-                converter.reader.read(kind, it, id, &format!("{path}/{field}({index})"));
+            let definition = read(reader, kind, it, (id, &format!("{path}/{field}({index})")));
             listed
                 .extend(definition.iter().flat_map(|it| it.id.ancestors().chain([it.id.clone()])));
             change.services.extend(definition);
@@ -126,13 +126,12 @@ fn replace(
         let path = format!("{path}/groups({index})");
         match child["id"].as_str().map(|it| id.join(it)) {
             Some(Ok(own)) if own.ancestors().any(|it| it == *id) => {
-                replace(converter, &own, child, &path, change);
+                replace(reader, &own, child, &path, change);
                 listed.extend(own.ancestors().chain([own]));
             }
-            _ => converter
-                .reader
-                .report
-                .error(format!("{path}/id"), format!("must be a valid id within {id}")),
+            _ => {
+                reader.report.error(format!("{path}/id"), format!("must be a valid id within {id}"))
+            }
         }
     }
     delete_omitted(state, id, group, &listed, change);
@@ -159,11 +158,12 @@ fn delete_omitted(
     }
 }
 
-pub(super) fn delete(converter: &Converter<'_>, id: Path) -> Result<Intent, Error> {
-    if !id.is_root() && !converter.context.state.groups.contains_key(&id) {
+pub(super) fn delete(context: Context<'_>, request: &Request, id: Path) -> Result<Intent, Error> {
+    if !id.is_root() && !context.state.groups.contains_key(&id) {
         return Err(Error::NotFound(format!("Group '{id}' does not exist")));
     }
-    converter.deploy(
+    Intent::deploy(
+        request,
         Change { deleted_groups: vec![id], ..Change::default() },
         200,
         Body::Deployment,

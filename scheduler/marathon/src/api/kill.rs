@@ -6,12 +6,11 @@ use scheduler_core::model::{Instance, Kind, Path, Scale, Service};
 use scheduler_core::services::{Change, Command};
 use serde_json::{Value, json};
 
-use super::write::{Body, Converter, Intent};
-use crate::definition::of_version;
-use crate::error::Error;
-use crate::json::Fields;
-use crate::task::parse_instance;
-use crate::views::{Context, pods, tasks};
+use scheduler_admission::json::Fields;
+use scheduler_admission::{Body, Context, Error, Intent, Request};
+use scheduler_render::parse_instance;
+
+use crate::views::{pods, tasks};
 
 type Victim<'a> = (&'a Service, &'a Instance);
 
@@ -30,27 +29,20 @@ fn unknown(id: &str) -> Error {
 }
 
 pub(super) fn of_app(
-    converter: &Converter<'_>,
+    context: Context<'_>,
+    request: &Request,
     app: &Path,
     task: Option<&str>,
 ) -> Result<Intent, Error> {
-    let context = converter.context;
     let service = context.service(app, Kind::App)?;
     if let Some(id) = task {
         let victim = find(context, id, Kind::App)
             .filter(|(it, _)| it.id == *app)
             .ok_or_else(|| unknown(id))?;
-        return kill(
-            converter,
-            &[victim],
-            json!({"task": tasks::task(context, victim.0, victim.1)}),
-        );
+        return kill(request, &[victim], json!({"task": tasks::task(context, victim.0, victim.1)}));
     }
     let is_on_host = |it: &Instance| {
-        converter
-            .request
-            .parameters("host")
-            .all(|host| host == "*" || host == tasks::hostname(context, it.agent))
+        request.parameters("host").all(|host| host == "*" || host == context.hostname(it.agent))
     };
     let victims: Vec<Victim<'_>> = service
         .instances
@@ -58,32 +50,29 @@ pub(super) fn of_app(
         .filter(|it| is_on_host(it))
         .map(|it| (&**service, &**it))
         .collect();
-    kill_tasks(converter, &victims)
+    kill_tasks(context, request, &victims)
 }
 
-pub(super) fn listed(converter: &Converter<'_>) -> Result<Intent, Error> {
-    let ids = converter.request.body["ids"]
+pub(super) fn listed(context: Context<'_>, request: &Request) -> Result<Intent, Error> {
+    let ids = request.body["ids"]
         .as_array()
         .ok_or_else(|| Error::invalid("/ids", "must be a list of task ids"))?;
     kill_tasks(
-        converter,
-        &ids.iter()
-            .filter_map(|id| find(converter.context, id.text(), Kind::App))
-            .collect::<Vec<_>>(),
+        context,
+        request,
+        &ids.iter().filter_map(|id| find(context, id.text(), Kind::App)).collect::<Vec<_>>(),
     )
 }
 
 pub(super) fn of_pod(
-    converter: &Converter<'_>,
+    context: Context<'_>,
+    request: &Request,
     pod: &Path,
     instance: Option<&str>,
 ) -> Result<Intent, Error> {
-    let context = converter.context;
     context.service(pod, Kind::Pod)?;
-    let ids = instance.map_or_else(
-        || converter.request.body.items().iter().map(Fields::text).collect(),
-        |id| vec![id],
-    );
+    let ids = instance
+        .map_or_else(|| request.body.items().iter().map(Fields::text).collect(), |id| vec![id]);
     let victim = |id: &&str| {
         find(context, id, Kind::Pod).filter(|(it, _)| it.id == *pod).ok_or_else(|| unknown(id))
     };
@@ -91,18 +80,21 @@ pub(super) fn of_pod(
     let mut rendered = victims.iter().map(|(service, it)| pods::instance(context, service, it));
     let body =
         if instance.is_some() { rendered.next().unwrap_or_default() } else { rendered.collect() };
-    kill(converter, &victims, body)
+    kill(request, &victims, body)
 }
 
-fn kill_tasks(converter: &Converter<'_>, victims: &[Victim<'_>]) -> Result<Intent, Error> {
+fn kill_tasks(
+    context: Context<'_>,
+    request: &Request,
+    victims: &[Victim<'_>],
+) -> Result<Intent, Error> {
     let rendered: Value =
-        victims.iter().map(|(service, it)| tasks::task(converter.context, service, it)).collect();
-    kill(converter, victims, json!({"tasks": rendered}))
+        victims.iter().map(|(service, it)| tasks::task(context, service, it)).collect();
+    kill(request, victims, json!({"tasks": rendered}))
 }
 
-fn kill(converter: &Converter<'_>, victims: &[Victim<'_>], body: Value) -> Result<Intent, Error> {
-    let (scale, wipe) =
-        (converter.request.flag("scale", false)?, converter.request.flag("wipe", false)?);
+fn kill(request: &Request, victims: &[Victim<'_>], body: Value) -> Result<Intent, Error> {
+    let (scale, wipe) = (request.flag("scale", false)?, request.flag("wipe", false)?);
     if scale && wipe {
         return Err(Error::BadRequest("You cannot use scale and wipe at the same time.".into()));
     }
@@ -112,17 +104,13 @@ fn kill(converter: &Converter<'_>, victims: &[Victim<'_>], body: Value) -> Resul
         .collect();
     let instances = unique.keys().cloned().collect();
     if !scale {
-        return Ok(Intent {
-            command: Command::Kill { instances, wipe },
-            status: 200,
-            body: Body::Fixed(body),
-        });
+        return Ok(Intent::services(Command::Kill { instances, wipe }, 200, Body::Json(body)));
     }
     let mut services = BTreeMap::new();
     for (service, _) in unique.values().filter(|(_, it)| it.stopping.is_none()) {
         let definition = services
             .entry(&service.id)
-            .or_insert_with(|| of_version(&service.id, &service.current));
+            .or_insert_with(|| Intent::version(&service.id, &service.current));
         let Scale::Count(count) = &mut definition.scale else {
             return Err(Error::BadRequest(format!(
                 "{} runs on every agent, and cannot be scaled",
@@ -136,5 +124,5 @@ fn kill(converter: &Converter<'_>, victims: &[Victim<'_>], body: Value) -> Resul
         stopped: instances,
         ..Change::default()
     };
-    converter.deploy(change, 200, Body::Deployment)
+    Intent::deploy(request, change, 200, Body::Deployment)
 }

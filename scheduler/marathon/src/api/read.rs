@@ -2,21 +2,24 @@
 
 use std::sync::Arc;
 
-use scheduler_core::model::{Deployment, Kind, Path, Service, Version};
+use scheduler_core::model::{Deployment, Kind, Path, Service};
 use serde_json::{Value, json};
 
 use super::route::Route;
 use super::selector::Selector;
-use super::{Request, Response};
-use crate::error::Error;
-use crate::json::{Fields, document, parse_timestamp, timestamp};
-use crate::views::apps::Embed;
-use crate::views::{Context, apps, deployments, groups, list, pods, services, tasks};
+use crate::definition::document;
+use crate::views::apps::{self, Embed};
+use crate::views::{deployments, groups, pods, tasks};
+use scheduler_admission::json::{Fields, list, timestamp};
+use scheduler_admission::{Context, Error, Request, Response};
+
+/// The number of queue entries whose offers are summarized. Each evaluates every agent.
+const EXPLANATIONS_MAX: usize = 100;
 
 /// Responds to a GET request.
 pub fn read(context: Context<'_>, request: &Request) -> Response {
     match body(context, request) {
-        Ok(body) => Response { status: 200, deployment: None, body },
+        Ok(body) => Response::new(200, body),
         Err(error) => error.into(),
     }
 }
@@ -45,7 +48,7 @@ fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
         }
         Route::AppVersions(id, Some(text)) => {
             let service = context.service(&id, Kind::App)?;
-            apps::definition(service, version(context, service, &text)?, embed.extensions)
+            apps::definition(service, context.version(service, &text)?, embed.extensions)
         }
         Route::Group(id) if id.is_root() || state.groups.contains_key(&id) => {
             groups::group(context, &id, embed)
@@ -56,7 +59,7 @@ fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
                 None,
                 context
                     .services(&root, Kind::Pod)
-                    .map(|it| pods::definition(&it.current, embed.extensions)),
+                    .map(|it| pods::definition(&it.id, &it.current, embed.extensions)),
             ));
         }
         Route::PodStatuses => {
@@ -66,12 +69,13 @@ fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
             ));
         }
         Route::Pod(id) => {
-            pods::definition(&context.service(&id, Kind::Pod)?.current, embed.extensions)
+            pods::definition(&id, &context.service(&id, Kind::Pod)?.current, embed.extensions)
         }
         Route::PodStatus(id) => pods::status(context, context.service(&id, Kind::Pod)?),
         Route::PodVersions(id, None) => versions(context.service(&id, Kind::Pod)?),
         Route::PodVersions(id, Some(text)) => pods::definition(
-            version(context, context.service(&id, Kind::Pod)?, &text)?,
+            &id,
+            context.version(context.service(&id, Kind::Pod)?, &text)?,
             embed.extensions,
         ),
         Route::Deployments => {
@@ -80,46 +84,9 @@ fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
         Route::Queue => {
             let mut entries = 0;
             let entry = |it: &Arc<Service>| {
-                apps::queue_entry(context, it, entries < services::EXPLANATIONS_MAX)
-                    .inspect(|_| entries += 1)
+                apps::queue_entry(context, it, entries < EXPLANATIONS_MAX).inspect(|_| entries += 1)
             };
             return Ok(list(Some("queue"), context.services(&root, Kind::App).filter_map(entry)));
-        }
-        route => return extension(context, route),
-    };
-    Ok(value.to_string().into_bytes())
-}
-
-/// Renders the routes under `/v2/mesolith`.
-fn extension(context: Context<'_>, route: Route) -> Result<Vec<u8>, Error> {
-    let state = context.state;
-    let value = match route {
-        Route::Services => {
-            let visible = state.services.values().filter(|it| context.may_view(&it.current.spec));
-            return Ok(list(Some("services"), services::summaries(context, visible)));
-        }
-        Route::Service(id) => {
-            let service = state.services.get(&id).filter(|it| context.may_view(&it.current.spec));
-            services::detail(
-                context,
-                service.ok_or_else(|| Error::NotFound(format!("Service '{id}' does not exist")))?,
-            )
-        }
-        Route::Preemption => crate::views::evictions::preemption(context),
-        Route::Outcomes => {
-            let ended = state.finished.iter().rev().filter(|it| context.may_view_deployment(it));
-            return Ok(list(
-                Some("deployments"),
-                running(context).chain(ended).map(|it| deployments::outcome(it)),
-            ));
-        }
-        Route::Outcome(id) => {
-            let deployment = state.deployment(id).filter(|it| context.may_view_deployment(it));
-            deployments::progress(
-                context,
-                deployment
-                    .ok_or_else(|| Error::NotFound(format!("Deployment {id} does not exist")))?,
-            )
         }
         _ => return Err(Error::MethodNotAllowed),
     };
@@ -142,7 +109,8 @@ fn list_apps(
     };
     let reads_document = selector.is_some() || request.parameters("cmd").next().is_some();
     let is_selected = |service: &&Arc<Service>| {
-        let app = if reads_document { document(&service.current.spec) } else { Value::Null };
+        let app =
+            if reads_document { document(&service.id, &service.current.spec) } else { Value::Null };
         contains(service.id.as_str(), "id")
             && contains(app["cmd"].text(), "cmd")
             && selector.as_ref().is_none_or(|it| it.matches(&app["labels"]))
@@ -176,17 +144,4 @@ fn list_tasks<'a>(
 
 fn versions(service: &Service) -> Value {
     service.versions.keys().rev().map(|at| timestamp(*at)).collect()
-}
-
-pub(super) fn version<'a>(
-    context: Context<'_>,
-    service: &'a Service,
-    text: &str,
-) -> Result<&'a Arc<Version>, Error> {
-    let found = parse_timestamp(text)
-        .and_then(|at| service.versions.get(&at))
-        .filter(|it| context.may_view(&it.spec));
-    found.ok_or_else(|| {
-        Error::NotFound(format!("'{}' does not exist in version {text}", service.id))
-    })
 }

@@ -2,8 +2,8 @@
 
 use scheduler_core::model::{Path, Uuid};
 
-use crate::error::Error;
-use crate::task::parse_instance;
+use scheduler_admission::Error;
+use scheduler_render::parse_instance;
 
 /// A resource under `/v2`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,16 +27,6 @@ pub(super) enum Route {
     Deployment(Uuid),
     Queue,
     Delay(Path),
-    /// The remaining routes are Mesolith's own.
-    Services,
-    Service(Path),
-    RestartService(Path),
-    Outcomes,
-    Outcome(Uuid),
-    Promote(Uuid),
-    Adoption,
-    Preemption,
-    Preemptible(String),
 }
 
 impl Route {
@@ -67,15 +57,6 @@ impl Route {
             ["deployments", text] => Self::Deployment(deployment(text)?),
             ["queue"] => Self::Queue,
             ["queue", app @ .., "delay"] => Self::Delay(id(app)?),
-            ["mesolith", "services"] => Self::Services,
-            ["mesolith", "services", service @ .., "restart"] => Self::RestartService(id(service)?),
-            ["mesolith", "services", service @ ..] => Self::Service(id(service)?),
-            ["mesolith", "deployments"] => Self::Outcomes,
-            ["mesolith", "deployments", text] => Self::Outcome(deployment(text)?),
-            ["mesolith", "deployments", text, "promote"] => Self::Promote(deployment(text)?),
-            ["mesolith", "adoption"] => Self::Adoption,
-            ["mesolith", "preemption"] => Self::Preemption,
-            ["mesolith", "preemption", "roles", role @ ..] => Self::Preemptible(role.join("/")),
             _ => return Err(unknown()),
         })
     }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::error::Error;
+use scheduler_admission::Error;
 
 /// Terms that must all hold.
 #[derive(Debug, Default)]

@@ -3,9 +3,9 @@
 use scheduler_core::model::Path;
 use serde_json::Value;
 
-use super::policy::{Storage, complete_role, complete_strategies};
-use super::{Reader, legacy};
-use crate::json::Fields;
+use super::legacy;
+use scheduler_admission::Reader;
+use scheduler_admission::json::Fields;
 
 pub(super) fn complete(reader: &mut Reader<'_>, id: &Path, app: &mut Value, path: &str) {
     legacy::upgrade(app, path, &mut reader.report);
@@ -25,26 +25,28 @@ pub(super) fn complete(reader: &mut Reader<'_>, id: &Path, app: &mut Value, path
     }
     complete_container(app);
     complete_health_checks(app);
-    let volumes = app["container"]["volumes"].items();
-    let storage = Storage::of(volumes);
-    let accepted = app["acceptedResourceRoles"].clone();
-    complete_role(reader, app, &accepted, storage, path);
-    complete_strategies(app, "upgradeStrategy", storage);
     let group = id.parent().unwrap_or_else(Path::root);
-    for (index, dependency) in app["dependencies"].as_array_mut().into_iter().flatten().enumerate()
-    {
-        match group.join(dependency.text()) {
-            Ok(resolved) => *dependency = resolved.as_str().into(),
-            Err(error) => {
-                reader.report.error(format!("{path}/dependencies({index})"), error.to_string());
-            }
+    // An invalid dependency is reported with the typed definition.
+    for dependency in app["dependencies"].as_array_mut().into_iter().flatten() {
+        if let Ok(resolved) = group.join(dependency.text()) {
+            *dependency = resolved.as_str().into();
         }
     }
-    if reader.ports.assign(reader.state, id, app).is_none() {
-        reader.report.error(
-            format!("{path}/portDefinitions"),
-            "all service ports are in use; name one, or declare no port",
-        );
+    assign_ports(reader, id, app, path);
+}
+
+/// Replaces each service port of 0, because the document shows the assigned one.
+fn assign_ports(reader: &mut Reader<'_>, id: &Path, app: &mut Value, path: &str) {
+    let (list, field) = if app["portDefinitions"].is_null() {
+        (app.pointer_mut("/container/portMappings"), "servicePort")
+    } else {
+        (app.get_mut("portDefinitions"), "port")
+    };
+    let Some(ports) = list.and_then(Value::as_array_mut) else { return };
+    let mut numbers: Vec<u16> = ports.iter().map(|it| it[field].port().unwrap_or(0)).collect();
+    reader.assign_ports(id, &mut numbers, &format!("{path}/portDefinitions"));
+    for (port, number) in ports.iter_mut().zip(numbers) {
+        port.set(field, number);
     }
 }
 

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::error::Report;
-use crate::json::Fields;
+use scheduler_admission::Report;
+use scheduler_admission::json::Fields;
 
 const ARCHIVE_SUFFIXES: [&str; 7] =
     [".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip"];

@@ -1,166 +1,110 @@
-//! Turns the document of an app or pod into the scheduler's definition.
+//! Translates between the document of an app or pod and the typed definition.
 
 mod app;
+mod checks;
+mod describe;
 mod legacy;
+mod locate;
 mod pod;
 mod policy;
-mod ports;
 mod rules;
 mod shape;
+mod template;
 
-use std::sync::Arc;
-
-use scheduler_core::model::{Kind, Path, Scale, Spec, Version};
+use scheduler_admission::json::Fields;
+use scheduler_admission::schema::normalize;
+use scheduler_admission::{Intent, Reader, Source};
+use scheduler_core::model::{Kind, Path, Scale, Spec};
 use scheduler_core::services::Definition;
+use scheduler_core::template::Template;
 use serde_json::Value;
 
 pub(crate) use self::legacy::merge;
-pub(crate) use self::ports::{Endpoint, ServicePorts};
-pub(crate) use self::shape::Shape;
-use crate::error::Report;
-use crate::json::{Fields, document};
+use self::shape::Shape;
+use crate::schema;
 
-/// The maximum size of a normalized definition.
-const DEFINITION_BYTES_MAX: usize = 128 << 10;
-
-/// The names that routes use after an app's id.
-const RESERVED_NAMES: [&str; 3] = ["restart", "tasks", "versions"];
-
-/// The fields that change without a restart.
-const IN_PLACE_FIELDS: [&str; 10] = [
-    "labels",
-    "backoffSeconds",
-    "backoffFactor",
-    "maxLaunchDelaySeconds",
-    "upgradeStrategy",
-    "unreachableStrategy",
-    "killSelection",
-    "dependencies",
-    "scaling",
-    "mesolith",
-];
-
-/// Reads the definitions of one request.
-#[derive(Debug)]
-pub(crate) struct Reader<'a> {
-    pub(crate) state: &'a scheduler_core::State,
-    pub(crate) settings: &'a statemachine::Settings,
-    /// The role of a service that names none.
-    pub(crate) default_role: &'a str,
-    pub(crate) ports: ServicePorts,
-    pub(crate) report: Report,
-}
-
-impl Reader<'_> {
-    /// Reads one document whose id is relative to `group`. Errors are reported below `path`.
-    pub(crate) fn read(
-        &mut self,
-        kind: Kind,
-        given: &Value,
-        group: &Path,
-        path: &str,
-    ) -> Option<Definition> {
-        let errors = self.report.errors.len();
-        let rule =
-            if kind == Kind::App { crate::schema::app::APP } else { crate::schema::pod::POD };
-        let mut document = crate::schema::normalize(rule, given, path, &mut self.report);
-        let id = self.id(&document["id"], group, path);
-        // The remaining rules assume the types, and would repeat these errors.
-        let id = id.filter(|_| self.report.errors.len() == errors)?;
-        document.set("id", id.as_str());
-        let instances = match kind {
-            Kind::App => {
-                app::complete(self, &id, &mut document, path);
-                document.extract("instances")
-            }
-            Kind::Pod => {
-                pod::complete(self, &mut document, path);
-                document["scaling"].extract("instances")
-            }
-        };
-        let is_per_agent = document["mesolith"]["perAgent"].flag();
-        let scale =
-            if is_per_agent { Scale::PerAgent } else { Scale::Count(instances.number() as u32) };
-        document.sort_all_objects();
-        let shape = Shape::of(kind, &document);
-        rules::check(&shape, path, &mut self.report);
-        let definition = document.to_string().into_bytes();
-        if definition.len() > DEFINITION_BYTES_MAX {
-            self.report
-                .error(format!("{path}/"), format!("must be at most {DEFINITION_BYTES_MAX} bytes"));
+/// Reads one document whose id is relative to `group`. Errors are reported below `path`.
+pub(crate) fn read(
+    reader: &mut Reader<'_>,
+    kind: Kind,
+    given: &Value,
+    (group, path): (&Path, &str),
+) -> Option<Definition> {
+    if reader.is_exhausted() {
+        return None;
+    }
+    let errors = reader.report.errors.len();
+    let mut document = normalize(schema::of(kind), given, path, &mut reader.report);
+    let id = document["id"].as_str().and_then(|it| reader.id(it, group, &format!("{path}/id")));
+    // The remaining rules assume the types, and would repeat these errors.
+    let id = id.filter(|_| reader.report.errors.len() == errors)?;
+    document.set("id", id.as_str());
+    let instances = match kind {
+        Kind::App => {
+            app::complete(reader, &id, &mut document, path);
+            document.extract("instances")
         }
-        let spec = policy::spec(
-            &shape,
-            fingerprint(document.clone()),
-            definition.into(),
-            path,
-            &mut self.report,
-        );
-        (self.report.errors.len() == errors).then(|| Definition {
-            id,
-            spec: Arc::new(spec),
-            scale,
-            restart: false,
-        })
-    }
-
-    fn id(&mut self, text: &Value, group: &Path, path: &str) -> Option<Path> {
-        let cause = match group.join(text.as_str()?) {
-            Ok(id) if id.segments().next_back().is_none_or(|it| RESERVED_NAMES.contains(&it)) => {
-                format!("must have a name other than {}", RESERVED_NAMES.join(", "))
-            }
-            Ok(id) if id.ancestors().any(|it| it == *group) => return Some(id),
-            Ok(_) => format!("must be within the group {group}"),
-            Err(error) => error.to_string(),
-        };
-        self.report.error(format!("{path}/id"), cause);
-        None
-    }
-}
-
-/// Reads an app that only describes a task, for another API.
-pub fn read_app(
-    state: &scheduler_core::State,
-    settings: &statemachine::Settings,
-    default_role: &str,
-    app: &Value,
-) -> (Option<Arc<Spec>>, Report) {
-    let mut reader = Reader {
-        state,
-        settings,
-        default_role,
-        ports: ServicePorts::default(),
-        report: Report::default(),
+        Kind::Pod => {
+            pod::complete(&mut document, path, &mut reader.report);
+            document["scaling"].extract("instances")
+        }
     };
-    let definition = reader.read(Kind::App, app, &Path::root(), "");
-    (definition.map(|it| it.spec), reader.report)
+    let template = template::of(&Shape::of(kind, &document));
+    policy::complete(reader, kind, &mut document, &template);
+    document.sort_all_objects();
+    let shape = Shape::of(kind, &document);
+    rules::check(&shape, path, &mut reader.report);
+    let definition = policy::definition(&shape, template, instances.number() as u32);
+    let locate = |field: &str| format!("{path}{}", locate::path(&shape, field));
+    let source = Source { document: document.to_string().into_bytes(), locate: &locate };
+    let read =
+        reader.service(definition, source).filter(|_| reader.report.errors.len() == errors)?;
+    keep_settings(reader, read, &document, path)
 }
 
-/// Hashes the fields that running tasks depend on.
-fn fingerprint(mut document: Value) -> u64 {
-    for field in IN_PLACE_FIELDS {
-        document.extract(field);
+/// Protects a service of another API from a client that reads it here, changes it and sends it back.
+fn keep_settings(
+    reader: &mut Reader<'_>,
+    read: Definition,
+    given: &Value,
+    path: &str,
+) -> Option<Definition> {
+    let existing = reader.context.state.service(&read.id).map(|it| &it.current);
+    let Some(current) = existing.filter(|it| it.spec.definition.is_empty()) else {
+        return Some(read);
+    };
+    let mut shown = document(&read.id, &current.spec);
+    shown["mesolith"].set("perAgent", read.scale == Scale::PerAgent);
+    if shown == *given {
+        return Some(Definition { scale: read.scale, ..Intent::version(&read.id, current) });
     }
-    let placement = document.extract("scheduling").extract("placement");
-    document.set("placement", placement);
-    document.sort_all_objects();
-    let hash = blake3::hash(document.to_string().as_bytes());
-    u64::from_le_bytes(std::array::from_fn(|index| hash.as_bytes()[index]))
+    if template::of(&Shape::of(current.spec.kind, &shown)) == *current.spec.template {
+        return Some(read);
+    }
+    let cause = "the service has settings that Marathon's format lacks; change it with the command \
+                 that defined it, or remove it first";
+    reader.report.error(format!("{path}/"), cause);
+    None
+}
+
+/// Returns the normalized document of a definition, without its instance count.
+pub fn document(id: &Path, spec: &Spec) -> Value {
+    serde_json::from_slice(&spec.definition).unwrap_or_else(|_| describe::document(id, spec))
 }
 
 /// Returns the document that would define a version again.
-pub(crate) fn with_instances(spec: &Spec, scale: Scale) -> Value {
-    let mut document = document(spec);
-    if let Scale::Count(count) = scale {
-        match (spec.kind, document.get_mut("scaling")) {
-            (Kind::Pod, Some(scaling)) => scaling.set("instances", count),
-            _ => document.set("instances", count),
-        }
+pub fn with_instances(id: &Path, spec: &Spec, scale: Scale) -> Value {
+    let mut document = document(id, spec);
+    match (scale, spec.kind, document.get_mut("scaling")) {
+        (Scale::Count(count), Kind::Pod, Some(scaling)) => scaling.set("instances", count),
+        (Scale::Count(count), ..) => document.set("instances", count),
+        (Scale::PerAgent, ..) => document["mesolith"].set("perAgent", true),
     }
     document
 }
 
-/// Returns a definition that deploys a stored version.
-pub(crate) fn of_version(id: &Path, version: &Version) -> Definition {
-    Definition { id: id.clone(), spec: version.spec.clone(), scale: version.scale, restart: false }
+/// Translates the document of a definition that journal format 5 stored without a template.
+pub fn stored_template(spec: &Spec) -> Template {
+    let document = serde_json::from_slice(&spec.definition).unwrap_or_default();
+    template::of(&Shape::of(spec.kind, &document))
 }

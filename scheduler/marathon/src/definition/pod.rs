@@ -5,36 +5,21 @@ use std::collections::BTreeSet;
 use scheduler_core::model::Path;
 use serde_json::{Value, json};
 
-use super::Reader;
-use super::policy::{Storage, complete_role, complete_strategies};
-use crate::error::Report;
-use crate::json::Fields;
+use scheduler_admission::Report;
+use scheduler_admission::json::Fields;
 
-/// The maximum number of containers in a pod.
-const CONTAINERS_MAX: usize = 64;
-/// The maximum length of the name of a container or volume.
+/// The maximum length of the name of a volume.
 const NAME_BYTES_MAX: usize = 63;
 
-pub(super) fn complete(reader: &mut Reader<'_>, pod: &mut Value, path: &str) {
+pub(super) fn complete(pod: &mut Value, path: &str, report: &mut Report) {
     if pod["networks"].items().is_empty() {
         pod.set("networks", json!([{"mode": "host"}]));
-    }
-    let storage = Storage::of(pod["volumes"].items());
-    let accepted = pod["scheduling"]["placement"]["acceptedResourceRoles"].clone();
-    complete_role(reader, pod, &accepted, storage, path);
-    complete_strategies(&mut pod["scheduling"], "upgrade", storage);
-    let report = &mut reader.report;
-    if !(1..=CONTAINERS_MAX).contains(&pod["containers"].items().len()) {
-        report
-            .error(format!("{path}/containers"), format!("must have 1 to {CONTAINERS_MAX} items"));
     }
     let scaling = &pod["scaling"];
     if scaling["maxInstances"].as_f64().is_some_and(|it| it < scaling["instances"].number()) {
         report.error(format!("{path}/scaling/instances"), "must not exceed maxInstances");
     }
-    for list in ["containers", "volumes"] {
-        check_names(pod[list].items(), &format!("{path}/{list}"), report);
-    }
+    check_names(pod["volumes"].items(), &format!("{path}/volumes"), report);
     for (index, container) in pod["containers"].items().iter().enumerate() {
         check_container(pod, container, &format!("{path}/containers({index})"), report);
     }

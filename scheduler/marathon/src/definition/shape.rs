@@ -1,12 +1,11 @@
-//! Presents a pod in an app's field names, so that one set of rules and one renderer serve both.
+//! Presents a pod in an app's field names, so that one translation serves both.
 
 use std::borrow::Cow;
 
 use scheduler_core::model::Kind;
 use serde_json::{Value, json};
 
-use super::ports::Endpoint;
-use crate::json::Fields;
+use scheduler_admission::json::Fields;
 
 /// A normalized app or pod.
 #[derive(Debug)]
@@ -17,33 +16,19 @@ pub(crate) struct Shape<'a> {
     pub(crate) policy: Cow<'a, Value>,
     /// Each task as an app. A volume with `parentPath` is a directory in the executor's sandbox.
     pub(crate) tasks: Vec<Cow<'a, Value>>,
-    pub(crate) endpoints: Vec<Endpoint>,
 }
 
 impl<'a> Shape<'a> {
     pub(crate) fn of(kind: Kind, document: &'a Value) -> Self {
         if kind == Kind::App {
-            let (policy, endpoints) = (Cow::Borrowed(document), Endpoint::of_app(document));
-            return Self {
-                kind,
-                document,
-                policy,
-                tasks: vec![Cow::Borrowed(document)],
-                endpoints,
-            };
+            let whole = Cow::Borrowed(document);
+            return Self { kind, document, policy: whole.clone(), tasks: vec![whole] };
         }
-        let endpoints = Endpoint::of_pod(document);
-        let tasks = document["containers"]
-            .items()
-            .iter()
-            .map(|it| Cow::Owned(task(document, it, &endpoints)));
-        Self {
-            kind,
-            document,
-            policy: Cow::Owned(policy(document)),
-            tasks: tasks.collect(),
-            endpoints,
-        }
+        let containers = document["containers"].items();
+        let endpoints: Vec<&Value> =
+            containers.iter().flat_map(|it| it["endpoints"].items()).collect();
+        let tasks = containers.iter().map(|it| Cow::Owned(task(document, it, &endpoints)));
+        Self { kind, document, policy: Cow::Owned(policy(document)), tasks: tasks.collect() }
     }
 
     /// Returns the container path and the settings of each persistent volume.
@@ -109,7 +94,7 @@ fn policy(pod: &Value) -> Value {
     })
 }
 
-fn task(pod: &Value, container: &Value, endpoints: &[Endpoint]) -> Value {
+fn task(pod: &Value, container: &Value, endpoints: &[&Value]) -> Value {
     let merged = |field: &str| {
         let entries = pod[field].entries().chain(container[field].entries());
         Value::Object(entries.map(|(key, value)| (key.clone(), value.clone())).collect())
@@ -120,6 +105,7 @@ fn task(pod: &Value, container: &Value, endpoints: &[Endpoint]) -> Value {
     let mounts = container["volumeMounts"].items().iter().map(|mount| volume(pod, mount));
     json!({
         "name": container["name"],
+        "endpoints": container["endpoints"],
         "cmd": command["shell"],
         "args": command["argv"],
         "overrideEntrypoint": container["exec"]["overrideEntrypoint"],
@@ -160,11 +146,11 @@ fn volume(pod: &Value, mount: &Value) -> Value {
     volume
 }
 
-fn health_check(check: &Value, endpoints: &[Endpoint]) -> Value {
+fn health_check(check: &Value, endpoints: &[&Value]) -> Value {
     let mut converted = check.clone();
     let name = check["http"]["endpoint"].as_str().or(check["tcp"]["endpoint"].as_str());
     if name.is_some() {
-        let index = endpoints.iter().position(|it| it.name.as_deref() == name);
+        let index = endpoints.iter().position(|it| it["name"].as_str() == name);
         converted.set("portIndex", index.unwrap_or(endpoints.len()));
         converted.set(
             "protocol",

@@ -82,4 +82,5 @@ pub(super) const EXTENSIONS: Rule = Object(&[
     Field("autoRollback", Flag, Or("false")),
     Field("minimumReadySeconds", FRACTIONAL_SECONDS, Optional),
     Field("withdrawalSeconds", FRACTIONAL_SECONDS, Optional),
+    Field("labelsInPlace", Flag, Optional),
 ]);

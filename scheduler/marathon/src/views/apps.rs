@@ -2,13 +2,14 @@
 
 use scheduler_core::model::{Failure, Instance, Scale, Service, Version};
 use scheduler_core::placement::{Obstacle, Shortage, explain};
-use scheduler_core::services::{Condition, Hold, condition, status};
+use scheduler_core::services::{Hold, status};
 use serde_json::{Value, json};
 use statemachine::resources::Name;
 
-use super::{Context, tasks};
+use super::tasks;
 use crate::definition::with_instances;
-use crate::json::{Fields, timestamp};
+use scheduler_admission::json::{Fields, timestamp};
+use scheduler_admission::{Context, state_name};
 
 /// The fields that marathon-python does not know. They are shown with `embed=mesolith`.
 const EXTENDED_FIELDS: [&str; 3] = ["mesolith", "tty", "resourceLimits"];
@@ -43,7 +44,7 @@ impl Embed {
 
 /// Renders one version of an app, without its status.
 pub(crate) fn definition(service: &Service, version: &Version, extensions: bool) -> Value {
-    let mut app = with_instances(&version.spec, version.scale);
+    let mut app = with_instances(&service.id, &version.spec, version.scale);
     if version.scale == Scale::PerAgent {
         app.set("instances", service.instances.values().filter(|it| it.stopping.is_none()).count());
     }
@@ -84,15 +85,11 @@ fn hide_extensions(app: &mut Value) {
 pub(crate) fn app(context: Context<'_>, service: &Service, embed: Embed) -> Value {
     let mut app = definition(service, &service.current, embed.extensions);
     let instances = || service.instances.values().map(AsRef::as_ref);
-    let counts = counts(context, instances());
-    for (field, name) in [
-        ("tasksStaged", "staged"),
-        ("tasksRunning", "running"),
-        ("tasksHealthy", "healthy"),
-        ("tasksUnhealthy", "unhealthy"),
-    ] {
-        app.set(field, counts[name].clone());
-    }
+    let counts = context.counts(instances());
+    app.set("tasksStaged", counts.staged);
+    app.set("tasksRunning", counts.running);
+    app.set("tasksHealthy", counts.healthy);
+    app.set("tasksUnhealthy", counts.unhealthy);
     app.set(
         "deployments",
         service
@@ -116,7 +113,7 @@ pub(crate) fn app(context: Context<'_>, service: &Service, embed: Embed) -> Valu
     if embed.task_stats {
         let current = &service.current;
         let stats = |filter: &dyn Fn(&Instance) -> bool| {
-            let counts = self::counts(context, instances().filter(|it| filter(it)));
+            let counts = context.counts(instances().filter(|it| filter(it)));
             json!({"stats": {"counts": counts}})
         };
         let all = json!({
@@ -130,34 +127,13 @@ pub(crate) fn app(context: Context<'_>, service: &Service, embed: Embed) -> Valu
     app
 }
 
-/// Counts the instances that are not withdrawn.
-pub(crate) fn counts<'a>(
-    context: Context<'_>,
-    instances: impl Iterator<Item = &'a Instance>,
-) -> Value {
-    let (mut staged, mut running, mut healthy, mut unhealthy) = (0, 0, 0, 0);
-    for instance in instances.filter(|it| it.stopping.is_none()) {
-        match condition(context.state, context.view.cluster, instance) {
-            Condition::Staging | Condition::Starting => staged += 1,
-            Condition::Running => running += 1,
-            Condition::Stopped | Condition::Unreachable(_) | Condition::Terminating => continue,
-        }
-        if instance.tasks.iter().any(|it| it.health_failures() > 0) {
-            unhealthy += 1;
-        } else if instance.tasks.iter().any(|it| it.health.is_some()) {
-            healthy += 1;
-        }
-    }
-    json!({"staged": staged, "running": running, "healthy": healthy, "unhealthy": unhealthy})
-}
-
-pub(crate) fn failure(context: Context<'_>, service: &Service, failure: &Failure) -> Value {
+fn failure(context: Context<'_>, service: &Service, failure: &Failure) -> Value {
     json!({
         "appId": service.id.as_str(),
         "taskId": &*failure.task,
-        "state": tasks::state_name(failure.state),
+        "state": state_name(failure.state),
         "message": &*failure.message,
-        "host": tasks::hostname(context, failure.agent),
+        "host": context.hostname(failure.agent),
         "slaveId": context.view.cluster.agent_text(failure.agent),
         "timestamp": timestamp(failure.at),
         "version": timestamp(failure.version),

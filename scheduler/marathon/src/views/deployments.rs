@@ -1,12 +1,12 @@
 //! Renders deployments.
 
-use scheduler_core::model::{Action, ActionKind, Deployment, Kind, Outcome};
+use scheduler_core::model::{Action, ActionKind, Deployment, Kind};
 use serde_json::{Value, json};
 
-use super::{Context, services};
-use crate::json::{Fields, timestamp};
+use scheduler_admission::json::{Fields, timestamp};
 
-pub(crate) fn step(actions: &[Action]) -> Value {
+/// Renders the actions of one step.
+pub fn step(actions: &[Action]) -> Value {
     json!({"actions": actions.iter().map(action).collect::<Value>()})
 }
 
@@ -16,7 +16,7 @@ fn action(action: &Action) -> Value {
     json!({"action": format!("{}{noun}", verb(action.kind)), key: action.service.as_str()})
 }
 
-pub(crate) fn verb(kind: ActionKind) -> &'static str {
+fn verb(kind: ActionKind) -> &'static str {
     match kind {
         ActionKind::Start => "Start",
         ActionKind::Scale => "Scale",
@@ -52,41 +52,5 @@ pub(crate) fn running(deployment: &Deployment) -> Value {
     rendered.set("currentActions", current.collect::<Value>());
     rendered.set("currentStep", deployment.started_steps);
     rendered.set("totalSteps", deployment.steps.len());
-    rendered
-}
-
-/// Renders a running or ended deployment with its outcome.
-pub(crate) fn outcome(deployment: &Deployment) -> Value {
-    let (state, successor, cause) = match deployment.outcome.as_ref().map(|(_, outcome)| outcome) {
-        None => ("running", None, None),
-        Some(Outcome::Succeeded) => ("succeeded", None, None),
-        Some(Outcome::Cancelled) => ("cancelled", None, None),
-        Some(Outcome::RolledBack(by)) => ("rolled-back", Some(*by), None),
-        Some(Outcome::Superseded(by)) => ("superseded", Some(*by), None),
-        Some(Outcome::Failed { service, cause, rollback }) => {
-            ("failed", *rollback, Some(format!("{service}: {cause}")))
-        }
-    };
-    let action = |it: &Action| json!({"service": it.service.as_str(), "action": verb(it.kind).to_lowercase()});
-    json!({
-        "id": deployment.id.to_string(),
-        "version": timestamp(deployment.version),
-        "state": state,
-        "cause": cause,
-        "successor": successor.map(|it| it.to_string()),
-        "rollbackOf": deployment.rollback_of.map(|it| it.to_string()),
-        "endedAt": deployment.outcome.as_ref().map(|(at, _)| timestamp(*at)),
-        "currentStep": deployment.started_steps,
-        "totalSteps": deployment.steps.len(),
-        "actions": deployment.actions().map(action).collect::<Value>(),
-    })
-}
-
-/// Adds the progress of the services that the current step waits for.
-pub(crate) fn progress(context: Context<'_>, deployment: &Deployment) -> Value {
-    let pending = deployment.pending.iter().filter(|_| deployment.outcome.is_none());
-    let pending = pending.filter_map(|id| context.state.services.get(id));
-    let mut rendered = outcome(deployment);
-    rendered.set("pending", services::summaries(context, pending).collect::<Value>());
     rendered
 }

@@ -4,8 +4,9 @@ use scheduler_core::model::{Kind, Path};
 use serde_json::{Value, json};
 
 use super::apps::{Embed, app};
-use super::{Context, pods};
-use crate::json::timestamp;
+use super::pods;
+use scheduler_admission::Context;
+use scheduler_admission::json::timestamp;
 
 /// Renders a group with everything in it. The length of a path limits the recursion.
 pub(crate) fn group(context: Context<'_>, id: &Path, embed: Embed) -> Value {
@@ -16,7 +17,7 @@ pub(crate) fn group(context: Context<'_>, id: &Path, embed: Embed) -> Value {
     json!({
         "id": id.as_str(),
         "apps": members(Kind::App).map(|it| app(context, it, embed)).collect::<Value>(),
-        "pods": members(Kind::Pod).map(|it| pods::definition(&it.current, embed.extensions)).collect::<Value>(),
+        "pods": members(Kind::Pod).map(|it| pods::definition(&it.id, &it.current, embed.extensions)).collect::<Value>(),
         "groups": groups.map(|(path, _)| group(context, path, embed)).collect::<Value>(),
         "dependencies": own.dependencies.iter().map(Path::as_str).collect::<Value>(),
         "version": timestamp(own.version),

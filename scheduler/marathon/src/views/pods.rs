@@ -1,17 +1,18 @@
 //! Renders pods and their status.
 
-use scheduler_core::model::{Instance, Kind, Service, Version};
+use scheduler_core::model::{Instance, Path, Service, Version};
 use scheduler_core::services::{Condition, condition};
 use serde_json::{Value, json};
 use statemachine::TaskState;
 
-use super::{Context, tasks};
-use crate::definition::{Shape, with_instances};
-use crate::json::{Fields, document, timestamp};
-use crate::task::{bind, instance_name};
+use super::tasks;
+use crate::definition::{document, with_instances};
+use scheduler_admission::json::{Fields, timestamp};
+use scheduler_admission::{Context, state_name};
+use scheduler_render::{bind, instance_name};
 
-pub(crate) fn definition(version: &Version, extensions: bool) -> Value {
-    let mut pod = with_instances(&version.spec, version.scale);
+pub(crate) fn definition(id: &Path, version: &Version, extensions: bool) -> Value {
+    let mut pod = with_instances(id, &version.spec, version.scale);
     pod.set("version", timestamp(version.at));
     if !extensions {
         pod.extract("mesolith");
@@ -25,7 +26,7 @@ pub(crate) fn status(context: Context<'_>, service: &Service) -> Value {
     let version = timestamp(service.current.at);
     json!({
         "id": service.id.as_str(),
-        "spec": definition(&service.current, false),
+        "spec": definition(&service.id, &service.current, false),
         "status": if is_stable { "STABLE" } else { "DEGRADED" },
         "statusSince": version,
         "instances": service.instances.values().map(|it| instance(context, service, it)).collect::<Value>(),
@@ -37,19 +38,20 @@ pub(crate) fn status(context: Context<'_>, service: &Service) -> Value {
 
 pub(crate) fn instance(context: Context<'_>, service: &Service, instance: &Instance) -> Value {
     let (cluster, spec) = (context.view.cluster, &service.version_of(instance).spec);
-    let document = document(spec);
-    let shape = Shape::of(Kind::Pod, &document);
-    let (ports, since) =
-        (bind(&shape, instance), timestamp(instance.ready_at.unwrap_or(instance.launched_at)));
+    let document = document(&service.id, spec);
+    let (ports, since) = (
+        bind(&spec.template, &instance.ports),
+        timestamp(instance.ready_at.unwrap_or(instance.launched_at)),
+    );
     let containers = instance.tasks.iter().zip(&spec.tasks).enumerate().map(|(index, (own, policy))| {
         let state = context.state.task(cluster, &own.id).map(|it| it.state).or(own.ended);
         let healthy = own.health.as_ref().map(|it| it.failures == 0);
-        let endpoints = ports.iter().filter(|it| it.endpoint.task == index);
-        let endpoints = endpoints.map(|it| json!({"name": it.endpoint.name, "allocatedHostPort": it.host, "healthy": healthy}));
+        let endpoints = ports.iter().filter(|it| it.task == index);
+        let endpoints = endpoints.map(|it| json!({"name": it.declared.name, "allocatedHostPort": it.host, "healthy": healthy}));
         json!({
             "name": &*policy.name,
             "containerId": &*own.id,
-            "status": tasks::state_name(tasks::published_state(instance, state.unwrap_or(TaskState::Unknown))),
+            "status": state_name(tasks::published_state(instance, state.unwrap_or(TaskState::Unknown))),
             "statusSince": since,
             "endpoints": endpoints.collect::<Value>(),
             "resources": document["containers"][index]["resources"],
@@ -71,7 +73,7 @@ pub(crate) fn instance(context: Context<'_>, service: &Service, instance: &Insta
         "id": instance_name(&service.id, instance.id),
         "status": status,
         "statusSince": since,
-        "agentHostname": tasks::hostname(context, instance.agent),
+        "agentHostname": context.hostname(instance.agent),
         "agentId": cluster.agent_text(instance.agent),
         "resources": {"cpus": total.cpus.to_f64(), "mem": total.mem.to_f64(), "disk": total.disk.to_f64(), "gpus": total.gpus.0 / 1000},
         "networks": [{"name": document["networks"][0]["name"], "addresses": addresses}],

@@ -1,19 +1,13 @@
 //! Renders the tasks of apps.
 
-use protocol::v1;
 use scheduler_core::model::{Instance, InstanceTask, Service};
 use serde_json::{Value, json};
+use statemachine::TaskState;
 use statemachine::task::Task;
-use statemachine::{AgentId, TaskState};
 
-use super::Context;
-use crate::json::{Fields, timestamp};
-use crate::task::{agent_status, instance_name};
-
-/// Returns the name of a task state, such as `TASK_RUNNING`.
-pub(crate) fn state_name(state: TaskState) -> &'static str {
-    v1::TaskState::try_from(state as i32).map_or("TASK_UNKNOWN", |it| it.as_str_name())
-}
+use scheduler_admission::json::{Fields, timestamp};
+use scheduler_admission::{Context, state_name};
+use scheduler_render::{agent_status, instance_name};
 
 /// Returns the state that Marathon's routes show. Load balancers send traffic to every `TASK_RUNNING` task, so an
 /// instance is `TASK_STARTING` until it is ready, and `TASK_KILLING` once it is withdrawn.
@@ -23,10 +17,6 @@ pub(crate) fn published_state(instance: &Instance, state: TaskState) -> TaskStat
         TaskState::Running if instance.ready_at.is_none() => TaskState::Starting,
         state => state,
     }
-}
-
-pub(crate) fn hostname(context: Context<'_>, agent: AgentId) -> &str {
-    context.view.cluster.agents.get(&agent).map_or("", |it| &it.description.hostname)
 }
 
 /// Lists the container's addresses, or the agent's on the host network.
@@ -56,7 +46,7 @@ pub(crate) fn task(context: Context<'_>, service: &Service, instance: &Instance)
         "id": own.map_or_else(|| format!("{name}._app.{}", instance.incarnation), |it| it.id.to_string()),
         "appId": service.id.as_str(),
         "state": state_name(state),
-        "host": hostname(context, instance.agent),
+        "host": context.hostname(instance.agent),
         "slaveId": cluster.agent_text(instance.agent),
         "ports": instance.ports,
         "servicePorts": spec.service_ports,

@@ -1,0 +1,134 @@
+//! Serves the APIs of services and jobs: the typed one, Marathon's and Chronos's. A follower proxies to the leader.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use http::{HeaderValue, Method, Response, StatusCode};
+use scheduler_api::{Api, Error, Request};
+
+use super::marathon;
+use crate::frontends::http::body::{self, ApiError, Body};
+use crate::frontends::http::{caller, change, leader, route};
+use crate::frontends::ui::proxy;
+use crate::quorum::leadership::LeaderStatus;
+use crate::service::builtin::{self, Changed, PendingChange, Snapshot};
+use crate::service::master::Master;
+
+const TEXT: &str = "text/plain; charset=utf-8";
+const NO_LEADER: &str = "No leader is available; retry later";
+const RELAYED_HEADERS: &[&str] = &["marathon-deployment-id", "mesolith-index", "mesolith-outcome"];
+
+pub(crate) async fn handle(
+    master: &Arc<Master>,
+    api: Api,
+    parts: &Parts,
+    body: Bytes,
+) -> Response<Body> {
+    let request = request_of(api, parts);
+    let result = match master.leadership.now() {
+        LeaderStatus::Leading(term) => serve(master, term, (api, request), parts, body).await,
+        LeaderStatus::Following(address) => {
+            let upstream = proxy::forward(master, &address, parts, body).await;
+            upstream.map(|it| relay(master, api, &request, it))
+        }
+        _ => Err(no_leader()),
+    };
+    result.unwrap_or_else(|error| match error {
+        // Marathon's clients try the next server after 502.
+        ApiError::Unavailable(message) if api == Api::Marathon => {
+            respond(scheduler_api::Response { status: 502, ..Error::Unavailable(message).into() })
+        }
+        ApiError::Unavailable(message) if api == Api::Workloads => {
+            respond(Error::Unavailable(message).into())
+        }
+        other => other.into_response(),
+    })
+}
+
+fn no_leader() -> ApiError {
+    ApiError::Unavailable(NO_LEADER.into())
+}
+
+/// Converts a request without its body.
+fn request_of(api: Api, parts: &Parts) -> Request {
+    let prefix = match api {
+        Api::Workloads => "/api/workloads",
+        Api::Marathon => "/v2",
+        Api::Chronos => "/scheduler",
+    };
+    let decoded = route::decode(parts.uri.path());
+    let path = decoded.split_once(prefix).map_or("", |(_, path)| path).to_owned();
+    let query = route::pairs(parts.uri.query().unwrap_or_default()).collect();
+    Request { method: parts.method.to_string(), path, query, ..Request::default() }
+}
+
+fn relay(
+    master: &Master,
+    api: Api,
+    request: &Request,
+    upstream: Response<hyper::body::Incoming>,
+) -> Response<Body> {
+    let is_success = upstream.status().is_success();
+    match (api, &request.segments()[..]) {
+        (Api::Marathon, ["events"]) if is_success => marathon::relay_events(master, upstream),
+        (Api::Chronos, ["graph", _]) => proxy::relay(upstream, TEXT, RELAYED_HEADERS),
+        _ => {
+            let is_json = upstream.headers().get(CONTENT_TYPE).is_some_and(|it| it == proxy::JSON);
+            let mut response = proxy::relay(upstream, proxy::JSON, RELAYED_HEADERS);
+            if is_json || api == Api::Marathon {
+                response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(proxy::JSON));
+            }
+            response
+        }
+    }
+}
+
+async fn serve(
+    master: &Arc<Master>,
+    term: u64,
+    (api, request): (Api, Request),
+    parts: &Parts,
+    body: Bytes,
+) -> Result<Response<Body>, ApiError> {
+    let permissions = caller::permissions(master, parts);
+    if api == Api::Marathon
+        && let Some(response) = marathon::about_master(master, parts, &request, &permissions)
+    {
+        return response;
+    }
+    if parts.method == Method::GET || parts.method == Method::HEAD {
+        leader::confirm(master).await?;
+        let read = move |master: &Master, snapshot: &Snapshot| {
+            scheduler_api::read(snapshot.context(master, &permissions), api, request)
+        };
+        return builtin::read(master, read).await.map(respond).ok_or_else(no_leader);
+    }
+    let key = change::workload_key(parts, &body);
+    let pending = PendingChange { api, request, body, key, permissions };
+    match builtin::change(master, term, caller::operator(parts), pending).await {
+        Changed::Decided(response) => Ok(respond(response)),
+        // The state that it read counts only if this master still leads.
+        Changed::Nothing(response) => leader::confirm(master).await.map(|_| respond(response)),
+        Changed::ShuttingDown => Err(no_leader()),
+        Changed::Unknown => Err(ApiError::OutcomeUnknown),
+    }
+}
+
+pub(super) fn respond(response: scheduler_api::Response) -> Response<Body> {
+    let scheduler_api::Response { status, headers, is_json, body } = response;
+    let mut response = match (is_json, body.is_empty()) {
+        (true, true) => body::status(StatusCode::OK),
+        (true, false) => body::json(body),
+        (false, _) => body::buffered(TEXT, body),
+    };
+    *response.status_mut() =
+        StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    for (name, value) in headers {
+        if let Ok(value) = HeaderValue::from_str(&value) {
+            response.headers_mut().insert(name, value);
+        }
+    }
+    response
+}

@@ -1,0 +1,152 @@
+//! The states that a request sees, and what its principal may view.
+
+use std::sync::Arc;
+
+use protocol::access::{Action, Rights};
+use protocol::v1;
+use scheduler_core::model::{Deployment, Instance, Job, Kind, Path, Service, Spec, Version};
+use scheduler_core::services::{Condition, condition};
+use scheduler_core::{State, View};
+use statemachine::framework::Framework;
+use statemachine::{AgentId, TaskState};
+
+use crate::error::Error;
+use crate::json::parse_timestamp;
+
+/// The master flags that affect the APIs.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The role of a service or job that names none.
+    pub default_role: String,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { default_role: "*".into() }
+    }
+}
+
+/// The states that a request sees, and its principal's permissions.
+#[derive(Clone, Copy, Debug)]
+pub struct Context<'a> {
+    pub state: &'a State,
+    pub view: View<'a>,
+    pub permissions: &'a Rights,
+    pub options: &'a Options,
+}
+
+/// The numbers of instances that are not withdrawn.
+#[derive(Clone, Copy, Debug, Default, serde::Serialize)]
+pub struct Counts {
+    pub staged: usize,
+    pub running: usize,
+    pub healthy: usize,
+    pub unhealthy: usize,
+}
+
+/// Returns the name of a task state, such as `TASK_RUNNING`.
+pub fn state_name(state: TaskState) -> &'static str {
+    v1::TaskState::try_from(state as i32).map_or("TASK_UNKNOWN", |it| it.as_str_name())
+}
+
+impl<'a> Context<'a> {
+    /// Returns the scheduler's framework, once it has subscribed.
+    pub fn framework(&self) -> Option<&'a Arc<Framework>> {
+        self.view.cluster.frameworks.get(&self.state.framework?)
+    }
+
+    /// Returns the user of tasks that name none.
+    pub fn default_user(&self) -> &'a str {
+        let framework = self.framework();
+        let unregistered = if self.view.settings.root_submissions { "" } else { "nobody" };
+        protocol::access::runs_as(None, framework.map_or(unregistered, |it| &it.description.user))
+    }
+
+    /// Returns the users that a definition's tasks run as.
+    pub(crate) fn users<'s>(&self, spec: &'s Spec) -> impl Iterator<Item = &'s str> + use<'s, 'a>
+    where
+        'a: 's,
+    {
+        let default = self.default_user();
+        spec.tasks.iter().map(move |task| task.user.as_deref().unwrap_or(default))
+    }
+
+    /// Returns whether the ACLs let the principal view a definition and its tasks.
+    pub fn may_view(&self, spec: &Spec) -> bool {
+        self.permissions.may(Action::ViewFrameworks, Some(self.default_user()))
+            && self.users(spec).all(|user| self.permissions.may(Action::ViewTasks, Some(user)))
+    }
+
+    /// Returns whether the principal may view every service of a deployment.
+    pub fn may_view_deployment(&self, deployment: &Deployment) -> bool {
+        deployment.actions().all(|action| match self.state.services.get(&action.service) {
+            Some(service) => self.may_view(&service.current.spec),
+            None => self.permissions.may_all(Action::ViewTasks),
+        })
+    }
+
+    /// Iterates over the visible services of one kind below a group.
+    pub fn services(
+        self,
+        group: &Path,
+        kind: Kind,
+    ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+        let services = self.state.services_in(group);
+        services.filter(move |it| it.current.spec.kind == kind && self.may_view(&it.current.spec))
+    }
+
+    /// Finds a visible app or pod.
+    pub fn service(&self, id: &Path, kind: Kind) -> Result<&'a Arc<Service>, Error> {
+        let service = self.any_service(id).ok().filter(|it| it.current.spec.kind == kind);
+        let noun = if kind == Kind::App { "App" } else { "Pod" };
+        service.ok_or_else(|| Error::NotFound(format!("{noun} '{id}' does not exist")))
+    }
+
+    /// Finds a visible service of either kind.
+    pub fn any_service(&self, id: &Path) -> Result<&'a Arc<Service>, Error> {
+        let service = self.state.service(id).filter(|it| self.may_view(&it.current.spec));
+        service.ok_or_else(|| Error::NotFound(format!("Service '{id}' does not exist")))
+    }
+
+    /// Finds a visible version by its timestamp.
+    pub fn version<'s>(&self, service: &'s Service, text: &str) -> Result<&'s Arc<Version>, Error> {
+        let found = parse_timestamp(text).and_then(|at| service.versions.get(&at));
+        found.filter(|it| self.may_view(&it.spec)).ok_or_else(|| {
+            Error::NotFound(format!("'{}' does not exist in version {text}", service.id))
+        })
+    }
+
+    /// Iterates over the visible jobs.
+    pub fn jobs(self) -> impl Iterator<Item = &'a Arc<Job>> {
+        self.state.jobs.values().filter(move |it| !it.is_removed && self.may_view(&it.spec.task))
+    }
+
+    /// Finds a visible job.
+    pub fn job(&self, name: &str) -> Result<&'a Arc<Job>, Error> {
+        let job = self.state.job(name).filter(|it| self.may_view(&it.spec.task));
+        job.ok_or_else(|| Error::NotFound(format!("Job '{name}' does not exist")))
+    }
+
+    /// Returns the hostname of an agent, or an empty text if the agent is unknown.
+    pub fn hostname(&self, agent: AgentId) -> &'a str {
+        self.view.cluster.agents.get(&agent).map_or("", |it| &it.description.hostname)
+    }
+
+    /// Counts the instances that are not withdrawn.
+    pub fn counts<'i>(&self, instances: impl Iterator<Item = &'i Instance>) -> Counts {
+        let mut counts = Counts::default();
+        for instance in instances.filter(|it| it.stopping.is_none()) {
+            match condition(self.state, self.view.cluster, instance) {
+                Condition::Staging | Condition::Starting => counts.staged += 1,
+                Condition::Running => counts.running += 1,
+                Condition::Stopped | Condition::Unreachable(_) | Condition::Terminating => continue,
+            }
+            if instance.tasks.iter().any(|it| it.health_failures() > 0) {
+                counts.unhealthy += 1;
+            } else if instance.tasks.iter().any(|it| it.health.is_some()) {
+                counts.healthy += 1;
+            }
+        }
+        counts
+    }
+}

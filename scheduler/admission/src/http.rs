@@ -1,0 +1,113 @@
+//! Requests and responses, without a transport.
+
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::error::Error;
+
+/// Bounds the memory of a parsed body to about 200 MB. A typical definition has 20 objects and lists.
+const CONTAINERS_MAX: usize = 150_000;
+/// The maximum length of the name of a field. Errors repeat it in their paths.
+const KEY_BYTES_MAX: usize = 4096;
+
+/// An HTTP request.
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    pub method: String,
+    /// The decoded path after the API's prefix.
+    pub path: String,
+    /// The decoded query parameters.
+    pub query: Vec<(String, String)>,
+    /// Null if the body is empty.
+    pub body: Value,
+}
+
+/// An HTTP response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Response {
+    pub status: u16,
+    /// The names are in lowercase.
+    pub headers: Vec<(&'static str, String)>,
+    /// Otherwise the body is plain text.
+    pub is_json: bool,
+    pub body: Vec<u8>,
+}
+
+impl Request {
+    /// Parses a request body, which may start with a byte order mark.
+    pub fn parse_body(bytes: &[u8]) -> Result<Value, Error> {
+        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii();
+        if bytes.is_empty() {
+            return Ok(Value::Null);
+        }
+        let (mut containers, mut commas) = (0, 0);
+        for byte in bytes {
+            match byte {
+                b'{' | b'[' => containers += 1,
+                b',' => commas += 1,
+                _ => {}
+            }
+        }
+        if containers > CONTAINERS_MAX || commas > 10 * CONTAINERS_MAX {
+            return Err(Error::BadRequest("The request has too many values; split it".into()));
+        }
+        let body = serde_json::from_slice(bytes)
+            .map_err(|error| Error::BadRequest(format!("Invalid JSON: {error}")))?;
+        if has_long_key(&body) {
+            let cause = format!("The name of a field must be at most {KEY_BYTES_MAX} bytes long");
+            return Err(Error::BadRequest(cause));
+        }
+        Ok(body)
+    }
+
+    /// Splits the path, ignoring empty segments: marathon-python sends `/v2/apps//id`.
+    pub fn segments(&self) -> Vec<&str> {
+        self.path.split('/').filter(|it| !it.is_empty()).collect()
+    }
+
+    /// Iterates over the values of a query parameter.
+    pub fn parameters<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.query.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Reads a boolean parameter. A wrong value is an error, because `dryRun=yes` must not deploy.
+    pub fn flag(&self, name: &str, default: bool) -> Result<bool, Error> {
+        match self.parameters(name).last().map(str::to_ascii_lowercase).as_deref() {
+            None => Ok(default),
+            Some("true" | "") => Ok(true),
+            Some("false") => Ok(false),
+            Some(_) => Err(Error::BadRequest(format!(
+                "Invalid parameter '{name}': expected true or false"
+            ))),
+        }
+    }
+}
+
+/// The parser's depth limit bounds the recursion.
+fn has_long_key(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(has_long_key),
+        Value::Object(fields) => {
+            fields.iter().any(|(key, it)| key.len() > KEY_BYTES_MAX || has_long_key(it))
+        }
+        _ => false,
+    }
+}
+
+impl Response {
+    /// Builds a response from serialized JSON, or without a body.
+    pub fn new(status: u16, body: Vec<u8>) -> Self {
+        Self { status, headers: Vec::new(), is_json: true, body }
+    }
+
+    /// Builds a JSON response.
+    pub fn json(status: u16, body: &impl Serialize) -> Self {
+        Self::new(status, serde_json::to_vec(body).unwrap_or_default())
+    }
+}
+
+impl From<Error> for Response {
+    fn from(error: Error) -> Self {
+        Self::json(error.status(), &error.body())
+    }
+}

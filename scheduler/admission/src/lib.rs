@@ -1,0 +1,31 @@
+//! Validates, bounds and authorizes changes of services and jobs. Every API translates its requests with this crate,
+//! so each rule exists once.
+//!
+//! The modules are layers, lowest first:
+//!
+//! - [`json`], `error`, [`schema`], `http`: requests, responses and JSON documents.
+//! - `context`: the states that a request sees, and what its principal may view.
+//! - [`definition`]: the typed definitions of services and jobs.
+//! - `rules`: the conditions that a template must meet.
+//! - `reader`: turns definitions into the scheduler's, within the limits of one request.
+//! - `intent`, `access`: what a request changes, and its authorization.
+
+#![forbid(unsafe_code)]
+
+mod access;
+mod context;
+pub mod definition;
+mod error;
+mod http;
+mod intent;
+pub mod json;
+mod reader;
+mod rules;
+pub mod schema;
+
+pub use access::{authorize, authorize_adoption, authorize_any_change};
+pub use context::{Context, Counts, Options, state_name};
+pub use error::{Error, FieldError, Report};
+pub use http::{Request, Response};
+pub use intent::{Body, Command, Intent};
+pub use reader::{HeldPorts, Reader, Source, default_capacities};

@@ -1,0 +1,157 @@
+//! Turns the definition of a job into the scheduler's.
+
+use std::sync::Arc;
+
+use scheduler_core::jobs::{Calendar, parse_interval};
+use scheduler_core::model::{
+    JobName, JobSpec, Recurrence, RetryPolicy, Schedule, Spec, Timetable, Trigger,
+};
+use scheduler_core::services::DEPENDENCIES_MAX;
+use scheduler_core::template::Template;
+
+use super::service::{fingerprint, permille, restates};
+use super::{Reader, Source};
+use crate::definition::{JobDefinition, Missed, Overlap, ServiceDefinition};
+use crate::rules::Errors;
+
+/// Task ids contain the name, and they are file names on the agent.
+const NAME_BYTES_MAX: usize = 128;
+const SCHEDULE_BYTES_MAX: usize = 1024;
+/// The maximum number of indexes in a run.
+const COUNT_MAX: u32 = 1_000_000;
+const RETRIES_MAX: u32 = 1000;
+const LATENESS_MS: u64 = 60_000;
+const UNREACHABLE_MS: u64 = 15 * 60_000;
+
+impl Reader<'_> {
+    /// Reads one job. Returns `None` after reporting an error.
+    pub fn job(
+        &mut self,
+        given: JobDefinition,
+        source: Source<'_>,
+    ) -> Option<(JobName, Arc<JobSpec>)> {
+        let JobDefinition {
+            name,
+            template,
+            placement,
+            schedule,
+            parents,
+            suspended,
+            count,
+            parallelism,
+            retries,
+            retry_delay,
+            retry_factor,
+            time_limit,
+            unreachable,
+            overlap,
+            missed,
+            lateness_ms,
+            soft_error,
+        } = given;
+        let (errors, locate) = (self.report.errors.len(), source.locate);
+        let earlier = self.context.state.job(&name).map(|it| &it.spec);
+        let trigger = self.trigger(schedule.as_ref(), &parents, earlier.map(AsRef::as_ref));
+        let error = &mut |field: &str, cause: &str| self.report.error(locate(field), cause);
+        check(&name, &template, error);
+        let trigger = trigger.map_err(|(field, cause)| error(field, &cause)).ok();
+        let count = count.unwrap_or(1);
+        let parallelism = parallelism.unwrap_or(count);
+        for (field, value) in [("count", count), ("parallelism", parallelism)] {
+            if !(1..=COUNT_MAX).contains(&value) {
+                error(field, &format!("must be an integer from 1 to {COUNT_MAX}"));
+            }
+        }
+        if retries > RETRIES_MAX {
+            error("retries", &format!("must be at most {RETRIES_MAX}"));
+        }
+        let factor_permille = permille("retryFactor", retry_factor.unwrap_or(1.0), error);
+        self.admit(&name, &template, &source, "name");
+        let service = ServiceDefinition { template, placement, ..ServiceDefinition::default() };
+        let task = self.spec(service, Source { document: Vec::new(), locate });
+        let kept = earlier.map(|it| &it.task).filter(|it| restates(&task, it)).cloned();
+        let missed = missed.unwrap_or(Missed::Latest);
+        let usual = if missed == Missed::All { Overlap::Queue } else { Overlap::Skip };
+        let spec = JobSpec {
+            task: kept
+                .unwrap_or_else(|| Arc::new(Spec { fingerprint: fingerprint(&task), ..task })),
+            trigger: trigger?,
+            is_suspended: suspended,
+            count,
+            parallelism,
+            retry: RetryPolicy { retries, delay_ms: retry_delay.map(|it| it.ms), factor_permille },
+            time_limit_ms: time_limit.map(|it| it.ms).filter(|it| *it > 0),
+            unreachable_ms: unreachable.map_or(UNREACHABLE_MS, |it| it.ms),
+            overlap: overlap.unwrap_or(usual).into(),
+            missed: missed.into(),
+            // The leader handles a slot some milliseconds after its time.
+            lateness_ms: lateness_ms.unwrap_or(LATENESS_MS).max(1000),
+            is_soft_error: soft_error,
+            definition: source.document.into(),
+            timetable: schedule,
+        };
+        let unchanged = earlier.filter(|it| {
+            spec.definition.is_empty()
+                && ***it == JobSpec { definition: it.definition.clone(), ..spec.clone() }
+        });
+        let spec = unchanged.cloned().unwrap_or_else(|| Arc::new(spec));
+        (self.report.errors.len() == errors && !self.is_exhausted()).then(|| (name.into(), spec))
+    }
+
+    fn trigger(
+        &self,
+        schedule: Option<&Timetable>,
+        parents: &[String],
+        earlier: Option<&JobSpec>,
+    ) -> Result<Trigger, (&'static str, String)> {
+        let timetable = match (schedule, parents) {
+            (None, []) => return Ok(Trigger::Manual),
+            (None, _) if parents.len() > DEPENDENCIES_MAX => {
+                return Err(("parents", format!("must be at most {DEPENDENCIES_MAX}")));
+            }
+            (None, _) => {
+                return Ok(Trigger::After(parents.iter().map(|it| it.as_str().into()).collect()));
+            }
+            (Some(timetable), []) => timetable,
+            (Some(_), _) => {
+                return Err(("parents", "a job has either a schedule or parents".into()));
+            }
+        };
+        // An update with the same schedule must not start the series again.
+        if let Some(earlier) = earlier.filter(|it| it.timetable.as_ref() == schedule) {
+            return Ok(earlier.trigger.clone());
+        }
+        let (text, zone) = (timetable.expression.trim(), timetable.time_zone.as_deref());
+        zone.map_or(Ok(()), Calendar::check_zone).map_err(|cause| ("schedule/timeZone", cause))?;
+        let schedule = if text.len() > SCHEDULE_BYTES_MAX {
+            Err(format!("must be at most {SCHEDULE_BYTES_MAX} bytes"))
+        } else if text.starts_with('R') {
+            parse_interval(text, zone, self.context.view.now)
+        } else {
+            Ok(Schedule { zone: zone.unwrap_or("UTC").into(), rule: Recurrence::Cron(text.into()) })
+        };
+        let checked = schedule.and_then(|it| Calendar::new(&it).map(|_| it));
+        checked.map(Trigger::Schedule).map_err(|cause| ("schedule/expression", cause))
+    }
+}
+
+fn check(name: &str, template: &Template, error: Errors<'_>) {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || " _.#-".contains(c);
+    let starts_well = name.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
+    if !starts_well
+        || name.ends_with(' ')
+        || name.len() > NAME_BYTES_MAX
+        || !name.chars().all(is_allowed)
+    {
+        let cause = format!(
+            "must be up to {NAME_BYTES_MAX} letters, digits, spaces and _.#-, and start with a letter, a digit or _"
+        );
+        error("name", &cause);
+    }
+    let serves = template.containers.iter().any(|it| {
+        !it.ports.is_empty() || !it.health_checks.is_empty() || !it.readiness_checks.is_empty()
+    });
+    if serves || template.pod.is_some() || !template.volumes.is_empty() || template.is_exclusive() {
+        error("template", "a job cannot have a pod, ports, checks, or volumes of its own");
+    }
+}

@@ -1,0 +1,110 @@
+//! Turns the definitions of one request into the scheduler's, and bounds the work that the request causes.
+
+mod job;
+mod needs;
+mod ports;
+mod service;
+
+use std::collections::BTreeSet;
+
+use scheduler_core::services::CHANGE_BYTES_MAX;
+use scheduler_core::template::Template;
+
+pub use self::ports::HeldPorts;
+use self::ports::ServicePorts;
+pub use self::service::default_capacities;
+use crate::context::Context;
+use crate::error::{Error, Report};
+
+/// The maximum size of a format's document, and of a template for each of its containers.
+const DEFINITION_BYTES_MAX: usize = 128 << 10;
+
+/// Reads the definitions of one request.
+#[derive(Debug)]
+pub struct Reader<'a> {
+    pub context: Context<'a>,
+    pub report: Report,
+    ports: ServicePorts,
+    /// The services and jobs that the request has named.
+    names: BTreeSet<String>,
+    /// The regular expressions that are known to be valid.
+    patterns: BTreeSet<String>,
+    bytes: usize,
+}
+
+/// Where a definition came from.
+pub struct Source<'a> {
+    /// The format's own document, which its API returns. Empty for the typed API.
+    pub document: Vec<u8>,
+    /// Converts the path of a typed field, such as `placement/role`, to its path in the request.
+    pub locate: &'a dyn Fn(&str) -> String,
+}
+
+impl std::fmt::Debug for Source<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Source").finish_non_exhaustive()
+    }
+}
+
+impl<'a> Reader<'a> {
+    /// Starts to read a request. The service ports that it assigns stay in `held` until the result of
+    /// [`Self::finish`] is dropped.
+    pub fn new(context: Context<'a>, held: &HeldPorts) -> Self {
+        Self {
+            context,
+            report: Report::default(),
+            ports: ServicePorts::new(held),
+            names: BTreeSet::new(),
+            patterns: BTreeSet::new(),
+            bytes: 0,
+        }
+    }
+
+    /// Returns whether the request is rejected whatever else it contains. A format checks this before it does any
+    /// work for another definition.
+    pub fn is_exhausted(&self) -> bool {
+        self.report.is_full() || self.bytes > CHANGE_BYTES_MAX
+    }
+
+    /// Returns whether the request has defined a service or job with this name.
+    pub fn has_read(&self, name: &str) -> bool {
+        self.names.contains(name)
+    }
+
+    /// Returns the size of the definitions so far.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Fails if the request has an invalid field or exceeds a limit. Otherwise returns its unknown fields, and the
+    /// service ports that it holds.
+    pub fn finish(
+        mut self,
+    ) -> Result<(Vec<String>, impl AsRef<[u16]> + Send + Sync + use<>), Error> {
+        self.report.check()?;
+        if self.bytes > CHANGE_BYTES_MAX {
+            let cause =
+                "the change is too large for one journal entry; split it into several requests";
+            return Err(Error::Conflict(cause.into()));
+        }
+        Ok((self.report.ignored, self.ports))
+    }
+
+    /// Checks the conditions that services and jobs share, and counts the definition.
+    fn admit(&mut self, name: &str, template: &Template, source: &Source<'_>, field: &str) {
+        let (report, encoded) = (&mut self.report, template.encode().len());
+        let mut error = |field: &str, cause: &str| report.error((source.locate)(field), cause);
+        if !self.names.insert(name.to_owned()) {
+            error(field, "occurs more than once in the request");
+        }
+        crate::rules::check(template, &mut error);
+        // A format repeats a pod's variables in each container, and its document may be more compact.
+        let allowed = if source.document.is_empty() { 1 } else { 2 } * template.containers.len();
+        if source.document.len() > DEFINITION_BYTES_MAX
+            || encoded > allowed.max(1) * DEFINITION_BYTES_MAX
+        {
+            error("", &format!("must be at most {DEFINITION_BYTES_MAX} bytes"));
+        }
+        self.bytes += encoded + source.document.len();
+    }
+}

@@ -1,0 +1,170 @@
+//! Derives what an instance requires of an agent from its template and placement.
+
+use std::sync::Arc;
+
+use prost::Message;
+use protocol::v1;
+use scheduler_core::model::{self, Amounts, Constraint, DiskType, Field, Needs, Operator};
+use scheduler_core::template::{Disk, Placement, Port, Resources, Rule, Template, Volume};
+use statemachine::framework::ROLE_BYTES_MAX;
+use statemachine::offer::Pattern;
+use statemachine::resources::Scalar;
+
+use super::{Reader, Source};
+use crate::schema::ITEMS_MAX;
+
+/// The role of a stateful service that would otherwise have `*`, for which nothing can be reserved.
+const STATEFUL_ROLE: &str = "marathon";
+const PRIORITY_MAX: i32 = 1_000_000;
+/// The maximum number of regular expressions in one definition. Each takes up to 9 KB once it is used.
+const PATTERNS_MAX: usize = 64;
+/// The maximum number of different regular expressions in one request, which compiles each to validate it.
+const REQUEST_PATTERNS_MAX: usize = 2000;
+
+impl Reader<'_> {
+    /// Returns the role that a definition gets.
+    pub fn role(&self, requested: Option<&str>, is_stateful: bool) -> String {
+        match requested.unwrap_or(&self.context.options.default_role) {
+            "*" if is_stateful => STATEFUL_ROLE.to_owned(),
+            role => role.to_owned(),
+        }
+    }
+
+    pub(super) fn needs(
+        &mut self,
+        template: &Template,
+        placement: &Placement,
+        source: &Source<'_>,
+    ) -> Needs {
+        let Placement { role, priority, constraints, avoids_unreserved, avoids_reserved } =
+            placement;
+        let is_stateful = !template.volumes.is_empty();
+        let role = self.role(role.as_deref(), is_stateful);
+        let constraints = self.constraints(constraints, source);
+        let problem = self.check_role(&role);
+        let mut error = |field: &str, cause: &str| self.report.error((source.locate)(field), cause);
+        if let Some(cause) = problem {
+            error("placement/role", &cause);
+        }
+        if !(-PRIORITY_MAX..=PRIORITY_MAX).contains(priority) {
+            error("placement/priority", &format!("must be from -{PRIORITY_MAX} to {PRIORITY_MAX}"));
+        }
+        if *avoids_unreserved && (is_stateful || *avoids_reserved) {
+            let cause = "must accept some resources, and unreserved ones with persistent volumes";
+            error("placement/avoidsUnreserved", cause);
+        }
+        let port = |(task, it): (usize, &Port)| {
+            Some(model::Port { task, fixed: Some(it.host?).filter(|it| *it != 0) })
+        };
+        Needs {
+            role: role.as_str().into(),
+            accepts_unreserved: !avoids_unreserved,
+            accepts_reserved: !avoids_reserved,
+            tasks: template.containers.iter().map(|it| amounts(it.resources)).collect(),
+            executor: template.pod.as_ref().map(|it| amounts(it.resources)),
+            ports: template.ports().filter_map(port).collect(),
+            volumes: template.volumes.iter().map(volume).collect(),
+            constraints,
+        }
+    }
+
+    fn check_role(&self, role: &str) -> Option<String> {
+        let listed = self.context.view.settings.roles.as_ref();
+        let is_listed = listed.is_none_or(|all| role == "*" || all.iter().any(|it| **it == *role));
+        match protocol::role::validate(role) {
+            _ if role.len() > ROLE_BYTES_MAX => {
+                Some(format!("must be at most {ROLE_BYTES_MAX} bytes long"))
+            }
+            Err(error) => Some(error.to_string()),
+            Ok(()) => (!is_listed).then(|| format!("role '{role}' is not in the master's --roles")),
+        }
+    }
+
+    fn constraints(&mut self, rules: &[Rule], source: &Source<'_>) -> Vec<Constraint> {
+        let is_pattern = |it: &&Rule| it.operator.to_ascii_uppercase().ends_with("LIKE");
+        if rules.len() > ITEMS_MAX || rules.iter().filter(is_pattern).count() > PATTERNS_MAX {
+            let cause = format!(
+                "must be at most {ITEMS_MAX}, with at most {PATTERNS_MAX} regular expressions"
+            );
+            self.report.error((source.locate)("placement/constraints"), cause);
+            return Vec::new();
+        }
+        let mut constraints = Vec::new();
+        for (index, rule) in rules.iter().enumerate() {
+            match self.constraint(rule) {
+                Ok(constraint) => constraints.push(constraint),
+                Err(cause) => {
+                    let field = format!("placement/constraints({index})");
+                    self.report.error((source.locate)(&field), cause);
+                }
+            }
+        }
+        constraints
+    }
+
+    fn constraint(&mut self, Rule { field, operator, value }: &Rule) -> Result<Constraint, String> {
+        let count = |text: &str| {
+            let count = text.parse().ok().filter(|it| *it > 0);
+            count.ok_or_else(|| format!("{operator} requires a positive integer"))
+        };
+        let operator = match (operator.to_ascii_uppercase().as_str(), value.as_deref()) {
+            ("UNIQUE", None) => Operator::MaxPer(1),
+            ("MAX_PER", Some(value)) => Operator::MaxPer(count(value)?),
+            ("GROUP_BY", None) => Operator::GroupBy(0),
+            ("GROUP_BY", Some(value)) => Operator::GroupBy(count(value)?),
+            ("CLUSTER", None) => Operator::Cluster,
+            ("CLUSTER" | "IS", Some(value)) => Operator::Is(value.into()),
+            ("LIKE", Some(value)) => Operator::Like(self.pattern(value)?),
+            ("UNLIKE", Some(value)) => Operator::Unlike(self.pattern(value)?),
+            ("UNIQUE", Some(_)) => return Err("UNIQUE takes no value".into()),
+            ("MAX_PER" | "IS" | "LIKE" | "UNLIKE", None) => {
+                return Err(format!("{operator} requires a value"));
+            }
+            _ => {
+                let all = "UNIQUE, CLUSTER, GROUP_BY, MAX_PER, IS, LIKE or UNLIKE";
+                return Err(format!("the operator must be {all}"));
+            }
+        };
+        let field = match field.as_str() {
+            "" => return Err("the field must not be empty".into()),
+            "hostname" | "@hostname" => Field::Hostname,
+            "@region" => Field::Region,
+            "@zone" => Field::Zone,
+            name => Field::Attribute(name.into()),
+        };
+        Ok(Constraint { field, operator })
+    }
+
+    /// Validates a pattern. The result compiles again on first use, so a version that never runs stays small.
+    fn pattern(&mut self, text: &str) -> Result<Pattern, String> {
+        if !self.patterns.contains(text) {
+            if self.patterns.len() >= REQUEST_PATTERNS_MAX {
+                return Err(format!(
+                    "a request can have at most {REQUEST_PATTERNS_MAX} regular expressions; split it"
+                ));
+            }
+            Pattern::new(text).map_err(|error| error.to_string())?;
+            self.patterns.insert(text.to_owned());
+        }
+        Ok(Arc::<str>::from(text).into())
+    }
+}
+
+fn amounts(Resources { cpus, mem, disk, gpus }: Resources) -> Amounts {
+    Amounts { cpus: cpus.0, mem: mem.0, disk: disk.0, gpus: Scalar::from_f64(gpus.into()) }
+}
+
+fn volume(Volume { name, size, max_size, disk }: &Volume) -> model::Volume {
+    let (mode, container_path) = (v1::volume::Mode::Rw as i32, name.clone());
+    model::Volume {
+        name: name.as_str().into(),
+        size: Scalar::from_f64(*size as f64),
+        max_size: max_size.map(|it| Scalar::from_f64(it as f64)),
+        disk: match disk {
+            Disk::Root => DiskType::Root,
+            Disk::Path => DiskType::Path,
+            Disk::Mount => DiskType::Mount,
+        },
+        mount: v1::Volume { mode, container_path, ..v1::Volume::default() }.encode_to_vec().into(),
+    }
+}

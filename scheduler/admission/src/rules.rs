@@ -1,0 +1,258 @@
+//! The conditions that a template must meet, whichever format it came from.
+//!
+//! Errors name a field of the typed definition, such as `template/containers(0)/command`.
+
+use std::collections::BTreeSet;
+
+use scheduler_core::model::Path;
+use scheduler_core::template::{
+    Amount, Command, Container, Limit, Limits, MountSource, Network, PortReference, Probe, Runtime,
+    Template, Variable,
+};
+
+use crate::schema::ITEMS_MAX;
+
+/// The maximum number of containers in a pod.
+const CONTAINERS_MAX: usize = 64;
+/// The maximum length of the name of a container or volume.
+const NAME_BYTES_MAX: usize = 63;
+const GPUS_MAX: u32 = 1024;
+const VOLUME_MB_MAX: u64 = 1 << 40;
+
+/// Receives the path of a field and what is wrong with it.
+pub(crate) type Errors<'a> = &'a mut dyn FnMut(&str, &str);
+
+pub(crate) fn check(template: &Template, errors: Errors<'_>) {
+    let error = &mut |field: &str, cause: &str| errors(&format!("template/{field}"), cause);
+    let maximum = if template.pod.is_some() { CONTAINERS_MAX } else { 1 };
+    if !(1..=maximum).contains(&template.containers.len()) {
+        return error("containers", &format!("must have 1 to {maximum} items"));
+    }
+    check_names(template, error);
+    check_network(template, error);
+    check_ports(template, error);
+    check_volumes(template, error);
+    for (index, container) in template.containers.iter().enumerate() {
+        let error =
+            &mut |field: &str, cause: &str| error(&format!("containers({index})/{field}"), cause);
+        check_sizes(container, error);
+        check_command(template, container, error);
+        check_resources(container, error);
+        check_mounts(template, container, error);
+        check_probes(template, container, error);
+    }
+}
+
+/// Returns whether a text can be part of a task id or a host name.
+fn is_label(name: &str) -> bool {
+    name.len() <= NAME_BYTES_MAX
+        && !name.contains(['/', '.'])
+        && name.parse::<Path>().is_ok_and(|it| !it.is_root())
+}
+
+fn check_names(template: &Template, error: Errors<'_>) {
+    let mut names = BTreeSet::new();
+    for (index, container) in template.containers.iter().enumerate() {
+        let field = format!("containers({index})/name");
+        match (&container.name, &template.pod) {
+            (None, None) => {}
+            (Some(_), None) => error(&field, "is allowed only in a pod"),
+            (Some(name), Some(_)) if is_label(name) && names.insert(name) => {}
+            (_, Some(_)) => error(
+                &field,
+                &format!(
+                    "must be unique, and at most {NAME_BYTES_MAX} lowercase letters, digits and hyphens"
+                ),
+            ),
+        }
+    }
+}
+
+fn check_network(template: &Template, error: Errors<'_>) {
+    let Network::Named(networks) = &template.network else { return };
+    if !(1..=ITEMS_MAX).contains(&networks.len()) || networks.iter().any(|it| it.name.is_empty()) {
+        error("network", "must name at least one network");
+    } else if networks.len() > 1 && template.containers.iter().any(Container::is_docker) {
+        error("network", "a DOCKER container can join only one network");
+    }
+}
+
+fn check_ports(template: &Template, error: Errors<'_>) {
+    let (mut names, mut hosts, mut services) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let is_name = |name: &str| {
+        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+    };
+    for (task, container) in template.containers.iter().enumerate() {
+        for (index, port) in container.ports.iter().enumerate() {
+            let field = format!("containers({task})/ports({index})");
+            if port.name.as_ref().is_some_and(|it| !is_name(it) || !names.insert(it)) {
+                let cause = "must be unique, and consist of letters, digits and hyphens";
+                error(&format!("{field}/name"), cause);
+            }
+            if port.host.is_some_and(|it| it != 0 && !hosts.insert(it))
+                || port.service.is_some_and(|it| it != 0 && !services.insert(it))
+            {
+                error(&field, "repeats an earlier port");
+            }
+            if port.host.is_none() && port.container.is_none() {
+                error(&field, "must have a container port or a host port");
+            } else if port.container.is_some() && template.network == Network::Host {
+                error(&field, "cannot have a container port on the host network");
+            }
+            if port.service.is_some() && template.pod.is_some() {
+                error(&field, "cannot have a service port in a pod");
+            }
+            if port.protocols.iter().any(|it| !matches!(it.as_str(), "tcp" | "udp")) {
+                error(&format!("{field}/protocols"), "must be tcp or udp");
+            }
+        }
+    }
+}
+
+fn check_volumes(template: &Template, error: Errors<'_>) {
+    let mut names = BTreeSet::new();
+    for (index, volume) in template.volumes.iter().enumerate() {
+        let (name, field) = (&volume.name, format!("volumes({index})"));
+        let is_plain = (1..=NAME_BYTES_MAX).contains(&name.len())
+            && !name.starts_with('.')
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+        if !is_plain || !names.insert(name) {
+            error(&field, "a persistent volume needs a unique, plain name such as \"data\"");
+        }
+        if [volume.size].iter().chain(&volume.max_size).any(|it| !(1..=VOLUME_MB_MAX).contains(it))
+        {
+            error(&field, &format!("its size must be from 1 to {VOLUME_MB_MAX} MB"));
+        }
+    }
+}
+
+fn check_sizes(container: &Container, error: Errors<'_>) {
+    let lists = [
+        ("ports", container.ports.len()),
+        ("mounts", container.mounts.len()),
+        ("artifacts", container.artifacts.len()),
+    ];
+    for (field, _) in lists.into_iter().filter(|(_, count)| *count > ITEMS_MAX) {
+        error(field, &format!("must have at most {ITEMS_MAX} items"));
+    }
+}
+
+fn check_command(template: &Template, container: &Container, error: Errors<'_>) {
+    let is_missing = match &container.command {
+        Command::Shell(text) | Command::Exec { program: text, .. } => text.is_empty(),
+        Command::Entrypoint(_) => container.image.is_none(),
+    };
+    if is_missing {
+        error("command", "a command, an argument list or an image is required");
+    }
+    if container.user.as_deref() == Some("") {
+        error("user", "must not be empty");
+    }
+    for (name, value) in &container.environment {
+        if name.is_empty() || name.contains('=') {
+            error(&format!("environment/{name}"), "the name must not be empty or contain '='");
+        } else if matches!(value, Variable::Secret { secret } if secret.is_empty()) {
+            error(&format!("environment/{name}"), "must refer to a secret");
+        }
+    }
+    let Some(image) = &container.image else { return };
+    if image.name.is_empty() {
+        error("image/name", "must not be empty");
+    }
+    if image.pull_secret.as_deref() == Some("") {
+        error("image/pullSecret", "must refer to a secret");
+    }
+    match image.runtime {
+        Runtime::Mesos if image.privileged || !image.parameters.is_empty() => {
+            error("image", "privileged and parameters require type DOCKER");
+        }
+        Runtime::Docker if image.pull_secret.is_some() => {
+            error("image/pullSecret", "requires type MESOS");
+        }
+        Runtime::Docker if template.pod.is_some() => error("image", "a pod requires type MESOS"),
+        _ => {}
+    }
+    if image.parameters.iter().any(|it| it.key == "name") {
+        error("image/parameters", "must not set the container's name");
+    }
+}
+
+fn check_resources(container: &Container, error: Errors<'_>) {
+    let (resources, none) = (container.resources, Amount::default());
+    if resources.cpus == none && resources.mem == none {
+        error("resources/cpus", "cpus or mem must be at least 0.001");
+    }
+    if resources.gpus > GPUS_MAX {
+        error("resources/gpus", &format!("must be at most {GPUS_MAX}"));
+    }
+    for (name, limit) in container.limits.into_iter().flat_map(Limits::named) {
+        let requested = if name == "cpus" { resources.cpus } else { resources.mem };
+        if requested == none || matches!(limit, Limit::AtMost(it) if it < requested) {
+            let cause = "must be at least the requested amount, which must not be 0";
+            error(&format!("limits/{name}"), cause);
+        }
+    }
+}
+
+fn check_mounts(template: &Template, container: &Container, error: Errors<'_>) {
+    // Outside a pod, the persistent volumes are in the task's own sandbox.
+    let volumes = template.volumes.iter().filter(|_| template.pod.is_none());
+    let mut paths: BTreeSet<&String> = volumes.map(|it| &it.name).collect();
+    for (index, mount) in container.mounts.iter().enumerate() {
+        let field = format!("mounts({index})");
+        if mount.path.is_empty() || !paths.insert(&mount.path) {
+            error(&field, "its path in the container must be unique and not empty");
+        }
+        match &mount.source {
+            MountSource::Volume(name) if template.volumes.iter().all(|it| it.name != *name) => {
+                error(&field, "must name a persistent volume of the template");
+            }
+            MountSource::Scratch(name) if !is_label(name) => {
+                error(&field, "its name must consist of lowercase letters, digits and hyphens");
+            }
+            MountSource::Secret(name) if name.is_empty() => error(&field, "must refer to a secret"),
+            MountSource::External(volume) if volume.driver.is_empty() => {
+                error(&field, "an external volume must name its driver");
+            }
+            _ => {}
+        }
+    }
+}
+
+fn check_probes(template: &Template, container: &Container, error: Errors<'_>) {
+    let lists = [
+        ("healthChecks", container.health_checks.len()),
+        ("readinessChecks", container.readiness_checks.len()),
+    ];
+    for (field, _) in lists.into_iter().filter(|(_, count)| *count > 1) {
+        let cause = "is not supported with more than one item: the agent runs one check of each kind per task";
+        error(field, cause);
+    }
+    for (index, check) in container.health_checks.iter().enumerate() {
+        let field = |name: &str| format!("healthChecks({index})/probe/{name}");
+        match &check.probe {
+            Probe::Command(Command::Shell(text) | Command::Exec { program: text, .. })
+                if !text.is_empty() => {}
+            Probe::Command(_) => error(&field("command"), "is required"),
+            Probe::Http { path, .. } if !path.starts_with('/') => {
+                error(&field("path"), "must start with '/'");
+            }
+            Probe::Http { port, .. } | Probe::Tcp { port, .. } => {
+                if matches!(port, PortReference::Index(it) if *it >= template.ports().count()) {
+                    error(&field("port"), "must refer to a declared port");
+                }
+            }
+        }
+    }
+    for (index, check) in container.readiness_checks.iter().enumerate() {
+        if template.pod.is_some() {
+            error("readinessChecks", "is not supported in a pod");
+        }
+        if template.ports().all(|(_, it)| it.name.as_ref() != Some(&check.port)) {
+            error(&format!("readinessChecks({index})/port"), "must be the name of a declared port");
+        }
+        if !check.path.starts_with('/') {
+            error(&format!("readinessChecks({index})/path"), "must start with '/'");
+        }
+    }
+}

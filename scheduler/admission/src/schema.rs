@@ -1,0 +1,140 @@
+//! Checks a document against a table of fields, and normalizes it.
+//!
+//! As in Marathon, null means absent, enumerations ignore case, and unknown fields are dropped.
+
+use serde_json::{Map, Value};
+
+use crate::error::Report;
+
+/// The maximum length of a list or map in a definition.
+pub const ITEMS_MAX: usize = 1000;
+
+/// The type and range of a value.
+#[derive(Clone, Copy, Debug)]
+pub enum Rule {
+    Text,
+    /// Text, or a number or boolean that is converted to text, as YAML files have them.
+    Scalar,
+    Flag,
+    Number(f64, f64),
+    Integer(i64, i64),
+    OneOf(&'static [&'static str]),
+    List(&'static Rule),
+    Map(&'static Rule),
+    Object(&'static [Field]),
+    /// The first rule for an object or number, and the second for anything else.
+    Either(&'static Rule, &'static Rule),
+    /// A field of responses, which clients send back.
+    ReadOnly,
+    /// A field that cannot be honored, with the reason. An empty value is accepted.
+    Unsupported(&'static str),
+}
+
+/// A field's name, its rule, and what happens if it is absent.
+#[derive(Clone, Copy, Debug)]
+pub struct Field(pub &'static str, pub Rule, pub Absent);
+
+#[derive(Clone, Copy, Debug)]
+pub enum Absent {
+    Optional,
+    Required,
+    /// This JSON is used instead.
+    Or(&'static str),
+}
+
+/// Returns the normalized value. Problems are added to `report`, and read as absent.
+pub fn normalize(rule: Rule, value: &Value, path: &str, report: &mut Report) -> Value {
+    let expected = match (rule, value) {
+        (Rule::Text | Rule::Scalar, Value::String(text)) if text.contains('\0') => {
+            "must not contain a NUL character".into()
+        }
+        (Rule::Text | Rule::Scalar, Value::String(_)) | (Rule::Flag, Value::Bool(_)) => {
+            return value.clone();
+        }
+        (Rule::Scalar, Value::Number(_) | Value::Bool(_)) => return value.to_string().into(),
+        (Rule::Text | Rule::Scalar, _) => "must be a string".into(),
+        (Rule::Flag, _) => "must be true or false".into(),
+        (Rule::Number(minimum, maximum), _) => match value.as_f64() {
+            Some(number) if (minimum..=maximum).contains(&number) => return number.into(),
+            _ => format!("must be a number from {minimum} to {maximum}"),
+        },
+        (Rule::Integer(minimum, maximum), _) => match value.as_f64().filter(|it| it.fract() == 0.0)
+        {
+            Some(number) if (minimum..=maximum).contains(&(number as i64)) => {
+                return (number as i64).into();
+            }
+            _ => format!("must be an integer from {minimum} to {maximum}"),
+        },
+        (Rule::OneOf(choices), _) => {
+            match choices
+                .iter()
+                .find(|it| value.as_str().is_some_and(|text| it.eq_ignore_ascii_case(text)))
+            {
+                Some(choice) => return (*choice).into(),
+                None => format!("must be one of {}", choices.join(", ")),
+            }
+        }
+        (Rule::List(rule), Value::Array(items)) if items.len() <= ITEMS_MAX => {
+            let item = |(index, item)| normalize(*rule, item, &format!("{path}({index})"), report);
+            return items.iter().enumerate().map(item).collect();
+        }
+        (Rule::List(_), _) => format!("must be a list of at most {ITEMS_MAX} items"),
+        (Rule::Map(rule), Value::Object(entries)) if entries.len() <= ITEMS_MAX => {
+            let entries = entries.iter().filter(|(_, value)| !value.is_null());
+            let entry = |(key, value): (&String, _)| {
+                (key.clone(), normalize(*rule, value, &format!("{path}/{key}"), report))
+            };
+            return Value::Object(entries.map(entry).collect());
+        }
+        (Rule::Map(_), _) => format!("must be an object with at most {ITEMS_MAX} fields"),
+        (Rule::Object(fields), Value::Object(given)) => return object(fields, given, path, report),
+        (Rule::Object(_), _) => "must be an object".into(),
+        (Rule::Either(first, second), _) => {
+            let is_first = matches!(
+                (first, value),
+                (Rule::Object(_), Value::Object(_)) | (Rule::Number(..), Value::Number(_))
+            );
+            return normalize(if is_first { *first } else { *second }, value, path, report);
+        }
+        (Rule::Unsupported(reason), _) if !is_empty(value) => format!("is not supported: {reason}"),
+        (Rule::ReadOnly | Rule::Unsupported(_), _) => return Value::Null,
+    };
+    report.error(if path.is_empty() { "/" } else { path }, expected);
+    Value::Null
+}
+
+fn object(fields: &[Field], given: &Map<String, Value>, path: &str, report: &mut Report) -> Value {
+    for name in given.keys().filter(|name| fields.iter().all(|field| field.0 != **name)) {
+        report.ignore(format!("{path}/{name}"));
+    }
+    let mut normalized = Map::new();
+    for Field(name, rule, absent) in fields {
+        let mut normalize =
+            |value: &Value| normalize(*rule, value, &format!("{path}/{name}"), report);
+        let value = match (given.get(*name).filter(|it| !it.is_null()), absent) {
+            (Some(value), _) => normalize(value),
+            (None, Absent::Or(default)) => {
+                normalize(&serde_json::from_str(default).unwrap_or_default())
+            }
+            (None, Absent::Optional) => continue,
+            (None, Absent::Required) => {
+                report.error(format!("{path}/{name}"), "is required");
+                continue;
+            }
+        };
+        if !value.is_null() {
+            normalized.insert((*name).to_owned(), value);
+        }
+    }
+    Value::Object(normalized)
+}
+
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(entries) => entries.is_empty(),
+        Value::Bool(true) | Value::Number(_) => false,
+    }
+}

@@ -1,0 +1,75 @@
+//! The parts of the state that the preparation of a change depends on.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use scheduler_admission::Command;
+use scheduler_core::model::{JobName, JobSpec, Path};
+use scheduler_core::{Event, State, jobs, services};
+use statemachine::{FrameworkId, Time};
+
+/// The versions that a change was translated from and authorized against. `None` is an object that did not exist.
+#[derive(Debug)]
+pub(super) struct Basis {
+    /// Its user is the default of all definitions.
+    framework: Option<FrameworkId>,
+    services: BTreeMap<Path, Option<(Time, bool)>>,
+    /// A group's version covers its members.
+    groups: BTreeMap<Path, Option<Time>>,
+    jobs: BTreeMap<JobName, Option<Arc<JobSpec>>>,
+}
+
+impl Basis {
+    /// Collects what a command names, and what its events affect.
+    pub(super) fn of(state: &State, command: &Command, events: &[Event]) -> Self {
+        let mut services: Vec<&Path> = events.iter().filter_map(Event::service).collect();
+        let mut jobs: Vec<&JobName> = events.iter().filter_map(Event::job).collect();
+        let mut groups: Vec<&Path> = Vec::new();
+        match command {
+            Command::Services(services::Command::Change(change)) => {
+                services.extend(change.services.iter().map(|it| &it.id));
+                groups.extend(change.groups.iter().map(|(id, _)| id).chain(&change.deleted_groups));
+            }
+            Command::Services(services::Command::Kill { instances, .. }) => {
+                services.extend(instances.iter().map(|(id, _)| id));
+            }
+            Command::Services(services::Command::Promote(id)) => {
+                let actions = state.deployments.get(id).into_iter().flat_map(|it| it.actions());
+                services.extend(actions.map(|it| &it.service));
+            }
+            Command::Jobs(jobs::Command::Change { defined, .. }) => {
+                jobs.extend(
+                    defined.iter().flat_map(|(name, it)| it.parents().iter().chain([name])),
+                );
+            }
+            Command::Jobs(jobs::Command::Stop(name)) => jobs.push(name),
+            Command::Services(_) | Command::Jobs(_) => {}
+        }
+        Self {
+            framework: state.framework,
+            services: services.into_iter().map(|id| (id.clone(), service(state, id))).collect(),
+            groups: groups.into_iter().map(|id| (id.clone(), group(state, id))).collect(),
+            jobs: jobs.into_iter().map(|name| (name.clone(), job(state, name).cloned())).collect(),
+        }
+    }
+
+    /// Returns whether all of it is unchanged.
+    pub(super) fn holds(&self, state: &State) -> bool {
+        self.framework.is_none_or(|it| state.framework == Some(it))
+            && self.services.iter().all(|(id, seen)| service(state, id) == *seen)
+            && self.groups.iter().all(|(id, seen)| group(state, id) == *seen)
+            && self.jobs.iter().all(|(name, seen)| job(state, name) == seen.as_ref())
+    }
+}
+
+fn service(state: &State, id: &Path) -> Option<(Time, bool)> {
+    state.services.get(id).map(|it| (it.current.at, it.is_removed))
+}
+
+fn group(state: &State, id: &Path) -> Option<Time> {
+    state.groups.get(id).map(|it| it.version)
+}
+
+fn job<'a>(state: &'a State, name: &str) -> Option<&'a Arc<JobSpec>> {
+    state.job(name).map(|it| &it.spec)
+}

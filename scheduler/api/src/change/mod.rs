@@ -1,0 +1,259 @@
+//! The path of every change.
+//!
+//! [`prepare`] parses, translates, bounds and authorizes a request on the committed state, outside the leader loop.
+//! [`Prepared::decide`] runs inside it. It only checks that what the preparation read is still current, and then
+//! decides the command. If it is not, the request is prepared again, so concurrent partial updates cannot lose each
+//! other.
+
+mod basis;
+mod reply;
+
+use std::sync::Arc;
+
+use scheduler_admission::{
+    Body, Command, Context, Error, HeldPorts, Intent, Reader, Request, Response, authorize,
+    authorize_any_change,
+};
+use scheduler_core::model::{Receipt, Reply};
+use scheduler_core::services::{self, Rejection};
+use scheduler_core::{Event, State, View, jobs};
+use serde_json::json;
+use statemachine::cluster::FeatureLevel;
+
+use self::basis::Basis;
+use self::reply::Success;
+use crate::dispatch::Api;
+use crate::routes::adoption;
+use crate::types::JobChanges;
+use crate::views::plans;
+
+/// A request that is not a GET, before its body is parsed.
+#[derive(Clone, Debug)]
+pub struct Call<'a> {
+    pub api: Api,
+    /// Without its body.
+    pub request: Request,
+    pub body: &'a [u8],
+    /// Identifies the request across retries.
+    pub key: Option<Arc<str>>,
+}
+
+/// The leader's working state. Decisions commit together, before the response is sent.
+pub trait Transaction {
+    /// Returns the states, including the results of earlier decisions.
+    fn states(&self) -> (&State, View<'_>);
+    /// Decides a command about services.
+    fn decide(&mut self, command: &services::Command) -> Result<Reply, Rejection>;
+    /// Decides a command about jobs.
+    fn decide_jobs(&mut self, command: &jobs::Command) -> Result<(), Rejection>;
+    /// Records the result of the decision.
+    fn remember(&mut self, receipt: Receipt);
+}
+
+/// A valid and authorized change.
+pub struct Prepared {
+    api: Api,
+    /// Without its body.
+    request: Request,
+    command: Command,
+    success: Success,
+    /// The key, and the stored form of `success`.
+    receipt: Option<(Arc<str>, Box<str>)>,
+    basis: Basis,
+    ports: Box<dyn AsRef<[u16]> + Send + Sync>,
+    bytes: usize,
+}
+
+/// The result of the leader loop's part.
+#[derive(Debug)]
+pub struct Decided {
+    /// It holds its service ports until the commit, and is freed outside the leader loop.
+    prepared: Prepared,
+    /// `None` if the request must be prepared again.
+    outcome: Option<Result<(Reply, State), Error>>,
+}
+
+impl std::fmt::Debug for Prepared {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Prepared").field("request", &self.request).finish_non_exhaustive()
+    }
+}
+
+/// Prepares a change. Returns the response instead if the leader loop has nothing to do: for an error, a dry run, and
+/// the retry of a request that is committed.
+pub fn prepare(
+    context: Context<'_>,
+    call: Call<'_>,
+    ports: &HeldPorts,
+) -> Result<Box<Prepared>, Response> {
+    let (api, mut request) = call.api.resolve(call.request);
+    authorize_any_change(context).map_err(|it| api.error(it))?;
+    if let Some(receipt) = call.key.as_ref().and_then(|it| context.state.receipts.get(it)) {
+        return Err(Success::decode(&receipt.response).respond(context, &request, receipt.reply));
+    }
+    request.body = Request::parse_body(call.body).map_err(|it| api.error(it))?;
+    let mut reader = Reader::new(context, ports);
+    let intent = api.translate(&mut reader, &request);
+    let (bytes, request) = (reader.bytes(), Request { body: json!(null), ..request });
+    let checked = reader.finish().and_then(|(ignored, ports)| {
+        let Intent { mut command, status, body } = intent?;
+        restrict_to_level(context, &mut command)?;
+        let events = authorize(context, &command, || decide(context, &command))?;
+        Ok((
+            command,
+            Success { status, body },
+            events,
+            ignored,
+            ports,
+            request.flag("dryRun", false)?,
+        ))
+    });
+    let (command, mut success, events, ignored_fields, ports, is_dry_run) =
+        checked.map_err(|it| api.error(it))?;
+    match &command {
+        Command::Jobs(jobs::Command::Change { defined, .. })
+            if is_dry_run || success.body == Body::Jobs =>
+        {
+            let jobs = plans::of_jobs(context, defined, &events, is_dry_run);
+            success = Success {
+                status: 200,
+                body: Body::Json(json!(JobChanges { jobs, ignored_fields })),
+            };
+        }
+        Command::Services(command)
+            if is_dry_run && !matches!(command, services::Command::Adopt(_)) =>
+        {
+            return Err(Response::json(200, &plans::of_services(context, &events, ignored_fields)));
+        }
+        _ => {}
+    }
+    if is_dry_run {
+        return Err(success.respond(context, &request, next_run(context.state, &command)));
+    }
+    let (basis, receipt) =
+        (Basis::of(context.state, &command, &events), call.key.map(|it| (it, success.encode())));
+    Ok(Box::new(Prepared {
+        api,
+        request,
+        command,
+        success,
+        receipt,
+        basis,
+        ports: Box::new(ports),
+        bytes,
+    }))
+}
+
+/// Returns the response to a request that other changes kept outdating.
+pub fn conflicted(api: Api) -> Response {
+    api.error(Error::Conflict(
+        "Other requests keep changing the same services or jobs; retry".into(),
+    ))
+}
+
+fn decide(context: Context<'_>, command: &Command) -> Result<Vec<Event>, Error> {
+    let (state, now) = (context.state, context.view.now);
+    Ok(match command {
+        Command::Services(command) => services::decide(state, now, 0, command)?.events,
+        Command::Jobs(command) => jobs::decide(state, now, command)?,
+    })
+}
+
+/// Returns the run that a command would create.
+fn next_run(state: &State, command: &Command) -> Reply {
+    let Command::Jobs(jobs::Command::Start { job, .. }) = command else { return Reply::Done };
+    Reply::Run(state.job(job).map_or(0, |it| it.totals.runs) + 1)
+}
+
+/// Gives the definitions the form that every master of the cluster can run.
+fn restrict_to_level(context: Context<'_>, command: &mut Command) -> Result<(), Error> {
+    if context.view.cluster.cluster.feature_level >= FeatureLevel::WORKLOADS {
+        return Ok(());
+    }
+    let too_new = |name: &str| {
+        let level = FeatureLevel::WORKLOADS;
+        Error::Conflict(format!(
+            "The definition of {name} requires feature level {level}; finish upgrading the masters"
+        ))
+    };
+    match command {
+        Command::Services(services::Command::Change(change)) => {
+            for it in &mut change.services {
+                let spec = scheduler::view::service_for_level_4(&it.id, &it.spec);
+                it.spec = spec.ok_or_else(|| too_new(it.id.as_str()))?;
+            }
+        }
+        Command::Jobs(jobs::Command::Change { defined, .. }) => {
+            for (name, spec) in defined {
+                *spec =
+                    scheduler::view::job_for_level_4(name, spec).ok_or_else(|| too_new(name))?;
+            }
+        }
+        Command::Services(_) | Command::Jobs(_) => {}
+    }
+    Ok(())
+}
+
+impl Prepared {
+    /// Returns the size of its definitions.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Decides the change, unless the state that it was prepared on is outdated.
+    pub fn decide(mut self, transaction: &mut dyn Transaction) -> Decided {
+        let (state, _) = transaction.states();
+        let is_current = self.basis.holds(state)
+            && (*self.ports).as_ref().iter().all(|it| !state.service_ports.contains_key(it))
+            && self.receipt.as_ref().is_none_or(|(key, _)| state.receipts.get(key).is_none());
+        let outcome = is_current.then(|| {
+            let reply = self.execute(transaction)?;
+            if let Some((key, response)) = self.receipt.take() {
+                transaction.remember(Receipt { key, reply, response });
+            }
+            // Only that response reads the state, and a copy makes the next changes of the original dearer.
+            let is_read = matches!(self.success.body, Body::Service(_));
+            Ok((reply, if is_read { transaction.states().0.clone() } else { State::default() }))
+        });
+        Decided { prepared: self, outcome }
+    }
+
+    fn execute(&self, transaction: &mut dyn Transaction) -> Result<Reply, Error> {
+        let (state, view) = transaction.states();
+        match &self.command {
+            // Tasks may have ended since the preparation.
+            Command::Services(services::Command::Adopt(earlier)) => {
+                let framework = view.cluster.frameworks.get(&earlier.framework);
+                let framework =
+                    framework.ok_or_else(|| Rejection::NotFound("the framework".into()))?;
+                let adoption = adoption::of((state, view), framework, false)?;
+                Ok(transaction.decide(&services::Command::Adopt(adoption))?)
+            }
+            Command::Services(command) => Ok(transaction.decide(command)?),
+            Command::Jobs(command) => {
+                let reply = next_run(state, &self.command);
+                transaction.decide_jobs(command)?;
+                Ok(reply)
+            }
+        }
+    }
+}
+
+impl Decided {
+    /// Returns whether the request must be prepared again.
+    pub fn is_outdated(&self) -> bool {
+        self.outcome.is_none()
+    }
+
+    /// Renders the response, after the commit.
+    pub fn respond(self, context: Context<'_>) -> Response {
+        let Prepared { api, request, success, .. } = self.prepared;
+        match self.outcome {
+            Some(Ok((reply, state))) => {
+                success.respond(Context { state: &state, ..context }, &request, reply)
+            }
+            Some(Err(error)) => api.error(error),
+            None => conflicted(api),
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Renders the response to a change that succeeded, also for its retries.
+
+use scheduler_admission::json::timestamp;
+use scheduler_admission::{Body, Context, Request, Response};
+use scheduler_core::model::Reply;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::types::{Started, StartedRun};
+
+/// The maximum size of the response in a receipt.
+const STORED_BYTES_MAX: usize = 64 << 10;
+
+/// The form of a successful response.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Success {
+    pub(super) status: u16,
+    pub(super) body: Body,
+}
+
+impl Success {
+    /// Returns the form that a receipt stores. The lists of a large body are left empty.
+    pub(super) fn encode(&self) -> Box<str> {
+        let text = serde_json::to_string(self).unwrap_or_default();
+        let Body::Json(body) = &self.body else { return text.into() };
+        if text.len() <= STORED_BYTES_MAX {
+            return text.into();
+        }
+        let body = match body {
+            Value::Object(fields) => {
+                let lists = fields.iter().filter(|(_, it)| it.is_array());
+                lists.map(|(key, _)| (key.clone(), Value::Array(Vec::new()))).collect()
+            }
+            _ => Value::Array(Vec::new()),
+        };
+        Self { status: self.status, body: Body::Json(body) }.encode()
+    }
+
+    pub(super) fn decode(text: &str) -> Self {
+        serde_json::from_str(text).unwrap_or(Self { status: 204, body: Body::Empty })
+    }
+
+    pub(super) fn respond(self, context: Context<'_>, request: &Request, reply: Reply) -> Response {
+        let (started, run) = match reply {
+            Reply::Deployment { id, version } => {
+                (Some(Started { deployment_id: id.to_string(), version: timestamp(version) }), 0)
+            }
+            Reply::Run(run) => (None, run),
+            Reply::Done => (None, 0),
+        };
+        let mut response = match self.body {
+            Body::Empty | Body::Jobs => Response::new(self.status, Vec::new()),
+            Body::Deployment => Response::json(self.status, &started),
+            Body::Run => Response::json(self.status, &StartedRun { run }),
+            Body::Json(body) => Response::json(self.status, &body),
+            Body::Service(id) => {
+                Response::json(self.status, &marathon::api::changed_service(context, request, &id))
+            }
+        };
+        response.headers.extend(started.map(|it| ("marathon-deployment-id", it.deployment_id)));
+        response
+    }
+}

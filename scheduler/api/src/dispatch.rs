@@ -1,0 +1,67 @@
+//! Passes a request to the routes of its API.
+
+use scheduler_admission::{Context, Error, Intent, Reader, Request, Response};
+
+use crate::routes::{self, Handler};
+
+/// An API of the built-in scheduler.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Api {
+    /// The typed API.
+    Workloads,
+    Marathon,
+    Chronos,
+}
+
+impl Api {
+    /// Moves a request below `mesolith`, where release 0.2.0 had its own routes, to the typed API.
+    pub fn resolve(self, request: Request) -> (Self, Request) {
+        let path = match (self, request.method.as_str(), &request.segments()[..]) {
+            (Self::Chronos, "PUT" | "POST", ["mesolith", "jobs"]) => {
+                let (method, path) = ("PUT".into(), "chronos/jobs".into());
+                return (Self::Workloads, Request { method, path, ..request });
+            }
+            (Self::Marathon | Self::Chronos, _, ["mesolith", rest @ ..]) => rest.join("/"),
+            _ => return (self, request),
+        };
+        (Self::Workloads, Request { path, ..request })
+    }
+
+    /// Renders an error as the API's clients expect it.
+    pub fn error(self, error: Error) -> Response {
+        if self == Self::Chronos { chronos::api::error(&error) } else { error.into() }
+    }
+
+    pub(crate) fn translate(
+        self,
+        reader: &mut Reader<'_>,
+        request: &Request,
+    ) -> Result<Intent, Error> {
+        match self {
+            Self::Marathon => marathon::api::translate(reader, request),
+            Self::Chronos => chronos::api::translate(reader, request),
+            Self::Workloads => match routes::find(&request.method, request)? {
+                (Handler::Change(translate), parameter) => translate(reader, request, &parameter),
+                (Handler::Read(_), _) => Err(Error::MethodNotAllowed),
+            },
+        }
+    }
+}
+
+/// Responds to a GET.
+pub fn read(context: Context<'_>, api: Api, request: Request) -> Response {
+    match api.resolve(request) {
+        (Api::Marathon, request) => marathon::api::read(context, &request),
+        (Api::Chronos, request) => chronos::api::read(context, &request),
+        (Api::Workloads, request) if request.segments() == ["openapi.json"] => {
+            Response::json(200, &crate::openapi::description())
+        }
+        (Api::Workloads, request) => {
+            let response = routes::find("GET", &request).and_then(|found| match found {
+                (Handler::Read(read), parameter) => read(context, &parameter),
+                (Handler::Change(_), _) => Err(Error::MethodNotAllowed),
+            });
+            response.unwrap_or_else(Response::from)
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Generates the `OpenAPI` description of the typed API from its routes.
+
+use schemars::generate::SchemaSettings;
+use schemars::{Schema, SchemaGenerator};
+use serde_json::{Value, json};
+
+use crate::routes::{ROUTES, Route};
+use crate::types::{Plan, Problem};
+
+pub(crate) fn description() -> Value {
+    let settings = SchemaSettings::draft2020_12()
+        .with(|it| it.definitions_path = "/components/schemas".into());
+    let (mut generator, mut paths) = (settings.into_generator(), json!({}));
+    for route in ROUTES.iter() {
+        paths[format!("/{}", route.path)][route.method.to_lowercase()] =
+            operation(route, &mut generator);
+    }
+    json!({
+        "openapi": "3.1.0",
+        "info": {"title": "Mesolith services and jobs", "version": env!("CARGO_PKG_VERSION")},
+        "servers": [{"url": "/api/workloads"}],
+        "security": [{}, {"basic": []}],
+        "paths": paths,
+        "components": {
+            "schemas": generator.take_definitions(true),
+            "securitySchemes": {"basic": {"type": "http", "scheme": "basic"}},
+        },
+    })
+}
+
+fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
+    let content = |schema: Value| json!({"application/json": {"schema": schema}});
+    let (status, bodies) = &route.response;
+    let bodies: Vec<Schema> = bodies.iter().map(|it| it(generator)).collect();
+    let problem = content(generator.subschema_for::<Problem>().into());
+    let mut responses = json!({"default": {"description": "An error", "content": problem}});
+    responses[status.to_string()] = match &bodies[..] {
+        [] => json!({"description": "Success"}),
+        [one] => json!({"description": "Success", "content": content(json!(one))}),
+        all => {
+            json!({"description": "Success, or the plan of a dry run", "content": content(json!({"anyOf": all}))})
+        }
+    };
+    if bodies.is_empty() && !route.path.starts_with("jobs") {
+        let plan = content(generator.subschema_for::<Plan>().into());
+        responses["200"] = json!({"description": "The plan of a dry run", "content": plan});
+    }
+    let words = route.path.split(|c: char| !c.is_ascii_alphabetic()).filter(|it| !it.is_empty());
+    let method = route.method.to_lowercase();
+    let id = [method.as_str()].into_iter().chain(words).collect::<Vec<_>>().join("_");
+    let mut operation = json!({"operationId": id, "summary": route.summary, "parameters": parameters(route), "responses": responses});
+    if let Some(schema) = route.request {
+        operation["requestBody"] = json!({"content": content(schema(generator).into())});
+    }
+    operation
+}
+
+fn parameters(route: &Route) -> Vec<Value> {
+    let parameter = |name: &str, place: &str| {
+        let (r#type, description) = match name {
+            "force" => ("boolean", "Supersedes the deployments that lock a service."),
+            "dryRun" => ("boolean", "Returns what would happen, and changes nothing."),
+            "arguments" => ("string", "Appended to the command."),
+            "Idempotency-Key" => (
+                "string",
+                "A retry with the same key gets the first response, and changes nothing.",
+            ),
+            "name" => ("string", "The name of a job."),
+            _ => ("string", "It may contain slashes."),
+        };
+        json!({"name": name, "in": place, "required": place == "path", "description": description, "schema": {"type": r#type}})
+    };
+    let in_path = route.path.split(['{', '}']).nth(1).map(|name| parameter(name, "path"));
+    let mut all: Vec<Value> = in_path.into_iter().collect();
+    all.extend(route.query.iter().map(|name| parameter(name, "query")));
+    if route.method != "GET" {
+        all.extend([parameter("dryRun", "query"), parameter("Idempotency-Key", "header")]);
+    }
+    all
+}

@@ -1,0 +1,95 @@
+//! The routes that read and change jobs.
+
+use std::sync::Arc;
+
+use scheduler_admission::{Body, Context, Error, Intent, Reader, Source};
+use scheduler_core::jobs::Command;
+use scheduler_core::model::JobSpec;
+use serde_json::Value;
+
+use super::Route;
+use crate::types::{DefineJobs, JobChanges, Jobs, StartedRun};
+use crate::views::jobs::{detail, summary};
+
+pub(super) fn routes() -> Vec<Route> {
+    let define = Route::change(("PUT", "jobs"), "Create or replace jobs", |reader, _, _, body| {
+        Ok(define(reader, body))
+    });
+    let chronos = Route::action(
+        ("PUT", "chronos/jobs"),
+        "Create or replace one Chronos job or a list",
+        |reader, request, _| Ok(changes(chronos::api::definitions(reader, &request.body))),
+    );
+    let start =
+        Route::action(("POST", "jobs/{name}/start"), "Start a run now", |reader, request, name| {
+            Ok(Intent::jobs(Intent::start(reader.context, request, name)?, 200, Body::Run))
+        });
+    let stop =
+        Route::action(("POST", "jobs/{name}/stop"), "Cancel the active runs", |reader, _, name| {
+            Ok(Intent::jobs(
+                Command::Stop(reader.context.job(name)?.name.clone()),
+                204,
+                Body::Empty,
+            ))
+        });
+    let suspend =
+        Route::action(("POST", "jobs/{name}/suspend"), "Stop starting runs", |reader, _, name| {
+            set_suspended(reader.context, name, true)
+        });
+    let resume = Route::action(
+        ("POST", "jobs/{name}/resume"),
+        "Continue with the next slot",
+        |reader, _, name| set_suspended(reader.context, name, false),
+    );
+    let delete = Route::action(
+        ("DELETE", "jobs/{name}"),
+        "Delete a job, and cancel its runs",
+        |reader, _, name| delete(reader.context, name),
+    );
+    vec![
+        Route::get("jobs", "List the jobs", |context, _| {
+            Ok(Jobs { jobs: context.jobs().map(|it| summary(it)).collect() })
+        }),
+        Route::get("jobs/{name}", "Show a job with its runs", |context, name| {
+            Ok(detail(context, context.job(name)?))
+        }),
+        define.responds::<JobChanges>(),
+        chronos.takes::<Value>().responds::<JobChanges>(),
+        start.with_query(&["arguments"]).responds::<StartedRun>(),
+        stop,
+        suspend.responds::<JobChanges>(),
+        resume.responds::<JobChanges>(),
+        delete.responds::<JobChanges>(),
+    ]
+}
+
+fn changes(command: Command) -> Intent {
+    Intent::jobs(command, 200, Body::Jobs)
+}
+
+fn define(reader: &mut Reader<'_>, body: DefineJobs) -> Intent {
+    let mut defined = Vec::new();
+    for (index, definition) in body.jobs.into_iter().enumerate() {
+        if reader.is_exhausted() {
+            break;
+        }
+        let locate = |field: &str| format!("/jobs({index})/{field}");
+        defined.extend(reader.job(definition, Source { document: Vec::new(), locate: &locate }));
+    }
+    changes(Command::Change { defined, deleted: Vec::new() })
+}
+
+fn set_suspended(context: Context<'_>, name: &str, is_suspended: bool) -> Result<Intent, Error> {
+    let job = context.job(name)?;
+    let spec = Arc::new(JobSpec { is_suspended, ..JobSpec::clone(&job.spec) });
+    Ok(changes(Command::Change { defined: vec![(job.name.clone(), spec)], deleted: Vec::new() }))
+}
+
+fn delete(context: Context<'_>, name: &str) -> Result<Intent, Error> {
+    let job = context.job(name)?.name.clone();
+    if let Some(child) = context.state.children_of(&job).next() {
+        let cause = format!("Job '{child}' runs after '{job}'; change or remove it first");
+        return Err(Error::Conflict(cause));
+    }
+    Ok(changes(Command::Change { defined: Vec::new(), deleted: vec![job] }))
+}

@@ -1,0 +1,157 @@
+//! The routes that read and change services.
+
+use std::sync::Arc;
+
+use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, Source};
+use scheduler_core::model::{ActionKind, Outcome, Path, PathError, Scale, Service, Version};
+use scheduler_core::services::{Change, Command, Definition};
+use serde_json::Value;
+
+use super::Route;
+use crate::types::{self, DefineServices, Plan, RollBackService, ScaleService, Services, Started};
+use crate::views::services::{detail, summaries};
+
+pub(super) fn routes() -> Vec<Route> {
+    let deploys =
+        |route: Route| route.responds::<Started>().responds::<Plan>().with_query(&["force"]);
+    let document =
+        |path, summary| deploys(Route::action(("PUT", path), summary, marathon)).takes::<Value>();
+    vec![
+        Route::get("services", "List the services", list),
+        Route::get("services/{id}", "Show a service with its instances and versions", show),
+        deploys(Route::change(("PUT", "services"), "Create or replace services", define)),
+        deploys(Route::action(("DELETE", "services/{id}"), "Stop and delete a service", delete)),
+        deploys(Route::change(
+            ("POST", "services/{id}/scale"),
+            "Change the number of instances",
+            scale,
+        )),
+        deploys(Route::action(("POST", "services/{id}/restart"), "Replace all instances", restart)),
+        deploys(Route::change(
+            ("POST", "services/{id}/rollback"),
+            "Return to an earlier version",
+            roll_back,
+        )),
+        document("marathon/apps", "Create or replace a list of Marathon apps"),
+        document("marathon/apps/{id}", "Create or replace a Marathon app"),
+        document("marathon/pods/{id}", "Create or replace a Marathon pod"),
+        document("marathon/groups", "Replace the lists of Marathon's root group"),
+        document("marathon/groups/{id}", "Create a Marathon group, or replace its lists"),
+    ]
+}
+
+fn path(id: &str) -> Result<Path, Error> {
+    id.parse().map_err(|error: PathError| Error::invalid("/id", error.to_string()))
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "the signature of a handler")]
+fn list(context: Context<'_>, _: &str) -> Result<Services, Error> {
+    let visible = context.state.services.values().filter(|it| context.may_view(&it.current.spec));
+    Ok(Services { services: summaries(context, visible) })
+}
+
+/// Also shows a service that is being removed.
+fn show(context: Context<'_>, id: &str) -> Result<types::Service, Error> {
+    let id = path(id)?;
+    let service = context.state.services.get(&id).filter(|it| context.may_view(&it.current.spec));
+    let service =
+        service.ok_or_else(|| Error::NotFound(format!("Service '{id}' does not exist")))?;
+    Ok(detail(context, service))
+}
+
+fn define(
+    reader: &mut Reader<'_>,
+    request: &Request,
+    _: &str,
+    body: DefineServices,
+) -> Result<Intent, Error> {
+    let mut change = Change::default();
+    for (index, definition) in body.services.into_iter().enumerate() {
+        if reader.is_exhausted() {
+            break;
+        }
+        let locate = |field: &str| format!("/services({index})/{field}");
+        change
+            .services
+            .extend(reader.service(definition, Source { document: Vec::new(), locate: &locate }));
+    }
+    Intent::deploy(request, change, 200, Body::Deployment)
+}
+
+/// Translates Marathon's documents as its own API does, without a partial update.
+fn marathon(reader: &mut Reader<'_>, request: &Request, _: &str) -> Result<Intent, Error> {
+    let mut translated = Request { path: request.segments()[1..].join("/"), ..request.clone() };
+    translated.query.push(("partialUpdate".into(), "false".into()));
+    let intent = marathon::api::translate(reader, &translated)?;
+    Ok(Intent { status: 200, body: Body::Deployment, ..intent })
+}
+
+fn delete(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
+    let deleted = vec![reader.context.any_service(&path(id)?)?.id.clone()];
+    Intent::deploy(request, Change { deleted, ..Change::default() }, 200, Body::Deployment)
+}
+
+fn scale(
+    reader: &mut Reader<'_>,
+    request: &Request,
+    id: &str,
+    body: ScaleService,
+) -> Result<Intent, Error> {
+    let service = reader.context.any_service(&path(id)?)?;
+    if service.current.scale == Scale::PerAgent {
+        let cause = "it runs on every matching agent; change its constraints instead";
+        return Err(Error::Conflict(cause.into()));
+    }
+    let scale = Scale::Count(body.instances);
+    Intent::deploy_one(
+        request,
+        Definition { scale, ..Intent::version(&service.id, &service.current) },
+    )
+}
+
+fn restart(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
+    Intent::restart(reader.context, request, &path(id)?)
+}
+
+fn roll_back(
+    reader: &mut Reader<'_>,
+    request: &Request,
+    id: &str,
+    body: RollBackService,
+) -> Result<Intent, Error> {
+    let (context, RollBackService { version }) = (reader.context, body);
+    let service = context.any_service(&path(id)?)?;
+    if let Some(text) = version {
+        return Intent::deploy_one(
+            request,
+            Intent::version(&service.id, context.version(service, &text)?),
+        );
+    }
+    if let Some(running) =
+        service.rollout.and_then(|it| context.state.deployments.get(&it.deployment))
+    {
+        if running.actions().any(|it| it.kind == ActionKind::Start) {
+            let cause = "the running deployment creates a service; remove that, or name a version";
+            return Err(Error::Conflict(cause.into()));
+        }
+        return Ok(Intent::services(Command::Rollback(running.id), 200, Body::Deployment));
+    }
+    let cause = "it has no earlier definition that was deployed; see its history";
+    let previous = previous(context, service).ok_or_else(|| Error::Conflict(cause.into()))?;
+    let scale = match (previous.scale, service.current.scale) {
+        (Scale::Count(_), current @ Scale::Count(_)) => current,
+        (earlier, _) => earlier,
+    };
+    Intent::deploy_one(request, Definition { scale, ..Intent::version(&service.id, previous) })
+}
+
+/// Finds the latest different definition whose deployment did not fail.
+fn previous<'a>(context: Context<'_>, service: &'a Service) -> Option<&'a Arc<Version>> {
+    let has_failed = |version: &Version| {
+        let deployment = context.state.finished.iter().find(|it| it.version == version.at);
+        deployment.is_some_and(|it| !matches!(it.outcome, Some((_, Outcome::Succeeded))))
+    };
+    let mut versions = service.versions.values().rev();
+    versions
+        .find(|it| it.spec != service.current.spec && context.may_view(&it.spec) && !has_failed(it))
+}

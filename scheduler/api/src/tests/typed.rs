@@ -1,0 +1,131 @@
+//! The typed API, and services and jobs that change between it and the formats.
+
+use scheduler_admission::json::Fields;
+use scheduler_core::testing::path;
+use serde_json::{Value, json};
+
+use super::marathon::{bridged_app, pod};
+use super::{Client, error_paths};
+use crate::Api;
+
+pub(super) fn service(id: &str, command: &str) -> Value {
+    let container = json!({"command": {"shell": command}, "resources": {"cpus": 1, "mem": 128}, "ports": [{"name": "default"}]});
+    json!({"services": [{"id": id, "template": {"containers": [container]}}]})
+}
+
+pub(super) fn job(schedule: &str) -> Value {
+    let container = json!({"command": {"exec": {"program": "echo", "arguments": ["a b"]}}, "resources": {"cpus": 0.1, "mem": 128}});
+    json!({"jobs": [{"name": "j", "template": {"containers": [container]}, "schedule": {"expression": schedule}}]})
+}
+
+#[test]
+fn a_service_is_defined_scaled_rolled_back_and_deleted() {
+    let mut client = Client::new(Api::Workloads);
+    client.apply("PUT /services", service("prod/web", "one"));
+    client.apply("POST /services/prod/web/scale", json!({"instances": 2}));
+    client.apply("PUT /services", service("prod/web", "two"));
+    client.apply("POST /services/prod/web/rollback", Value::Null);
+    let shown = client.get("/services/prod/web");
+    assert_eq!((&shown["state"], &shown["serving"]), (&json!("healthy"), &json!(2)));
+    assert_eq!(shown["template"]["containers"][0]["command"], json!({"shell": "one"}));
+    assert_eq!(
+        shown["versions"][0]["changes"],
+        json!([{"path": "/cmd", "from": "two", "to": "one"}])
+    );
+    client.apply("DELETE /services/prod/web", Value::Null);
+    assert_eq!(client.get("/services"), json!({"services": []}));
+}
+
+#[test]
+fn errors_name_the_typed_field() {
+    let mut client = Client::new(Api::Workloads);
+    let container = "/services(0)/template/containers(0)";
+    for (field, value, expected) in [
+        ("comand", json!({}), "comand"),
+        ("resources", json!({"cpus": -1}), "resources/cpus"),
+        ("command", json!({"shell": ""}), "command"),
+        ("mounts", json!([{"path": "/d", "source": {"volume": "none"}}]), "mounts(0)"),
+    ] {
+        let mut body = service("web", "one");
+        body["services"][0]["template"]["containers"][0][field] = value;
+        let (status, body) = client.send("PUT /services", body);
+        assert_eq!((status, error_paths(&body)), (422, vec![&*format!("{container}/{expected}")]));
+    }
+    assert_eq!(client.send("PUT /services", service("web", "a\0")).0, 422);
+    assert_eq!(
+        (client.send("PATCH /services", json!({})).0, client.send("GET /x", Value::Null).0),
+        (405, 404)
+    );
+    assert!(client.harness.state().is_unused());
+}
+
+#[test]
+fn the_same_template_from_another_api_restarts_nothing() {
+    for document in [bridged_app(), pod(), json!({"id": "plain", "args": ["sleep", "9"]})] {
+        let mut client = Client::new(Api::Marathon);
+        let (id, kind) =
+            (document["id"].text(), if document["containers"].is_null() { "apps" } else { "pods" });
+        client.apply(&format!("POST /{kind}"), document.clone());
+        let (tasks, spec) =
+            (client.task_ids(), client.harness.state().services[&path(id)].current.spec.clone());
+        let placement = scheduler_admission::definition::placement_of(&spec);
+        client.api = Api::Workloads;
+        let typed = json!({"id": id, "template": spec.template, "placement": placement, "stopsOldestFirst": true});
+        client.apply("PUT /services", json!({"services": [typed]}));
+        assert!(client.harness.state().services[&path(id)].current.spec.definition.is_empty());
+
+        let mut described = client.get(&format!("/services/{id}"))["definition"].clone();
+        client.api = Api::Marathon;
+        described["mesolith"]["priority"] = 1.into();
+        client.apply(&format!("PUT /{kind}/{id}?partialUpdate=false"), described);
+        let last = &client.harness.state().services[&path(id)].current.spec;
+        assert_eq!(
+            (&last.template, last.priority, client.task_ids()),
+            (&spec.template, 1, tasks),
+            "{id}"
+        );
+    }
+}
+
+#[test]
+fn marathon_scales_but_does_not_rewrite_what_it_cannot_express() {
+    let mut client = Client::new(Api::Workloads);
+    let mut body = service("web", "one");
+    body["services"][0]["template"]["containers"][0]["killGracePeriod"] = 0.5.into();
+    client.apply("PUT /services", body);
+    let before = client.harness.state().services[&path("web")].current.spec.clone();
+    client.api = Api::Marathon;
+    client.apply("PUT /apps/web", json!({"instances": 2}));
+    assert_eq!(client.send("PUT /apps/web", json!({"cmd": "two"})).0, 422);
+    let after = &client.harness.state().services[&path("web")].current.spec;
+    assert_eq!((after, client.harness.serving("web")), (&before, 2));
+}
+
+#[test]
+fn a_typed_job_is_listed_by_chronos_and_keeps_its_series() {
+    let mut client = Client::new(Api::Workloads);
+    assert_eq!(client.apply("PUT /jobs", job("R//PT1H"))["jobs"][0]["action"], "created");
+    assert_eq!(client.apply("PUT /jobs", job("R//PT1H"))["jobs"][0]["action"], "unchanged");
+    client.apply("POST /jobs/j/suspend", Value::Null);
+    client.api = Api::Chronos;
+    let listed = client.get("/job/j");
+    assert_eq!((&listed["command"], &listed["disabled"]), (&json!("echo"), &json!(true)));
+    assert_eq!(client.get("/mesolith/jobs/j")["runs"].items().len(), 1);
+}
+
+#[test]
+fn the_description_has_every_route_and_resolves_its_references() {
+    let description = Client::new(Api::Workloads).get("/openapi.json");
+    for route in crate::routes::ROUTES.iter() {
+        let operation =
+            &description["paths"][format!("/{}", route.path)][route.method.to_lowercase()];
+        assert_eq!(operation["summary"], route.summary);
+    }
+    let text = description.to_string();
+    let references: Vec<_> =
+        text.split("\"$ref\":\"#").skip(1).filter_map(|it| it.split('"').next()).collect();
+    assert!(references.contains(&"/components/schemas/Template"));
+    for reference in references {
+        assert!(description.pointer(reference).is_some(), "{reference}");
+    }
+}

@@ -1,0 +1,68 @@
+//! The bodies of the typed API. Times are RFC 3339 texts in UTC, unless a field says otherwise.
+
+/// Declares a body. Clients must ignore unknown fields, and a field that an older master lacks has its default.
+macro_rules! body {
+    ($($item:item)*) => {
+        $(
+            #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+            #[serde(default, rename_all = "camelCase")]
+            $item
+        )*
+    };
+}
+
+/// Declares an enumeration of words. A word of a later release reads as `Unknown`.
+macro_rules! words {
+    ($($(#[$doc:meta])* $name:ident { $($variant:ident = $word:literal),* $(,)? })*) => {
+        $(
+            $(#[$doc])*
+            #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+            pub enum $name {
+                $(#[serde(rename = $word)] $variant,)*
+                #[default]
+                #[serde(other, rename = "unknown")]
+                Unknown,
+            }
+
+            impl std::fmt::Display for $name {
+                fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                    f.write_str(match self {
+                        $(Self::$variant => $word,)*
+                        Self::Unknown => "unknown",
+                    })
+                }
+            }
+        )*
+    };
+}
+
+mod deployments;
+mod jobs;
+mod preemption;
+mod services;
+
+pub use deployments::*;
+pub use jobs::*;
+pub use preemption::*;
+pub use services::*;
+
+body! {
+    /// The body of every error.
+    pub struct Problem {
+        pub message: String,
+        /// With 422, the invalid fields.
+        pub details: Vec<InvalidField>,
+        /// With 409, the deployments that lock a service.
+        pub deployments: Vec<Lock>,
+    }
+
+    pub struct InvalidField {
+        /// Such as `/services(0)/template/containers(0)/command`.
+        pub path: String,
+        pub errors: Vec<String>,
+    }
+
+    pub struct Lock {
+        pub id: String,
+    }
+}

@@ -1,0 +1,171 @@
+//! Services and their instances.
+
+use scheduler_admission::definition::ServiceDefinition;
+use scheduler_core::template::Template;
+use serde_json::Value;
+
+use super::deployments::{Deployment, FieldChange};
+
+words! {
+    /// Whether an instance is one task or a task group.
+    ServiceKind { App = "app", Pod = "pod" }
+
+    ServiceState {
+        Healthy = "healthy",
+        Degraded = "degraded",
+        Down = "down",
+        Suspended = "suspended",
+        Deploying = "deploying",
+        Canary = "canary",
+        Removing = "removing",
+    }
+
+    InstanceState {
+        Staging = "staging",
+        Starting = "starting",
+        Serving = "serving",
+        Unhealthy = "unhealthy",
+        Withdrawn = "withdrawn",
+        Stopping = "stopping",
+        Stopped = "stopped",
+        Unreachable = "unreachable",
+    }
+}
+
+/// Services that are created or replaced in one deployment.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DefineServices {
+    pub services: Vec<ServiceDefinition>,
+}
+
+/// The new number of instances.
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ScaleService {
+    pub instances: u32,
+}
+
+/// The version to return to.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RollBackService {
+    /// It includes the number of instances. Without it, the running deployment is undone, or else the previous
+    /// definition that was deployed returns with the current number.
+    pub version: Option<String>,
+}
+
+/// The framework of a stopped Marathon.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct AdoptFramework {
+    pub framework_id: String,
+}
+
+body! {
+    pub struct Services {
+        pub services: Vec<ServiceSummary>,
+    }
+
+    /// A service with its progress.
+    pub struct ServiceSummary {
+        pub id: String,
+        pub kind: ServiceKind,
+        pub state: ServiceState,
+        pub per_agent: bool,
+        /// Whether it has persistent volumes.
+        pub stateful: bool,
+        pub desired: usize,
+        /// The instances that receive traffic.
+        pub serving: usize,
+        /// The healthy instances of the current definition.
+        pub updated: usize,
+        pub staged: usize,
+        pub running: usize,
+        pub unhealthy: usize,
+        pub stopping: usize,
+        /// The instances that wait for an agent or for the launch delay.
+        pub waiting: usize,
+        /// The instances that delay a drain until they are replaced.
+        pub evacuating: usize,
+        /// What it waits for. In a list, only the first 100 waiting services have a detailed reason.
+        pub reason: Option<String>,
+        /// The deployment that locks it.
+        pub deployment: Option<String>,
+        pub version: String,
+        pub role: String,
+        pub priority: i32,
+        pub image: Option<String>,
+        pub last_failure: Option<Failure>,
+    }
+
+    /// A task that terminated by itself, or was unhealthy.
+    pub struct Failure {
+        pub app_id: String,
+        pub task_id: String,
+        pub state: String,
+        pub message: String,
+        pub host: String,
+        pub slave_id: String,
+        pub timestamp: String,
+        pub version: String,
+    }
+
+    /// Everything about a service.
+    pub struct Service {
+        #[serde(flatten)]
+        pub summary: ServiceSummary,
+        pub framework_id: Option<String>,
+        pub template: Template,
+        /// The current version as a Marathon app or pod.
+        pub definition: Value,
+        pub instances: Vec<Instance>,
+        /// Newest first.
+        pub versions: Vec<Version>,
+        /// Newest first.
+        pub deployments: Vec<Deployment>,
+    }
+
+    pub struct Instance {
+        pub id: String,
+        pub state: InstanceState,
+        pub stop_cause: Option<String>,
+        pub agent_id: String,
+        pub host: String,
+        pub ports: Vec<u16>,
+        pub version: String,
+        pub outdated: bool,
+        pub launched_at: String,
+        pub tasks: Vec<InstanceTask>,
+    }
+
+    pub struct InstanceTask {
+        pub id: String,
+        pub name: String,
+        /// Such as `TASK_RUNNING`.
+        pub state: Option<String>,
+        pub healthy: Option<bool>,
+        /// Why its health check fails.
+        pub cause: Option<String>,
+    }
+
+    pub struct Version {
+        pub version: String,
+        /// Whether it is the latest one that was deployed completely.
+        pub stable: bool,
+        pub restarted: bool,
+        /// The differences from the previous version.
+        pub changes: Option<Vec<FieldChange>>,
+    }
+
+    /// The instances that were taken over.
+    pub struct Adoption {
+        pub services: Vec<AdoptedService>,
+    }
+
+    pub struct AdoptedService {
+        pub id: String,
+        pub running: usize,
+        pub stopped: usize,
+    }
+}

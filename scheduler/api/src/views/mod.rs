@@ -1,0 +1,7 @@
+//! Renders the bodies of the typed API from the state.
+
+pub(crate) mod deployments;
+pub(crate) mod jobs;
+pub(crate) mod plans;
+pub(crate) mod preemption;
+pub(crate) mod services;

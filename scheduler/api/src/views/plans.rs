@@ -1,0 +1,138 @@
+//! Renders the differences between definitions, and the results of dry runs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use scheduler_admission::Context;
+use scheduler_core::Event;
+use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Version, Workload};
+use scheduler_core::placement::{Demand, simulate};
+use scheduler_core::preemption::{is_withheld, select};
+use scheduler_core::services::forecast;
+use serde_json::Value;
+
+use super::deployments::kind;
+use super::jobs::next_runs;
+use super::preemption::victims;
+use crate::types::{FieldChange, JobAction, JobChange, Plan, PlannedService};
+
+/// The number of jobs, and of tasks per job, for which a dry run predicts the placement.
+const FORECASTS_MAX: usize = 100;
+
+/// Lists the fields that differ.
+pub(crate) fn between(id: &Path, before: &Version, after: &Version) -> Vec<FieldChange> {
+    // Documents of different sources spell the same settings differently, so both are described alike.
+    let is_mixed = before.spec.definition.is_empty() != after.spec.definition.is_empty();
+    let document = |version: &Version| {
+        let mut spec = version.spec.clone();
+        if is_mixed {
+            Arc::make_mut(&mut spec).definition.clear();
+        }
+        marathon::with_instances(id, &spec, version.scale)
+    };
+    let mut changes = Vec::new();
+    diff("", &document(before), &document(after), &mut changes);
+    changes
+}
+
+fn diff(path: &str, before: &Value, after: &Value, changes: &mut Vec<FieldChange>) {
+    match (before, after) {
+        _ if before == after => {}
+        (Value::Object(one), Value::Object(other)) => {
+            for key in one.keys().chain(other.keys()).collect::<BTreeSet<_>>() {
+                diff(&format!("{path}/{key}"), &before[key], &after[key], changes);
+            }
+        }
+        (Value::Array(one), Value::Array(other)) if one.len() == other.len() => {
+            for (index, (one, other)) in one.iter().zip(other).enumerate() {
+                diff(&format!("{path}({index})"), one, other, changes);
+            }
+        }
+        _ => {
+            changes.push(FieldChange { path: path.into(), from: before.clone(), to: after.clone() })
+        }
+    }
+}
+
+/// Renders what the events of a request would do to services.
+pub(crate) fn of_services(
+    context: Context<'_>,
+    events: &[Event],
+    ignored_fields: Vec<String>,
+) -> Plan {
+    let steps = match events.first() {
+        Some(Event::DeploymentStarted { steps, .. }) => &steps[..],
+        _ => &[],
+    };
+    let mut after = context.state.clone();
+    for event in events {
+        scheduler_core::apply(&mut after, context.view.now, event);
+    }
+    let mut forecasts = forecast(context.state, context.view, events).into_iter().peekable();
+    let services = steps.iter().flatten().map(|action| {
+        let (id, before) = (&action.service, context.state.service(&action.service));
+        let versions =
+            before.zip(after.service(id)).filter(|(it, _)| context.may_view(&it.current.spec));
+        let changes = versions.map(|(before, after)| between(id, &before.current, &after.current));
+        let has_volumes =
+            before.is_some_and(|it| it.instances.values().any(|it| it.reservation.is_some()));
+        let mut planned = PlannedService {
+            id: id.to_string(),
+            action: kind(action.kind),
+            changes: changes.unwrap_or_default(),
+            destroys_volumes: has_volumes && action.kind == ActionKind::Stop,
+            ..PlannedService::default()
+        };
+        if let Some(it) = forecasts.next_if(|it| it.service == *id) {
+            (planned.desired, planned.stops) = (it.desired, it.stops);
+            (planned.launches, planned.fitting) = (it.launches, it.fitting);
+            planned.evicts = victims(context, &it.evictions);
+            planned.reason = it.explanation.map(|it| it.to_string());
+        }
+        planned
+    });
+    let services: Vec<PlannedService> = services.collect();
+    let (steps, fits) =
+        (steps.iter().map(|it| marathon::step(it)), services.iter().all(|it| it.reason.is_none()));
+    Plan { steps: steps.collect(), fits, services, ignored_fields }
+}
+
+/// Describes what a request does to each job that it defines. A dry run also predicts the placement.
+pub(crate) fn of_jobs(
+    context: Context<'_>,
+    defined: &[(JobName, Arc<JobSpec>)],
+    events: &[Event],
+    is_dry_run: bool,
+) -> Vec<JobChange> {
+    let slots = events.iter().filter_map(|event| match event {
+        Event::JobDefined { job, next, .. } => Some((job, *next)),
+        _ => None,
+    });
+    let slots: BTreeMap<_, _> = slots.collect();
+    let change = |(position, (name, spec)): (usize, &(JobName, Arc<JobSpec>))| {
+        let (action, next) = match (slots.get(name), context.state.job(name)) {
+            (None, earlier) => (JobAction::Unchanged, earlier.and_then(|it| it.next)),
+            (Some(next), None) => (JobAction::Created, *next),
+            (Some(next), Some(_)) => (JobAction::Updated, *next),
+        };
+        let next_runs = next_runs(spec, next);
+        let mut change =
+            JobChange { name: name.to_string(), action, next_runs, ..JobChange::default() };
+        if is_dry_run && position < FORECASTS_MAX {
+            predict(context, name, spec, &mut change);
+        }
+        change
+    };
+    defined.iter().enumerate().map(change).collect()
+}
+
+fn predict(context: Context<'_>, name: &JobName, spec: &JobSpec, change: &mut JobChange) {
+    let (state, view) = (context.state, context.view);
+    let count = (spec.parallelism.min(spec.count) as usize).min(FORECASTS_MAX);
+    let mut demand = Demand::new(spec.task.needs.clone(), spec.task.priority, count);
+    let is_withheld = is_withheld(state, view, &demand);
+    let fitting = if is_withheld { 0 } else { simulate(view, &mut demand, &mut BTreeMap::new()) };
+    let evictions = select(state, view, &Workload::Job(name.clone()), &demand, demand.count);
+    (change.launches, change.fitting) = (Some(count), Some(fitting));
+    change.evicts = Some(victims(context, &evictions));
+}

@@ -1,0 +1,156 @@
+//! Renders services with their progress and the reasons for waiting.
+
+use std::sync::Arc;
+
+use scheduler_admission::json::timestamp;
+use scheduler_admission::{Context, state_name};
+use scheduler_core::model::{Instance, Kind, Scale, Service, VERSIONS_MAX, Version};
+use scheduler_core::services::{Condition, Hold, condition, status};
+use scheduler_core::template::Template;
+use scheduler_render::instance_name;
+
+use super::{deployments, plans};
+use crate::types::{self, InstanceState, ServiceKind, ServiceState, ServiceSummary};
+
+/// The number of services in a list whose reason is computed. Each evaluates every agent.
+const EXPLANATIONS_MAX: usize = 100;
+
+pub(crate) fn summaries<'a>(
+    context: Context<'a>,
+    services: impl Iterator<Item = &'a Arc<Service>>,
+) -> Vec<ServiceSummary> {
+    let mut budget = EXPLANATIONS_MAX;
+    services.map(|service| summary(context, service, &mut budget)).collect()
+}
+
+fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> ServiceSummary {
+    let (version, status) = (&service.current, status(context.state, context.view, service));
+    let counts = context.counts(service.instances.values().map(AsRef::as_ref));
+    let serving = service.instances.values().filter(|it| is_serving(context, it)).count();
+    let state = match status.hold {
+        _ if service.is_removed => ServiceState::Removing,
+        Some(Hold::Promotion) => ServiceState::Canary,
+        _ if service.rollout.is_some() => ServiceState::Deploying,
+        _ if status.desired == 0 => ServiceState::Suspended,
+        _ if serving >= status.desired => ServiceState::Healthy,
+        _ if serving == 0 => ServiceState::Down,
+        _ => ServiceState::Degraded,
+    };
+    let reason = if status.demand.is_some() && *budget == 0 {
+        Some("waiting for an agent".into())
+    } else {
+        status.reason(context.view)
+    };
+    *budget = budget.saturating_sub(usize::from(status.demand.is_some()));
+    let is_stopping = |it: &&Arc<Instance>| it.stopping.is_some() && !it.is_stopped();
+    let template = &version.spec.template;
+    let image = template.containers.first().filter(|_| template.pod.is_none());
+    ServiceSummary {
+        id: service.id.to_string(),
+        kind: if version.spec.kind == Kind::App { ServiceKind::App } else { ServiceKind::Pod },
+        state,
+        per_agent: version.scale == Scale::PerAgent,
+        stateful: version.spec.needs.is_stateful(),
+        desired: match version.scale {
+            Scale::Count(count) if !service.is_removed => count as usize,
+            _ => status.desired,
+        },
+        serving,
+        updated: status.healthy,
+        staged: counts.staged,
+        running: counts.running,
+        unhealthy: counts.unhealthy,
+        stopping: service.instances.values().filter(is_stopping).count(),
+        waiting: status.waiting,
+        evacuating: status.evacuating,
+        reason,
+        deployment: service.rollout.map(|it| it.deployment.to_string()),
+        version: timestamp(version.at),
+        role: version.spec.needs.role.to_string(),
+        priority: version.spec.priority,
+        image: image.and_then(|it| Some(it.image.as_ref()?.name.clone())),
+        last_failure: failure(context, service),
+    }
+}
+
+fn failure(context: Context<'_>, service: &Service) -> Option<types::Failure> {
+    let failure = service.last_failure.as_ref()?;
+    Some(types::Failure {
+        app_id: service.id.to_string(),
+        task_id: failure.task.to_string(),
+        state: state_name(failure.state).into(),
+        message: failure.message.to_string(),
+        host: context.hostname(failure.agent).into(),
+        slave_id: context.view.cluster.agent_text(failure.agent),
+        timestamp: timestamp(failure.at),
+        version: timestamp(failure.version),
+    })
+}
+
+fn is_serving(context: Context<'_>, instance: &Instance) -> bool {
+    instance.accepts_traffic()
+        && condition(context.state, context.view.cluster, instance) == Condition::Running
+}
+
+/// Renders a service with its definition, instances, versions and deployments.
+pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service {
+    let (state, current) = (context.state, &service.current);
+    let visible: Vec<&Arc<Version>> =
+        service.versions.values().filter(|it| context.may_view(&it.spec)).collect();
+    let versions = visible.iter().enumerate().rev().map(|(index, it)| types::Version {
+        version: timestamp(it.at),
+        stable: service.stable == Some(it.at),
+        restarted: it.restarted_at == it.at,
+        changes: index.checked_sub(1).map(|index| plans::between(&service.id, visible[index], it)),
+    });
+    let own = state.deployments.values().chain(state.finished.iter().rev()).filter(|it| {
+        it.actions().any(|action| action.service == service.id) && context.may_view_deployment(it)
+    });
+    types::Service {
+        summary: summary(context, service, &mut 1),
+        framework_id: context.framework().map(|it| it.wire_id.to_string()),
+        template: Template::clone(&current.spec.template),
+        definition: marathon::with_instances(&service.id, &current.spec, current.scale),
+        instances: service.instances.values().map(|it| instance(context, service, it)).collect(),
+        versions: versions.collect(),
+        deployments: own.take(VERSIONS_MAX).map(|it| deployments::outcome(it)).collect(),
+    }
+}
+
+fn instance(context: Context<'_>, service: &Service, instance: &Instance) -> types::Instance {
+    let cluster = context.view.cluster;
+    let state = match condition(context.state, cluster, instance) {
+        Condition::Stopped => InstanceState::Stopped,
+        Condition::Unreachable(_) => InstanceState::Unreachable,
+        Condition::Terminating => InstanceState::Stopping,
+        _ if instance.stopping.is_some() => InstanceState::Withdrawn,
+        Condition::Staging => InstanceState::Staging,
+        _ if instance.tasks.iter().any(|it| it.health_failures() > 0) => InstanceState::Unhealthy,
+        Condition::Running if instance.accepts_traffic() => InstanceState::Serving,
+        Condition::Starting | Condition::Running => InstanceState::Starting,
+    };
+    let policies = &service.version_of(instance).spec.tasks;
+    let tasks = instance.tasks.iter().zip(policies).map(|(task, policy)| {
+        let state = context.state.task(cluster, &task.id).map(|it| it.state).or(task.ended);
+        let failing = task.health.as_ref().filter(|it| it.failures > 0);
+        types::InstanceTask {
+            id: task.id.to_string(),
+            name: policy.name.to_string(),
+            state: state.map(|it| state_name(it).into()),
+            healthy: task.health.as_ref().map(|it| it.failures == 0),
+            cause: failing.and_then(|it| Some(it.cause.as_ref()?.to_string())),
+        }
+    });
+    types::Instance {
+        id: instance_name(&service.id, instance.id),
+        state,
+        stop_cause: instance.stopping.map(|it| format!("{:?}", it.cause)),
+        agent_id: cluster.agent_text(instance.agent),
+        host: context.hostname(instance.agent).into(),
+        ports: instance.ports.clone(),
+        version: timestamp(instance.version),
+        outdated: service.is_outdated(instance, &service.current),
+        launched_at: timestamp(instance.launched_at),
+        tasks: tasks.collect(),
+    }
+}

@@ -1,0 +1,84 @@
+//! Health and readiness checks. The agent runs all of them.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::container::Command;
+use super::units::{Seconds, is_default};
+
+/// A check that withdraws and replaces an instance while it fails.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct HealthCheck {
+    pub probe: Probe,
+    /// The time before the first check.
+    #[serde(default)]
+    pub delay: Seconds,
+    pub interval: Seconds,
+    pub timeout: Seconds,
+    /// Failures are ignored for this long, or until the first success.
+    pub grace_period: Seconds,
+    /// The number of consecutive failures after which the instance is replaced, where 0 is never.
+    pub max_failures: u32,
+}
+
+/// What a health check tests.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub enum Probe {
+    /// The command exits with 0.
+    Command(Command),
+    /// A GET has a status from 200 to 399.
+    Http {
+        port: PortReference,
+        path: String,
+        #[serde(default, skip_serializing_if = "is_default")]
+        tls: bool,
+        #[serde(default, skip_serializing_if = "is_default")]
+        ipv6: bool,
+        #[serde(default, skip_serializing_if = "is_default")]
+        from: Vantage,
+    },
+    /// A connection is accepted.
+    Tcp {
+        port: PortReference,
+        #[serde(default, skip_serializing_if = "is_default")]
+        ipv6: bool,
+        #[serde(default, skip_serializing_if = "is_default")]
+        from: Vantage,
+    },
+}
+
+/// The port that a check connects to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum PortReference {
+    /// The position among the ports of all containers.
+    Index(usize),
+    Number(u16),
+}
+
+/// The side from which a check sees the task.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Vantage {
+    /// From inside its network, as Mesos's checks do.
+    #[default]
+    Container,
+    /// As a client does, so a port number is a host port.
+    Client,
+}
+
+/// An HTTP request that must succeed once before an instance receives traffic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct ReadinessCheck {
+    pub name: String,
+    /// The name of a port.
+    pub port: String,
+    pub path: String,
+    pub interval: Seconds,
+    pub timeout: Seconds,
+    /// The status codes that mean ready.
+    pub statuses: Vec<u16>,
+}

@@ -1,0 +1,90 @@
+//! What an instance of a service, or a task of a job, runs. Every format translates to this one model.
+//!
+//! These types are a stored format and part of the typed API. A new field needs a default that is left out of the
+//! encoding, and a new feature level once the current one is released.
+
+mod checks;
+mod container;
+mod network;
+mod placement;
+mod storage;
+mod units;
+
+use std::collections::BTreeMap;
+
+pub use checks::{HealthCheck, PortReference, Probe, ReadinessCheck, Vantage};
+pub use container::{
+    Artifact, Command, Container, Image, Ipc, IpcMode, Limit, Limits, Linux, Parameter, Resources,
+    Runtime, Seccomp, Variable,
+};
+pub use network::{NamedNetwork, Network, Port};
+pub use placement::{Placement, Rule};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+pub use storage::{Disk, ExternalVolume, Mount, MountSource, Volume};
+pub use units::{Amount, SECONDS_MAX, Seconds, is_default};
+
+/// Keys and values that the scheduler does not interpret.
+pub type Labels = BTreeMap<String, String>;
+
+/// The containers of one instance, and what they share.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Template {
+    /// Exactly one, unless `pod` is set.
+    pub containers: Vec<Container>,
+    /// Launches the containers as one task group.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pod: Option<Box<Pod>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub network: Network,
+    /// The persistent volumes. Each instance has its own, and stays on their agent.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volumes: Vec<Volume>,
+}
+
+/// The executor of a task group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Pod {
+    /// In addition to those of the containers.
+    pub resources: Resources,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub labels: Labels,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub linux: Option<Linux>,
+}
+
+impl Template {
+    /// Returns whether it has no container. Only a definition of journal format 5 has none, until it is converted.
+    pub fn is_empty(&self) -> bool {
+        self.containers.is_empty()
+    }
+
+    /// Iterates over all ports, each with the position of its container.
+    pub fn ports(&self) -> impl Iterator<Item = (usize, &Port)> {
+        let containers = self.containers.iter().enumerate();
+        containers.flat_map(|(index, it)| it.ports.iter().map(move |port| (index, port)))
+    }
+
+    /// Returns whether it mounts an external volume that only one instance at a time may use.
+    pub fn is_exclusive(&self) -> bool {
+        let mut mounts = self.containers.iter().flat_map(|it| &it.mounts);
+        mounts.any(|it| matches!(&it.source, MountSource::External(volume) if !volume.shared))
+    }
+
+    /// Returns a copy without the labels of its containers and its pod.
+    #[must_use]
+    pub fn without_labels(&self) -> Self {
+        let mut copy = self.clone();
+        copy.containers.iter_mut().for_each(|it| it.labels.clear());
+        copy.pod.iter_mut().for_each(|it| it.labels.clear());
+        copy
+    }
+
+    /// Returns the stored form.
+    #[expect(clippy::missing_panics_doc, reason = "writing to memory cannot fail")]
+    pub fn encode(&self) -> Vec<u8> {
+        rmp_serde::to_vec_named(self).expect("writing to memory cannot fail")
+    }
+}

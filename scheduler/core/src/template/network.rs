@@ -1,0 +1,69 @@
+//! The network of an instance, and its ports.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::Labels;
+use super::units::is_default;
+
+/// The network that all containers of an instance share.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub enum Network {
+    #[default]
+    Host,
+    /// The agent's default bridge.
+    Bridge {
+        #[serde(default, skip_serializing_if = "is_default")]
+        labels: Labels,
+    },
+    /// One or more CNI or Docker networks.
+    Named(Vec<NamedNetwork>),
+}
+
+/// A CNI or Docker network.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NamedNetwork {
+    pub name: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub labels: Labels,
+}
+
+/// A port that a container listens on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Port {
+    #[serde(skip_serializing_if = "is_default")]
+    pub name: Option<String>,
+    /// `tcp` by default.
+    pub protocols: Vec<String>,
+    /// The port on the agent, where 0 is any. On the host network, that is the default.
+    #[serde(skip_serializing_if = "is_default")]
+    pub host: Option<u16>,
+    /// The port on a container network, if it differs from the host port.
+    #[serde(skip_serializing_if = "is_default")]
+    pub container: Option<u16>,
+    /// The port for load balancers, where 0 is replaced with a free one. A pod has none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub service: Option<u16>,
+    /// The networks on which the host port is mapped; all if empty.
+    #[serde(skip_serializing_if = "is_default")]
+    pub networks: Vec<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub labels: Labels,
+}
+
+impl Default for Port {
+    fn default() -> Self {
+        Self {
+            name: None,
+            protocols: vec!["tcp".into()],
+            host: None,
+            container: None,
+            service: None,
+            networks: Vec::new(),
+            labels: Labels::new(),
+        }
+    }
+}

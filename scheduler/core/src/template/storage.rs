@@ -1,0 +1,74 @@
+//! Volumes, and their mounts in a container.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::units::is_default;
+
+/// A persistent volume on the agent. It appears in the sandbox under its name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Volume {
+    pub name: String,
+    /// In MB. A `mount` disk is used whole, and must be at least this large.
+    pub size: u64,
+    /// The size of the largest acceptable `mount` disk.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub max_size: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub disk: Disk,
+}
+
+/// The kind of disk that a volume is created on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Disk {
+    #[default]
+    Root,
+    Path,
+    Mount,
+}
+
+/// A file or directory in a container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Mount {
+    /// Absolute, or relative to the sandbox.
+    pub path: String,
+    pub source: MountSource,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub read_only: bool,
+}
+
+/// What a [`Mount`] shows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum MountSource {
+    /// A path on the agent or, if it is relative, in the sandbox.
+    Host(String),
+    /// One of the template's persistent volumes.
+    Volume(String),
+    /// A directory with this name that the containers of a pod share while it runs.
+    Scratch(String),
+    /// A file with the value of a secret, which the agent resolves.
+    Secret(String),
+    External(ExternalVolume),
+}
+
+/// A volume of a Docker volume plugin.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ExternalVolume {
+    pub name: String,
+    pub driver: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub options: BTreeMap<String, String>,
+    /// In the driver's unit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub size: Option<u64>,
+    /// Whether several instances may use it at a time.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub shared: bool,
+}

@@ -1,0 +1,127 @@
+//! Builds the LAUNCH or `LAUNCH_GROUP` of a service's instance or a job's attempt.
+
+use std::borrow::Cow;
+
+use protocol::v1::{self, offer};
+use scheduler_core::template::{Command, Container, Network, Pod, Template};
+use scheduler_core::{JobLaunch, Launch};
+use statemachine::resources::Resources;
+use statemachine::{AgentId, State};
+
+use crate::container::{self, Shared, labels};
+use crate::id::instance_name;
+use crate::ports::bind;
+use crate::{environment, task};
+
+/// Builds the operation that launches an instance. `write` converts resources to their wire form.
+pub fn instance(
+    cluster: &State,
+    launch: &Launch<'_>,
+    write: impl Fn(&Resources) -> Vec<v1::Resource>,
+) -> offer::Operation {
+    let (template, instance) = (&*launch.version.spec.template, launch.instance);
+    // The persistent volumes are among the resources.
+    let Template { containers, pod, network: _, volumes: _ } = template;
+    let shared = Shared { template, ports: bind(template, &instance.ports) };
+    let name = launch.service.segments().rev().collect::<Vec<_>>().join(".");
+    let host = hostname(cluster, instance.agent);
+    let tasks = instance.tasks.iter().zip(launch.tasks).zip(containers).enumerate();
+    let tasks = tasks.map(|(index, ((own, resources), container))| {
+        let mut generated = environment::common(host, &own.id);
+        environment::add_service(&mut generated, launch, &shared, container);
+        v1::TaskInfo {
+            task_id: (*own.id).into(),
+            agent_id: cluster.agent_text(instance.agent).into(),
+            resources: write(resources),
+            discovery: Some(discovery(&shared, index, name.clone())),
+            ..task::render(&shared, container, &name, generated)
+        }
+    });
+    let tasks = tasks.collect();
+    let Some((pod, resources)) = pod.as_deref().zip(launch.executor) else { return single(tasks) };
+    let Pod { resources: _, labels: own, linux } = pod;
+    let id = format!("{}.{}", instance_name(launch.service, instance.id), instance.incarnation);
+    let executor = v1::ExecutorInfo {
+        r#type: Some(v1::executor_info::Type::Default as i32),
+        executor_id: id.into(),
+        framework_id: cluster.frameworks.get(&launch.framework).map(|it| (*it.wire_id).into()),
+        resources: write(resources),
+        container: container::of_executor(&shared, linux.as_ref()),
+        labels: labels(own),
+        ..v1::ExecutorInfo::default()
+    };
+    let task_group = v1::TaskGroupInfo { tasks };
+    offer::Operation {
+        r#type: Some(offer::operation::Type::LaunchGroup as i32),
+        launch_group: Some(offer::operation::LaunchGroup { executor, task_group }),
+        ..offer::Operation::default()
+    }
+}
+
+/// Builds the operation that launches a job's task. `write` converts resources to their wire form.
+pub fn attempt(
+    cluster: &State,
+    launch: &JobLaunch<'_>,
+    write: impl Fn(&Resources) -> Vec<v1::Resource>,
+) -> offer::Operation {
+    let (template, attempt) = (&*launch.job.spec.task.template, launch.attempt);
+    let shared = Shared { template, ports: Vec::new() };
+    let tasks = template.containers.iter().map(|container| {
+        let mut generated = environment::common(hostname(cluster, attempt.agent), &attempt.task);
+        environment::add_job(&mut generated, launch, container);
+        let container = with_arguments(container, launch.run.arguments.as_deref());
+        let name = format!("ChronosTask:{}", launch.job.name);
+        v1::TaskInfo {
+            task_id: (*attempt.task).into(),
+            agent_id: cluster.agent_text(attempt.agent).into(),
+            resources: write(launch.resources),
+            ..task::render(&shared, &container, &name, generated)
+        }
+    });
+    single(tasks.collect())
+}
+
+fn single(task_infos: Vec<v1::TaskInfo>) -> offer::Operation {
+    offer::Operation {
+        r#type: Some(offer::operation::Type::Launch as i32),
+        launch: Some(offer::operation::Launch { task_infos }),
+        ..offer::Operation::default()
+    }
+}
+
+fn hostname(cluster: &State, agent: AgentId) -> &str {
+    cluster.agents.get(&agent).map_or("", |agent| &agent.description.hostname)
+}
+
+/// Appends the arguments of a manual run to the command.
+fn with_arguments<'a>(container: &'a Container, appended: Option<&str>) -> Cow<'a, Container> {
+    let Some(appended) = appended else { return Cow::Borrowed(container) };
+    let mut container = container.clone();
+    match &mut container.command {
+        Command::Shell(text) => *text = format!("{} {appended}", text.trim_end()),
+        Command::Exec { arguments, .. } | Command::Entrypoint(arguments) => {
+            arguments.extend(appended.split_whitespace().map(str::to_owned));
+        }
+    }
+    Cow::Owned(container)
+}
+
+fn discovery(shared: &Shared<'_>, task: usize, name: String) -> v1::DiscoveryInfo {
+    let is_routed = matches!(shared.template.network, Network::Named(_));
+    let ports = shared.ports.iter().filter(|it| it.task == task).flat_map(|port| {
+        let number = if is_routed { port.container } else { port.outer() };
+        port.declared.protocols.iter().map(move |protocol| v1::Port {
+            number: number.into(),
+            name: port.declared.name.clone(),
+            protocol: Some(protocol.clone()),
+            labels: labels(&port.declared.labels),
+            ..v1::Port::default()
+        })
+    });
+    v1::DiscoveryInfo {
+        visibility: v1::discovery_info::Visibility::Framework as i32,
+        name: Some(name),
+        ports: Some(v1::Ports { ports: ports.collect() }),
+        ..v1::DiscoveryInfo::default()
+    }
+}

@@ -1,0 +1,24 @@
+//! Renders templates as Mesos tasks, and reads instances back from tasks and reservations.
+//!
+//! Every function here that renders a part of a template destructures it without `..`, so a new field does not compile
+//! until it is rendered. Task ids and generated variables follow Marathon for services and Chronos for jobs, whichever
+//! API defined them.
+
+#![forbid(unsafe_code)]
+
+mod checks;
+mod container;
+mod environment;
+mod id;
+mod launch;
+mod ports;
+mod recover;
+mod status;
+mod task;
+
+pub use environment::timestamp;
+pub use id::{instance_name, parse_instance, reservation_labels};
+pub use launch::{attempt, instance};
+pub use ports::{BoundPort, bind};
+pub use recover::{Recovered, recover};
+pub use status::{agent_status, is_ready};

@@ -1,0 +1,88 @@
+//! Renders one container as a task, without its id and resources.
+
+use protocol::v1::environment::variable;
+use protocol::v1::{self, command_info};
+use scheduler_core::template::{Artifact, Container, Limit, Limits, Variable};
+
+use crate::checks;
+use crate::container::{self, Shared, invocation, labels, secret};
+use crate::environment::Variables;
+
+/// Renders a container. Its own name replaces `name`, and its own variables replace those in `generated`.
+pub(crate) fn render(
+    shared: &Shared<'_>,
+    of: &Container,
+    name: &str,
+    mut generated: Variables,
+) -> v1::TaskInfo {
+    let Container {
+        name: own_name,
+        command,
+        user,
+        image,
+        // The scheduler allocates these two, and `shared` has the ports.
+        resources: _,
+        ports: _,
+        limits,
+        environment,
+        labels: own_labels,
+        mounts,
+        artifacts,
+        health_checks,
+        readiness_checks,
+        kill_grace_period,
+        tty,
+        linux,
+    } = of;
+    generated.retain(|name, _| !environment.contains_key(name));
+    let generated = generated.into_iter().map(|(name, value)| plain(name, value));
+    let variables = generated.chain(environment.iter().map(variable)).collect();
+    let limit = |(name, limit): (&str, Limit)| {
+        let value = if let Limit::AtMost(amount) = limit { amount.into() } else { f64::INFINITY };
+        (name.to_owned(), v1::value::Scalar { value })
+    };
+    let grace_period =
+        kill_grace_period.map(|it| v1::DurationInfo { nanoseconds: it.ms as i64 * 1_000_000 });
+    v1::TaskInfo {
+        name: own_name.as_deref().unwrap_or(name).to_owned(),
+        command: Some(v1::CommandInfo {
+            uris: artifacts.iter().map(uri).collect(),
+            environment: Some(v1::Environment { variables }),
+            user: user.clone(),
+            ..invocation(command, of.is_docker())
+        }),
+        container: container::of_task(shared, image.as_deref(), mounts, linux.as_ref(), *tty),
+        health_check: health_checks.first().map(|it| checks::health(it, &shared.ports)),
+        check: readiness_checks.first().map(|it| checks::readiness(it, &shared.ports)),
+        kill_policy: grace_period.map(|it| v1::KillPolicy { grace_period: Some(it) }),
+        labels: labels(own_labels),
+        limits: limits.iter().copied().flat_map(Limits::named).map(limit).collect(),
+        ..v1::TaskInfo::default()
+    }
+}
+
+fn plain(name: String, value: String) -> v1::environment::Variable {
+    v1::environment::Variable { name, value: Some(value), ..v1::environment::Variable::default() }
+}
+
+fn variable((name, value): (&String, &Variable)) -> v1::environment::Variable {
+    match value {
+        Variable::Text(text) => plain(name.clone(), text.clone()),
+        Variable::Secret { secret: source } => v1::environment::Variable {
+            name: name.clone(),
+            r#type: Some(variable::Type::Secret as i32),
+            secret: Some(secret(source)),
+            value: None,
+        },
+    }
+}
+
+fn uri(Artifact { uri, extract, executable, cache, destination }: &Artifact) -> command_info::Uri {
+    command_info::Uri {
+        value: uri.clone(),
+        executable: Some(*executable),
+        extract: Some(*extract),
+        cache: Some(*cache),
+        output_file: destination.clone(),
+    }
+}
