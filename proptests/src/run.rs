@@ -155,9 +155,11 @@ fn is_reachable(state: &State, agent: AgentId) -> bool {
     state.agents.get(&agent).is_some_and(|agent| agent.is_reachable())
 }
 
-/// Returns whether an update is in flight. One whose agent is gone is resent only on a new stream.
+/// Returns whether an update is in flight, or a terminal one is missing. One whose agent is gone is resent only on a new
+/// stream.
 fn is_waiting(state: &State, task: &Task) -> bool {
-    task.pending.is_some() && state.agents.get(&task.agent).is_some_and(|it| it.is_active())
+    (task.pending.is_some() || task.state.is_terminal())
+        && state.agents.get(&task.agent).is_some_and(|it| it.is_active())
 }
 
 fn unfinished(world: &World) -> String {
@@ -165,7 +167,8 @@ fn unfinished(world: &World) -> String {
     let missing = missing.map(|it| format!("scheduler {} lacks {}", it.number, it.missing()));
     let state = world.env.oracle.state();
     let pending = state.tasks.values().filter(|task| is_waiting(state, task));
-    let pending = pending.map(|task| format!("{:?} waits for an acknowledgement", task.key));
+    let pending =
+        pending.map(|task| format!("{:?} waits for an update or its acknowledgement", task.key));
     let leader = world.quorum.leader().map(|leader| leader.id);
     let reservations = reservations(state)
         .filter(|it| !is_of_service(it))

@@ -132,6 +132,8 @@ bugs! {
     LaunchesForgotten: "no task is launched twice" | "nothing is left";
     /// An agent does not resend unacknowledged updates after it reconnects.
     UpdatesForgotten: "everything finishes" | "nothing is left" | "every update";
+    /// A leaving agent discards its updates before the masters have confirmed.
+    LeavingDiscardsUpdates: "every update reaches its framework";
     /// An agent drops the next update together with the acknowledged one.
     UpdateSkipped: "every update reaches its framework";
     /// A restarted agent does not recover its running containers.

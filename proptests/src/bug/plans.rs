@@ -103,6 +103,7 @@ fn client_faults(bug: Bug, pick: u8) -> Vec<(u64, Action)> {
             ]);
             faults
         }
+        Bug::LeavingDiscardsUpdates => vec![(3_000, Action::RetireAgent { pick })],
         Bug::ShutdownsNotOwed => vec![crash_agent(900), (300, Action::Teardown { pick })],
         Bug::LaunchesNotOwed => vec![
             (0, Action::SlowFsync { pick, sync_ms: 250 }),

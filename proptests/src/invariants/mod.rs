@@ -24,7 +24,7 @@ pub mod updates;
 pub mod volumes;
 
 use journal::Committed;
-use statemachine::{Event, State, Time};
+use statemachine::{Event, State, TaskKey, Time, UpdateId};
 
 use self::check::require;
 use crate::cluster::{EPOCH_MS, Node, Output};
@@ -137,6 +137,18 @@ impl Oracle {
                 self.fail("superseded streams are rejected", text);
             }
         }
+    }
+
+    /// Checks an acknowledgement that an agent received.
+    pub fn acknowledged(&mut self, framework: &str, task: &str, update: UpdateId) {
+        let state = self.agreement.state();
+        let own = state.framework_by_wire_id(framework).map(|it| it.id);
+        let own = own.filter(|it| Some(*it) == self.services.state().framework);
+        let is_untracked = own.is_some_and(|framework| {
+            !state.tasks.contains_key(&TaskKey { framework, task: task.into() })
+        });
+        let finding = self.updates.heard(framework, update, is_untracked, state);
+        self.record(finding);
     }
 
     /// Checks an entry that a replica has applied after entry `previous`.

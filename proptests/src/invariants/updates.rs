@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::task::Task;
-use statemachine::{Event, FrameworkMessage, Reason, State, UpdateId};
+use statemachine::{Event, FrameworkMessage, Reason, State, TaskKey, UpdateId};
 
 use super::{Transition, Violation, require};
 use crate::cluster::Output;
@@ -16,8 +16,8 @@ use crate::sim_event::{TaskName, ToClient};
 pub struct Updates {
     made: BTreeMap<(u8, TaskName), Vec<UpdateId>>,
     confirmed: BTreeSet<UpdateId>,
-    /// The entry that recorded each acknowledgement.
-    pub(super) acknowledged: BTreeMap<UpdateId, usize>,
+    /// The entry that recorded each acknowledgement, and its task.
+    pub(super) acknowledged: BTreeMap<UpdateId, (usize, TaskKey)>,
 }
 
 impl Updates {
@@ -26,9 +26,12 @@ impl Updates {
         self.made.entry((agent, task.clone())).or_default().push(update);
     }
 
-    /// Forgets the updates of an agent that shuts down permanently: it discards them with its tasks.
-    pub fn abandoned(&mut self, agent: u8) {
+    /// Checks that an agent discards its tasks only after the masters have removed it, and forgets their updates.
+    pub fn abandoned(&mut self, agent: u8, is_unconfirmed: bool) -> Result<(), Violation> {
         self.made.retain(|(owner, _), _| *owner != agent);
+        require(!is_unconfirmed, "every update reaches its framework", || {
+            format!("agent {agent} discards its tasks before its unregistration is confirmed")
+        })
     }
 
     /// Records that a scheduler sent an acknowledgement.
@@ -36,13 +39,18 @@ impl Updates {
         self.confirmed.insert(update);
     }
 
-    /// Checks an acknowledgement that an agent received.
+    /// Checks an acknowledgement that an agent received. The built-in scheduler's are journaled, unless the masters no
+    /// longer track the task.
     pub fn heard(
-        &self,
+        &mut self,
         framework: &str,
         update: UpdateId,
+        is_untracked: bool,
         committed: &State,
     ) -> Result<(), Violation> {
+        if is_untracked {
+            self.confirmed(update);
+        }
         let over = committed.framework_by_wire_id(framework).is_none();
         let is_valid = over || self.confirmed.contains(&update);
         require(is_valid, "no update is acknowledged except by its framework", || {
@@ -62,14 +70,11 @@ impl Updates {
     /// Records an event of the committed entry `index`.
     pub(super) fn event(&mut self, transition: &Transition<'_>, index: usize) {
         if let Event::TaskAcknowledged(acknowledged) = transition.event {
-            self.acknowledged.insert(acknowledged.update, index);
+            self.acknowledged.insert(acknowledged.update, (index, acknowledged.key.clone()));
         }
         // Adoption replaces the journal's record of a task, so the agent's pending update is delivered again.
         if let Event::TaskAdopted(adopted) = transition.event {
-            let of_task = self.made.iter().filter(|((_, task), _)| task.1 == adopted.key.task);
-            for update in of_task.flat_map(|(_, updates)| updates) {
-                self.acknowledged.remove(update);
-            }
+            self.acknowledged.retain(|_, (_, task)| *task != adopted.key);
         }
     }
 
@@ -106,7 +111,7 @@ impl Updates {
             return Ok(());
         };
         let id = update.status.update;
-        let known = id.and_then(|id| self.acknowledged.get(&id)).filter(|known| index > **known);
+        let known = id.and_then(|id| Some(self.acknowledged.get(&id)?.0)).filter(|it| index > *it);
         let remembers = |task: &Task| task.key.task == update.task && task.acknowledged == id;
         let mut completed = committed.frameworks.values().flat_map(|it| &it.completed);
         let is_remembered = known.is_some()

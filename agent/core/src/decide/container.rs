@@ -251,7 +251,7 @@ impl Transition<'_> {
             tracing::warn!(executor_id, error, "cannot launch container");
         }
         let no_exit = Exit::default();
-        let preemption = self.preemption(key, container_id, &no_exit).filter(|_| is_cancelled);
+        let preemption = self.killed_by_agent(key, container_id, &no_exit).filter(|_| is_cancelled);
         let termination = match error {
             // Frameworks must not count this as a failure of the task.
             LaunchFailure::Unhealthy(_) => Termination {
@@ -277,7 +277,7 @@ impl Transition<'_> {
         if self.current(key, container_id).is_none() {
             return;
         }
-        let preemption = self.preemption(key, container_id, exit);
+        let preemption = self.killed_by_agent(key, container_id, exit);
         let mut limit_exceeded = limit_exceeded(exit, self.gone_state(&key.framework_id));
         if let Some(termination) = &mut limit_exceeded
             && termination.reason == Reason::ContainerLimitationMemory
@@ -306,6 +306,11 @@ impl Transition<'_> {
             self.end_tasks(key, &termination);
         }
         self.container_ended(key, container_id, exit);
+    }
+
+    /// Returns the termination for a container that the agent killed on its own initiative.
+    fn killed_by_agent(&self, key: &ExecutorKey, id: &str, exit: &Exit) -> Option<Termination> {
+        self.preemption(key, id, exit).or_else(|| self.departure(key, exit))
     }
 
     /// Handles a terminated container, and terminates its executor unless that has other containers.

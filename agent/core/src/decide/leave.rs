@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use agent_model::exit::{Exit, KillReason};
+use agent_model::keys::ExecutorKey;
 use protocol::agents::{Refused, Unregister, from_agent};
+use protocol::v1;
 
-use super::live::{Departure, Unregistration};
+use super::live::{Departure, Termination, Unregistration};
 use super::{Effect, StopReason, Timer, Transition};
 use crate::state::event::Event;
 
@@ -54,20 +57,56 @@ impl Transition<'_> {
         tracing::warn!(?end, "agent is shutting down; killing its tasks");
         self.live.leaving = Some(Departure { end, unregistration });
         self.send_unregistration();
-        let frameworks: Vec<String> = self.state.frameworks.keys().cloned().collect();
-        for framework in frameworks {
-            self.end_framework(&framework, 0);
+        let executors: Vec<ExecutorKey> = self.state.executors.keys().cloned().collect();
+        // Without a confirmation the agent keeps its id, and delivers the updates after its next start.
+        if unregistration == Unregistration::Pending && !crate::planted("LeavingDiscardsUpdates") {
+            for executor in &executors {
+                let executor = executor.clone();
+                self.record(Event::ExecutorShutDown { executor, directive_index: 0 });
+            }
+        } else {
+            self.discard_all_tasks();
+        }
+        for executor in &executors {
+            self.end(executor);
         }
         self.end_standalone();
         self.leave_when_empty();
     }
 
+    fn discard_all_tasks(&mut self) {
+        let frameworks: Vec<String> = self.state.frameworks.keys().cloned().collect();
+        for framework in frameworks {
+            self.discard_tasks(&framework, 0);
+        }
+    }
+
+    /// Returns the termination of a task whose container the agent killed in order to leave.
+    pub(super) fn departure(&self, key: &ExecutorKey, exit: &Exit) -> Option<Termination> {
+        let executor = self.live.leaving.as_ref().and(self.state.executors.get(key))?;
+        let is_killed = exit.killed == Some(KillReason::Ordered)
+            || exit.status.is_none()
+            || executor.is_custom();
+        is_killed.then(|| Termination {
+            state: v1::TaskState::TaskLost,
+            reason: v1::task_status::Reason::AgentRemoved,
+            message: "Agent was leaving the cluster".to_owned(),
+            limitation: None,
+        })
+    }
+
     /// Sends a pending unregistration. It is resent to each new leader until one confirms it.
     pub(super) fn send_unregistration(&mut self) {
         let leaving = self.live.leaving.as_ref();
-        if leaving.is_some_and(|leaving| leaving.unregistration == Unregistration::Pending) {
-            self.send(from_agent::Message::Unregister(Unregister {}));
+        if leaving.is_none_or(|leaving| leaving.unregistration != Unregistration::Pending) {
+            return;
         }
+        // The master reports a task as lost unless it has received the task's terminal state.
+        let terminal = self.state.tasks.iter().filter(|(_, task)| task.is_terminal());
+        for task in terminal.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.send_oldest(&task);
+        }
+        self.send(from_agent::Message::Unregister(Unregister {}));
     }
 
     /// Completes a pending unregistration with this outcome.
@@ -76,6 +115,9 @@ impl Transition<'_> {
             self.live.leaving.as_mut().filter(|it| it.unregistration == Unregistration::Pending);
         if let Some(leaving) = pending {
             leaving.unregistration = unregistration;
+            if unregistration == Unregistration::Confirmed {
+                self.discard_all_tasks();
+            }
             self.leave_when_empty();
         }
     }

@@ -53,18 +53,23 @@ impl Transition<'_> {
         }
     }
 
-    pub(super) fn end_framework(&mut self, framework_id: &str, directive_index: u64) {
+    fn end_framework(&mut self, framework_id: &str, directive_index: u64) {
         let executors: Vec<ExecutorKey> =
             self.state.executors_of(framework_id).map(|(key, _)| key.clone()).collect();
+        self.discard_tasks(framework_id, directive_index);
+        for executor in executors {
+            self.end(&executor);
+        }
+    }
+
+    /// Discards a framework's tasks with their updates, and marks its executors as shut down.
+    pub(super) fn discard_tasks(&mut self, framework_id: &str, directive_index: u64) {
         let tasks: Vec<_> = self.state.tasks_of(framework_id).map(|(key, _)| key.clone()).collect();
         for task in tasks {
             self.live.retries.remove(&task);
         }
         let framework_id = framework_id.to_owned();
         self.record(Event::FrameworkShutDown { framework_id, directive_index });
-        for executor in executors {
-            self.end(&executor);
-        }
     }
 
     /// Starts or cancels draining.

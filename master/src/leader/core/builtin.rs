@@ -7,7 +7,10 @@ use scheduler_core::services::{
 };
 use scheduler_core::{Event as SchedulerEvent, Host, Record, SESSION, Scheduler, View};
 use statemachine::allocator::Allocate;
-use statemachine::{AgentId, Command, Effect, Event, Rejection, Reply};
+use statemachine::task::Update;
+use statemachine::{
+    AgentId, Command, Directive, Effect, Event, FrameworkMessage, Rejection, Reply, State, TaskKey,
+};
 
 use super::{Caller, Core, Decided, Input, Iteration};
 use crate::leader::plan::Plan;
@@ -112,9 +115,28 @@ impl<T> Core<T> {
     }
 }
 
-/// Returns whether an effect is a message to the scheduler, which reads the state instead.
-pub(super) fn is_internal(effect: &Effect) -> bool {
-    matches!(effect, Effect::Framework { session: SESSION, .. })
+/// Removes the messages to the scheduler, which reads the state instead. An update of a completed or unknown task is
+/// not in the state, so it is acknowledged here; its agent would otherwise retry it forever.
+pub(super) fn absorb(state: &State, command: &Command, effects: &mut Vec<Effect>) {
+    let mut acknowledgement = None;
+    effects.retain(|effect| {
+        let Effect::Framework { session: SESSION, message, .. } = effect else { return true };
+        if let (Command::Update(update), FrameworkMessage::Updated(_)) = (command, message) {
+            acknowledgement = acknowledge_untracked(state, update);
+        }
+        false
+    });
+    effects.extend(acknowledgement);
+}
+
+fn acknowledge_untracked(state: &State, update: &Update) -> Option<Effect> {
+    let (framework, task) = (update.framework.clone(), update.task.clone());
+    let key = TaskKey { framework: state.framework_by_wire_id(&framework)?.id, task: task.clone() };
+    if state.tasks.get(&key).is_some_and(|it| it.agent == update.agent) {
+        return None;
+    }
+    let directive = Directive::Acknowledge { framework, task, update: update.status.update? };
+    Some(Effect::Agent { to: update.agent, session: update.session, directive })
 }
 
 impl<T> RecordingHost for IterationHost<'_, T> {

@@ -324,7 +324,7 @@ impl<T> Core<T> {
         let decision = allowed
             .and_then(|()| decide_with(&mut self.state, &context, self.extra_settings, command));
         let decided = decision.and_then(|mut decision| {
-            decision.effects.retain(|effect| !builtin::is_internal(effect));
+            builtin::absorb(&self.state, command, &mut decision.effects);
             let cause = command.cause().to_owned();
             let Caller { principal, origin, .. } = caller;
             let record = Record { cause, principal, origin, events: decision.events };

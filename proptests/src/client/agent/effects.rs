@@ -22,7 +22,8 @@ impl Agent {
                 oracle.updates.made(self.number, &task, update_id(status.uuid()));
             }
             Event::FrameworkShutDown { directive_index: 0, .. } => {
-                oracle.updates.abandoned(self.number);
+                let finding = oracle.updates.abandoned(self.number, self.is_retiring);
+                oracle.record(finding);
             }
             Event::UpdateAcknowledged { framework_id, task_id } => {
                 let key = TaskKey { framework_id: framework_id.clone(), task_id: task_id.clone() };

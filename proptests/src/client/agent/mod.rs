@@ -52,6 +52,8 @@ pub struct Agent {
     inputs: VecDeque<Input>,
     connection: Connection,
     sends_inventory: bool,
+    /// Whether it has unregistered, and no master has responded since with a removal or a shutdown.
+    is_retiring: bool,
 }
 
 impl Agent {
@@ -77,6 +79,7 @@ impl Agent {
             inputs: VecDeque::new(),
             connection: Connection::new(Endpoint::Agent(number)),
             sends_inventory: false,
+            is_retiring: false,
         }
     }
 
@@ -93,7 +96,7 @@ impl Agent {
     /// Starts its process, which replays the checkpoint and recovers the containers.
     pub(crate) fn start(&mut self, env: &mut Environment) {
         self.generation += 1;
-        (self.up, self.sends_inventory) = (true, false);
+        (self.up, self.sends_inventory, self.is_retiring) = (true, false, false);
         self.connection.reset();
         self.settings = settings(self.number, self.generation);
         self.live = LiveState::default();
@@ -155,6 +158,7 @@ impl Agent {
 
     /// Makes it unregister. It then restarts with a new id.
     pub fn retire(&mut self, env: &mut Environment) {
+        self.is_retiring = self.live.leaving.is_none() && self.state.identity.is_some();
         self.take(Input::Unregister, env);
     }
 
@@ -206,13 +210,14 @@ impl Agent {
             _ => return,
         };
         if let to_agent::Message::Acknowledge(it) = &*message {
-            let update = effects::update_id(&it.uuid);
-            env.oracle.record(env.oracle.updates.heard(
-                &it.framework_id,
-                update,
-                env.oracle.state(),
-            ));
+            env.oracle.acknowledged(&it.framework_id, &it.task_id, effects::update_id(&it.uuid));
         }
+        self.is_retiring &= !matches!(
+            *message,
+            to_agent::Message::Unregistered(_)
+                | to_agent::Message::Refused(_)
+                | to_agent::Message::ShutdownFramework(_)
+        );
         match *message {
             to_agent::Message::Welcome(welcome) => {
                 let (reply, _) = oneshot::channel();

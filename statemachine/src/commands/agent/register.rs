@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::carry_over::{convert, release};
 use super::oversubscribe::{check_estimate, note_estimate};
 use super::replace::replace;
-use super::terminate_tasks::{Termination, end_task};
+use super::terminate_tasks::{Termination, end_task, send_terminal_update};
 use crate::commands::draft::{Decide, Draft, Reply};
 use crate::commands::quota::set::rescind_quota_conflicts;
 use crate::events::agent::registration::{AgentNamed, AgentRegistered, AgentReregistered};
@@ -280,6 +280,11 @@ impl Register {
             .collect();
         for directive in outstanding::missing(draft.state(), agent, &reported, self.last_launch) {
             draft.say(Effect::Agent { to: agent, session: self.session, directive });
+        }
+        // The agent will send no further update of a terminal task that it has discarded.
+        let tasks = draft.state().agents.get(&agent).map(|it| it.tasks.clone()).unwrap_or_default();
+        for key in tasks.iter().filter(|key| !reported.contains(*key)) {
+            send_terminal_update(draft, key);
         }
     }
 }

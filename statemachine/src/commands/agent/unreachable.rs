@@ -80,6 +80,15 @@ mod tests {
         assert!(world.state.tasks.is_empty(), "nothing is left to wait for");
     }
 
+    #[test]
+    fn a_terminal_task_that_its_agent_has_discarded_gets_its_terminal_update() {
+        check(|world, agent, _| {
+            world.disconnect(agent);
+            let hello = world.hello(Some(agent), "cpus:4;mem:4096");
+            world.must(crate::agent::Register { tasks: Vec::new(), ..hello });
+        });
+    }
+
     fn received(world: &mut World, framework: FrameworkId) -> Vec<TaskState> {
         let messages = world.received(framework).into_iter();
         messages

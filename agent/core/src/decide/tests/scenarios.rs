@@ -298,3 +298,24 @@ fn only_destroy_removes_a_volume() {
         assert_eq!(world.state.renewed.first().map(|(_, since)| *since), generation, "{index}");
     }
 }
+
+#[test]
+fn a_leaving_agent_keeps_its_updates_until_the_master_confirms() {
+    let mut world = World::new();
+    for _ in 0..3 {
+        world.run(&Step::Launch { executor: None });
+        world.run(&Step::Started(0));
+    }
+    world.exited(0, 0);
+    world.take(Input::Disconnected);
+    world.take(Input::Unregister);
+    assert_eq!(world.killed.len(), 2);
+    world.exited(0, 512);
+    world.restart();
+    world.exited(0, 512);
+    let mut states: Vec<_> = ["t1", "t2", "t3"].map(|it| world.newest(it).state()).into();
+    states.sort_by_key(v1::TaskState::as_str_name);
+    assert_eq!(states, [v1::TaskState::TaskFinished, v1::TaskState::TaskKilled, TaskLost]);
+    world.leave();
+    assert!(world.state.tasks.is_empty());
+}
