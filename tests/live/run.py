@@ -67,7 +67,9 @@ from scenarios import (
     tasks,
     tutorial,
     upgrade,
+    upgrade_workloads,
     vanished_scheduler,
+    workload_requests,
     zk,
 )
 
@@ -125,6 +127,9 @@ SCENARIOS = {
     "restore": restore.run,
     "stored_data": stored_data.run,
     "upgrade": upgrade.run,
+    "stored-workloads": upgrade_workloads.run_stored,
+    "upgrade-workloads": upgrade_workloads.run,
+    "workload-requests": workload_requests.run,
     "tutorial": tutorial.run,
     "fuzz": fuzz.run,
     "lend": lend.run,
