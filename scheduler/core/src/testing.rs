@@ -160,8 +160,13 @@ pub struct Harness {
 impl Harness {
     /// Creates a cluster with one agent per entry of `agents`, such as `cpus:4;mem:4096`.
     pub fn new(agents: &[&str]) -> Self {
+        Self::at_level(FeatureLevel::LATEST, agents)
+    }
+
+    /// Like [`Self::new`], for a cluster that stays at a feature level.
+    pub fn at_level(level: FeatureLevel, agents: &[&str]) -> Self {
         let mut world = World::new();
-        world.must(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) });
+        world.must(RaiseFeatureLevel { level, term_start: EventNumber(0) });
         let host =
             TestHost { world, events: Vec::new(), writer: EntryWriter::default(), counter: 0 };
         let mut harness = Self { host, scheduler: Scheduler::default(), replica: State::default() };

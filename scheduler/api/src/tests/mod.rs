@@ -17,6 +17,8 @@ use statemachine::resources::Resources;
 
 use crate::{Api, Call, Context, HeldPorts, Options, Prepared, Request, Response, Transaction};
 
+const AGENT: &str = "cpus:8;mem:8192;disk:4096;ports:[31000-31099]";
+
 /// A client of one API.
 struct Client {
     api: Api,
@@ -60,7 +62,7 @@ fn error_paths(body: &Value) -> Vec<&str> {
 
 impl Client {
     fn new(api: Api) -> Self {
-        let harness = Harness::new(&["cpus:8;mem:8192;disk:4096;ports:[31000-31099]"; 2]);
+        let harness = Harness::new(&[AGENT; 2]);
         let (options, ports) = Default::default();
         Self { api, harness, permissions: Rights::ALL, options, ports, key: None }
     }

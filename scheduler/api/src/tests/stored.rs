@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use scheduler::{stored, view};
 use scheduler_core::Record;
-use scheduler_core::testing::path;
+use scheduler_core::testing::{Harness, path};
 use serde_json::{Value, json};
 use statemachine::cluster::FeatureLevel;
 
@@ -16,7 +16,7 @@ use crate::Api;
 /// Defines services and jobs through all three APIs, and leaves a deployment running.
 fn populated(level: FeatureLevel) -> Client {
     let mut client = Client::new(Api::Marathon);
-    client.harness.host.world.state.cluster.feature_level = level;
+    client.harness = Harness::at_level(level, &[super::AGENT; 2]);
     client.key = Some("first");
     client.apply("POST /apps", bridged_app());
     client.key = None;

@@ -71,13 +71,13 @@ fn the_same_template_from_another_api_restarts_nothing() {
         let placement = scheduler_admission::definition::placement_of(&spec);
         client.api = Api::Workloads;
         let typed = json!({"id": id, "template": spec.template, "placement": placement, "stopsOldestFirst": true});
-        client.apply("PUT /services", json!({"services": [typed]}));
+        client.apply("PUT /services?force=true", json!({"services": [typed]}));
         assert!(client.harness.state().services[&path(id)].current.spec.definition.is_empty());
 
         let mut described = client.get(&format!("/services/{id}"))["definition"].clone();
         client.api = Api::Marathon;
         described["mesolith"]["priority"] = 1.into();
-        client.apply(&format!("PUT /{kind}/{id}?partialUpdate=false"), described);
+        client.apply(&format!("PUT /{kind}/{id}?partialUpdate=false&force=true"), described);
         let last = &client.harness.state().services[&path(id)].current.spec;
         assert_eq!(
             (&last.template, last.priority, client.task_ids()),
