@@ -13,11 +13,16 @@ UNSTABLE_TRAITS = ("Freeze", "UnsafeUnpin", "StructuralPartialEq", "TrivialClone
 
 class Lister:
     def __init__(self, workspace: Workspace, roots: list[str], released: Listing) -> None:
+        """Each root is the path of a crate, a module or an item."""
         self.workspace, self.released = workspace, released
         self.listing: Listing = defaultdict(set)
         self.paths: dict[Item, list[str]] = defaultdict(list)
         self.printers: list[Printer] = []
-        exports = [export for root in roots for export in workspace.public_paths(workspace.crates[root].root, root)]
+        # The entry and the line of each struct, enum and variant that cannot grow.
+        self.exhaustive: set[tuple[str, str]] = set()
+        crates = sorted({root.split("::")[0] for root in roots})
+        exports = [export for name in crates for export in workspace.public_paths(workspace.crates[name].root, name)]
+        exports = [export for export in exports if f"{export[1]}::".startswith(tuple(f"{root}::" for root in roots))]
         for _, path, item in exports:
             if isinstance(item, Item) and item.kind in TYPES:
                 self.paths[item].append(path)
@@ -66,13 +71,14 @@ class Lister:
         elif item.kind == "enum":
             variants = item.children(item.inner["variants"])
             if item.is_exhaustive:
-                yield f"has only the variants {' '.join(sorted(it.name for it in variants))}"
+                yield self.closed(item, f"has only the variants {' '.join(sorted(it.name for it in variants))}")
             can_be_cast = all(it.inner["kind"] == "plain" for it in variants)
             value = -1
             for variant in variants:
                 value = int(variant.inner["discriminant"]["value"]) if variant.inner["discriminant"] else value + 1
                 fields = ", ".join(self.fields(variant, printer))
-                yield variant.name + (f" = {value}" if can_be_cast else fields and f" {{ {fields} }}")
+                line = variant.name + (f" = {value}" if can_be_cast else fields and f" {{ {fields} }}")
+                yield self.closed(item, line) if fields and variant.is_exhaustive else line
         else:
             yield from self.fields(item, printer)
 
@@ -84,7 +90,12 @@ class Lister:
         if not item.is_exhaustive and item.kind == "variant":
             yield ".."
         elif item.is_exhaustive and item.kind == "struct" and len(public) == len(fields):
-            yield f"has only the {shape} fields {' '.join(it.name for it in public)}".rstrip()
+            yield self.closed(item, f"has only the {shape} fields {' '.join(it.name for it in public)}".rstrip())
+
+    def closed(self, owner: Item, line: str) -> str:
+        """Notes that a line of a type promises a complete list of fields or variants, and returns the line."""
+        self.exhaustive.add((f"type {self.name_of(owner)}", line))
+        return line
 
     def members(self, members: list[Item], parent: Printer, prefix: str) -> Iterator[str]:
         for member in members:
@@ -164,3 +175,12 @@ def breaks(released: Listing, current: Listing) -> Iterator[str]:
         for line in sorted(lines - current[entry]):
             similar = [it for it in sorted(current[entry] - lines) if it.split()[0] == line.split()[0] != "impl"]
             yield f"{entry}\n    was: {line}\n    now: {similar[0] if similar else 'missing'}"
+
+
+def new_exhaustive(released: Listing, current: Lister) -> Iterator[str]:
+    """Describes each exhaustive struct, enum or variant with fields that the next release would add to the promise."""
+    for entry, line in sorted(current.exhaustive):
+        promised = released.get(entry, set())
+        # A change of a released type is a break, and reported as one.
+        if line not in promised and promised <= current.listing[entry]:
+            yield f"{entry}\n    new and exhaustive: {line}"
