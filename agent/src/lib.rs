@@ -20,14 +20,16 @@ mod testing;
 
 pub use self::checkpoint::log::CheckpointError;
 pub use self::compat::*;
-pub use self::run::check::{check, check_with, notices};
+pub use self::run::check::{notices, validate};
 pub use self::run::error::RunError;
 pub use self::run::host_shutdown::stop_containers;
 pub use self::run::mesos::MesosAgent;
-pub use self::run::{run, run_with};
+pub use self::run::serve;
 pub use self::runtime::info::InfoError;
 pub use self::runtime::oversubscribe::OversubscriptionError;
-pub use agent_config::{Config, Masters, Options, ReconfigurationPolicy, accept_underscores};
+pub use agent_config::{
+    Config, Flags, Masters, Options, ReconfigurationPolicy, accept_underscores,
+};
 pub use agent_containers::images::load::load as load_images;
 pub use agent_shim::allocator::ExceptInShims;
 pub use agent_shim::entry::shim_main;

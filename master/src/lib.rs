@@ -22,8 +22,8 @@ mod views;
 mod wire;
 
 pub use compat::*;
-pub use config::{Config, Options};
+pub use config::{Config, Flags, Options};
 pub use frontends::ui::offline::serve_journal;
 pub use quorum::replica::{CommittedState, Reader, Replica};
-pub use run::{Error, RunError, check, check_with, run, run_on, run_on_with, run_with};
+pub use run::{Error, RunError};
 pub use views::response::state as get_state;

@@ -1,8 +1,8 @@
 //! The master's state machine: commands produce events, and events are applied to the state.
 //!
-//! The crate is pure: it has no I/O, clock, random source or wire types. The leader calls [`decide`]; replicas,
-//! restarts, replay and tests call [`apply`]. Outgoing messages are returned as [`Effect`]s, and after a failover
-//! the undelivered ones are derived from the [`State`].
+//! The crate is pure: it has no I/O, clock, random source or wire types. The leader calls
+//! [`LeaderSettings::decide`]; replicas, restarts, replay and tests call [`apply`]. Outgoing messages are returned as
+//! [`Effect`]s, and after a failover the undelivered ones are derived from the [`State`].
 //!
 //! ```text
 //!             Command                      Events                       Effects
@@ -45,14 +45,15 @@ mod types;
 
 pub use api::{adoption, agent, cluster, framework, maintenance, offer, operation, quota, task};
 pub use codec::{Batch, DecodeError, FRAMED_SNAPSHOT, Record, StateBuilder, TaskBlock, Written};
+pub use commands::Command;
 pub use commands::draft::{Decision, Draft, Reply};
 pub use commands::guard::Guarded;
-pub use commands::{Command, decide, decide_with};
+pub use compat::{ExtraSettings, decide, decide_with};
 pub use events::{Event, apply};
 pub use model::calls::{CALLS_MAX, CallRemembered, Tag};
 pub use model::context::Context;
 pub use model::effect::{Directive, Effect, FrameworkMessage, OperatorMessage, TaskUpdate};
-pub use model::settings::{ExtraSettings, RemovalLimit, Retention, Settings, Sorter};
+pub use model::settings::{LeaderSettings, RemovalLimit, Retention, Settings, Sorter};
 pub use model::state::State;
 #[cfg(any(test, feature = "testing"))]
 pub use testing::mutation;

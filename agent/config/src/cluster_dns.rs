@@ -4,15 +4,16 @@ use std::net::Ipv4Addr;
 
 use clap::Args;
 use dns::Domain;
+use serde::Serialize;
 
-use crate::listing::{Listed, listed_as};
+use crate::listing::{self, listed_as};
 
 /// A link-local address, which no router forwards.
 const DEFAULT_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 53, 53);
 const DEFAULT_DOMAIN: &str = "mesos";
 
 /// Whether and how containers resolve the names of tasks.
-#[derive(Debug, Clone, Default, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, Default, PartialEq, Args, Serialize)]
 #[non_exhaustive]
 pub struct ClusterDnsFlags {
     /// Make the names of tasks resolve in containers. Give the masters' --dns-port, or list the DNS servers. Requires root,
@@ -28,6 +29,7 @@ pub struct ClusterDnsFlags {
         help_heading = "Service discovery",
         requires = "cluster_dns"
     )]
+    #[serde(serialize_with = "listing::optional_text")]
     pub cluster_dns_domain: Option<Domain>,
     /// Unused address for the containers' resolver, which is added to the loopback interface. Default: 169.254.53.53
     #[arg(long, env = "MESOLITH_CLUSTER_DNS_ADDRESS", value_name = "IP", help_heading = "Service discovery",
@@ -85,7 +87,6 @@ impl ClusterDnsServers {
 }
 
 listed_as!(ClusterDnsServers => |servers| servers.format());
-listed_as!(Domain, Ipv4Addr => |value| value.to_string());
 
 fn parse_servers(text: &str) -> Result<ClusterDnsServers, String> {
     if let Ok(port @ 1..) = text.parse::<u16>() {

@@ -7,11 +7,12 @@ use agent_shim::container::image_root::SANDBOX;
 use clap::{Args, ValueEnum};
 use protocol::v1::ContainerInfo;
 use protocol::{duration_text, json};
+use serde::{Serialize, Serializer};
 
-use crate::listing::{Listed, choice, joined, listed_as};
+use crate::listing::{self, choice, listed_as};
 
 /// The operator's policy for DOCKER containers and volumes.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct DockerFlags {
     /// Allow DOCKER containers to request `privileged`, any device, any capability and the host's PID namespace
     #[arg(long, env = "MESOLITH_DOCKER_ALLOW_PRIVILEGED")]
@@ -32,6 +33,7 @@ pub struct DockerFlags {
     /// Directory of local named volumes, in the layout of `/var/lib/docker/volumes`. A relative path is in the work
     /// directory
     #[arg(long, env = "MESOLITH_DOCKER_VOLUME_DIR", default_value = "volumes/docker")]
+    #[serde(serialize_with = "listing::path")]
     pub docker_volume_dir: PathBuf,
 
     /// Comma-separated directories with the sockets and specs of Docker volume plugins
@@ -41,10 +43,12 @@ pub struct DockerFlags {
         value_delimiter = ',',
         default_value = "/run/docker/plugins,/etc/docker/plugins,/usr/lib/docker/plugins"
     )]
+    #[serde(serialize_with = "listing::path")]
     pub docker_plugin_dirs: Vec<PathBuf>,
 
     /// Directory that records mounted plugin volumes. A relative path is in the work directory
     #[arg(long, env = "MESOLITH_DOCKER_VOLUME_CHECKPOINT_DIR", default_value = "volumes/plugins")]
+    #[serde(serialize_with = "listing::path")]
     pub docker_volume_checkpoint_dir: PathBuf,
 
     /// Make the container's user the owner of the top directory of each writable Docker volume
@@ -53,15 +57,17 @@ pub struct DockerFlags {
 
     /// Colon-separated directories in which missing host paths of MESOS containers are created
     #[arg(long, env = "MESOLITH_HOST_PATH_VOLUME_FORCE_CREATION", value_delimiter = ':')]
-    #[listed(colon_separated)]
+    #[serde(serialize_with = "colon_separated")]
     pub host_path_volume_force_creation: Vec<PathBuf>,
 
     /// Mount point of the sandbox in containers with an image
     #[arg(long, env = "MESOLITH_SANDBOX_DIRECTORY", default_value = SANDBOX, value_parser = parse_mount_point)]
+    #[serde(serialize_with = "listing::path")]
     pub sandbox_directory: PathBuf,
 
     /// `ContainerInfo` of command tasks and custom executors that specify none
     #[arg(long, env = "MESOLITH_DEFAULT_CONTAINER_INFO", value_name = "JSON", value_parser = parse_container)]
+    #[serde(serialize_with = "listing::message")]
     pub default_container_info: Option<ContainerInfo>,
 }
 
@@ -76,8 +82,8 @@ pub enum DockerUser {
 
 listed_as!(DockerUser => |user| choice(user));
 
-fn colon_separated(paths: &[PathBuf]) -> String {
-    joined(paths, ":")
+fn colon_separated<S: Serializer>(paths: &[PathBuf], to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(&paths.iter().map(|path| path.to_string_lossy()).collect::<Vec<_>>().join(":"))
 }
 
 fn parse_mount_point(text: &str) -> Result<PathBuf, String> {

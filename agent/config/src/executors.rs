@@ -7,11 +7,12 @@ use std::time::Duration;
 use agent_model::layout::SOCKETS;
 use clap::{ArgAction, Args};
 use protocol::duration_text;
+use serde::{Serialize, Serializer};
 
-use crate::listing::{Listed, listed_as};
+use crate::listing;
 
 /// Executor timeouts, environment and transport.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct ExecutorFlags {
     /// Timeout for a new executor to subscribe
     #[arg(
@@ -52,6 +53,7 @@ pub struct ExecutorFlags {
     /// Environment variables for all executors and tasks, as a JSON object: {"TZ":"UTC"}. Variables of the command and
     /// the image take precedence
     #[arg(long, env = "MESOLITH_EXECUTOR_ENVIRONMENT_VARIABLES", value_name = "JSON", value_parser = parse_variables)]
+    #[serde(serialize_with = "names_only")]
     pub executor_environment_variables: Option<BTreeMap<String, String>>,
 
     /// Also serve the executor API on a Unix domain socket
@@ -62,13 +64,18 @@ pub struct ExecutorFlags {
 
     /// Path of the executor socket, in a dedicated directory. Default: `socket/agent.sock` in the work directory
     #[arg(long, env = "MESOLITH_DOMAIN_SOCKET_LOCATION", value_name = "PATH")]
+    #[serde(serialize_with = "listing::path")]
     pub domain_socket_location: Option<PathBuf>,
 }
 
-// The values may be passwords, such as that of a proxy.
-listed_as!(BTreeMap<String, String> => |variables| {
-    variables.keys().cloned().collect::<Vec<_>>().join(",")
-});
+/// Lists only the names, because the values may be passwords, such as that of a proxy.
+#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+fn names_only<S: Serializer>(
+    variables: &Option<BTreeMap<String, String>>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    variables.as_ref().map(|it| it.keys().collect::<Vec<_>>()).serialize(to)
+}
 
 fn parse_reregistration(text: &str) -> Result<Duration, String> {
     let duration = duration_text::parse(text).map_err(|error| error.to_string())?;

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use clap::Args;
 use protocol::duration_text;
+use serde::Serialize;
 
 use crate::bytes;
-use crate::listing::Listed;
+use crate::listing;
 
 /// Download and cache settings of the fetcher.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct FetcherFlags {
     /// Abort a download that stays below one byte per second for this long
     #[arg(
@@ -23,6 +24,7 @@ pub struct FetcherFlags {
 
     /// Parent directory of the cache for URIs with `cache` set. Default: `fetch` in the work directory
     #[arg(long, env = "MESOLITH_FETCHER_CACHE_DIR")]
+    #[serde(serialize_with = "listing::path")]
     pub fetcher_cache_dir: Option<PathBuf>,
 
     /// Maximum size of the fetcher cache
@@ -32,10 +34,12 @@ pub struct FetcherFlags {
         default_value = "2GB",
         value_parser = bytes::parse
     )]
+    #[serde(serialize_with = "listing::size")]
     pub fetcher_cache_size: u64,
 
     /// Hadoop installation whose `bin/hadoop` fetches `hdfs://` and other schemes that are not built in. Default:
     /// `HADOOP_HOME`, or else `hadoop` in `PATH`
     #[arg(long, env = "MESOLITH_HADOOP_HOME")]
+    #[serde(serialize_with = "listing::path")]
     pub hadoop_home: Option<PathBuf>,
 }

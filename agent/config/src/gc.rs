@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use clap::Args;
 use protocol::duration_text;
+use serde::Serialize;
 
-use crate::listing::Listed;
+use crate::listing;
 
 /// Retention of sandboxes.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct GcFlags {
     /// Maximum time to keep the sandboxes of terminated containers; shortened as the disk fills
     #[arg(
@@ -26,6 +27,7 @@ pub struct GcFlags {
         default_value_t = 0.1,
         value_parser = parse_fraction
     )]
+    #[serde(serialize_with = "listing::text")]
     pub gc_disk_headroom: f64,
 
     /// Interval between checks of disk usage and sandbox age

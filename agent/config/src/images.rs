@@ -8,14 +8,15 @@ use agent_shim::container::image_root::Backend;
 use clap::{Args, ValueEnum};
 use protocol::json::from_slice;
 use protocol::v1;
+use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 use crate::image_reference::Reference;
-use crate::listing::{Listed, listed_as};
+use crate::listing::{self, listed_as};
 use crate::registry_auth::Logins;
 
 /// Image sources and image garbage collection.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct ImageFlags {
     /// Default image source: a registry URL, or a directory of archives (`<name>:<tag>.tar`) and OCI layouts
     #[arg(long, env = "MESOLITH_DOCKER_REGISTRY", default_value = "https://registry-1.docker.io", value_parser = parse_registry)]
@@ -29,6 +30,7 @@ pub struct ImageFlags {
     /// Directory with a subdirectory for each registry `host[:port]`, holding CAs (`*.crt`) and a client certificate
     /// (`*.cert` and `*.key`)
     #[arg(long, value_name = "DIR", default_value = "/etc/docker/certs.d")]
+    #[serde(serialize_with = "listing::path")]
     pub docker_certs_dir: PathBuf,
 
     /// Comma-separated registries (`host[:port]` or CIDR) that may use unverified TLS or plain HTTP, in addition to
@@ -54,6 +56,7 @@ pub struct ImageFlags {
         value_name = "overlay|copy|bind",
         value_parser = parse_backend
     )]
+    #[serde(serialize_with = "backend_name")]
     pub image_provisioner_backend: Option<Backend>,
 }
 
@@ -82,6 +85,15 @@ impl ImageFlags {
     pub fn backend(&self) -> Backend {
         self.image_provisioner_backend.unwrap_or_default()
     }
+}
+
+#[expect(
+    clippy::ref_option,
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference to the field"
+)]
+fn backend_name<S: Serializer>(backend: &Option<Backend>, to: S) -> Result<S::Ok, S::Error> {
+    backend.as_ref().map(listing::choice).serialize(to)
 }
 
 listed_as!(ImageGc => |gc| gc.text.clone());

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use protocol::duration_text;
+use serde::Serialize;
 
-use crate::listing::{Listed, choice, listed_as};
+use crate::listing::{self, choice, listed_as};
 use crate::xfs::XfsFlags;
 
 /// Selection and settings of isolators.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 #[expect(clippy::struct_excessive_bools, reason = "independent command-line flags")]
 pub struct IsolationFlags {
     /// Comma-separated isolators or modules, replacing the default list. An absolute path names an external isolator program.
@@ -30,6 +31,7 @@ pub struct IsolationFlags {
 
     /// Mount point of the cgroup filesystem
     #[arg(long, env = "MESOLITH_CGROUPS_HIERARCHY", default_value = "/sys/fs/cgroup")]
+    #[serde(serialize_with = "listing::path")]
     pub cgroups_hierarchy: PathBuf,
 
     /// Parent cgroup of the agent's cgroups

@@ -8,6 +8,7 @@ pub mod dns;
 pub mod docker;
 mod executors;
 pub mod fetcher;
+mod flags;
 mod gc;
 pub mod image_reference;
 pub mod images;
@@ -24,6 +25,7 @@ pub mod registry_auth;
 mod secrets;
 pub mod xfs;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -34,16 +36,18 @@ use clap::{ArgAction, Args, ValueEnum};
 use protocol::tls::TlsFlags;
 use protocol::v1::DomainInfo;
 use protocol::{domain, duration_text, size_text as bytes};
+use serde::Serialize;
 
 use self::access::AccessFlags;
 use self::docker::DockerFlags;
 use self::executors::ExecutorFlags;
 use self::fetcher::FetcherFlags;
+pub use self::flags::Flags;
 use self::gc::GcFlags;
 use self::images::ImageFlags;
 use self::isolation::{IsolationFlags, IsolatorKind};
 use self::linux::LinuxFlags;
-use self::listing::{Listed, choice, listed_as, sorted};
+use self::listing::{choice, listed_as};
 use self::logs::LogFlags;
 pub use self::masters::Masters;
 use self::modules::ModuleFlags;
@@ -56,7 +60,7 @@ use self::secrets::SecretFlags;
 ///
 /// Most can also be set by an environment variable: `MESOLITH_` and the name in upper case. [`accept_underscores`] adds
 /// support for the Mesos spelling with underscores.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct Config {
     /// Masters to register with: comma-separated host:port or http:// URLs, or `file://PATH` of a file with that
     /// list. Any master redirects to the leader. A zk:// URL finds masters that run with --zk
@@ -90,10 +94,12 @@ pub struct Config {
     /// Directory for the checkpoint, sandboxes and volumes. Restart with the same directory to keep the agent ID and
     /// running tasks
     #[arg(long, env = "MESOLITH_WORK_DIR")]
+    #[serde(serialize_with = "listing::path")]
     pub work_dir: PathBuf,
 
     /// Directory for the runtime state of containers. Default: `run` in the work directory
     #[arg(long, env = "MESOLITH_RUNTIME_DIR")]
+    #[serde(serialize_with = "listing::path")]
     pub runtime_dir: Option<PathBuf>,
 
     /// Resources to offer, as `cpus:8;mem:16384;ports:[31000-32000]` or JSON. Omitted resources are detected
@@ -107,6 +113,7 @@ pub struct Config {
     /// Fault domain: `{"fault_domain":{"region":{"name":"eu"},"zone":{"name":"eu-1"}}}`. Requires a domain on the
     /// masters too
     #[arg(long, env = "MESOLITH_DOMAIN", value_name = "JSON", value_parser = domain::parse)]
+    #[serde(serialize_with = "listing::message")]
     pub domain: Option<DomainInfo>,
 
     /// Role for entries of --resources that specify none
@@ -188,10 +195,12 @@ pub struct Config {
     pub oversubscription: OversubscriptionFlags,
     /// TLS
     #[command(flatten, next_help_heading = "TLS")]
+    #[serde(serialize_with = "listing::tls")]
     pub tls: TlsFlags,
 
     /// Executable to run as the container shim. Default: the agent's executable
     #[arg(long, env = "MESOLITH_LAUNCHER_EXE", hide = true)]
+    #[serde(serialize_with = "listing::path")]
     pub launcher_exe: Option<PathBuf>,
 }
 
@@ -254,9 +263,9 @@ impl Config {
         self.isolation.is_named(IsolatorKind::FileSystem) || self.has_networks()
     }
 
-    /// Lists the flags for `/flags`, in the format of Mesos: names with underscores, values as text.
-    pub fn flags(&self) -> Vec<(&'static str, String)> {
-        sorted(&Self { runtime_dir: Some(self.runtime_dir()), ..self.clone() })
+    /// Lists these flags for `/flags`, with the effective runtime directory.
+    pub(crate) fn list(&self) -> BTreeMap<String, String> {
+        listing::list(&Self { runtime_dir: Some(self.runtime_dir()), ..self.clone() })
     }
 }
 

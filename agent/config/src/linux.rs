@@ -5,16 +5,18 @@ use std::path::PathBuf;
 use clap::Args;
 use protocol::json::{from_slice, to_vec};
 use protocol::v1::{CapabilityInfo, DeviceAccess};
+use serde::Serialize;
 
 use crate::bytes;
-use crate::listing::{Listed, listed_as};
+use crate::listing::{self, listed_as};
 
 /// Defaults and limits for the kernel features of containers.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct LinuxFlags {
     /// Size of a private `/dev/shm` if the container specifies none, such as `64MB` (`namespaces/ipc`). Default: half
     /// of the host's memory
     #[arg(long, env = "MESOLITH_DEFAULT_CONTAINER_SHM_SIZE", value_parser = bytes::parse)]
+    #[serde(serialize_with = "listing::size")]
     pub default_container_shm_size: Option<u64>,
 
     /// Reject containers that request the agent's IPC namespace (`namespaces/ipc`)
@@ -33,6 +35,7 @@ pub struct LinuxFlags {
         value_name = "JSON",
         value_parser = parse_capabilities
     )]
+    #[serde(serialize_with = "listing::message")]
     pub effective_capabilities: Option<CapabilityInfo>,
 
     /// Capabilities that containers may request (`linux/capabilities`), in the format of --effective-capabilities.
@@ -43,10 +46,12 @@ pub struct LinuxFlags {
         value_name = "JSON",
         value_parser = parse_capabilities
     )]
+    #[serde(serialize_with = "listing::message")]
     pub bounding_capabilities: Option<CapabilityInfo>,
 
     /// Directory of seccomp profiles in Docker's format (`linux/seccomp`)
     #[arg(long, env = "MESOLITH_SECCOMP_CONFIG_DIR")]
+    #[serde(serialize_with = "listing::path")]
     pub seccomp_config_dir: Option<PathBuf>,
 
     /// Seccomp profile for containers that specify none (`linux/seccomp`). Default: a built-in profile

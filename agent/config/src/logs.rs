@@ -4,9 +4,10 @@ use std::path::PathBuf;
 
 use agent_shim::container::log::{Rotation, Rotations};
 use clap::Args;
+use serde::{Serialize, Serializer};
 
 use crate::bytes;
-use crate::listing::Listed;
+use crate::listing;
 
 /// Minimum rotation size.
 const MIN_BYTES: u64 = 4096;
@@ -14,23 +15,27 @@ const MIN_BYTES: u64 = 4096;
 const ROTATE: &str = "rotate ";
 
 /// The agent's log file and the rotation of container output.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct LogFlags {
     /// Write the log to `mesolith-agent.log` in this directory as well as to stderr, and serve it like
     /// --external-log-file
     #[arg(long, env = "MESOLITH_LOG_DIR")]
+    #[serde(serialize_with = "listing::path")]
     pub log_dir: Option<PathBuf>,
 
     /// Externally managed log file to serve as `/slave/log` through `/files/read` and `READ_FILE`
     #[arg(long, env = "MESOLITH_EXTERNAL_LOG_FILE")]
+    #[serde(serialize_with = "listing::path")]
     pub external_log_file: Option<PathBuf>,
 
     /// Rotate a container's `stdout` at this size, such as `10MB`. Default: no rotation
     #[arg(long, env = "MESOLITH_MAX_STDOUT_SIZE", value_parser = parse_size)]
+    #[serde(serialize_with = "listing::size")]
     pub max_stdout_size: Option<u64>,
 
     /// Rotate a container's `stderr` at this size. Default: no rotation
     #[arg(long, env = "MESOLITH_MAX_STDERR_SIZE", value_parser = parse_size)]
+    #[serde(serialize_with = "listing::size")]
     pub max_stderr_size: Option<u64>,
 
     /// Number of rotated `stdout` files to keep, in logrotate syntax: `rotate 9`. Other directives are ignored
@@ -40,7 +45,7 @@ pub struct LogFlags {
         default_value = "rotate 1",
         value_parser = parse_options
     )]
-    #[listed(as_options)]
+    #[serde(serialize_with = "as_options")]
     pub logrotate_stdout_options: u32,
 
     /// Number of rotated `stderr` files to keep, in logrotate syntax
@@ -50,7 +55,7 @@ pub struct LogFlags {
         default_value = "rotate 1",
         value_parser = parse_options
     )]
-    #[listed(as_options)]
+    #[serde(serialize_with = "as_options")]
     pub logrotate_stderr_options: u32,
 }
 
@@ -74,9 +79,9 @@ impl LogFlags {
     }
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "`Listed` passes a reference to the field")]
-fn as_options(count: &u32) -> String {
-    format!("{ROTATE}{count}")
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference to the field")]
+fn as_options<S: Serializer>(count: &u32, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_str(&format_args!("{ROTATE}{count}"))
 }
 
 /// Parses a rotation size.

@@ -2,13 +2,13 @@
 
 use clap::Args;
 use modules::{LoadError, ManifestFlags};
+use serde::Serialize;
 
 use crate::Config;
-use crate::listing::Listed;
 use crate::oversubscription::{ControllerKind, EstimatorKind};
 
 /// Module selection. Mesos's default names select the built-in implementations.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct ModuleFlags {
     #[command(flatten)]
     pub manifests: ManifestFlags,

@@ -7,16 +7,17 @@ use agent_model::allocation::{Ranges, ports};
 use clap::Args;
 use ipnet::Ipv4Net;
 use protocol::duration_text;
+use serde::{Serialize, Serializer};
 
 use crate::bandwidth::BandwidthFlags;
 use crate::dns::{self, ContainerDns};
-use crate::listing::{Listed, joined, listed_as};
+use crate::listing;
 
 /// The resource that `network/port_mapping` divides among containers. It is not offered to frameworks.
 pub const EPHEMERAL_PORTS: &str = "ephemeral_ports";
 
 /// Settings of the network isolators.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct NetworkFlags {
     /// Colon-separated directories to search for CNI plugins
     #[arg(
@@ -28,16 +29,19 @@ pub struct NetworkFlags {
 
     /// Directory of CNI network configuration files. Tasks select a network by its `name`
     #[arg(long, env = "MESOLITH_NETWORK_CNI_CONFIG_DIR")]
+    #[serde(serialize_with = "listing::path")]
     pub network_cni_config_dir: Option<PathBuf>,
 
     /// Subnet of the default `bridge` network, such as 172.30.0.0/16. Default: the first unused subnet from
     /// 172.17.0.0/16
     #[arg(long, value_name = "CIDR", value_parser = parse_subnet)]
+    #[serde(serialize_with = "listing::optional_text")]
     pub network_bridge_subnet: Option<Ipv4Net>,
 
     /// Resolver settings for containers on named networks, such as
     /// `{"docker":[{"network_mode":"BRIDGE","dns":{"nameservers":["10.0.0.2"]}}]}`. Default: the host's
     #[arg(long, value_name = "JSON", value_parser = dns::parse)]
+    #[serde(serialize_with = "as_json")]
     pub default_container_dns: Option<ContainerDns>,
 
     /// Host interface that determines the MTU and link speed. Default: the interface of the default route
@@ -72,7 +76,7 @@ pub struct NetworkFlags {
 
     /// Ports that `network/ports` checks, such as `[0-35000]`. Default: all
     #[arg(long, value_name = "RANGES", value_parser = parse_ranges)]
-    #[listed(bracketed)]
+    #[serde(serialize_with = "bracketed")]
     pub container_ports_isolated_range: Option<Ranges>,
 
     /// Number of ephemeral ports that `network/port_mapping` gives each container
@@ -89,7 +93,7 @@ pub struct NetworkFlags {
 }
 
 /// Optional statistics of containers that have a network namespace.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct NetworkStatisticsFlags {
     /// Report the IP, ICMP, TCP and UDP counters of each network namespace
     #[arg(long)]
@@ -100,12 +104,16 @@ pub struct NetworkStatisticsFlags {
     pub network_enable_socket_statistics_summary: bool,
 }
 
-listed_as!(ContainerDns => |dns| serde_json::to_string(dns).unwrap_or_default());
-listed_as!((u64, u64) => |range| format!("{}-{}", range.0, range.1));
+#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+fn as_json<S: Serializer>(dns: &Option<ContainerDns>, to: S) -> Result<S::Ok, S::Error> {
+    dns.as_ref().map(|dns| serde_json::to_string(dns).unwrap_or_default()).serialize(to)
+}
 
-#[expect(clippy::ref_option, reason = "`Listed` passes a reference to the field")]
-fn bracketed(ranges: &Option<Ranges>) -> Option<String> {
-    ranges.as_ref().map(|ranges| format!("[{}]", joined(ranges, ",")))
+#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+fn bracketed<S: Serializer>(ranges: &Option<Ranges>, to: S) -> Result<S::Ok, S::Error> {
+    let Some(ranges) = ranges else { return to.serialize_none() };
+    let ranges: Vec<_> = ranges.iter().map(|(first, last)| format!("{first}-{last}")).collect();
+    to.collect_str(&format_args!("[{}]", ranges.join(",")))
 }
 
 fn parse_ranges(text: &str) -> Result<Ranges, &'static str> {

@@ -1,22 +1,24 @@
 //! The flags that were added after [`Config`](crate::Config) was released.
 
 use clap::{Args, ValueEnum};
+use serde::Serialize;
 
 use crate::cluster_dns::ClusterDnsFlags;
-use crate::listing::{Listed, choice, listed_as, sorted};
+use crate::listing::{self, choice, listed_as};
 
 /// Further flags of an agent. [`Config`](crate::Config) cannot gain fields without breaking the programs that construct
 /// it, so every new flag is declared here.
 ///
 /// A field needs no other registration: the command line, environment, flag files, `--check` and `/flags` all derive from
 /// it. Its `Default` must equal its default on the command line.
-#[derive(Debug, Clone, Default, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, Default, PartialEq, Args, Serialize)]
 #[non_exhaustive]
 pub struct Options {
     /// Stop offering resources while less than this is free on the disk of the work or runtime directory. `0B` pauses
     /// offers only when writes fail. Default: 16MB, or 5% of a smaller disk
     #[arg(long, env = "MESOLITH_MIN_FREE_DISK", value_name = "SIZE", help_heading = "Garbage collection",
           value_parser = protocol::size_text::parse_bytes)]
+    #[serde(serialize_with = "listing::size")]
     pub min_free_disk: Option<u64>,
 
     /// Accept changed --attributes on restart, whatever the reconfiguration policy. Tasks keep running. Default: true,
@@ -79,13 +81,6 @@ pub enum VisibleSandboxes {
 }
 
 listed_as!(VisibleSandboxes => |scope| choice(scope));
-
-impl Options {
-    /// Lists the flags for `/flags`.
-    pub fn flags(&self) -> Vec<(&'static str, String)> {
-        sorted(self)
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -5,11 +5,12 @@ use std::time::Duration;
 use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use protocol::duration_text;
+use serde::Serialize;
 
-use crate::listing::{Listed, listed_as};
+use crate::listing::{self, listed_as};
 
 /// The estimation of revocable resources and the preemption of their users.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct OversubscriptionFlags {
     /// Estimator that determines the revocable resources to offer: `noop`, `fixed` or a module
     #[arg(long, env = "MESOLITH_RESOURCE_ESTIMATOR", default_value = "noop", value_parser = any_name::<EstimatorKind>())]
@@ -35,11 +36,13 @@ pub struct OversubscriptionFlags {
     /// Preempt revocable containers when the 5-minute load average reaches this value
     #[arg(long, env = "MESOLITH_LOAD_THRESHOLD_5MIN", value_name = "LOAD",
           value_parser = parse_threshold)]
+    #[serde(serialize_with = "listing::optional_text")]
     pub load_threshold_5min: Option<f64>,
 
     /// Preempt revocable containers when the 15-minute load average reaches this value
     #[arg(long, env = "MESOLITH_LOAD_THRESHOLD_15MIN", value_name = "LOAD",
           value_parser = parse_threshold)]
+    #[serde(serialize_with = "listing::optional_text")]
     pub load_threshold_15min: Option<f64>,
 
     /// Minimum interval between load checks. Values below one second count as one second

@@ -3,15 +3,17 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use serde::Serialize;
 
-use crate::listing::Listed;
+use crate::listing;
 
 /// The secret resolver and executor authentication.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct SecretFlags {
     /// Resolver for secret references: a module, a directory of files named `<name>` or `<name>/<key>`, or a program that takes
     /// the name and optional key as arguments and prints the secret
     #[arg(long, env = "MESOLITH_SECRET_RESOLVER", value_name = "PATH")]
+    #[serde(serialize_with = "listing::path")]
     pub secret_resolver: Option<PathBuf>,
 
     /// File with the key that signs executor authentication tokens (JWT). Executors receive their token in
@@ -22,6 +24,7 @@ pub struct SecretFlags {
         alias = "executor-secret-key",
         value_name = "FILE"
     )]
+    #[serde(serialize_with = "listing::path")]
     pub jwt_secret_key: Option<PathBuf>,
 
     /// Reject executor calls without a valid token. Requires --jwt-secret-key

@@ -5,12 +5,13 @@ use std::ops::RangeInclusive;
 
 use clap::Args;
 use protocol::value_text;
+use serde::Serialize;
 
 use crate::bytes;
-use crate::listing::{Listed, listed_as};
+use crate::listing::{self, listed_as};
 
 /// Quota settings of `disk/xfs`.
-#[derive(Debug, Clone, PartialEq, Args, Listed)]
+#[derive(Debug, Clone, PartialEq, Args, Serialize)]
 pub struct XfsFlags {
     /// Range of XFS project ids reserved for `disk/xfs`
     #[arg(
@@ -32,6 +33,7 @@ pub struct XfsFlags {
         default_value = "10MB",
         value_parser = bytes::parse
     )]
+    #[serde(serialize_with = "listing::size")]
     pub xfs_quota_headroom: u64,
 }
 

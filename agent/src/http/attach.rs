@@ -149,7 +149,7 @@ pub(super) async fn input(
     request: Request<Incoming>,
     record_as: ContentType,
 ) -> Reply {
-    let (part, pending_body) =
+    let (mut part, pending_body) =
         (BodyBudget::new(request::eviction_token(&request)), request::pending_body(&request));
     let mut body = request.into_body();
     let mut unread = 0;

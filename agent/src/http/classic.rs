@@ -29,8 +29,8 @@ pub(super) fn flags(api: &Api) -> Value {
 }
 
 fn flags_value(api: &Api) -> Value {
-    let flags = api.flags().into_iter();
-    Value::Object(flags.map(|(name, value)| (name.to_owned(), json!(value))).collect())
+    let flags = api.config.list().into_iter();
+    Value::Object(flags.map(|(name, value)| (name, json!(value))).collect())
 }
 
 /// Converts a v1 message to a JSON value.

@@ -145,7 +145,7 @@ mod tests {
     async fn unfinished_messages_share_the_budget() {
         let (small, finished) = (read(1, 2 * FREE_BYTES).await, read(100, usize::MAX).await);
         finished.restart(usize::MAX);
-        let (stalled, next) = (read(100, usize::MAX).await, read(30, usize::MAX).await);
+        let (stalled, next) = (read(100, usize::MAX).await, read(28, usize::MAX).await);
         let evicted = [small, finished, stalled, next].map(|it| it.eviction.is_cancelled());
         assert_eq!(evicted, [false, false, true, false]);
     }

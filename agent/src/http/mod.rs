@@ -25,7 +25,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use agent_config::{Config, Options};
+use agent_config::Flags;
 use agent_containers::containerizer::Containerizer;
 use agent_core::decide::Input;
 use http::header::CONTENT_LENGTH;
@@ -80,8 +80,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The state that the handlers share.
 #[derive(Debug)]
 pub(crate) struct Api {
-    config: Config,
-    options: Options,
+    config: Flags,
     fault: watch::Receiver<Option<HealthFault>>,
     /// The advertised address.
     address: SocketAddr,
@@ -97,7 +96,7 @@ pub(crate) struct Api {
 
 impl Api {
     pub(crate) fn new(
-        config: Config,
+        config: Flags,
         address: SocketAddr,
         data: SharedData,
         containerizer: Arc<dyn Containerizer>,
@@ -105,7 +104,6 @@ impl Api {
     ) -> Self {
         Self {
             config,
-            options: Options::default(),
             fault: watch::channel(None).1,
             address,
             data,
@@ -118,21 +116,9 @@ impl Api {
         }
     }
 
-    /// Sets the flags that [`Config`] does not hold.
-    pub(crate) fn with_options(self, options: Options) -> Self {
-        Self { options, ..self }
-    }
-
     /// Sets the source of the metric `slave/healthy`.
     pub(crate) fn with_health(self, health: &Health) -> Self {
         Self { fault: health.subscribe(), ..self }
-    }
-
-    /// Lists all flags, sorted by name.
-    fn flags(&self) -> Vec<(&'static str, String)> {
-        let mut flags = [self.config.flags(), self.options.flags()].concat();
-        flags.sort_unstable();
-        flags
     }
 
     /// Sets the authenticators and the authorizer.

@@ -129,11 +129,8 @@ async fn build_response(
             R::GetHealth
         }
         T::GetFlags => {
-            let flags = api.flags().into_iter();
-            let flags = flags.map(|(name, value)| v1::Flag {
-                name: name.to_owned(),
-                value: Some(redacted(value)),
-            });
+            let flags = api.config.list().into_iter();
+            let flags = flags.map(|(name, value)| v1::Flag { name, value: Some(value) });
             response.get_flags = Some(response::GetFlags { flags: flags.collect() });
             R::GetFlags
         }

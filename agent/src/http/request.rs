@@ -94,13 +94,13 @@ where
     let record_accept = header(&request, &MESSAGE_ACCEPT).map(str::to_owned);
     let compressed = header(&request, &CONTENT_ENCODING) == Some("gzip");
     let (evicted, pending_body) = (eviction_token(&request), pending_body(&request));
-    let part = BodyBudget::new(evicted.clone());
+    let mut part = BodyBudget::new(evicted.clone());
     let limit = match streams {
         Streams::None => EXECUTOR_BODY_LIMIT_BYTES,
         Streams::Some => BODY_LIMIT_BYTES,
     };
     let body = tokio::select! {
-        body = read_body(request.into_body(), limit, &part) => body?,
+        body = read_body(request.into_body(), limit, &mut part) => body?,
         // The connection was evicted to free memory or a slot.
         () = evicted.cancelled() => {
             let message = "The agent is low on memory or connections; retry later";
@@ -216,7 +216,7 @@ pub(super) fn eviction_token<B>(request: &Request<B>) -> CancellationToken {
 async fn read_body(
     mut body: Incoming,
     limit: usize,
-    part: &BodyBudget,
+    part: &mut BodyBudget,
 ) -> Result<Bytes, Box<Reply>> {
     let mut buffer = BytesMut::new();
     // A declared length above the limit is rejected without reading.

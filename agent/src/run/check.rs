@@ -1,7 +1,7 @@
 //! Validates an agent's configuration without starting it.
 
 use agent_config::isolation::IsolatorKind;
-use agent_config::{Config, Options};
+use agent_config::{Config, Flags};
 use agent_containers::isolators::registry::IsolationError;
 use agent_containers::isolators::{
     default_seccomp_profile_error, kernel_support, seccomp_profile_errors,
@@ -15,12 +15,7 @@ use crate::runtime::info::InfoError;
 use crate::runtime::oversubscribe::Oversubscription;
 
 /// Returns every problem that can be found without changing the host.
-pub fn check(config: &Config) -> Vec<RunError> {
-    check_with(config, &Options::default())
-}
-
-/// Validates a configuration like [`check`], with further flags.
-pub fn check_with(config: &Config, _options: &Options) -> Vec<RunError> {
+pub fn validate(config: &Flags) -> Vec<RunError> {
     let mut problems = Security::check(&security_sources(config));
     let resources =
         resource::parse(&config.resources, &config.default_role).err().map(InfoError::from);
@@ -67,12 +62,12 @@ mod tests {
         let config = |name: &str| {
             parse(&format!("{flags} --seccomp_profile_name {name}")).expect("valid flags")
         };
-        let problems = check(&config("typo.json"));
+        let problems = validate(&config("typo.json").into());
         assert_eq!(problems.len(), 1, "{problems:?}");
         assert!(problems[0].to_string().contains("did you mean 'syscalls'"), "{problems:?}");
 
         let valid = config("good.json");
-        assert_eq!(check(&valid).len(), 0);
+        assert_eq!(crate::check(&valid).len(), 0);
         let warnings = notices(&valid);
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(warnings[0].contains("'typo.json'"), "{warnings:?}");

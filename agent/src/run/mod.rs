@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
-use agent_config::{Config, Options};
+use agent_config::Flags;
 use agent_containers::containerizer::Containerizer;
 use agent_containers::isolators::registry::Isolation;
 use agent_core::decide::{Input, Settings, StopReason};
@@ -46,37 +46,20 @@ use crate::runtime::{gc, history_file, info};
 /// On SIGUSR1 the agent unregisters, kills its tasks and returns. The next run is a new agent.
 ///
 /// Returns an error if the agent cannot start, if its checkpoint fails, or if the master shuts it down.
-pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
-    run_with(config, Options::default(), shutdown).await
-}
-
-/// Runs an agent like [`run`], with further flags.
-pub async fn run_with(
-    config: Config,
-    options: Options,
-    shutdown: impl Future<Output = ()>,
-) -> Result<(), RunError> {
-    run_until(shutdown, |stop| boxed(config, options, stop)).await
+pub async fn serve(config: Flags, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
+    run_until(shutdown, |stop| boxed(config, stop)).await
 }
 
 #[inline(never)]
-fn boxed(
-    config: Config,
-    options: Options,
-    stop: CancellationToken,
-) -> LocalBoxFuture<'static, Result<(), RunError>> {
-    Box::pin(run_agent(config, options, stop))
+fn boxed(config: Flags, stop: CancellationToken) -> LocalBoxFuture<'static, Result<(), RunError>> {
+    Box::pin(run_agent(config, stop))
 }
 
 #[expect(clippy::too_many_lines, reason = "the startup sequence, in its required order")]
-async fn run_agent(
-    mut config: Config,
-    options: Options,
-    stop: CancellationToken,
-) -> Result<(), RunError> {
+async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), RunError> {
     let unregister_signal = signal(SignalKind::user_defined1()).map_err(RunError::Signal)?;
     startup::reset_inherited_state();
-    cluster_dns::require_mount_namespaces(&mut config, &options.cluster_dns);
+    cluster_dns::require_mount_namespaces(&mut config.base, &config.options.cluster_dns);
     let security = Arc::new(Security::load::<RunError>(startup::security_sources(&config))?);
     let (tls, reloads) = (security.connect_options().tls, Arc::clone(&security).watch());
     let (listener, port, mut address) = listen::port(&config).await?;
@@ -87,7 +70,7 @@ async fn run_agent(
     let tokens = startup::tokens(&config)?;
     let access = Access::new(&config, tokens.clone(), Arc::clone(&security), modules.clone());
     mesos::import(&config.work_dir)?;
-    let (mut log, state) = recovery::open_checkpoint(&config, &options, &mut info, &mut address)?;
+    let (mut log, state) = recovery::open_checkpoint(&config, &mut info, &mut address)?;
     let history =
         history_file::restore(&config.work_dir, &state, std::mem::take(&mut log.replayed));
     let (inputs, received) = mpsc::channel(INPUT_LIMIT);
@@ -96,19 +79,13 @@ async fn run_agent(
     config.images.image_provisioner_backend = Some(startup::backend(&config)?);
     let (socket, socket_path) = listen::socket(&config).await?.unzip();
     let volumes = startup::volume_directories(&config, &state);
-    let isolation = Isolation::choose(
-        &config,
-        &options,
-        &cgroups,
-        startup::raise_open_files(),
-        Arc::clone(&volumes),
-    )?;
-    let (_resolver, known_masters) = cluster_dns::start(&config, &options.cluster_dns)?;
-    let containerizer =
-        Arc::new(startup::containerizer(&config, &options, address, isolation, &modules)?);
+    let isolation =
+        Isolation::choose(&config, &cgroups, startup::raise_open_files(), Arc::clone(&volumes))?;
+    let (_resolver, known_masters) = cluster_dns::start(&config, &config.options.cluster_dns)?;
+    let containerizer = Arc::new(startup::containerizer(&config, address, isolation, &modules)?);
     let oversubscription =
         oversubscription.with_modules(&config.oversubscription, &modules, containerizer.clone())?;
-    let health = Arc::new(Health::new(&config, &options));
+    let health = Arc::new(Health::new(&config));
     health.check().await;
     let mut event_loop = EventLoop {
         data: SharedData::with_history(state, history),
@@ -140,14 +117,13 @@ async fn run_agent(
         cgroups.as_deref().ok(),
         &containerizer,
     )?;
-    containerizer.watch_disk(options.min_free_disk.unwrap_or(0));
+    containerizer.watch_disk(config.options.min_free_disk.unwrap_or(0));
     let estimate = oversubscription.estimate(&event_loop.data);
     event_loop.decide(|transition| transition.estimated(estimate))?;
     let pruned = gc::prune_images(&config, containerizer.clone());
     let api =
         Api::new(config.clone(), address, event_loop.data.clone(), containerizer, inputs.clone())
             .recovered_in(began.elapsed())
-            .with_options(options.clone())
             .with_health(&health)
             .guarded_by(access);
     let collected = gc::run(&config, event_loop.data.clone(), api.sandboxes());
@@ -170,7 +146,7 @@ async fn run_agent(
         ended = event_loop.run() => match ended? {
             StopReason::Left => Ok(()),
             StopReason::Removed(reason) => Err(RunError::Removed(reason)),
-            StopReason::Gone => Err(RunError::Gone(config.work_dir)),
+            StopReason::Gone => Err(RunError::Gone(config.work_dir.clone())),
         },
         () = unregister_signal => Ok(()),
         () = reloads => Ok(()),

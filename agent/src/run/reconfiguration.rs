@@ -1,6 +1,6 @@
 //! Decides whether an agent may resume from its checkpoint after its configuration has changed.
 
-use agent_config::{Config, Options};
+use agent_config::{Config, Flags};
 use agent_core::state::State;
 use protocol::v1::value::{Ranges, Scalar, Set};
 use protocol::v1::{AgentInfo, Attribute, Resource};
@@ -16,12 +16,7 @@ pub(super) fn has_rebooted(config: &Config, state: &State) -> Result<bool, RunEr
 }
 
 /// Applies `--reconfiguration-policy`. It protects running tasks, so every change is allowed after a reboot.
-pub(super) fn check(
-    config: &Config,
-    options: &Options,
-    state: &State,
-    now: &AgentInfo,
-) -> Result<(), RunError> {
+pub(super) fn check(config: &Flags, state: &State, now: &AgentInfo) -> Result<(), RunError> {
     let registered = state.taken.as_ref().or(state.info.as_ref());
     // An id imported from Mesos has no cluster until a master accepts the configuration.
     let has_cluster = state.identity.as_ref().is_some_and(|it| !it.cluster_id.is_empty());
@@ -30,7 +25,7 @@ pub(super) fn check(
         return Ok(());
     };
     let with_new_attributes = AgentInfo { attributes: now.attributes.clone(), ..before.0.clone() };
-    let source = match options.allow_attribute_changes {
+    let source = match config.options.allow_attribute_changes {
         Some(true) => check_change(&with_new_attributes, now, config.reconfiguration_policy).err(),
         _ => Some(source),
     };
@@ -106,13 +101,12 @@ mod tests {
 
     #[test]
     fn allowing_attribute_changes_allows_no_other_change() {
-        let config = parse("--master a:1 --work_dir /w").expect("valid flags");
-        let (state, mut options) = (registered(info("h", "rack:a", 4.0)), Options::default());
-        check(&config, &options, &state, &info("h", "rack:b", 4.0)).expect_err("not allowed");
-        options.allow_attribute_changes = Some(true);
-        check(&config, &options, &state, &info("h", "rack:b", 4.0)).expect("allowed");
-        let error =
-            check(&config, &options, &state, &info("h", "rack:b", 2.0)).expect_err("fewer CPUs");
+        let mut config = Flags::from(parse("--master a:1 --work_dir /w").expect("valid flags"));
+        let state = registered(info("h", "rack:a", 4.0));
+        check(&config, &state, &info("h", "rack:b", 4.0)).expect_err("not allowed");
+        config.options.allow_attribute_changes = Some(true);
+        check(&config, &state, &info("h", "rack:b", 4.0)).expect("allowed");
+        let error = check(&config, &state, &info("h", "rack:b", 2.0)).expect_err("fewer CPUs");
         assert!(error.to_string().contains("resources changed"), "{error}");
     }
 }

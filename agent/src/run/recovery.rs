@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use agent_config::{Config, Options};
+use agent_config::Flags;
 use agent_containers::containerizer::Containerizer;
 use agent_containers::containerizer::mesos::MesosContainerizer;
 use agent_containers::launcher::orphans;
@@ -31,8 +31,7 @@ use crate::runtime::info::hostname;
 
 /// Opens the checkpoint and checks that the agent may resume from it. Restores the registered address and hostname.
 pub(super) fn open_checkpoint(
-    config: &Config,
-    options: &Options,
+    config: &Flags,
     info: &mut v1::AgentInfo,
     address: &mut SocketAddr,
 ) -> Result<(Log, State), RunError> {
@@ -56,7 +55,7 @@ pub(super) fn open_checkpoint(
         info.hostname = hostname(config, ip);
     }
     mesos::keep_hostname(config, &state, info);
-    reconfiguration::check(config, options, &state, info)?;
+    reconfiguration::check(config, &state, info)?;
     let has_tasks = !has_rebooted && state.identity.is_some() && !state.containers().is_empty();
     registered_address::record(config, address.ip(), has_tasks)?;
     Ok((log, state))

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use agent_config::Config;
-use agent_config::Options;
+use agent_config::Flags;
 use agent_containers::container::user::SwitchUser;
 use agent_containers::containerizer::mesos::MesosContainerizer;
 use agent_containers::download::client::HttpClient;
@@ -53,7 +53,7 @@ pub(super) fn raise_open_files() -> Option<Limit> {
 }
 
 /// Creates the agent's directories and replaces their flags with canonical paths.
-pub(super) fn make_directories(config: &mut Config) -> Result<(), RunError> {
+pub(super) fn make_directories(config: &mut Flags) -> Result<(), RunError> {
     config.work_dir = make_directory(&config.work_dir)?;
     work_dir::check_own(&config.work_dir, &work_dir::configured_paths(config))?;
     config.runtime_dir = Some(make_directory(&config.runtime_dir())?);
@@ -162,8 +162,7 @@ pub(super) fn volume_directories(config: &Config, state: &State) -> Arc<VolumeDi
 }
 
 pub(super) fn containerizer(
-    config: &Config,
-    options: &Options,
+    config: &Flags,
     address: SocketAddr,
     mut isolation: Isolation,
     modules: &AgentModules,
@@ -193,7 +192,7 @@ pub(super) fn containerizer(
         SwitchUser::new(config.switch_user),
         secrets,
         fetcher,
-        images.with_mirrors(options.docker_registry_mirrors.clone()),
+        images.with_mirrors(config.options.docker_registry_mirrors.clone()),
     ))
 }
 

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_model::layout::{CHECKPOINT, TOP_LEVEL_ENTRIES};
 use agent_model::sandbox_layout::STANDALONE;
 
@@ -15,8 +15,8 @@ use super::RunError;
 const IGNORED: [&str; 3] = ["lost+found", "journal", "replicated_log"];
 
 /// Returns the existing paths that flags name, which may be inside the work directory.
-pub(crate) fn configured_paths(config: &Config) -> Vec<PathBuf> {
-    let values = config.flags().into_iter().map(|(_, value)| PathBuf::from(value));
+pub(crate) fn configured_paths(config: &Flags) -> Vec<PathBuf> {
+    let values = config.list().into_values().map(PathBuf::from);
     let paths = values.filter(|path| path.is_absolute()).chain(config.logs.own_log());
     paths.filter_map(|path| path.canonicalize().ok()).collect()
 }

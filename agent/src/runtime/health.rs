@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_config::{Config, Options};
+use agent_config::Flags;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use protocol::agents::HealthFault;
 use protocol::size_text;
@@ -37,11 +37,11 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    pub(crate) fn new(config: &Config, options: &Options) -> Self {
+    pub(crate) fn new(config: &Flags) -> Self {
         let work_dir = &config.work_dir;
         Self {
             directories: [work_dir.clone(), work_dir.join("slaves"), config.runtime_dir()],
-            min_free_bytes: options.min_free_disk,
+            min_free_bytes: config.options.min_free_disk,
             fault: watch::Sender::new(None),
             probing: Arc::default(),
         }

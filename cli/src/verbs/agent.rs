@@ -63,15 +63,15 @@ pub(crate) struct Agent {
 /// The daemon's flags, or `None` with a subcommand. The environment may still set some of them, such as
 /// `MESOLITH_MASTER`.
 #[derive(Debug)]
-struct Daemon(Option<(agent::Config, agent::Options)>);
+struct Daemon(Option<agent::Flags>);
 
 impl Args for Daemon {
     fn augment_args(command: clap::Command) -> clap::Command {
-        agent::Options::augment_args(agent::Config::augment_args(command))
+        agent::Flags::augment_args(command)
     }
 
     fn augment_args_for_update(command: clap::Command) -> clap::Command {
-        agent::Options::augment_args_for_update(agent::Config::augment_args_for_update(command))
+        agent::Flags::augment_args_for_update(command)
     }
 }
 
@@ -80,13 +80,12 @@ impl FromArgMatches for Daemon {
         if matches.subcommand_name().is_some() {
             return Ok(Self(None));
         }
-        let config = agent::Config::from_arg_matches(matches)?;
-        let mut options = agent::Options::from_arg_matches(matches)?;
+        let mut flags = agent::Flags::from_arg_matches(matches)?;
         // Only the command line shows whether the policy was chosen or is the default.
         if matches.value_source("reconfiguration_policy") == Some(ValueSource::DefaultValue) {
-            options.allow_attribute_changes.get_or_insert(true);
+            flags.options.allow_attribute_changes.get_or_insert(true);
         }
-        Ok(Self(Some((config, options))))
+        Ok(Self(Some(flags)))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -130,26 +129,22 @@ impl Agent {
             Some(Verb::LoadImages(load)) => return load.run(),
             None => {}
         }
-        let (config, options) =
-            self.config.0.context("an agent requires --master and --work-dir")?;
-        daemon::run(&self.parent_watch, |shutdown| agent::run_with(config, options, shutdown))
+        let flags = self.config.0.context("an agent requires --master and --work-dir")?;
+        daemon::run(&self.parent_watch, |shutdown| agent::serve(flags, shutdown))
             .context("cannot run the agent")
     }
 
     pub(super) fn problems(&self) -> Vec<anyhow::Error> {
         let flags = self.config.0.iter();
-        flags
-            .flat_map(|(config, options)| agent::check_with(config, options))
-            .map(Into::into)
-            .collect()
+        flags.flat_map(agent::validate).map(Into::into).collect()
     }
 
     pub(super) fn notices(&self) -> Vec<String> {
-        self.config.0.iter().flat_map(|(config, _)| agent::notices(config)).collect()
+        self.config.0.iter().flat_map(|flags| agent::notices(flags)).collect()
     }
 
     pub(super) fn log_file(&self) -> Option<PathBuf> {
-        self.config.0.as_ref()?.0.logs.own_log()
+        self.config.0.as_ref()?.logs.own_log()
     }
 
     /// Returns whether this runs the daemon instead of a subcommand.

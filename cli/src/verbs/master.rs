@@ -24,10 +24,7 @@ Examples:
 #[command(version, after_help = EXAMPLES)]
 pub(crate) struct Master {
     #[command(flatten)]
-    config: master::Config,
-
-    #[command(flatten)]
-    options: master::Options,
+    config: master::Flags,
 
     #[command(flatten)]
     parent_watch: ParentWatch,
@@ -38,7 +35,7 @@ pub(crate) struct Master {
 
 impl Master {
     pub(super) fn problems(&self) -> Vec<anyhow::Error> {
-        master::check_with(&self.config, &self.options).into_iter().map(Into::into).collect()
+        self.config.check().into_iter().map(Into::into).collect()
     }
 
     /// Returns one flag that is off by default and one that is on.
@@ -52,9 +49,7 @@ impl Master {
     }
 
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        daemon::run(&self.parent_watch, |shutdown| {
-            master::run_with(self.config, self.options, shutdown)
-        })
-        .context("cannot run the master")
+        daemon::run(&self.parent_watch, |shutdown| self.config.run(None, shutdown))
+            .context("cannot run the master")
     }
 }

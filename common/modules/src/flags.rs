@@ -57,6 +57,12 @@ impl ManifestFlags {
     }
 }
 
+impl serde::Serialize for ManifestFlags {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_map(self.shown())
+    }
+}
+
 fn parse_timeout(text: &str) -> Result<Duration, String> {
     let timeout = duration_text::parse(text).map_err(|error| error.to_string())?;
     let is_valid = (1..=3_600_000).contains(&timeout.as_millis());

@@ -1,10 +1,12 @@
 //! Code that master and agent share: HTTP helpers, resource limits, reloadable security settings,
-//! log verbosity and metrics.
+//! log verbosity, flag listings and metrics.
 
+pub mod budget;
 pub mod daemon;
 pub mod flat_resources;
 pub mod http;
 pub mod limits;
+pub mod listing;
 pub mod logging;
 pub mod metrics;
 pub mod security;

@@ -16,6 +16,7 @@ pub struct AccessFlags {
         env = "MESOLITH_CREDENTIALS",
         value_name = "PATH"
     )]
+    #[serde(serialize_with = "super::listing::path")]
     pub credentials: Option<PathBuf>,
     /// JSON file with the credential that masters use to authenticate to each other, also required
     /// by `mesolith quorum`: {"principal":"master","secret":"…"}
@@ -25,6 +26,7 @@ pub struct AccessFlags {
         env = "MESOLITH_CREDENTIAL",
         value_name = "PATH"
     )]
+    #[serde(serialize_with = "super::listing::path")]
     pub credential: Option<PathBuf>,
     /// Require frameworks to authenticate
     #[arg(long, help_heading = "Authentication and authorization",

@@ -54,7 +54,7 @@ pub struct AllocationFlags {
     /// Fault domain of this master. All masters must be in the same region:
     /// {"fault_domain":{"region":{"name":"eu"},"zone":{"name":"eu-1"}}}
     #[arg(long, help_heading = "Allocation", env = "MESOLITH_DOMAIN", value_name = "JSON", value_parser = domain::parse)]
-    #[serde(serialize_with = "super::listing::domain")]
+    #[serde(serialize_with = "super::listing::message")]
     pub domain: Option<DomainInfo>,
 }
 

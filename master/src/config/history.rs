@@ -73,7 +73,7 @@ mod tests {
             ..Retention::default()
         };
         assert_eq!(config.settings().retention, expected);
-        let listed = crate::config::listing::list(&config);
+        let listed = protocol_server::listing::list(&config);
         assert_eq!(listed["max_completed_task_age"], "1days");
     }
 }

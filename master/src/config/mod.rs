@@ -1,6 +1,6 @@
 //! The master's flags, with Mesos's names where they exist.
 //!
-//! [`Config`] is released and cannot gain fields. New flags belong in [`Options`].
+//! [`Config`] is released and cannot gain fields. New flags belong in [`Options`], and [`Flags`] holds both.
 
 pub(crate) mod clock;
 
@@ -10,16 +10,17 @@ use std::time::Duration;
 
 use protocol::duration_text;
 use protocol::tls::TlsFlags;
+use protocol_server::listing;
+use statemachine::Settings;
 use statemachine::cluster::FeatureLevel;
-use statemachine::{ExtraSettings, Settings};
 
 mod access;
 mod address;
 mod allocation;
 mod allowlists;
 mod dns;
+mod flags;
 mod history;
-pub(crate) mod listing;
 mod migration;
 mod minimums;
 mod modules;
@@ -39,6 +40,7 @@ pub use self::modules::{AllocatorModuleFlags, ModuleFlags};
 pub use access::AccessFlags;
 pub use allocation::AllocationFlags;
 pub use allowlists::{AllowlistFlags, Whitelist};
+pub use flags::Flags;
 pub use history::HistoryFlags;
 pub use migration::MigrationFlags;
 pub use minimums::{OfferMinimums, OfferMinimumsError, quantities};
@@ -84,6 +86,7 @@ pub struct Config {
     pub advertise_port: Option<u16>,
     /// Directory for this master's journal. If it is shared with Mesos, an agent or logs, the journal is in `journal`
     #[arg(long, alias = "work_dir", env = "MESOLITH_WORK_DIR")]
+    #[serde(serialize_with = "listing::path")]
     pub work_dir: PathBuf,
     /// Also write the log to mesolith-master.log in this directory, and serve it as /master/log
     #[arg(
@@ -92,6 +95,7 @@ pub struct Config {
         alias = "log_dir",
         env = "MESOLITH_LOG_DIR"
     )]
+    #[serde(serialize_with = "listing::path")]
     pub log_dir: Option<PathBuf>,
     /// Externally written log file to serve as /master/log
     #[arg(
@@ -100,6 +104,7 @@ pub struct Config {
         alias = "external_log_file",
         env = "MESOLITH_EXTERNAL_LOG_FILE"
     )]
+    #[serde(serialize_with = "listing::path")]
     pub external_log_file: Option<PathBuf>,
     /// Initial quorum members, including this master, as comma-separated host:port. Default: a
     /// single-master quorum
@@ -260,13 +265,6 @@ impl Config {
             retention: self.history.retention(),
             ..self.allocation.settings()
         }
-    }
-
-    /// Returns the settings of the state machine that [`Settings`] has no field for.
-    pub(crate) fn extra_settings(&self) -> ExtraSettings {
-        let mut extra = ExtraSettings::default();
-        extra.agent_ping_timeout_ms = Some(milliseconds(self.ping_timeout()));
-        extra
     }
 
     /// Returns how long an agent may be silent or disconnected before it is marked unreachable.

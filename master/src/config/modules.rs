@@ -6,7 +6,6 @@ use modules::{LoadError, ManifestFlags};
 #[derive(Clone, Debug, clap::Args, serde::Serialize)]
 pub struct AllocatorModuleFlags {
     #[command(flatten)]
-    #[serde(serialize_with = "super::listing::manifests")]
     pub manifests: ManifestFlags,
     /// Allocator: the built-in one, or the name of a module
     #[arg(

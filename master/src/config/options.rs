@@ -7,7 +7,7 @@ use protocol::{duration_text, size_text};
 
 use super::{Config, DnsFlags};
 
-/// Further master flags. Start from [`Options::default`], and pass the result to [`run_with`](crate::run_with).
+/// Further master flags. Start from [`Options::default`], and use the result in [`Flags`](super::Flags).
 // A field is all that a new flag needs: the command line, flag files, `--check` and `/flags` are derived from it. Give
 // it `long`, `env` and `help_heading`, and a default unless it is an `Option`. A group of flags is a struct with the same
 // attributes as this one, added with `#[command(flatten)]`.

@@ -51,6 +51,7 @@ pub struct JournalFlags {
         alias = "journal_archive_dir",
         env = "MESOLITH_JOURNAL_ARCHIVE_DIR"
     )]
+    #[serde(serialize_with = "super::listing::path")]
     pub journal_archive_dir: Option<PathBuf>,
     /// Close a history segment after this many bytes of committed entries.
     #[arg(long, help_heading = "Journal", alias = "journal_segment_bytes",
@@ -164,7 +165,7 @@ mod tests {
         let retention = config.journal.settings(Path::new("d"), 1).retention;
         let max_age = Some(Duration::from_secs(14 * 86_400));
         assert_eq!(retention, Retention { max_age, max_bytes: Some(100) });
-        let listed = crate::config::listing::list(&config);
+        let listed = protocol_server::listing::list(&config);
         assert_eq!(listed["journal_max_bytes"], "100");
         assert_eq!(listed["journal_max_age"], "2weeks");
         parse(&["--journal-snapshot-entries=0"]).expect_err("zero entries");

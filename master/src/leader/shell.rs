@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use journal::{Journal, Leadership, Outcome, runtime};
 use statemachine::cluster::{FeatureLevel, Lead, RaiseFeatureLevel};
-use statemachine::{Batch, Command, EventNumber, ExtraSettings, Settings, Time};
+use statemachine::{Batch, Command, EventNumber, LeaderSettings, Time};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
@@ -51,8 +51,7 @@ pub(crate) enum Outgoing {
 pub(crate) struct Shell {
     pub(crate) journal: Journal,
     pub(crate) committed: Reader,
-    pub(crate) settings: Arc<Settings>,
-    pub(crate) extra_settings: ExtraSettings,
+    pub(crate) settings: LeaderSettings,
     /// Whether tasks may run on Mesos agents that the journal does not know yet.
     pub(crate) accepts_mesos_agents: bool,
     pub(crate) whitelist: Option<Whitelist>,
@@ -133,7 +132,7 @@ impl Shell {
         let mut leader = LeaderTerm {
             term,
             clock,
-            core: self.configure(Core::new(state, self.settings.clone())),
+            core: self.configure(Core::with_settings(state, self.settings.clone())),
             meter: self.meter.clone(),
             committed: self.committed.clone(),
             journal: self.journal.clone(),
@@ -196,7 +195,6 @@ impl Shell {
     }
 
     fn configure<T>(&self, mut core: Core<T>) -> Core<T> {
-        core.extra_settings = self.extra_settings;
         core.follow_whitelist(self.whitelist.as_ref());
         let committed = self.committed.machines().scheduler.clone();
         core.scheduler = scheduler_core::Scheduler::new(committed, self.scheduler.clone());

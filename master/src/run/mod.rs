@@ -24,7 +24,7 @@ pub use self::error::{Error, RunError};
 use crate::auth::Access;
 use crate::auth::rate_limit::Admission;
 use crate::config::clock;
-use crate::config::{Config, Options, existing_journal};
+use crate::config::{Config, Flags, existing_journal};
 use crate::frontends::quorum_auth::QuorumAuth;
 use crate::leader::{AgentFaults, Shell, WINDOW_BATCHES, inbox, lead};
 use crate::quorum::bootstrap;
@@ -51,69 +51,51 @@ use crate::telemetry::counters::Counters;
 /// The listen backlog.
 const BACKLOG: u32 = 1024;
 
-/// Runs a master until `shutdown` completes.
-///
-/// # Errors
-/// The flags are invalid, the port or the directory cannot be used, or the master cannot join the quorum.
-pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
-    let listener = listen(&config)?;
-    run_on(listener, config, shutdown).await
+impl Flags {
+    /// Runs a master until `shutdown` completes. The port of a `listener` replaces `--port`.
+    ///
+    /// # Errors
+    /// The flags are invalid, the port or the directory cannot be used, or the master cannot join the quorum.
+    pub async fn run(
+        self,
+        listener: Option<TcpListener>,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<(), Error> {
+        if let Some(problem) = self.options.problems(&self).into_iter().next() {
+            return Err(Error::Options(problem));
+        }
+        Ok(run_valid(self, listener, shutdown).await?)
+    }
+
+    /// Validates the flags without changing anything, and returns every problem.
+    pub fn check(&self) -> Vec<Error> {
+        let options = self.options.problems(self).into_iter().map(Error::Options);
+        startup_problems(self).into_iter().map(Error::Run).chain(options).collect()
+    }
 }
 
-/// Like [`run`], on a bound listener, whose port replaces `config.port`.
-///
-/// # Errors
-/// As [`run`].
-pub async fn run_on(
-    listener: TcpListener,
-    config: Config,
+/// Runs a master whose options are known to be valid.
+pub(crate) async fn run_valid(
+    config: Flags,
+    listener: Option<TcpListener>,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), RunError> {
-    run_until(shutdown, |stop| boxed(listener, config, Options::default(), stop)).await
-}
-
-/// Like [`run`], with options other than the defaults.
-///
-/// # Errors
-/// As [`run`], or the options are invalid.
-pub async fn run_with(
-    config: Config,
-    options: Options,
-    shutdown: impl Future<Output = ()>,
-) -> Result<(), Error> {
-    run_on_with(listen(&config)?, config, options, shutdown).await
-}
-
-/// Like [`run_on`], with options other than the defaults.
-///
-/// # Errors
-/// As [`run_with`].
-pub async fn run_on_with(
-    listener: TcpListener,
-    config: Config,
-    options: Options,
-    shutdown: impl Future<Output = ()>,
-) -> Result<(), Error> {
-    if let Some(problem) = options.problems(&config).into_iter().next() {
-        return Err(Error::Options(problem));
-    }
-    Ok(run_until(shutdown, |stop| boxed(listener, config, options, stop)).await?)
+    let listener = listener.map_or_else(|| listen(&config), Ok)?;
+    run_until(shutdown, |stop| boxed(listener, config, stop)).await
 }
 
 #[inline(never)]
 fn boxed(
     listener: TcpListener,
-    config: Config,
-    options: Options,
+    config: Flags,
     stop: CancellationToken,
 ) -> BoxFuture<'static, Result<(), RunError>> {
-    Box::pin(run_master(listener, config, options, stop))
+    Box::pin(run_master(listener, config, stop))
 }
 
 async fn run_master(
     listener: TcpListener,
-    mut config: Config,
-    options: Options,
+    mut config: Flags,
     stop: CancellationToken,
 ) -> Result<(), RunError> {
     if let Ok(address) = listener.local_addr() {
@@ -133,7 +115,6 @@ async fn run_master(
     }
     config.journal.check_timing().map_err(RunError::Journal)?;
     let (config, threads) = (Arc::new(config), RaftRuntime::start().map_err(RunError::Threads)?);
-    let options = Arc::new(options);
     let security = Arc::new(Security::load::<RunError>(security_sources(&config))?);
     let access = Access::new(&config.access, &config.modules, Arc::clone(&security))?;
     let modules = MasterModules::start(&config.modules)?;
@@ -153,7 +134,7 @@ async fn run_master(
             may_join: config.join,
             features: FeatureGate::new(config.max_feature_level, connect_options.clone()),
         },
-        &options,
+        &config.options,
     );
     let bound = SocketAddr::new(config.ip, config.port);
     tracing::info!(address = %config.address(), %bound, "master listening");
@@ -169,7 +150,7 @@ async fn run_master(
         () = config.allowlists.watch() => Ok(()),
         () = quorum_auth.run() => Ok(()),
         failed = join_and_serve(
-            (&config, &options, &threads),
+            (&config, &threads),
             (&connect_options, access, modules),
             identity,
             (join_state, join_updates),
@@ -183,8 +164,8 @@ async fn run_master(
     result
 }
 
-/// Validates a configuration without changing anything, and returns every problem.
-pub fn check(config: &Config) -> Vec<RunError> {
+/// Returns the errors that would stop the startup, as far as they can be found without changing anything.
+pub(crate) fn startup_problems(config: &Config) -> Vec<RunError> {
     let mut config = config.clone();
     config.resolve_addresses();
     let mut problems = Security::check(&security_sources(&config));
@@ -195,12 +176,6 @@ pub fn check(config: &Config) -> Vec<RunError> {
     problems.extend(config.founders().err().filter(|_| !config.join).map(RunError::from));
     problems.extend(config.journal.check_timing().err().map(RunError::Journal));
     problems
-}
-
-/// Like [`check`], and also validates `options`.
-pub fn check_with(config: &Config, options: &Options) -> Vec<Error> {
-    let problems = options.problems(config).into_iter().map(Error::Options);
-    check(config).into_iter().map(Error::Run).chain(problems).collect()
 }
 
 fn security_sources(config: &Config) -> Sources {
@@ -225,15 +200,16 @@ fn listen(config: &Config) -> Result<TcpListener, RunError> {
 
 /// Joins the quorum, starts serving clients, and leads when elected.
 async fn join_and_serve(
-    (config, options, threads): (&Arc<Config>, &Arc<Options>, &RaftRuntime),
+    (config, threads): (&Arc<Flags>, &RaftRuntime),
     (connect_options, access, modules): (&ConnectOptions, Access, MasterModules),
     mut identity: Identity,
     (join_state, mut join_updates): (watch::Sender<JoinState>, watch::Receiver<JoinState>),
     services: &Services,
 ) -> Result<(), RunError> {
-    let dns_port = DnsPort::open(config, &options.dns)?;
+    let dns_port = DnsPort::open(config, &config.options.dns)?;
     let assignment =
-        bootstrap::assign_node((config, connect_options), &mut identity, &mut join_updates).await?;
+        bootstrap::assign_node((&config.base, connect_options), &mut identity, &mut join_updates)
+            .await?;
     let (replica, committed) = Replica::new();
     services.features.attach(&committed);
     let settings = config.journal.settings(&config.work_dir, assignment.node);
@@ -254,13 +230,9 @@ async fn join_and_serve(
     join_state.send_replace(JoinState::Open(Box::new(journal.clone())));
     let dns = dns_port.map(|port| port.serve(&journal, &committed)).transpose()?;
     let (_dns, names) = dns.unzip();
-    let tasks = start(
-        (config, options, access, modules),
-        journal.clone(),
-        (committed, counters, names),
-        services,
-    );
-    bootstrap::form((config, connect_options), &journal, assignment).await?;
+    let tasks =
+        start((config, access, modules), journal.clone(), (committed, counters, names), services);
+    bootstrap::form((&config.base, connect_options), &journal, assignment).await?;
     tokio::select! {
         () = Box::pin(tasks) => Ok(()),
         what = journal.superseded() => {
@@ -271,7 +243,7 @@ async fn join_and_serve(
 
 /// Starts the leader and effect tasks. The future completes when they end.
 fn start(
-    (config, options, access, modules): (&Arc<Config>, &Arc<Options>, Access, MasterModules),
+    (config, access, modules): (&Arc<Flags>, Access, MasterModules),
     journal: Journal,
     (committed, counters, names): (Reader, Counters, Option<Arc<dyn Names>>),
     services: &Services,
@@ -282,9 +254,8 @@ fn start(
     let shell = Shell {
         journal: journal.clone(),
         committed: committed.clone(),
-        settings: Arc::new(config.settings()),
-        extra_settings: config.extra_settings(),
-        accepts_mesos_agents: options.migration.accept_mesos_agents,
+        settings: config.leader_settings(),
+        accepts_mesos_agents: config.options.migration.accept_mesos_agents,
         whitelist: config.allowlists.whitelist.clone(),
         faults: AgentFaults::default(),
         features: services.features.clone(),
@@ -293,7 +264,7 @@ fn start(
         outgoing: outgoing_sender,
         meter: counters.meter.clone(),
         allocator: modules.allocator.clone(),
-        scheduler: options.services.scheduler(),
+        scheduler: config.options.services.scheduler(),
         led: None,
         public: Some(config.public_address()).filter(|it| *it != config.address()).map(Into::into),
     };
@@ -301,8 +272,7 @@ fn start(
     let fencing = fence_directory(committed.clone(), config.work_dir.clone());
     let master = Arc::new(Master {
         config: config.clone(),
-        options: options.clone(),
-        builtin: Builtin::new(config, options),
+        builtin: Builtin::new(config),
         queries: Queries::of_master(config, &journal, committed.clone()),
         journal,
         leadership,

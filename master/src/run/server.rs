@@ -82,7 +82,7 @@ impl Services {
             quorum: rpc::quorum_server(quorum),
             features,
             quorum_auth,
-            budget: Budget::new(options.max_request_memory as usize),
+            budget: Budget::new("--max-request-memory", options.max_request_memory as usize),
             tls,
             master: Arc::default(),
         }

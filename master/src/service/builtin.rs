@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 
 use super::master::Master;
 use crate::auth::Permissions;
-use crate::config::{Config, Options};
+use crate::config::Flags;
 use crate::leader::Caller;
 use crate::quorum::replica::Machines;
 use crate::wire::builtin::BuiltinWire;
@@ -44,9 +44,9 @@ pub(crate) struct Snapshot {
 }
 
 impl Builtin {
-    pub(crate) fn new(config: &Config, options: &Options) -> Self {
+    pub(crate) fn new(config: &Flags) -> Self {
         Self {
-            options: options.services.api(),
+            options: config.options.services.api(),
             settings: config.settings(),
             readers: Arc::new(Semaphore::new(CONCURRENT_READS)),
             preparers: Arc::new(Semaphore::new(CONCURRENT_PREPARATIONS)),

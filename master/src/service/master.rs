@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 
 use crate::auth::Access;
 use crate::auth::rate_limit::Admission;
-use crate::config::{Config, Options, clock, listing};
+use crate::config::{Flags, clock};
 use crate::leader::{AgentFaults, Caller, Inbox, SubmitError};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
@@ -34,8 +34,7 @@ use crate::telemetry::counters::Counters;
 /// A running master.
 #[derive(Debug)]
 pub(crate) struct Master {
-    pub(crate) config: Arc<Config>,
-    pub(crate) options: Arc<Options>,
+    pub(crate) config: Arc<Flags>,
     pub(crate) builtin: Builtin,
     pub(crate) journal: Journal,
     pub(crate) leadership: LeadershipWatch,
@@ -120,9 +119,7 @@ impl Master {
 
     /// Returns the flags and their values, for `/flags` and `GET_FLAGS`.
     pub(crate) fn flags(&self) -> BTreeMap<String, String> {
-        let mut flags = listing::list(&*self.config);
-        flags.append(&mut listing::list(&*self.options));
-        flags
+        self.config.list()
     }
 
     /// Returns this master's `MasterInfo`.

@@ -1,6 +1,5 @@
 //! Per-client state: open streams, their send queues, and response rendering.
 
-pub(crate) mod budget;
 pub(crate) mod confirmed;
 pub(crate) mod liveness;
 pub(crate) mod outbox;
@@ -8,3 +7,5 @@ pub(crate) mod pacer;
 pub(crate) mod rejection_log;
 pub(crate) mod render_pool;
 pub(crate) mod streams;
+
+pub(crate) use protocol_server::budget;

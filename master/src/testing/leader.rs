@@ -57,8 +57,7 @@ impl LeaderLoop {
         runtime::spawn(lead(Shell {
             journal,
             committed,
-            settings,
-            extra_settings: statemachine::ExtraSettings::default(),
+            settings: settings.into(),
             accepts_mesos_agents: false,
             features,
             leadership: status.clone(),

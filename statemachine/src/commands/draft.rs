@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::events::Event;
 use crate::model::context::Context;
 use crate::model::effect::{Directive, Effect, FrameworkMessage};
-use crate::model::settings::ExtraSettings;
+use crate::model::settings::LeaderSettings;
 use crate::model::state::State;
 use crate::types::id::{AgentId, EventNumber, FrameworkId};
 use crate::types::rejection::Rejection;
@@ -17,14 +17,18 @@ use crate::types::rejection::Rejection;
 pub struct Draft<'a> {
     state: &'a mut State,
     context: &'a Context,
-    extra: ExtraSettings,
+    settings: &'a LeaderSettings,
     events: Vec<Event>,
     effects: Vec<Effect>,
 }
 
 impl<'a> Draft<'a> {
-    pub(crate) fn new(state: &'a mut State, context: &'a Context, extra: ExtraSettings) -> Self {
-        Self { state, context, extra, events: Vec::new(), effects: Vec::new() }
+    pub(crate) fn new(
+        state: &'a mut State,
+        context: &'a Context,
+        settings: &'a LeaderSettings,
+    ) -> Self {
+        Self { state, context, settings, events: Vec::new(), effects: Vec::new() }
     }
 
     /// Returns the working state, with all recorded events applied.
@@ -37,9 +41,9 @@ impl<'a> Draft<'a> {
         self.context
     }
 
-    /// Returns the flags that are not part of the context's settings.
-    pub(crate) fn extra_settings(&self) -> ExtraSettings {
-        self.extra
+    /// Returns the leader's flags.
+    pub(crate) fn settings(&self) -> &'a LeaderSettings {
+        self.settings
     }
 
     /// Records an event and applies it to the working state.

@@ -15,9 +15,11 @@ pub(crate) mod task;
 
 use crate::commands::agent::drain::finish_drains;
 use crate::model::context::Context;
-use crate::model::settings::ExtraSettings;
+use crate::model::settings::LeaderSettings;
 use crate::model::state::State;
+use crate::types::id::Principal;
 use crate::types::rejection::Rejection;
+use crate::types::time::Time;
 use draft::{Decide, Decision, Draft, Reply};
 
 macro_rules! commands {
@@ -156,44 +158,34 @@ impl Command {
     }
 }
 
-/// Decides `command` and applies the resulting events to `state`, on which the next command is then decided. The result
-/// depends only on the arguments.
-///
-/// # Errors
-/// Returns the rejection, in which case `state` is unchanged.
-///
-/// # Panics
-/// Panics if a command records an event before it is rejected, which would be a bug in this crate.
-pub fn decide(
-    state: &mut State,
-    context: &Context,
-    command: &Command,
-) -> Result<Decision, Rejection> {
-    decide_with(state, context, ExtraSettings::default(), command)
-}
-
-/// Like [`decide`], with the flags that [`Settings`](crate::Settings) has no field for.
-///
-/// # Errors
-/// Returns the rejection, in which case `state` is unchanged.
-///
-/// # Panics
-/// Panics if a command records an event before it is rejected, which would be a bug in this crate.
-pub fn decide_with(
-    state: &mut State,
-    context: &Context,
-    extra: ExtraSettings,
-    command: &Command,
-) -> Result<Decision, Rejection> {
-    let mut draft = Draft::new(state, context, extra);
-    match dispatch(command, &mut draft) {
-        Ok(reply) => {
-            finish_drains(&mut draft);
-            Ok(draft.finish(reply))
-        }
-        Err(rejection) => {
-            assert!(draft.len() == 0, "{} was rejected after recording events", command.name());
-            Err(rejection)
+impl LeaderSettings {
+    /// Decides `command` and applies the resulting events to `state`, on which the next command is then decided. The result
+    /// depends only on the settings and the arguments, which [`Context`] describes.
+    ///
+    /// # Errors
+    /// Returns the rejection, in which case `state` is unchanged.
+    ///
+    /// # Panics
+    /// Panics if a command records an event before it is rejected, which would be a bug in this crate.
+    pub fn decide(
+        &self,
+        state: &mut State,
+        now: Time,
+        seed: u64,
+        principal: Option<Principal>,
+        command: &Command,
+    ) -> Result<Decision, Rejection> {
+        let context = Context { now, seed, principal, settings: self.base.clone() };
+        let mut draft = Draft::new(state, &context, self);
+        match dispatch(command, &mut draft) {
+            Ok(reply) => {
+                finish_drains(&mut draft);
+                Ok(draft.finish(reply))
+            }
+            Err(rejection) => {
+                assert!(draft.len() == 0, "{} was rejected after recording events", command.name());
+                Err(rejection)
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The master flags that affect decisions.
 
 use std::collections::BTreeSet;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,7 @@ use crate::types::resources::{Name, Scalar};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// How long an agent has to re-register after a leader change before it is marked unreachable. It also bounds the
-    /// time after a disconnection; see [`ExtraSettings::agent_ping_timeout_ms`].
+    /// time after a disconnection; see [`LeaderSettings::agent_ping_timeout_ms`].
     pub agent_reregister_timeout_ms: u64,
     /// After a leader change, a framework that has not resubscribed within this time loses its offers. Mesos drops all
     /// offers in a failover.
@@ -60,13 +61,29 @@ pub struct Settings {
     pub retention: Retention,
 }
 
-/// Further leader flags that decisions depend on. Unlike [`Settings`], this type can gain fields.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// All of the leader's flags that decisions depend on. [`Settings`] cannot gain fields, so a new setting is a field here.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct ExtraSettings {
+pub struct LeaderSettings {
+    /// The settings that this type dereferences to.
+    pub base: Arc<Settings>,
     /// The total of an agent's ping timeouts. An agent whose stream closes is marked unreachable after this time, or
     /// after the re-registration timeout if that is shorter. With `None`, only the latter applies.
     pub agent_ping_timeout_ms: Option<u64>,
+}
+
+impl From<Arc<Settings>> for LeaderSettings {
+    fn from(base: Arc<Settings>) -> Self {
+        Self { base, agent_ping_timeout_ms: None }
+    }
+}
+
+impl Deref for LeaderSettings {
+    type Target = Settings;
+
+    fn deref(&self) -> &Settings {
+        &self.base
+    }
 }
 
 /// An allocation order.

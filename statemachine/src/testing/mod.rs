@@ -17,10 +17,10 @@ use crate::types::resources::{
     Value,
 };
 use crate::{
-    AgentId, Batch, Command, Context, Decision, Effect, Event, EventNumber, ExtraSettings,
-    FrameworkId, FrameworkMessage, OfferId, Principal, Record, Rejection, Reply, Role, Session,
-    Settings, State, Status, TaskState, Time, UpdateId, agent, allocator, cluster, decide_with,
-    framework, offer, operation, task,
+    AgentId, Batch, Command, Decision, Effect, Event, EventNumber, FrameworkId, FrameworkMessage,
+    LeaderSettings, OfferId, Principal, Record, Rejection, Reply, Role, Session, Settings, State,
+    Status, TaskState, Time, UpdateId, agent, allocator, cluster, framework, offer, operation,
+    task,
 };
 
 pub use restore::Restore;
@@ -37,7 +37,8 @@ pub struct World {
     /// The leader's flags.
     pub settings: Settings,
     /// The leader's further flags.
-    pub extra_settings: ExtraSettings,
+    /// Each command replaces the `base` of these with `settings`.
+    pub leader_settings: LeaderSettings,
     /// The authenticated principal of subsequent commands.
     pub principal: Option<Principal>,
     /// The effects that the test has not taken yet.
@@ -61,7 +62,7 @@ impl World {
             replica: State::default(),
             now: Time(1_000_000),
             settings: Settings::default(),
-            extra_settings: ExtraSettings::default(),
+            leader_settings: LeaderSettings::default(),
             principal: None,
             effects: Vec::new(),
             events: Vec::new(),
@@ -80,14 +81,16 @@ impl World {
     /// Panics if a check fails.
     pub fn ask(&mut self, command: impl Into<Command>) -> Result<Reply, Rejection> {
         let command = command.into();
-        let context = Context {
-            now: self.now,
-            seed: self.events.len() as u64,
-            principal: self.principal.clone(),
-            settings: Arc::new(self.settings.clone()),
-        };
+        self.leader_settings.base = Arc::new(self.settings.clone());
+        let seed = self.events.len() as u64;
         let before = self.state.clone();
-        match decide_with(&mut self.state, &context, self.extra_settings, &command) {
+        match self.leader_settings.decide(
+            &mut self.state,
+            self.now,
+            seed,
+            self.principal.clone(),
+            &command,
+        ) {
             Ok(decision) => Ok(self.take(&before, &command, decision)),
             Err(rejection) => {
                 assert_eq!(self.state, before, "{} was rejected", command.name());

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use agent_config::Config;
-use agent_config::Options;
+use agent_config::Flags;
 use agent_config::docker::{DockerFlags, DockerUser};
 use agent_config::isolation::{IsolatorKind, LauncherKind};
 use agent_shim::cgroups::{Cgroups, Subsystem, files};
@@ -102,13 +102,15 @@ const ISOLATORS: &[Entry] = &[
     }),
     // The rest depend on whether `filesystem/linux` gave the container a mount namespace.
     Entry::Always(|it| Box::new(EtcFiles { runtime_dir: it.config.runtime_dir() })),
-    Entry::IfNeeded(|it| Some(Box::new(ClusterDns::new(it.config, &it.options.cluster_dns)?))),
+    Entry::IfNeeded(|it| {
+        Some(Box::new(ClusterDns::new(it.config, &it.config.options.cluster_dns)?))
+    }),
     Entry::Always(|it| Box::new(PersistentVolumes::new(it.config, Arc::clone(&it.volumes)))),
     Entry::Always(|it| Box::new(SandboxPaths::new(&it.config.work_dir))),
     Entry::Always(|it| {
         Box::new(HostPaths {
             creatable: it.config.docker.host_path_volume_force_creation.clone(),
-            allows_agent_directories: it.options.allow_agent_host_paths,
+            allows_agent_directories: it.config.options.allow_agent_host_paths,
         })
     }),
     Entry::IfNeeded(|it| {
@@ -133,8 +135,7 @@ enum Entry {
 
 /// The inputs of the isolators' constructors.
 struct BuildContext<'a> {
-    config: &'a Config,
-    options: &'a Options,
+    config: &'a Flags,
     cgroups: Option<&'a Arc<Cgroups>>,
     uses_linux_launcher: bool,
     limit: Option<Limit>,
@@ -194,8 +195,7 @@ impl Isolation {
     /// Builds the isolators that the flags select. An unavailable isolator is an error if `--isolation` names it, and a
     /// warning otherwise. `limit` is the default open file limit of containers.
     pub fn choose(
-        config: &Config,
-        options: &Options,
+        config: &Flags,
         cgroups: &Result<Arc<Cgroups>, String>,
         limit: Option<Limit>,
         volumes: Arc<VolumeDirectories>,
@@ -205,7 +205,6 @@ impl Isolation {
             .map_err(|why| IsolationError { what: "--resources".to_owned(), why })?;
         let mut context = BuildContext {
             config,
-            options,
             cgroups: cgroups.as_ref().ok(),
             uses_linux_launcher,
             limit,
@@ -227,7 +226,7 @@ impl Isolation {
                     };
                     let built = match requires.filter(|it| !is_met(it)) {
                         Some(missing) => Err(format!("requires the isolator {missing}")),
-                        None => build_optional(kind, config, options, cgroups, &hidden),
+                        None => build_optional(kind, config, cgroups, &hidden),
                     };
                     match built {
                         Ok(isolator) => {
@@ -329,8 +328,7 @@ fn inherited_limits(
 
 fn build_optional(
     kind: IsolatorKind,
-    config: &Config,
-    options: &Options,
+    config: &Flags,
     cgroups: &Result<Arc<Cgroups>, String>,
     hidden: &AgentDirectories,
 ) -> Result<Box<dyn Isolator>, String> {
@@ -338,7 +336,7 @@ fn build_optional(
     let flags = &config.isolation;
     let cgroups = cgroups.clone();
     Ok(match kind {
-        IsolatorKind::FileSystem => Box::new(LinuxFilesystem::new(config, options, hidden)?),
+        IsolatorKind::FileSystem => Box::new(LinuxFilesystem::new(config, hidden)?),
         IsolatorKind::Strict => Box::new(Strict { work_dir: config.work_dir.clone() }),
         IsolatorKind::OwnIpc => Box::new(IpcNamespace::new(&config.linux, &config.work_dir)?),
         IsolatorKind::Network => Box::new(Networks::new(&config.network, &config.work_dir)?),
@@ -357,7 +355,7 @@ fn build_optional(
                 flags.container_disk_watch_interval,
                 flags.enforce_container_disk_quota,
             )
-            .ignoring_docker(options.docker_ignore_disk_quota),
+            .ignoring_docker(config.options.docker_ignore_disk_quota),
         ),
         IsolatorKind::Xfs => Box::new(Xfs::new(config)?),
         IsolatorKind::Cpu => {

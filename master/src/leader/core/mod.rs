@@ -19,8 +19,8 @@ use statemachine::allocator::Allocate;
 use statemachine::cluster::Tick;
 use statemachine::operation::Retell;
 use statemachine::{
-    Batch, Command, Context, Effect, ExtraSettings, Principal, Record, Rejection, Reply, Settings,
-    State, Time, Written, decide_with,
+    Batch, Command, Effect, LeaderSettings, Principal, Record, Rejection, Reply, Settings, State,
+    Time, Written,
 };
 
 pub(crate) use self::builtin::{Transaction, TransactionBody, Work};
@@ -100,9 +100,7 @@ pub struct Proposal {
 pub struct Core<T> {
     state: State,
     pub(super) scheduler: Scheduler,
-    settings: Arc<Settings>,
-    /// The flags that `settings` has no field for.
-    pub(super) extra_settings: ExtraSettings,
+    settings: LeaderSettings,
     proposed: u64,
     committed: u64,
     /// Pending releases, each with the batch that it waits for and its size.
@@ -120,12 +118,15 @@ pub struct Core<T> {
 impl<T> Core<T> {
     /// Creates a leader that continues from the committed state.
     pub fn new(committed: State, settings: Arc<Settings>) -> Self {
+        Self::with_settings(committed, settings.into())
+    }
+
+    pub(super) fn with_settings(committed: State, settings: LeaderSettings) -> Self {
         Self {
             state: committed,
             scheduler: Scheduler::default(),
             demand: Demand::new(settings.allocation_interval_ms),
             settings,
-            extra_settings: ExtraSettings::default(),
             proposed: 0,
             committed: 0,
             parked: VecDeque::new(),
@@ -146,7 +147,7 @@ impl<T> Core<T> {
     pub(crate) fn follow_whitelist(&mut self, whitelist: Option<&Whitelist>) {
         let hosts = whitelist.map(|whitelist| whitelist.hosts.get());
         if hosts != self.settings.whitelist {
-            Arc::make_mut(&mut self.settings).whitelist = hosts;
+            Arc::make_mut(&mut self.settings.base).whitelist = hosts;
         }
     }
 
@@ -280,9 +281,9 @@ impl<T> Core<T> {
     fn make_only_inverse_offers(&mut self, turn: &mut Iteration<T>, cycle: Allocate) {
         let closed =
             Settings { whitelist: Some(Arc::default()), ..Settings::clone(&self.settings) };
-        let settings = std::mem::replace(&mut self.settings, Arc::new(closed));
+        let settings = std::mem::replace(&mut self.settings.base, Arc::new(closed));
         self.decide(turn, &cycle.into(), Caller::default(), None);
-        self.settings = settings;
+        self.settings.base = settings;
     }
 
     fn run_cycle(&mut self, turn: &mut Iteration<T>, command: &Command) {
@@ -311,18 +312,15 @@ impl<T> Core<T> {
         caller: Caller,
         ticket: Option<T>,
     ) {
-        let context = Context {
-            now: turn.now,
-            seed: turn.seed.wrapping_add(turn.decided.len() as u64),
-            principal: caller.principal.clone().filter(|_| caller.is_proven),
-            settings: self.settings.clone(),
-        };
+        let seed = turn.seed.wrapping_add(turn.decided.len() as u64);
+        let principal = caller.principal.clone().filter(|_| caller.is_proven);
         let recorded = turn.records.len();
         let annotated = self.scheduler.annotate(&self.state, command);
         let command = annotated.as_ref().unwrap_or(command);
         let allowed = self.scheduler.protect(&self.state, command);
-        let decision = allowed
-            .and_then(|()| decide_with(&mut self.state, &context, self.extra_settings, command));
+        let decision = allowed.and_then(|()| {
+            self.settings.decide(&mut self.state, turn.now, seed, principal, command)
+        });
         let decided = decision.and_then(|mut decision| {
             builtin::absorb(&self.state, command, &mut decision.effects);
             let cause = command.cause().to_owned();

@@ -47,7 +47,8 @@ pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
     metrics.gauge("master/operator_event_stream_subscribers", operators);
     metrics.gauge("master/event_queue_messages", master.inbox.waiting() as f64);
     master.counters.add_to(&mut metrics);
-    master.budget.add_metrics(&mut metrics);
+    metrics.gauge("master/request_memory_bytes", master.budget.bytes() as f64);
+    metrics.counter("master/request_memory_evictions", master.budget.evictions() as f64);
     add_journal(&mut metrics, master);
     add_clock(&mut metrics, master, state.cluster.now);
     protocol_server::metrics::host::add(&mut metrics);

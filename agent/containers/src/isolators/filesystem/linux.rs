@@ -8,9 +8,9 @@ use std::os::fd::OwnedFd;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
-use agent_config::Config;
+use agent_config::Flags;
 use agent_config::isolation::IsolatorKind;
-use agent_config::options::{Options, VisibleSandboxes};
+use agent_config::options::VisibleSandboxes;
 use agent_model::environment;
 use agent_model::launch::IsolateError;
 use agent_shim::container::filesystem::{FileSystem, SHARED_MEMORY, Tmpfs};
@@ -49,11 +49,7 @@ pub(crate) struct LinuxFilesystem {
 
 impl LinuxFilesystem {
     /// Fails if the host cannot provide mount namespaces.
-    pub(crate) fn new(
-        config: &Config,
-        options: &Options,
-        hidden: &AgentDirectories,
-    ) -> Result<Self, String> {
+    pub(crate) fn new(config: &Flags, hidden: &AgentDirectories) -> Result<Self, String> {
         namespaces::check("mnt")?;
         namespaces::check_root()?;
         let hidden = HiddenDirectories::new(hidden.clone()).map(Arc::new);
@@ -72,7 +68,7 @@ impl LinuxFilesystem {
             work_dir: config.work_dir.clone(),
             cgroups,
             is_selected,
-            visible_sandboxes: options.visible_sandboxes,
+            visible_sandboxes: config.options.visible_sandboxes,
         })
     }
 

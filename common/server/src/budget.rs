@@ -1,4 +1,4 @@
-//! The memory budget that all requests in flight share, on every protocol.
+//! The memory budget that all of a daemon's requests in flight share, on every protocol.
 //!
 //! A request is charged for the bytes that it has sent, never for those that it announces, and never waits for capacity.
 //! When the total exceeds the limit, a request of the class that uses the most is evicted, so each class is guaranteed a
@@ -13,15 +13,17 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures::task::AtomicWaker;
-use protocol_server::metrics::Metrics;
+use tokio_util::sync::CancellationToken;
 
 /// A request of this size may grow even while evicted requests still hold their memory.
 const SMALL_BYTES: usize = 128 << 10;
+/// Added to each age, so that a large new request does not displace many small ones.
+const MIN_AGE: Duration = Duration::from_millis(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The kind of sender that memory is charged to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Class {
+pub enum Class {
     Anonymous,
     Authenticated,
     Agent,
@@ -32,7 +34,7 @@ impl Class {
     const ALL: [Self; 4] = [Self::Anonymous, Self::Authenticated, Self::Agent, Self::Raft];
 
     /// Returns the class of a scheduler or an operator.
-    pub(crate) fn of_client(is_authenticated: bool) -> Self {
+    pub fn of_client(is_authenticated: bool) -> Self {
         if is_authenticated { Self::Authenticated } else { Self::Anonymous }
     }
 }
@@ -40,15 +42,17 @@ impl Class {
 /// The request must be aborted and its memory freed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Requests in flight exceed --max-request-memory; retry later")]
-pub(crate) struct Evicted;
+pub struct Evicted;
 
 /// The budget. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Budget(Arc<Mutex<Ledger>>);
+pub struct Budget(Arc<Mutex<Ledger>>);
 
 #[derive(Debug, Default)]
 struct Ledger {
     limit: usize,
+    /// How the log refers to the limit.
+    name: &'static str,
     /// The leases that hold memory and are not evicted, by [`Eviction::key`].
     charges: HashMap<usize, Charge>,
     by_class: [usize; Class::ALL.len()],
@@ -67,23 +71,34 @@ struct Charge {
 }
 
 impl Budget {
-    pub(crate) fn new(limit: usize) -> Self {
-        Self(Arc::new(Mutex::new(Ledger { limit, ..Ledger::default() })))
+    pub fn new(name: &'static str, limit: usize) -> Self {
+        Self(Arc::new(Mutex::new(Ledger { limit, name, ..Ledger::default() })))
     }
 
-    pub(crate) fn limit(&self) -> usize {
+    pub fn limit(&self) -> usize {
         self.lock().limit
     }
 
     /// Returns a lease of zero bytes.
-    pub(crate) fn lease(&self) -> Lease {
+    pub fn lease(&self) -> Lease {
         Lease { budget: self.clone(), bytes: 0, eviction: Eviction::default() }
     }
 
-    pub(crate) fn add_metrics(&self, metrics: &mut Metrics) {
+    /// Returns a lease of zero bytes whose eviction also cancels `connection`.
+    pub fn lease_of(&self, connection: CancellationToken) -> Lease {
+        let signal = Signal { connection: Some(connection), ..Signal::default() };
+        Lease { budget: self.clone(), bytes: 0, eviction: Eviction(Arc::new(signal)) }
+    }
+
+    /// Returns the bytes of all leases, including evicted ones that are not dropped yet.
+    pub fn bytes(&self) -> usize {
         let ledger = self.lock();
-        metrics.gauge("master/request_memory_bytes", (ledger.used() + ledger.evicted_bytes) as f64);
-        metrics.counter("master/request_memory_evictions", ledger.evictions as f64);
+        ledger.used() + ledger.evicted_bytes
+    }
+
+    /// Returns the number of evictions so far.
+    pub fn evictions(&self) -> u64 {
+        self.lock().evictions
     }
 
     fn lock(&self) -> MutexGuard<'_, Ledger> {
@@ -109,7 +124,7 @@ impl Ledger {
 
     fn victim(&self) -> Option<usize> {
         let (class, now) = (self.largest_class(), Instant::now());
-        let cost = |it: &Charge| it.bytes as u128 * ((now - it.since).as_micros() + 1);
+        let cost = |it: &Charge| it.bytes as u128 * (now - it.since + MIN_AGE).as_micros();
         let candidates = self.charges.iter().filter(|(_, charge)| charge.class == class);
         candidates.max_by_key(|(_, charge)| cost(charge)).map(|(key, _)| *key)
     }
@@ -122,17 +137,18 @@ impl Ledger {
         if self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             self.warned_at = Some(Instant::now());
             tracing::warn!(
-                class = ?charge.class,
-                evictions = self.evictions,
-                "requests in flight exceed --max-request-memory; aborting the largest and oldest"
-            );
+                           class = ?charge.class,
+                           evictions = self.evictions,
+                           "requests in flight exceed {}; aborting the largest and oldest",
+            self.name
+                       );
         }
     }
 }
 
 /// The memory of one request or connection, released on drop.
 #[derive(Debug)]
-pub(crate) struct Lease {
+pub struct Lease {
     budget: Budget,
     bytes: usize,
     eviction: Eviction,
@@ -140,7 +156,7 @@ pub(crate) struct Lease {
 
 impl Lease {
     /// Changes the size of the lease, and evicts leases until the budget holds. That may include this one.
-    pub(crate) fn resize(&mut self, class: Class, bytes: usize) -> Result<(), Evicted> {
+    pub fn resize(&mut self, class: Class, bytes: usize) -> Result<(), Evicted> {
         if bytes == self.bytes {
             return self.eviction.check();
         }
@@ -166,7 +182,7 @@ impl Lease {
         self.eviction.check()
     }
 
-    pub(crate) fn eviction(&self) -> &Eviction {
+    pub fn eviction(&self) -> &Eviction {
         &self.eviction
     }
 }
@@ -184,25 +200,35 @@ impl Drop for Lease {
 
 /// Notifies one task that a lease was evicted.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Eviction(Arc<(AtomicBool, AtomicWaker)>);
+pub struct Eviction(Arc<Signal>);
+
+#[derive(Debug, Default)]
+struct Signal {
+    is_evicted: AtomicBool,
+    waker: AtomicWaker,
+    connection: Option<CancellationToken>,
+}
 
 impl Eviction {
-    pub(crate) async fn wait(&self) -> Evicted {
+    pub async fn wait(&self) -> Evicted {
         poll_fn(|context| self.poll(context)).await
     }
 
-    pub(crate) fn poll(&self, context: &Context<'_>) -> Poll<Evicted> {
-        self.0.1.register(context.waker());
+    pub fn poll(&self, context: &Context<'_>) -> Poll<Evicted> {
+        self.0.waker.register(context.waker());
         self.check().err().map_or(Poll::Pending, Poll::Ready)
     }
 
     fn check(&self) -> Result<(), Evicted> {
-        if self.0.0.load(Ordering::Acquire) { Err(Evicted) } else { Ok(()) }
+        if self.0.is_evicted.load(Ordering::Acquire) { Err(Evicted) } else { Ok(()) }
     }
 
     fn signal(&self) {
-        self.0.0.store(true, Ordering::Release);
-        self.0.1.wake();
+        self.0.is_evicted.store(true, Ordering::Release);
+        self.0.waker.wake();
+        if let Some(connection) = &self.0.connection {
+            connection.cancel();
+        }
     }
 
     fn key(&self) -> usize {
@@ -229,7 +255,7 @@ mod tests {
     #[test]
     fn a_flood_evicts_only_its_own_class() {
         for flooding in Class::ALL {
-            let budget = Budget::new(100 * MIB);
+            let budget = Budget::new("the limit", 100 * MIB);
             let others = Class::ALL.into_iter().filter(|class| *class != flooding);
             let others: Vec<_> = others.map(|class| charge(&budget, class, 24 * MIB)).collect();
             let mut flood = Vec::new();
@@ -247,7 +273,7 @@ mod tests {
 
     #[test]
     fn a_stalled_request_is_evicted_before_a_larger_new_one() {
-        let budget = Budget::new(10 * MIB);
+        let budget = Budget::new("the limit", 10 * MIB);
         let stalled = charge(&budget, Class::Anonymous, 3 * MIB);
         std::thread::sleep(Duration::from_millis(200));
         let _new = charge(&budget, Class::Anonymous, 8 * MIB);
@@ -255,8 +281,29 @@ mod tests {
     }
 
     #[test]
+    fn eviction_closes_the_connection_of_the_largest_and_oldest_lease() {
+        for (leases, expected) in [
+            ([(16, 0), (64, 0), (32, 0)], [false, false, false]),
+            ([(16, 1), (64, 1), (60, 0)], [false, true, false]),
+            ([(16, 9), (64, 0), (60, 0)], [true, false, false]),
+        ] {
+            let budget = Budget::new("the limit", 128 * MIB);
+            let held = leases.map(|(megabytes, seconds)| {
+                let connection = CancellationToken::new();
+                let mut lease = budget.lease_of(connection.clone());
+                lease.resize(Class::Anonymous, megabytes * MIB).expect("not the victim");
+                let mut ledger = budget.lock();
+                let charge = ledger.charges.get_mut(&lease.eviction.key()).expect("charged");
+                charge.since -= Duration::from_secs(seconds);
+                (lease, connection)
+            });
+            assert_eq!(held.each_ref().map(|(_, it)| it.is_cancelled()), expected, "{leases:?}");
+        }
+    }
+
+    #[test]
     fn memory_is_bounded_while_victims_have_not_freed_theirs() {
-        let budget = Budget::new(10 * MIB);
+        let budget = Budget::new("the limit", 10 * MIB);
         let mut held = Vec::new();
         for _ in 0..1000 {
             let mut lease = budget.lease();
