@@ -198,6 +198,9 @@ impl Shell {
         core.follow_whitelist(self.whitelist.as_ref());
         let committed = self.committed.machines().scheduler.clone();
         core.scheduler = scheduler_core::Scheduler::new(committed, self.scheduler.clone());
+        if core.state().cluster.term < self.journal.recovery_term() {
+            core.scheduler.note_restore();
+        }
         core.faults = self.faults.clone();
         core.delegation = self.allocator.as_ref().map(|_| Delegation::default());
         core.measured(self.meter.clone())

@@ -114,7 +114,18 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::DeploymentEnded { deployment, outcome } => {
             with_outcome(it.text("deployment", deployment), outcome)
         }
-        Event::InstanceLaunched { instance, .. } => it
+        Event::InstanceIndexed { instance, index, .. } => {
+            it.text("instance", instance).number("instance_index", *index)
+        }
+        Event::VolumesRetained { retained } => it
+            .text("instance", retained.instance.id)
+            .text("agent_id", names.agent(retained.instance.agent))
+            .list("volumes", retained.volumes.iter())
+            .maybe("owner", retained.owner.as_ref())
+            .text("discarded", retained.is_discarded),
+        Event::OwnerAssigned { owner, .. } => it.text("owner", owner),
+        Event::RestoreDetected { at } => it.text("restored_at", moment::text(*at)),
+        Event::InstanceLaunched { instance, .. } | Event::InstanceAdopted { instance, .. } => it
             .text("instance", instance.id)
             .text("version", moment::text(instance.version))
             .text("agent_id", names.agent(instance.agent))
@@ -134,6 +145,7 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::InstanceReady { instance, .. }
         | Event::InstanceStopped { instance, .. }
         | Event::InstanceRemoved { instance, .. }
+        | Event::InstanceDetached { instance, .. }
         | Event::ReservationReleased { instance } => it.text("instance", instance),
         Event::JobDefined { next, .. } => it.maybe("next", next.map(moment::text)),
         Event::SlotsSkipped { skip, next, .. } => it

@@ -11,6 +11,7 @@
 //! - `event`, `codec`: the facts that change it, and their stored form.
 //! - `host`: what the scheduler requires of the master.
 //! - [`placement`]: constraints and resource matching.
+//! - [`volumes`]: the data of stateful instances.
 //! - [`preemption`]: the choice of tasks to evict.
 //! - [`services`], [`jobs`]: commands, and the level-triggered plan for one service or job.
 //! - `engine`: the leader's [`Scheduler`], which tracks what changed and executes the plans.
@@ -30,6 +31,7 @@ pub mod template;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+pub mod volumes;
 
 pub use codec::{Entry, EntryWriter, Record};
 pub use engine::{Options, SESSION, Scheduler};

@@ -11,7 +11,7 @@ use statemachine::framework::Description;
 use statemachine::offer::Operation;
 use statemachine::resources::{Resources, Scalar};
 use statemachine::task::{ExecutorSpec, GroupSpec, Task, TaskSpec, Update};
-use statemachine::testing::World;
+use statemachine::testing::{Restore, World};
 use statemachine::{
     AgentId, Batch, Capabilities, Command, EventNumber, Reason, Role, Source, Status, TaskId,
     TaskState, UpdateId, framework_capability,
@@ -307,6 +307,27 @@ impl Harness {
     pub fn restart_scheduler(&mut self) {
         self.scheduler = Scheduler::new(self.replica.clone(), Options::default());
         self.commit(|_, _| ());
+    }
+
+    /// Returns both states, for [`Self::restore`].
+    pub fn backup(&self) -> (statemachine::State, State) {
+        (self.cluster().clone(), self.state().clone())
+    }
+
+    /// Starts a leader from a backup. It knows of the restore if `is_announced`, and runs on a plain copy otherwise.
+    pub fn restore(
+        &mut self,
+        backup: &(statemachine::State, State),
+        is_announced: bool,
+    ) -> Restore {
+        let restore = self.host.world.restore(&backup.0);
+        self.replica = backup.1.clone();
+        self.scheduler = Scheduler::new(self.replica.clone(), Options::default());
+        if is_announced {
+            self.scheduler.note_restore();
+        }
+        self.commit(|_, _| ());
+        restore
     }
 
     /// Sends a status update as the task's agent.

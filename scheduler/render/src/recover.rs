@@ -121,6 +121,7 @@ impl Parts<'_> {
             ready_at: first.map(|_| now),
             stopping: None,
             reservation: self.reservation.filter(|_| needs.is_stateful()).map(|it| it.1.clone()),
+            ..Instance::new(id, agent, now, now)
         }))
     }
 

@@ -28,14 +28,29 @@ pub fn state(state: &live::State) -> Result<State, DecodeError> {
 pub fn records(records: &[live::Record]) -> Result<Vec<Record>, DecodeError> {
     let mut viewed = Vec::new();
     for live::Record { cause, principal, origin, events } in records {
-        let events = events.iter().filter(|it| Event::NAMES.contains(&it.name()));
-        let events = events.cloned().map(event).collect::<Result<Vec<Event>, _>>()?;
+        let events = events.iter().flat_map(released);
+        let events = events.map(event).collect::<Result<Vec<Event>, _>>()?;
         if !events.is_empty() {
             let (cause, principal, origin) = (cause.clone(), principal.clone(), origin.clone());
             viewed.push(Record { cause, principal, origin, events });
         }
     }
     Ok(viewed)
+}
+
+/// Returns the released events that change the view as a live event does.
+fn released(event: &live::Event) -> Vec<live::Event> {
+    match event.clone() {
+        live::Event::InstanceAdopted { service, instance } => {
+            vec![live::Event::InstanceLaunched { service, instance }]
+        }
+        live::Event::InstanceDetached { service, instance } => vec![
+            live::Event::InstanceRemoved { service, instance },
+            live::Event::ReservationReleased { instance },
+        ],
+        event if Event::NAMES.contains(&event.name()) => vec![event],
+        _ => Vec::new(),
+    }
 }
 
 /// Converts released records back, without the fields that they lack.

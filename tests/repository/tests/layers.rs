@@ -19,7 +19,10 @@ const LAYERS: &[(&str, &str)] = &[
          exec_in_container fork_server supervisor entry",
     ),
     ("statemachine", "types model allocator events commands codec invariants api"),
-    ("scheduler/core", "template model event codec host placement preemption services jobs engine"),
+    (
+        "scheduler/core",
+        "template model event codec host placement volumes preemption services jobs engine",
+    ),
     ("scheduler/chronos", "schema definition describe views statistics api"),
     ("scheduler/marathon", "schema definition views events api"),
     ("scheduler/admission", "json error schema http context definition rules reader intent access"),

@@ -50,7 +50,7 @@ impl scheduler_api::Transaction for Transaction<'_> {
 
     fn decide(&mut self, command: &ServiceCommand) -> Result<ServiceReply, ServiceRejection> {
         self.host.begin(command.name(), self.caller.clone());
-        self.scheduler.decide(self.host, command)
+        self.scheduler.decide_as(self.host, command, self.caller.principal.as_ref())
     }
 
     fn decide_jobs(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use statemachine::{AgentId, Event as ClusterEvent, TaskId, Time};
 
+use super::survey::Survey;
 use crate::event::Event;
 use crate::model::{Owner, Path, State, Uuid, Version, Workload};
 use crate::placement::Demand;
@@ -30,6 +31,7 @@ pub(super) struct Agenda {
     pub(super) per_agent: BTreeSet<Path>,
     /// Whether the roles that need offers may have changed.
     pub(super) roles: bool,
+    pub(super) survey: Survey,
     timers: BTreeSet<(Time, Workload)>,
     timer_of: BTreeMap<Workload, Time>,
     searched_at: Time,
@@ -66,7 +68,9 @@ impl Agenda {
                 .values()
                 .map(|release| release.agent)
                 .chain(state.claims.keys().copied())
+                .chain(state.retained.values().map(|it| it.instance.agent))
                 .collect(),
+            survey: Survey::everything(state),
             ..Self::default()
         }
     }
@@ -74,6 +78,7 @@ impl Agenda {
     pub(super) fn is_due(&self, now: Time) -> bool {
         self.subscription
             || self.roles
+            || self.survey.is_due()
             || !self.tasks.is_empty()
             || !self.deployments.is_empty()
             || !self.workloads.is_empty()
@@ -157,6 +162,12 @@ impl Agenda {
             Event::PreemptibilitySet { .. } => {
                 self.waiting.values_mut().for_each(|it| it.preempts_at = Time(0));
                 self.search_all();
+            }
+            Event::SchedulerRegistered { .. } => self.survey.repeat(),
+            Event::VolumesRetained { retained } => self.agents.extend([retained.instance.agent]),
+            Event::RestoreDetected { .. } => {
+                self.workloads.extend(services(state));
+                self.workloads.extend(state.jobs.keys().cloned().map(Workload::Job));
             }
             Event::ClaimReleased { agent } => self.agents.extend([*agent]),
             Event::DeploymentStarted { deployment, .. }

@@ -10,6 +10,7 @@ use crate::event::Event;
 use crate::host::Launch;
 use crate::model::{Instance, InstanceTask, Path, Uuid, Version, Workload};
 use crate::placement::Allocation;
+use crate::volumes::{free_index, persistence_id};
 
 /// An instance, or a job's task, that was matched with an offer.
 pub(super) struct Placement {
@@ -87,39 +88,40 @@ impl Step<'_> {
         operations: &mut Vec<Operation>,
     ) -> (Instance, Option<String>) {
         let (seed, view) = (self.host.random(), self.host.view());
-        let earlier =
-            pinned.and_then(|id| self.scheduler.state.services.get(service)?.instances.get(&id));
+        let known = self.scheduler.state.services.get(service);
+        let earlier = pinned.and_then(|id| known?.instances.get(&id));
         let id = pinned.unwrap_or_else(|| Uuid::new(seed, view.now));
         let incarnation = earlier.map_or(1, |it| it.incarnation.saturating_add(1));
         let (spec, name) = (&version.spec, format!("{}{id}", service.task_prefix()));
         let mut reservation = earlier.and_then(|it| it.reservation.clone());
-        let mut conversions = Vec::new();
+        let (mut conversions, mut index) = (Vec::new(), earlier.and_then(|it| it.index));
         if spec.needs.is_stateful() && reservation.is_none() {
             let framework = view.cluster.frameworks.get(&offer.framework);
             let principal = framework.and_then(|it| it.description.principal.as_ref());
+            // A framework with a principal can reserve only as that principal.
+            let principal = principal.or(known.and_then(|it| it.owner.as_ref()));
+            index = known.filter(|_| self.has_workloads_level()).and_then(|it| free_index(it));
+            let volume_id = |volume: &str| persistence_id(service, id, volume, index);
             let wire_id = framework.map_or("", |it| &it.wire_id);
             let labels = view.wire.reservation_labels(wire_id, service, id);
-            let (reserved, volumes) = allocation.reserve(&spec.needs, &labels, principal, &name);
+            let (reserved, volumes) =
+                allocation.reserve(&spec.needs, &labels, principal, volume_id);
             conversions = vec![Operation::reserve(Ok(reserved)), Operation::create(Ok(volumes))];
             reservation = Some(labels);
         }
         allocation.attach_volumes();
         let task = |name| InstanceTask { id: TaskId::from(name), health: None, ended: None };
         let instance = Instance {
-            id,
             incarnation,
-            version: version.at,
-            agent: offer.agent,
-            launched_at: view.now,
             tasks: spec
                 .tasks
                 .iter()
                 .map(|it| task(format!("{name}.{}.{incarnation}", it.name)))
                 .collect(),
             ports: allocation.ports,
-            ready_at: None,
-            stopping: None,
             reservation,
+            index,
+            ..Instance::new(id, offer.agent, version.at, view.now)
         };
         let launch = Launch {
             framework: offer.framework,

@@ -11,13 +11,15 @@ mod reservations;
 mod search;
 mod subscription;
 mod supervise;
+mod survey;
 mod updates;
+mod volumes;
 
 use std::sync::Arc;
 
 use statemachine::cluster::FeatureLevel;
 use statemachine::framework::Framework;
-use statemachine::{Session, Time};
+use statemachine::{Principal, Session, Time};
 
 use self::agenda::Agenda;
 use crate::event::{Event, apply};
@@ -66,13 +68,30 @@ impl Scheduler {
         &self.state
     }
 
-    /// Decides a request, and records its events.
+    /// Notes that this leader is the first of a restored journal.
+    pub fn note_restore(&mut self) {
+        self.agenda.survey.note_restore();
+    }
+
+    /// Decides a request without a principal, and records its events.
     pub fn decide(&mut self, host: &mut dyn Host, command: &Command) -> Result<Reply, Rejection> {
+        self.decide_as(host, command, None)
+    }
+
+    /// Decides a request, and records its events. `caller` owns the volumes of the services that it defines.
+    pub fn decide_as(
+        &mut self,
+        host: &mut dyn Host,
+        command: &Command,
+        caller: Option<&Principal>,
+    ) -> Result<Reply, Rejection> {
         let (seed, view) = (host.random(), host.view());
         if view.cluster.cluster.feature_level < FeatureLevel::SCHEDULER {
             return Err(Rejection::FeatureLevel);
         }
-        let decision = services::decide(&self.state, view.now, seed, command)?;
+        let mut decision = services::decide(&self.state, view.now, seed, command)?;
+        let level = view.cluster.cluster.feature_level;
+        services::complete(&self.state, (level, caller), command, &mut decision.events)?;
         let mut step = Step { scheduler: self, host };
         if let Command::Adopt(adoption) = command {
             step.adopt(adoption.framework, &decision.events)?;
@@ -134,6 +153,9 @@ impl Scheduler {
 
     /// Notes what the events of a decision change for the scheduler. `cluster` includes them.
     pub fn observe(&mut self, cluster: &statemachine::State, events: &[statemachine::Event]) {
+        for event in events {
+            self.agenda.survey.note(&self.state, cluster, event);
+        }
         if !self.state.is_unused() {
             for event in events {
                 self.agenda.note_cluster_event(&self.state, cluster, event);
@@ -186,6 +208,7 @@ impl Step<'_> {
     fn round(&mut self) {
         let now = self.now();
         self.scheduler.agenda.fire_timers(now);
+        self.survey_agents();
         self.subscribe();
         while !self.host.is_full() {
             let agenda = &mut self.scheduler.agenda;

@@ -1,15 +1,16 @@
-//! Destroys the volumes of removed stateful instances, and releases their reservations.
+//! Destroys the volumes that an operator gave up, and releases reservations that no instance needs.
 
 use std::collections::BTreeSet;
 
 use statemachine::AgentId;
-use statemachine::operation::{Operate, Request};
+use statemachine::operation::Request;
 use statemachine::resources::Resources;
 
 use super::Step;
 use crate::event::Event;
-use crate::model::Release;
+use crate::model::{Release, Retained, Uuid};
 use crate::placement::reserved_by;
+use crate::volumes::Holding;
 
 impl Step<'_> {
     /// Retries the releases on agents that changed.
@@ -18,44 +19,76 @@ impl Step<'_> {
             return;
         }
         for (instance, release) in &self.scheduler.state.releases.clone() {
-            let cluster = self.host.view().cluster;
-            let is_gone = cluster.gone_agents.contains_key(&release.agent);
-            let has_it = |id: &&AgentId| {
-                cluster
-                    .agents
-                    .get(*id)
-                    .is_some_and(|it| it.total.iter().any(|it| reserved_by(it, &release.labels)))
-            };
-            // An agent that unregistered can return under a new id, with its volumes.
-            let found = if is_gone || cluster.agents.contains_key(&release.agent) {
-                agents.get(&release.agent)
-            } else {
-                agents.iter().find(has_it)
-            };
-            let Some(agent) = found.copied() else { continue };
-            let release = &Release { agent, ..release.clone() };
+            self.try_release(*instance, release, agents);
+        }
+        for (id, retained) in &self.scheduler.state.retained.clone() {
+            let Some(labels) = retained.instance.reservation.clone() else { continue };
+            let release = Release { agent: retained.instance.agent, labels };
+            if agents.contains(&release.agent) {
+                self.trim_retained(retained, &release);
+            }
+            if retained.is_discarded {
+                self.try_release(*id, &release, agents);
+            }
+        }
+    }
+
+    /// Frees the CPUs, memory and ports of a removed service, and kills the tasks on discarded volumes.
+    fn trim_retained(&mut self, retained: &Retained, release: &Release) {
+        let cluster = self.host.view().cluster;
+        let agent = cluster.agents.get(&release.agent).filter(|it| it.connection.is_connected());
+        let Some(holding) = agent.and_then(|it| Holding::on(it, &release.labels)) else { return };
+        if retained.is_discarded {
+            let tasks = holding.tasks(cluster).filter(|it| it.kill.is_none());
+            for key in tasks.map(|it| it.key.clone()).collect::<Vec<_>>() {
+                self.kill_any(key);
+            }
+        } else if !retained.is_found && !holding.is_used() {
+            let rest = holding.rest();
             if self.host.is_full() {
                 self.scheduler.agenda.agents.insert(release.agent);
-            } else if self.release(release) {
-                self.record(&Event::ReservationReleased { instance: *instance });
+            } else if !rest.is_empty() {
+                self.operate(release.agent, Request::Unreserve(Ok(rest)));
             }
+        }
+    }
+
+    fn try_release(&mut self, instance: Uuid, release: &Release, agents: &BTreeSet<AgentId>) {
+        let cluster = self.host.view().cluster;
+        let has_it = |id: &&AgentId| {
+            cluster.agents.get(*id).is_some_and(|agent| {
+                agent.is_reachable()
+                    && agent.total.iter().any(|it| reserved_by(it, &release.labels))
+            })
+        };
+        // An agent can return under a new id, with its volumes.
+        let is_settled = cluster.gone_agents.contains_key(&release.agent)
+            || cluster.agents.get(&release.agent).is_some_and(|it| it.unreachable_since.is_none());
+        let found =
+            if is_settled { agents.get(&release.agent) } else { agents.iter().find(has_it) };
+        let Some(agent) = found.copied() else { return };
+        if self.host.is_full() {
+            self.scheduler.agenda.agents.insert(agent);
+        } else if self.release(&Release { agent, ..release.clone() }) {
+            self.record(&Event::ReservationReleased { instance });
         }
     }
 
     /// Returns whether the reservation is gone. It needs no offer, so it also works on a deactivated agent.
     fn release(&mut self, release: &Release) -> bool {
         let Some(agent) = self.host.view().cluster.agents.get(&release.agent) else { return true };
-        if !agent.is_reachable() || agent.used.iter().any(|it| reserved_by(it, &release.labels)) {
+        // What an agent had before an election may be older than a restore.
+        if !agent.connection.is_connected()
+            || agent.used.iter().any(|it| reserved_by(it, &release.labels))
+        {
             return false;
         }
-        let agent = Some(release.agent);
         let volumes = self.reserved(release).filtered(|it| it.volume_id().is_some());
         if !volumes.is_empty() {
-            self.send(Operate { agent, request: Request::Destroy(Ok(volumes)) });
+            self.operate(release.agent, Request::Destroy(Ok(volumes)));
         }
         let reserved = self.reserved(release);
-        reserved.is_empty()
-            || self.call(Operate { agent, request: Request::Unreserve(Ok(reserved)) }).is_ok()
+        reserved.is_empty() || self.operate(release.agent, Request::Unreserve(Ok(reserved)))
     }
 
     fn reserved(&self, release: &Release) -> Resources {

@@ -24,6 +24,9 @@ impl Step<'_> {
     }
 
     pub(super) fn supervise(&mut self, id: &Path) {
+        if self.attach_data(id) {
+            return;
+        }
         let (now, key) = (self.now(), &Workload::Service(id.clone()));
         let (state, agenda) = (&self.scheduler.state, &mut self.scheduler.agenda);
         let Some(service) = state.services.get(id).cloned() else {
@@ -68,11 +71,8 @@ impl Step<'_> {
         {
             self.kill_instance(instance);
         }
-        for instance in &plan.expunge {
-            self.record(&Event::InstanceRemoved {
-                service: service.id.clone(),
-                instance: *instance,
-            });
+        for instance in plan.expunge.iter().filter_map(|id| service.instances.get(id)) {
+            self.expunge(service, instance);
         }
     }
 
@@ -106,7 +106,9 @@ impl Step<'_> {
         let orphans: Vec<TaskId> =
             own.map(|it| &it.task).filter(|it| !state.owners.contains_key(*it)).cloned().collect();
         for task in &orphans {
-            self.kill(task);
+            if !self.spares(task) {
+                self.kill(task);
+            }
         }
     }
 

@@ -86,6 +86,9 @@ impl Step<'_> {
         let completed = self.framework().and_then(|own| {
             own.completed.iter().rev().find(|it| it.key.task == *id)?.statuses.last().cloned()
         });
+        if completed.as_ref().is_none_or(|it| !it.state.is_terminal()) && self.may_still_write(id) {
+            return;
+        }
         let unknown = Status::by_master(
             TaskState::Gone,
             Reason::RECONCILIATION,

@@ -33,9 +33,10 @@ impl State {
             Event::ServiceDefined { service, deployment, spec, scale, restarted_at } => {
                 self.define(service, *deployment, spec.as_ref(), *scale, *restarted_at)?;
             }
-            Event::ServiceDeleted { service, version } => {
+            Event::ServiceDeleted { service, version, keeps_volumes } => {
                 self.touch_groups(service.ancestors(), *version);
-                self.service_mut(service)?.is_removed = true;
+                let service = self.service_mut(service)?;
+                (service.is_removed, service.keeps_volumes) = (true, *keeps_volumes);
             }
             Event::ServiceTerminated { service } => {
                 let removed = self.services.remove(service)?;
@@ -69,8 +70,10 @@ impl State {
             Event::DeploymentEnded { deployment, outcome } => {
                 self.end_deployment(*deployment, at, outcome)?;
             }
-            Event::InstanceLaunched { service, instance } => {
+            Event::InstanceLaunched { service, instance }
+            | Event::InstanceAdopted { service, instance } => {
                 self.service_mut(service)?.instances.insert(instance.id, instance.clone());
+                self.retained.remove(&instance.id);
                 self.index_tasks(service, instance);
             }
             Event::HealthReported { service, instance, task, is_healthy, cause } => {
@@ -91,12 +94,27 @@ impl State {
                 self.unindex_tasks(&tasks);
             }
             Event::InstanceRemoved { service, instance } => {
-                let removed = self.service_mut(service)?.instances.remove(instance)?;
-                self.unindex_tasks(&removed.tasks);
+                let removed = self.remove_instance(service, *instance)?;
                 let labels = removed.reservation.clone()?;
                 self.releases.insert(removed.id, Release { agent: removed.agent, labels });
             }
-            Event::ReservationReleased { instance } => drop(self.releases.remove(instance)),
+            Event::ReservationReleased { instance } => {
+                self.releases.remove(instance);
+                self.retained.remove(instance);
+            }
+            Event::InstanceIndexed { service, instance, index } => {
+                self.instance_mut(service, *instance)?.index = Some(*index);
+            }
+            Event::InstanceDetached { service, instance } => {
+                self.remove_instance(service, *instance)?;
+            }
+            Event::VolumesRetained { retained } => {
+                self.retained.insert(retained.instance.id, retained.clone());
+            }
+            Event::OwnerAssigned { service, owner } => {
+                self.service_mut(service)?.owner = Some(owner.clone());
+            }
+            Event::RestoreDetected { at } => self.note_restore(*at),
             Event::JobDefined { job, spec, next } => self.define_job(job, at, spec, *next),
             Event::JobDeleted { job } => self.delete_job(job)?,
             Event::JobTerminated { job } => drop(self.jobs.remove(job)),
@@ -113,6 +131,7 @@ impl State {
                 self.launch_attempt(job, *run, attempt)?;
             }
             Event::AttemptEnded { job, run, index, end, .. } => {
+                self.note_lost_end(job, (*run, *index), end);
                 self.end_attempt(job, (*run, *index), end)?;
             }
             Event::PreemptibilitySet { role, priority } => {
@@ -153,6 +172,13 @@ impl State {
 
     fn task_mut(&mut self, service: &Path, id: Uuid, task: &TaskId) -> Option<&mut InstanceTask> {
         self.instance_mut(service, id)?.tasks.iter_mut().find(|it| it.id == *task)
+    }
+
+    fn remove_instance(&mut self, service: &Path, id: Uuid) -> Option<Arc<Instance>> {
+        let removed = self.service_mut(service)?.instances.remove(&id)?;
+        self.unindex_tasks(&removed.tasks);
+        self.stateful.remove(&id);
+        Some(removed)
     }
 
     fn unindex_tasks(&mut self, tasks: &[InstanceTask]) {
@@ -302,6 +328,8 @@ fn new_service(id: &Path, current: Arc<Version>, deployment: Uuid) -> Service {
         instances: OrdMap::new(),
         backoff: None,
         last_failure: None,
+        owner: None,
+        keeps_volumes: false,
     }
 }
 

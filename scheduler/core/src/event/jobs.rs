@@ -102,6 +102,7 @@ impl State {
             results: Vector::new(),
             stopping: None,
             outcome: None,
+            is_interrupted: false,
         };
         job.active.insert(number, Arc::new(run));
         Some(())

@@ -2,16 +2,17 @@
 
 mod apply;
 mod jobs;
+mod restore;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use statemachine::{AgentId, FrameworkId, Role, TaskId, TaskState, Time};
+use statemachine::{AgentId, FrameworkId, Principal, Role, TaskId, TaskState, Time};
 
 pub use self::apply::apply;
 use crate::model::{
     Action, Attempt, AttemptEnd, Backoff, Eviction, Failure, Instance, JobName, JobSpec, Outcome,
-    Path, Receipt, RunCause, RunOutcome, Scale, Skip, Spec, Stopping, Uuid, Workload,
+    Path, Receipt, Retained, RunCause, RunOutcome, Scale, Skip, Spec, Stopping, Uuid, Workload,
 };
 
 macro_rules! events {
@@ -56,7 +57,12 @@ events! {
         restarted_at: Time,
     },
     /// A service was deleted. Its instances stop next.
-    ServiceDeleted { service: Path, version: Time },
+    ServiceDeleted {
+        service: Path,
+        version: Time,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        keeps_volumes: bool,
+    },
     /// The last instance of a deleted service has stopped.
     ServiceTerminated { service: Path },
     /// The launch delay of a service changed.
@@ -102,6 +108,18 @@ events! {
     InstanceRemoved { service: Path, instance: Uuid },
     /// The reservation of a removed instance no longer exists.
     ReservationReleased { instance: Uuid },
+    /// An instance was rebuilt from what an agent has: its volumes, its tasks or both.
+    InstanceAdopted { service: Path, instance: Arc<Instance> },
+    /// A stateful instance from before feature level 5 got its index.
+    InstanceIndexed { service: Path, instance: Uuid, index: u32 },
+    /// A stateful instance was removed without its volumes, which are retained next.
+    InstanceDetached { service: Path, instance: Uuid },
+    /// Volumes without an instance were kept, found, moved, assigned or discarded.
+    VolumesRetained { retained: Arc<Retained> },
+    /// A principal defined a stateful service that had no owner.
+    OwnerAssigned { service: Path, owner: Principal },
+    /// The journal resumed from a backup at this time.
+    RestoreDetected { at: Time },
     /// A job was created or changed. `next` is its next slot.
     JobDefined { job: JobName, spec: Arc<JobSpec>, next: Option<Time> },
     /// A job was deleted. Its runs were stopped just before.
@@ -156,7 +174,12 @@ impl Event {
             | Self::InstanceWithdrawn { service, .. }
             | Self::InstanceTaskEnded { service, .. }
             | Self::InstanceStopped { service, .. }
+            | Self::InstanceAdopted { service, .. }
+            | Self::InstanceIndexed { service, .. }
+            | Self::InstanceDetached { service, .. }
+            | Self::OwnerAssigned { service, .. }
             | Self::InstanceRemoved { service, .. } => Some(service),
+            Self::VolumesRetained { retained } => Some(&retained.service),
             _ => None,
         }
     }

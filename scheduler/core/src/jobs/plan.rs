@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use statemachine::{TaskId, TaskState, Time};
 
-use super::trigger::fire;
+use super::trigger::{fire, skip_until};
 use crate::event::Event;
 use crate::host::View;
 use crate::model::{Attempt, Job, Overlap, Run, RunOutcome, State, Verdict};
@@ -35,9 +35,10 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
     let mut plan = Plan::default();
     for run in job.active.values() {
         let is_complete = run.retries.is_empty() && run.next_index >= run.count;
-        if run.running.is_empty() && (is_complete || run.stopping.is_some()) {
+        if run.running.is_empty() && (is_complete || run.stopping.is_some() || run.is_interrupted) {
             let own = if run.failed > 0 { RunOutcome::Failed } else { RunOutcome::Succeeded };
-            let outcome = run.stopping.filter(|_| run.succeeded < run.count).unwrap_or(own);
+            let stopping = run.stopping.or((!is_complete).then_some(RunOutcome::Cancelled));
+            let outcome = stopping.filter(|_| run.succeeded < run.count).unwrap_or(own);
             plan.events.push(Event::RunEnded { job: job.name.clone(), run: run.number, outcome });
         }
         for attempt in run.running.values() {
@@ -53,7 +54,8 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
     if job.is_removed && job.active.is_empty() {
         plan.events.push(Event::JobTerminated { job: job.name.clone() });
     } else if plan.events.is_empty() {
-        plan.events = fire(job, view.now);
+        let skipped = state.restored_at.and_then(|at| skip_until(job, at, view.now));
+        plan.events = skipped.map_or_else(|| fire(job, view.now), |it| vec![it]);
     }
     plan
 }
@@ -95,7 +97,7 @@ fn watch(
 fn launchable(job: &Job, now: Time) -> impl Iterator<Item = (&Arc<Run>, usize)> {
     let runs =
         job.active.values().take(if job.spec.overlap == Overlap::Allow { usize::MAX } else { 1 });
-    runs.filter(|it| it.stopping.is_none()).map(move |run| {
+    runs.filter(|it| it.stopping.is_none() && !it.is_interrupted).map(move |run| {
         let room = (job.spec.parallelism as usize).saturating_sub(run.running.len());
         let fresh = run.count.saturating_sub(run.next_index) as usize;
         let due =

@@ -32,6 +32,17 @@ pub(super) fn fire(job: &Job, now: Time) -> Vec<Event> {
     }
 }
 
+/// Skips the slots before a restore, because they may have run after the backup.
+pub(super) fn skip_until(job: &Job, restored_at: Time, now: Time) -> Option<Event> {
+    let Trigger::Schedule(schedule) = &job.spec.trigger else { return None };
+    let first = job.next.filter(|it| *it < restored_at.min(now) && !job.spec.is_suspended)?;
+    let calendar = Calendar::new(schedule).ok()?;
+    let slots = calendar.starting_at(Some(first)).take_while(|it| *it <= restored_at);
+    let count = slots.take(COUNTED_SLOTS_MAX as usize).count() as u32;
+    let skip = Skip { first, count, is_overlap: false, at: now };
+    Some(skipped(job, skip, calendar.after(restored_at)))
+}
+
 fn is_busy(job: &Job) -> bool {
     job.active.len() >= if job.spec.overlap == Overlap::Skip { 1 } else { ACTIVE_RUNS_MAX }
 }

@@ -187,6 +187,9 @@ pub struct Run {
     /// The outcome that it gets once its tasks are killed.
     pub stopping: Option<RunOutcome>,
     pub outcome: Option<(Time, RunOutcome)>,
+    /// Whether it launches no more tasks, because they may have run in the history that a restore lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_interrupted: bool,
 }
 
 /// Why a run started.

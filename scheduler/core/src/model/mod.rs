@@ -9,6 +9,7 @@ mod id;
 mod job;
 mod needs;
 mod receipt;
+mod retained;
 mod service;
 mod spec;
 mod state;
@@ -23,6 +24,7 @@ pub use job::{
 };
 pub use needs::{Amounts, Constraint, DiskType, Field, Needs, Operator, Port, Volume};
 pub use receipt::{RECEIPT_BYTES_MAX, RECEIPTS_MAX, Receipt, Receipts, Reply};
+pub use retained::{Mismatch, Retained};
 pub use service::{
     Backoff, Failure, Health, Instance, InstanceTask, Service, StopCause, Stopping, VERSIONS_MAX,
     Version,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use statemachine::{AgentId, Reason, TaskId, TaskState, Time};
+use statemachine::{AgentId, Principal, Reason, TaskId, TaskState, Time};
 
 use super::deployment::{Phase, Rollout};
 use super::id::{Path, Uuid};
@@ -33,6 +33,12 @@ pub struct Service {
     pub instances: OrdMap<Uuid, Arc<Instance>>,
     pub backoff: Option<Backoff>,
     pub last_failure: Option<Arc<Failure>>,
+    /// The principal that first defined it with persistent volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<Principal>,
+    /// Whether its volumes are retained when it is removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_volumes: bool,
 }
 
 /// One definition of a service.
@@ -74,6 +80,12 @@ pub struct Instance {
     /// The encoded labels of a stateful instance's reservation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reservation: Option<Bytes>,
+    /// Numbers a service's stateful instances from 0. It stays with the volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<u32>,
+    /// Whether the journal lacks its launch. What it runs is then unknown, and `version` is only an assumption.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_adopted: bool,
 }
 
 /// What the scheduler records about a task, beyond the cluster's state.
@@ -164,7 +176,8 @@ impl Service {
 
     /// Returns whether an instance must be replaced to run `version`.
     pub fn is_outdated(&self, instance: &Instance, version: &Version) -> bool {
-        instance.version < version.restarted_at
+        instance.is_adopted
+            || instance.version < version.restarted_at
             || self.version_of(instance).spec.fingerprint != version.spec.fingerprint
     }
 
@@ -175,6 +188,29 @@ impl Service {
 }
 
 impl Instance {
+    /// Creates a first incarnation without tasks, ports or volumes.
+    pub fn new(id: Uuid, agent: AgentId, version: Time, launched_at: Time) -> Self {
+        Self {
+            id,
+            incarnation: 1,
+            version,
+            agent,
+            launched_at,
+            tasks: Vec::new(),
+            ports: Vec::new(),
+            ready_at: None,
+            stopping: None,
+            reservation: None,
+            index: None,
+            is_adopted: false,
+        }
+    }
+
+    /// Returns whether it was withdrawn for this cause.
+    pub fn is_stopped_for(&self, cause: StopCause) -> bool {
+        self.stopping.is_some_and(|it| it.cause == cause)
+    }
+
     /// Returns whether it is a stateful instance without tasks.
     pub fn is_stopped(&self) -> bool {
         self.tasks.is_empty()

@@ -14,6 +14,7 @@ use super::eviction::{Eviction, Workload};
 use super::id::{Path, Uuid, children_prefix};
 use super::job::{Job, JobName, JobSpec};
 use super::receipt::Receipts;
+use super::retained::Retained;
 use super::service::{Instance, Service};
 use super::spec::Spec;
 
@@ -49,6 +50,15 @@ pub struct State {
     pub evictions: Vector<Arc<Eviction>>,
     #[serde(skip_serializing_if = "Receipts::is_empty")]
     pub receipts: Receipts,
+    /// The volumes that belong to no instance, by the instance that they belonged to.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub retained: OrdMap<Uuid, Arc<Retained>>,
+    /// When the journal last resumed from a backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored_at: Option<Time>,
+    /// The service of each stateful instance. Derived.
+    #[serde(skip)]
+    pub stateful: OrdMap<Uuid, Path>,
     /// The latest eviction of each victim in `evictions`. Derived.
     #[serde(skip)]
     pub victims: OrdMap<TaskKey, Arc<Eviction>>,
@@ -105,6 +115,15 @@ impl State {
             && self.framework.is_none()
             && self.version == Time(0)
             && self.preemptible.is_empty()
+            && self.retained.is_empty()
+            && self.restored_at.is_none()
+    }
+
+    /// Returns whether an instance's reservation is in use, retained, or about to be released.
+    pub fn is_known_reservation(&self, instance: Uuid) -> bool {
+        self.stateful.contains_key(&instance)
+            || self.retained.contains_key(&instance)
+            || self.releases.contains_key(&instance)
     }
 
     /// Returns a service unless it is removed.
@@ -227,6 +246,9 @@ impl State {
     }
 
     pub(crate) fn index_tasks(&mut self, service: &Path, instance: &Instance) {
+        if instance.reservation.is_some() {
+            self.stateful.insert(instance.id, service.clone());
+        }
         for task in &instance.tasks {
             self.owners.insert(task.id.clone(), Owner::Instance(service.clone(), instance.id));
         }

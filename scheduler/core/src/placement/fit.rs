@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use statemachine::Principal;
 use statemachine::resources::{
     Disk, DiskKind, Name, Persistence, Ranges, Reservation, ReservationKind, Resource, Resources,
     Scalar, Value, amount_of,
 };
-use statemachine::{AgentId, Principal};
 
 use crate::model::{Amounts, DiskType, Needs, Volume};
 
@@ -27,7 +27,7 @@ pub enum Shortage {
 pub(crate) enum Source<'a> {
     /// Those that its role accepts. A stateful instance uses only unreserved ones, because it reserves them.
     Common,
-    /// The reservation with these labels, including these host ports.
+    /// The reservation with these labels, including these host ports. Port 0 is any.
     Reservation(&'a Bytes, &'a [u16]),
 }
 
@@ -46,18 +46,35 @@ pub(crate) fn reserved_by(resource: &Resource, labels: &Bytes) -> bool {
     resource.dynamic_reservation().is_some_and(|it| it.labels == *labels)
 }
 
-/// Returns the agent that has a reservation now. An agent that unregistered returns under a new id, with its volumes.
-pub(crate) fn locate(
-    cluster: &statemachine::State,
-    recorded: AgentId,
-    labels: &Bytes,
-) -> Option<AgentId> {
-    if cluster.agents.contains_key(&recorded) {
-        return Some(recorded);
-    }
-    let agent =
-        cluster.agents.values().find(|it| it.total.iter().any(|it| reserved_by(it, labels)));
-    agent.map(|it| it.id)
+/// Returns the name of a volume. It is the second part of the scheduler's persistence ids, and of Marathon's.
+pub(crate) fn volume_name(volume: &Resource) -> &str {
+    volume.volume_id().map_or("", |(_, id)| id.split('#').nth(1).unwrap_or(id))
+}
+
+/// Returns for each volume of a definition the one among `held` that it refers to.
+pub(crate) fn match_volumes<'a>(
+    needs: &Needs,
+    held: impl Iterator<Item = &'a Resource>,
+) -> Vec<Option<&'a Resource>> {
+    let held: Vec<&Resource> = held.collect();
+    // Marathon may have named a volume differently. Its ids name no instance.
+    let mut foreign = held.iter().copied().filter(|it| {
+        it.volume_id().is_some_and(|(_, id)| !id.contains(".instance-"))
+            && needs.volumes.iter().all(|volume| *volume.name != *volume_name(it))
+    });
+    let named = |volume: &Volume| held.iter().copied().find(|it| *volume.name == *volume_name(it));
+    needs.volumes.iter().map(|it| named(it).or_else(|| foreign.next())).collect()
+}
+
+/// Turns reserved disk space into a volume that belongs to the reservation's principal.
+pub(crate) fn into_volume(space: Resource, volume: &Volume, id: Arc<str>) -> Resource {
+    let principal = space.dynamic_reservation().and_then(|it| it.principal.clone());
+    let disk = Disk {
+        source: space.disk.as_ref().and_then(|disk| disk.source.clone()),
+        persistence: Some(Persistence { id, principal }),
+        volume: volume.mount.clone(),
+    };
+    Resource { disk: Some(Arc::new(disk)), ..space }
 }
 
 impl Source<'_> {
@@ -91,6 +108,19 @@ impl Source<'_> {
         Ok(())
     }
 
+    /// Takes the space for a new volume from `pool`.
+    pub(crate) fn take_disk(
+        self,
+        needs: &Needs,
+        pool: &mut Resources,
+        volume: &Volume,
+    ) -> Result<Resource, Shortage> {
+        let mut taking = Taking { source: self, needs, pool: pool.clone() };
+        let disk = taking.disk_for(volume)?;
+        *pool = taking.pool;
+        Ok(disk)
+    }
+
     /// Selects an instance's resources, and returns them with the rest of `pool`. `seed` selects the host ports.
     pub(crate) fn take(
         self,
@@ -106,7 +136,7 @@ impl Source<'_> {
         }
         allocation.executor = needs.executor.map(|it| taking.amounts(it)).transpose()?;
         let fixed = |index: usize| match self {
-            Self::Reservation(_, ports) => ports.get(index).copied(),
+            Self::Reservation(_, ports) => ports.get(index).copied().filter(|it| *it != 0),
             Self::Common => needs.ports[index].fixed,
         };
         // Fixed ports come first, so that a random one cannot take their place.
@@ -173,13 +203,11 @@ impl Taking<'_> {
     fn volumes(&mut self) -> Result<Vec<Resource>, Shortage> {
         let needs = self.needs;
         if let Source::Reservation(labels, _) = self.source {
-            let volumes =
-                self.pool.filtered(|it| it.volume_id().is_some() && reserved_by(it, labels));
-            if let Some(missing) = needs.volumes.get(volumes.len()) {
-                return Err(Shortage::Volume(missing.name.clone()));
-            }
-            self.pool.remove_all(&volumes);
-            return Ok(volumes.iter().cloned().collect());
+            let held = self.pool.filtered(|it| it.volume_id().is_some() && reserved_by(it, labels));
+            self.pool.remove_all(&held);
+            let matched = needs.volumes.iter().zip(match_volumes(needs, held.iter()));
+            let missing = |volume: &Volume| Shortage::Volume(volume.name.clone());
+            return matched.map(|(it, held)| held.cloned().ok_or_else(|| missing(it))).collect();
         }
         needs.volumes.iter().map(|volume| self.disk_for(volume)).collect()
     }
@@ -208,7 +236,7 @@ impl Taking<'_> {
     }
 }
 
-fn size(resource: &Resource) -> Scalar {
+pub(crate) fn size(resource: &Resource) -> Scalar {
     if let Value::Scalar(size) = resource.value { size } else { Scalar(0) }
 }
 
@@ -234,7 +262,7 @@ impl Allocation {
         needs: &Needs,
         labels: &Bytes,
         principal: Option<&Principal>,
-        id: &str,
+        id: impl Fn(&str) -> Arc<str>,
     ) -> (Resources, Resources) {
         let reservations: Arc<[Reservation]> = Arc::new([Reservation {
             kind: ReservationKind::Dynamic,
@@ -251,12 +279,7 @@ impl Allocation {
         for (space, volume) in self.volumes.iter_mut().zip(&needs.volumes) {
             *space = reserve(space);
             reserved.add(space);
-            let id = format!("{id}#{}", volume.name).into();
-            space.disk = Some(Arc::new(Disk {
-                source: space.disk.as_ref().and_then(|disk| disk.source.clone()),
-                persistence: Some(Persistence { id, principal: principal.cloned() }),
-                volume: volume.mount.clone(),
-            }));
+            *space = into_volume(space.clone(), volume, id(&volume.name));
         }
         (reserved, self.volumes.iter().cloned().collect())
     }

@@ -10,6 +10,8 @@ pub(crate) use demand::{available, available_quantities, maintenance_period};
 pub(crate) use explain::exceeded_limit;
 pub use explain::{Explanation, Limit, Rejected, explain, simulate};
 pub use fit::Shortage;
-pub(crate) use fit::{Allocation, locate, reserved_by};
+pub(crate) use fit::{
+    Allocation, Source, into_volume, match_volumes, reserved_by, size, volume_name,
+};
 pub use spread::Spread;
 pub(crate) use spread::{field_value, is_eligible};

@@ -8,9 +8,10 @@ use statemachine::Time;
 use super::command::{Change, Decision, Definition, Rejection, Reply};
 use super::order::depths;
 use super::stop::{find, stop};
+use super::volumes::{check_change, discard_retained};
 use crate::event::{Event, apply};
 use crate::model::{
-    Action, ActionKind, Deployment, Instance, Needs, Outcome, Path, Scale, Service, Spec, State,
+    Action, ActionKind, Deployment, Instance, Outcome, Path, Scale, Service, Spec, State,
     StopCause, Uuid,
 };
 
@@ -35,7 +36,7 @@ pub(super) fn deploy(
 }
 
 /// Ends a deployment with `outcome`, and starts one that restores the earlier versions. The services that it
-/// created are deleted only if `deletes_new`.
+/// created are deleted only if `deletes_new`, and keep their volumes.
 pub(crate) fn reverse(
     state: &State,
     now: Time,
@@ -53,7 +54,7 @@ pub(crate) fn reverse(
         }
         match &action.previous {
             Some(it) => builder.define(&action.service, &it.spec, it.scale, it.restarted_at)?,
-            None if deletes_new => builder.delete(&action.service),
+            None if deletes_new => builder.delete(&action.service, true),
             None => {}
         }
     }
@@ -83,10 +84,12 @@ impl<'a> Builder<'a> {
     fn change(mut self, change: &Change) -> Result<Decision, Rejection> {
         let (state, version) = (self.state, self.version);
         for id in &change.deleted {
-            self.delete(&find(state, id)?.id);
+            self.delete(&find(state, id)?.id, change.keeps_volumes);
         }
         for group in &change.deleted_groups {
-            state.services_in(group).for_each(|service| self.delete(&service.id));
+            state
+                .services_in(group)
+                .for_each(|service| self.delete(&service.id, change.keeps_volumes));
             self.events.push(Event::GroupDeleted { group: group.clone(), version });
         }
         for (group, dependencies) in change.groups.iter().cloned() {
@@ -128,6 +131,7 @@ impl<'a> Builder<'a> {
                 && it.stable == Some(it.current.at)
                 && it.current.spec == *spec
                 && it.current.scale == *scale
+                && it.instances.values().all(|it| !it.is_adopted || it.is_stopped())
         };
         if !restart && existing.is_some_and(is_deployed) {
             return Ok(());
@@ -146,7 +150,9 @@ impl<'a> Builder<'a> {
         let existing = self.state.services.get(id);
         check_definition(id, spec, scale, existing.map(AsRef::as_ref))?;
         let is_outdated = |service: &Service, it: &Instance| {
-            it.version < restarted_at || service.version_of(it).spec.fingerprint != spec.fingerprint
+            it.is_adopted
+                || it.version < restarted_at
+                || service.version_of(it).spec.fingerprint != spec.fingerprint
         };
         let kind = match self.state.service(id) {
             None => ActionKind::Start,
@@ -165,12 +171,17 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    fn delete(&mut self, id: &Path) {
+    fn delete(&mut self, id: &Path, keeps_volumes: bool) {
         let Some(service) = self.state.service(id) else { return };
         let (service_kind, kind) = (service.current.spec.kind, ActionKind::Stop);
         let action = Action { service: id.clone(), service_kind, kind, previous: None };
         if self.actions.insert(id.clone(), action).is_none() {
-            self.events.push(Event::ServiceDeleted { service: id.clone(), version: self.version });
+            if !keeps_volumes {
+                self.events.extend(discard_retained(self.state, service));
+            }
+            let keeps_volumes = keeps_volumes && service.current.spec.needs.is_stateful();
+            let (service, version) = (id.clone(), self.version);
+            self.events.push(Event::ServiceDeleted { service, version, keeps_volumes });
         }
     }
 
@@ -250,17 +261,11 @@ fn check_definition(
     if existing.current.spec.kind != spec.kind {
         return Err(invalid(id, "id", "an app and a pod cannot have the same id"));
     }
-    let before = &existing.current.spec.needs;
-    let reservation = |it: &Needs| Needs { constraints: Vec::new(), ..it.clone() };
-    if (before.is_stateful() || needs.is_stateful())
-        && !existing.instances.is_empty()
-        && reservation(before) != reservation(needs)
-    {
-        let cause = "the role, resources, host ports and persistent volumes of a stateful service \
-                     cannot change while it has instances";
-        return Err(invalid(id, "volumes", cause));
+    if existing.instances.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    check_change(&existing.current.spec.needs, needs)
+        .map_err(|(field, cause)| invalid(id, field, cause))
 }
 
 /// Checks that no path names both a service and a group with members.

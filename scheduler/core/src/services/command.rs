@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use statemachine::{FrameworkId, Role};
+use statemachine::{FrameworkId, Principal, Role};
 
 use crate::event::Event;
 pub use crate::model::Reply;
@@ -22,6 +22,11 @@ pub enum Command {
     Promote(Uuid),
     /// Stops instances, which are then replaced. `wipe` also destroys their volumes.
     Kill { instances: Vec<(Path, Uuid)>, wipe: bool },
+    /// Destroys the volumes of instances, even of a removed service, or retained volumes. It also ends the wait for an
+    /// instance that may still write to an exclusive volume.
+    Wipe(Vec<(Path, Uuid)>),
+    /// Retains the volumes of `from` for the service `to`, and changes their owner.
+    AssignVolumes { from: Path, to: Path, owner: Option<Principal> },
     /// Ends a service's launch delay.
     ResetBackoff(Path),
     /// Makes a role preemptible, with the priority of other frameworks' tasks in it. `None` ends that.
@@ -42,7 +47,7 @@ pub struct Adoption {
 #[derive(Clone, Debug, Default)]
 pub struct Change {
     pub services: Vec<Definition>,
-    /// The services to delete. Their volumes are destroyed.
+    /// The services to delete.
     pub deleted: Vec<Path>,
     /// The groups to create or change, with their dependencies.
     pub groups: Vec<(Path, Vec<Path>)>,
@@ -50,6 +55,8 @@ pub struct Change {
     pub deleted_groups: Vec<Path>,
     /// The instances to stop first when scaling down.
     pub stopped: Vec<(Path, Uuid)>,
+    /// Whether the volumes of deleted services are retained. Otherwise they are destroyed.
+    pub keeps_volumes: bool,
     /// Whether to supersede deployments that lock any of the services.
     pub force: bool,
 }
@@ -103,6 +110,8 @@ pub const CAUSES: &[&str] = &[
     "CancelDeployment",
     "PromoteDeployment",
     "KillInstances",
+    "WipeInstances",
+    "AssignVolumes",
     "ResetBackoff",
     "SetPreemptible",
     "AdoptFramework",
@@ -118,6 +127,8 @@ impl Command {
             Self::Cancel(_) => "CancelDeployment",
             Self::Promote(_) => "PromoteDeployment",
             Self::Kill { .. } => "KillInstances",
+            Self::Wipe(_) => "WipeInstances",
+            Self::AssignVolumes { .. } => "AssignVolumes",
             Self::ResetBackoff(_) => "ResetBackoff",
             Self::SetPreemptible { .. } => "SetPreemptible",
             Self::Adopt(_) => "AdoptFramework",

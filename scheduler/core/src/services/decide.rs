@@ -6,6 +6,7 @@ use super::adopt::adopt;
 use super::change::{deploy, reverse};
 use super::command::{Command, Decision, Rejection, Reply};
 use super::stop::{find, stop};
+use super::volumes::{assign, wipe};
 use crate::event::Event;
 use crate::model::{Deployment, Outcome, State, StopCause, Uuid};
 
@@ -38,6 +39,8 @@ pub fn decide(
             instances,
             if *wipe { StopCause::Wiped } else { StopCause::Requested },
         )?,
+        Command::Wipe(instances) => wipe(state, now, instances)?,
+        Command::AssignVolumes { from, to, owner } => assign(state, (from, to), owner.as_ref())?,
         Command::SetPreemptible { role, priority } => {
             vec![Event::PreemptibilitySet { role: role.clone(), priority: *priority }]
         }

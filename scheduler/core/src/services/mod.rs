@@ -6,10 +6,12 @@ mod command;
 mod decide;
 mod order;
 mod plan;
+mod stateful;
 mod status;
 mod stop;
 mod surplus;
 mod survey;
+mod volumes;
 
 pub(crate) use change::reverse;
 pub use change::{CHANGE_BYTES_MAX, DEPENDENCIES_MAX, INSTANCES_MAX, SERVICES_MAX};
@@ -19,6 +21,9 @@ pub use command::{
 pub use decide::decide;
 pub use plan::Hold;
 pub(crate) use plan::{Plan, plan};
+pub use stateful::DataHold;
+pub(crate) use stateful::{is_discarded, is_unfenced, return_order};
 pub use status::{Forecast, Status, forecast, status};
 pub(crate) use stop::withdrawal;
 pub use survey::{Condition, condition};
+pub use volumes::complete;

@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use statemachine::{AgentId, Time};
 
+use super::stateful::{self, DataHold, Launches};
 use super::surplus::sort_for_stopping;
 use super::survey::{Condition, Member, Standing, Timer, is_replaced_in_place, survey};
 use crate::host::View;
-use crate::model::{Instance, Scale, Service, State, StopCause, Uuid, Version};
-use crate::placement::{Demand, Pinned, is_eligible, locate};
+use crate::model::{Scale, Service, State, StopCause, Uuid, Version};
+use crate::placement::{Demand, is_eligible};
 
 /// The next steps for one service.
 #[derive(Debug, Default)]
@@ -47,6 +48,8 @@ pub enum Hold {
     Promotion,
     /// The service has the maximum number of instances that an update allows.
     Ceiling(usize),
+    /// Starting or restarting an instance would endanger its data.
+    Data(DataHold),
 }
 
 /// Plans one service. `is_blocked` says that no agent can take its waiting instances.
@@ -59,7 +62,7 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
     let mut timer = Timer { now: view.now, next: None };
     let members = survey(state, view, service, target, &mut timer);
     let mut planner =
-        Planner { view, service, target, is_blocked, timer, members, plan: Plan::default() };
+        Planner { state, view, service, target, is_blocked, timer, members, plan: Plan::default() };
     if service.is_removed {
         let running =
             planner.select(|it| it.instance.stopping.is_none() && it.standing != Standing::Stopped);
@@ -67,11 +70,13 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
     } else {
         planner.converge();
     }
+    planner.hold_for(stateful::writer_hold(view, service, &planner.members));
     planner.finish_stopping();
     Plan { wake: planner.timer.next, ..planner.plan }
 }
 
 struct Planner<'a> {
+    state: &'a State,
     view: View<'a>,
     service: &'a Service,
     target: &'a Arc<Version>,
@@ -108,6 +113,12 @@ impl<'a> Planner<'a> {
         }
     }
 
+    fn hold_for(&mut self, hold: Option<DataHold>) {
+        if let Some(hold) = hold {
+            self.plan.hold.get_or_insert(Hold::Data(hold.recheck(&mut self.timer)));
+        }
+    }
+
     fn converge(&mut self) {
         let (desired, vacant) = match self.target.scale {
             Scale::Count(count) => (count as usize, None),
@@ -120,7 +131,9 @@ impl<'a> Planner<'a> {
             let current = self.select(|it| it.standing == Standing::Current);
             self.withdraw(&current[..surplus], StopCause::Surplus);
         }
-        self.retire_stopped(desired);
+        let retired =
+            stateful::retired(self.view, self.service, &self.members, &self.plan.withdraw, desired);
+        self.plan.withdraw.extend(retired);
         let canaries = self.canaries(desired);
         self.replace_outdated(floor, canaries);
         self.plan_launches(desired, ceiling, canaries, vacant);
@@ -146,32 +159,6 @@ impl<'a> Planner<'a> {
         self.plan.is_converged = present >= desired
             && canaries.is_none()
             && self.members.iter().all(|it| is_settled(it) || is_excused(it) || it.is_stranded());
-    }
-
-    /// Returns the stopped stateful instances that were not scaled down.
-    fn returning(&self) -> Vec<Member<'a>> {
-        let is_returning = |it: &&Member<'a>| {
-            it.standing == Standing::Stopped && !it.is_surplus() && !self.is_discarded(it)
-        };
-        self.members.iter().filter(is_returning).copied().collect()
-    }
-
-    /// Scales down stateful instances that are stopped already. Otherwise one of them could later start in place of an
-    /// instance with newer data.
-    fn retire_stopped(&mut self, desired: usize) {
-        let mut returning = self.returning();
-        let is_withdrawn =
-            |it: &Member<'_>| self.plan.withdraw.contains(&(it.instance.id, StopCause::Surplus));
-        if returning.is_empty() {
-            return;
-        }
-        let kept = self.count(|it| !it.is_surplus() && !self.is_discarded(it) && !is_withdrawn(it));
-        let is_usable = |it: &Member<'_>| {
-            self.view.cluster.agents.get(&it.instance.agent).is_some_and(|it| it.is_active())
-        };
-        returning.sort_by_key(|it| (is_usable(it), it.instance.launched_at));
-        let retired = returning.iter().take(kept.saturating_sub(desired));
-        self.plan.withdraw.extend(retired.map(|it| (it.instance.id, StopCause::Surplus)));
     }
 
     /// Stops the instances of a per-agent service that are on the wrong agents. Returns the desired number of
@@ -231,6 +218,11 @@ impl<'a> Planner<'a> {
             if allowed == 0 || member.is_healthy && spare == 0 {
                 break;
             }
+            let hold = stateful::resize_hold(self.view, self.service, self.target, member.instance);
+            if hold.is_some() {
+                self.hold_for(hold);
+                continue;
+            }
             allowed -= 1;
             spare -= usize::from(member.is_healthy);
             self.withdraw(&[member], StopCause::Outdated);
@@ -273,7 +265,9 @@ impl<'a> Planner<'a> {
         let missing = if is_replaced_in_place(self.target) {
             // An instance that cannot be stopped must not keep the others from restarting.
             let room = (desired + self.count(Member::is_stranded)).saturating_sub(existing);
-            let missing = desired.saturating_sub(existing).max(room.min(self.returning().len()));
+            let missing = desired
+                .saturating_sub(existing)
+                .max(room.min(stateful::returning(self.view, self.service, &self.members).len()));
             let missing = vacant.as_ref().map_or(missing, BTreeSet::len);
             match canaries.zip(previous) {
                 Some((canaries, _)) if current < canaries => missing.min(canaries - current),
@@ -320,35 +314,21 @@ impl<'a> Planner<'a> {
             self.plan.hold = Some(Hold::Backoff(until));
             return;
         }
-        self.plan.launch = Some((version.clone(), self.demand(version, missing, vacant)));
+        let launches = stateful::launches(self.state, self.view, self.service, version, missing);
+        self.hold_for(launches.hold);
+        let demand = self.demand(version, launches, vacant);
+        self.plan.launch = (!demand.is_empty()).then(|| (version.clone(), demand));
     }
 
     fn demand(
         &self,
         version: &Version,
-        missing: usize,
+        launches: Launches,
         agents: Option<BTreeSet<AgentId>>,
     ) -> Demand {
         let needs = &version.spec.needs;
-        // Instances that were scaled down return last, so that the service keeps its most recent data.
-        let mut stopped: Vec<_> = self
-            .members
-            .iter()
-            .filter(|it| it.standing == Standing::Stopped && !self.is_discarded(it))
-            .collect();
-        stopped.sort_by_key(|it| {
-            let was_surplus = it.instance.stopping.filter(|it| it.cause == StopCause::Surplus);
-            (was_surplus.map(|it| std::cmp::Reverse(it.kill_at)), it.instance.launched_at)
-        });
-        let pinned = stopped.iter().take(missing).filter_map(|it| {
-            let (Instance { id, agent, .. }, labels) =
-                (it.instance, it.instance.reservation.clone()?);
-            let agent = locate(self.view.cluster, *agent, &labels).unwrap_or(*agent);
-            Some(Pinned { instance: *id, agent, labels, ports: it.instance.ports.clone() })
-        });
-        let pinned: Vec<Pinned> = pinned.collect();
-        let mut demand = Demand::new(needs.clone(), version.spec.priority, missing - pinned.len());
-        (demand.pinned, demand.agents) = (pinned, agents);
+        let mut demand = Demand::new(needs.clone(), version.spec.priority, launches.fresh);
+        (demand.pinned, demand.agents) = (launches.pinned, agents);
         // As in Marathon, instances of other definitions do not constrain the placement.
         let peers = self.members.iter().filter(|it| {
             it.standing != Standing::Lost
@@ -364,32 +344,23 @@ impl<'a> Planner<'a> {
         demand
     }
 
-    /// Returns whether a stateful instance will never run again.
-    fn is_discarded(&self, member: &Member<'_>) -> bool {
-        self.service.is_removed
-            || member.instance.stopping.is_some_and(|it| it.cause == StopCause::Wiped)
-            || self.view.cluster.gone_agents.contains_key(&member.instance.agent)
-    }
-
     /// Kills the instances that were withdrawn earlier, and forgets those that will not report a terminal state.
     fn finish_stopping(&mut self) {
         let policy = self.target.spec.unreachable.filter(|_| !is_replaced_in_place(self.target));
         let longest_delay = self.view.now.after_ms(self.service.current.spec.withdrawal_ms);
         for member in &self.members {
             let instance = member.instance;
-            let is_expunged = match member.condition {
-                Condition::Stopped => self.is_discarded(member),
-                Condition::Unreachable(_) if instance.reservation.is_some() => {
-                    self.is_discarded(member)
-                }
-                Condition::Unreachable(since) => {
-                    instance.stopping.is_some()
-                        || policy.is_some_and(|it| {
-                            self.timer.reached(since.after_ms(it.expunge_after_ms))
-                        })
-                }
-                _ => false,
-            };
+            let is_expunged =
+                match (stateful::is_expunged(self.view, self.service, member), member.condition) {
+                    (Some(is_expunged), _) => is_expunged,
+                    (None, Condition::Unreachable(since)) => {
+                        instance.stopping.is_some()
+                            || policy.is_some_and(|it| {
+                                self.timer.reached(since.after_ms(it.expunge_after_ms))
+                            })
+                    }
+                    _ => false,
+                };
             // A later time than any delay allows was recorded before the clock was set back.
             let is_due = |at: Time, timer: &mut Timer| at > longest_delay || timer.reached(at);
             if is_expunged {

@@ -56,6 +56,7 @@ impl Status {
                     until.since_ms(view.now) as f64 / 1000.0
                 )
             }
+            Hold::Data(hold) => hold.describe(view),
             Hold::Promotion => "the canaries are healthy, and wait for promotion".into(),
             Hold::Ceiling(ceiling) => {
                 format!("the update allows at most {ceiling} instances at a time")

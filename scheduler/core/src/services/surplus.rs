@@ -8,12 +8,13 @@ use crate::model::{Operator, Spec};
 use crate::placement::field_value;
 
 /// Sorts instances into the order in which they are stopped: those that do not serve, then those that unbalance a
-/// `GROUP_BY` constraint, then by age.
+/// `GROUP_BY` constraint, then by index or age.
 pub(super) fn sort_for_stopping(view: View<'_>, spec: &Spec, members: &mut [Member<'_>]) {
     members.sort_by_key(|it| (it.instance.launched_at, it.instance.id));
     if spec.stops_oldest_first {
         members.reverse();
     }
+    members.sort_by_key(|it| it.instance.index);
     // The nth instance to keep in a group has rank n, so stopping the highest ranks evens the groups out.
     let mut constraints = spec.needs.constraints.iter();
     let grouping = constraints.find(|it| matches!(it.operator, Operator::GroupBy(_)));
@@ -26,5 +27,9 @@ pub(super) fn sort_for_stopping(view: View<'_>, spec: &Spec, members: &mut [Memb
         *size += usize::from(member.is_serving);
         ranks.insert(member.instance.id, std::cmp::Reverse((*size, age)));
     }
-    members.sort_by_key(|it| (it.is_healthy, it.is_serving, it.condition, ranks[&it.instance.id]));
+    // An adopted instance is known to be alive, while the others may have ended after the backup.
+    let is_adopted = |it: &Member<'_>| it.instance.is_adopted && it.instance.index.is_none();
+    members.sort_by_key(|it| {
+        (it.is_healthy, it.is_serving, it.condition, is_adopted(it), ranks[&it.instance.id])
+    });
 }

@@ -1,10 +1,12 @@
 //! Tests of the scheduler on a cluster's state machine.
 
+mod data;
 mod deployments;
 mod golden;
 mod jobs;
 mod placement;
 mod preemption;
+mod restore;
 mod stateful;
 mod supervision;
 

@@ -8,10 +8,10 @@ use statemachine::resources::{Resources, Scalar};
 
 use super::{AGENT, fingerprints, outcome, with_needs};
 use crate::model::{DiskType, Instance, Outcome, Port, Scale, Spec, Uuid, Volume};
-use crate::services::{Change, Command, Rejection};
-use crate::testing::{Harness, definition, path, spec};
+use crate::services::{Change, Command};
+use crate::testing::{Harness, path, spec};
 
-fn database(fingerprint: u64, megabytes: i64) -> Spec {
+pub(super) fn database(fingerprint: u64, megabytes: i64) -> Spec {
     let size = Scalar(megabytes * 1000);
     let mount = Bytes::from_static(b"data");
     with_needs(spec(fingerprint), |it| {
@@ -26,14 +26,14 @@ fn database(fingerprint: u64, megabytes: i64) -> Spec {
     })
 }
 
-fn running(count: u32) -> Harness {
+pub(super) fn running(count: u32) -> Harness {
     let mut harness = Harness::new(&[AGENT; 3]);
     harness.deploy("db", database(1, 100), Scale::Count(count));
     harness.run(1, |_| ());
     harness
 }
 
-fn reserved(harness: &Harness) -> Resources {
+pub(super) fn reserved(harness: &Harness) -> Resources {
     harness.cluster().agents.values().flat_map(|it| it.total.converted().cloned()).collect()
 }
 
@@ -90,21 +90,6 @@ fn wipe_and_deletion_release_the_reservation() {
         .expect("accepted");
     harness.run(4, |_| ());
     assert!(reserved(&harness).is_empty() && harness.state().releases.is_empty());
-}
-
-#[test]
-fn volumes_cannot_change() {
-    let mut harness = running(1);
-    for changed in [database(2, 200), spec(2)] {
-        let change = Change {
-            services: vec![definition("db", changed, Scale::Count(1))],
-            ..Change::default()
-        };
-        assert!(matches!(
-            harness.request(&Command::Change(change)),
-            Err(Rejection::Invalid { .. })
-        ));
-    }
 }
 
 /// Starts two stateful instances on two agents, and returns them.

@@ -1,0 +1,40 @@
+//! Marks the runs that may have continued in the history that a restore lost.
+
+use std::sync::Arc;
+
+use statemachine::{TaskState, Time};
+
+use crate::model::{AttemptEnd, JobName, Run, State};
+
+impl State {
+    /// A run that waited for anything but its tasks may have launched more of them since the backup.
+    pub(super) fn note_restore(&mut self, at: Time) {
+        self.restored_at = Some(at);
+        for job in self.jobs.clone().values() {
+            let could_launch = |run: &&Arc<Run>| {
+                let has_work = run.next_index < run.count || !run.retries.is_empty();
+                run.due < at && has_work && run.running.len() < job.spec.parallelism as usize
+            };
+            for run in job.active.values().filter(could_launch) {
+                self.interrupt(&job.name, run.number);
+            }
+        }
+    }
+
+    /// A task from before the restore that is gone may have finished, and its successors too.
+    pub(super) fn note_lost_end(
+        &mut self,
+        job: &JobName,
+        (run, index): (u64, u32),
+        end: &AttemptEnd,
+    ) -> Option<()> {
+        let attempt = self.jobs.get(job)?.active.get(&run)?.running.get(&index)?;
+        (end.state == TaskState::Gone && attempt.launched_at < self.restored_at?).then_some(())?;
+        self.interrupt(job, run)
+    }
+
+    fn interrupt(&mut self, job: &JobName, run: u64) -> Option<()> {
+        self.run_mut(job, run)?.is_interrupted = true;
+        Some(())
+    }
+}

@@ -1,0 +1,288 @@
+//! The parts of a plan that protect data: where a stateful instance returns to, and what must not start or stop yet.
+
+use std::cmp::Reverse;
+
+use statemachine::{AgentId, TaskState, Time};
+
+use super::survey::{Condition, Member, Standing, Timer};
+use crate::host::View;
+use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
+use crate::placement::Pinned;
+use crate::volumes::{Lack, Resize, host_ports, is_lost, locate, strays};
+
+/// The time after a restore in which agents that the backup lacks can register.
+const RESTORE_GRACE_MS: u64 = 10_000;
+/// The interval at which a [`DataHold`] is checked again. It can end by a change of any agent or quota.
+const RECHECK_MS: u64 = 1000;
+
+/// Why an instance does not start or restart, for the sake of its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DataHold {
+    /// No agent has its volumes.
+    Lost { instance: Uuid, index: Option<u32>, agent: AgentId },
+    /// Its reservation cannot grow.
+    Resize { instance: Uuid, index: Option<u32>, agent: AgentId, lack: Lack },
+    /// Since a restore, this agent, or with `None` one that the backup lacks, may have the service's data.
+    Restore(Option<AgentId>),
+    /// The service cannot take up the volumes that are retained for it.
+    Retained(Mismatch),
+    /// A task on this agent may still write to the exclusive volume.
+    Writer { instance: Option<Uuid>, agent: AgentId },
+}
+
+impl DataHold {
+    /// Describes the hold and its remedy.
+    pub fn describe(self, view: View<'_>) -> String {
+        let name = |id: AgentId| {
+            let agent = view.cluster.agents.get(&id);
+            let host = agent.map(|it| format!(" ({})", it.description.hostname));
+            format!("agent {}{}", view.cluster.agent_text(id), host.unwrap_or_default())
+        };
+        let label =
+            |id: Uuid, index: Option<u32>| index.map_or(id.to_string(), |it| it.to_string());
+        match self {
+            Self::Lost { instance, index, agent } => format!(
+                "the volume of instance {label} is lost: it was on {}; start that agent with its \
+                 work directory, or start the instance empty with `mesolith service wipe SERVICE \
+                 {label}`",
+                name(agent),
+                label = label(instance, index),
+            ),
+            Self::Resize { instance, index, agent, lack } => format!(
+                "cannot extend the reservation of instance {} on {}: {lack}",
+                label(instance, index),
+                name(agent)
+            ),
+            Self::Restore(None) => {
+                "waiting for agents to report their volumes after a restore".into()
+            }
+            Self::Restore(Some(agent)) => format!(
+                "{} has not reconnected since the restore, and may have this service's data; start \
+                 it, or mark it gone",
+                name(agent)
+            ),
+            Self::Retained(mismatch) => format!(
+                "cannot take up the retained volumes: {mismatch}; see `mesolith service volumes`"
+            ),
+            Self::Writer { instance: Some(id), agent } => format!(
+                "an instance on {} may still write to the volume; once it cannot, mark the agent \
+                 gone or run `mesolith service wipe SERVICE {id}`",
+                name(agent)
+            ),
+            Self::Writer { instance: None, agent } => {
+                format!("an earlier task on {} still uses the volume", name(agent))
+            }
+        }
+    }
+
+    /// Schedules the next check.
+    pub(super) fn recheck(self, timer: &mut Timer) -> Self {
+        timer.reached(timer.now.after_ms(RECHECK_MS));
+        self
+    }
+}
+
+/// Returns whether an instance will never run again, so that nothing waits for it.
+pub(crate) fn is_discarded(view: View<'_>, service: &Service, instance: &Instance) -> bool {
+    service.is_removed && instance.reservation.is_some()
+        || instance.is_stopped_for(StopCause::Wiped)
+        || view.cluster.gone_agents.contains_key(&instance.agent)
+}
+
+/// Returns whether the instance has an exclusive volume, and its agent was pruned while the instance may have run.
+pub(crate) fn is_unfenced(view: View<'_>, service: &Service, instance: &Instance) -> bool {
+    service.version_of(instance).spec.is_exclusive
+        && !instance.is_stopped()
+        && !view.cluster.agents.contains_key(&instance.agent)
+        && !is_discarded(view, service, instance)
+}
+
+/// Decides whether to forget an instance with data. Returns `None` for any other, whose policy decides.
+pub(super) fn is_expunged(view: View<'_>, service: &Service, member: &Member<'_>) -> Option<bool> {
+    let instance = member.instance;
+    let is_away = matches!(member.condition, Condition::Stopped | Condition::Unreachable(_))
+        || !view.cluster.agents.contains_key(&instance.agent);
+    let has_data = instance.reservation.is_some()
+        || instance.is_stopped()
+        || service.version_of(instance).spec.is_exclusive;
+    has_data.then(|| is_away && is_discarded(view, service, instance))
+}
+
+/// Returns the stopped stateful instances that were not scaled down.
+pub(super) fn returning<'a>(
+    view: View<'_>,
+    service: &Service,
+    members: &[Member<'a>],
+) -> Vec<Member<'a>> {
+    let is_returning = |it: &&Member<'a>| {
+        it.standing == Standing::Stopped
+            && !it.is_surplus()
+            && !is_discarded(view, service, it.instance)
+    };
+    members.iter().filter(is_returning).copied().collect()
+}
+
+/// Returns the stopped stateful instances to scale down. Otherwise one of them could later start in place of an
+/// instance with newer data.
+pub(super) fn retired(
+    view: View<'_>,
+    service: &Service,
+    members: &[Member<'_>],
+    withdrawn: &[(Uuid, StopCause)],
+    desired: usize,
+) -> Vec<(Uuid, StopCause)> {
+    let mut returning = returning(view, service, members);
+    if returning.is_empty() {
+        return Vec::new();
+    }
+    let kept = members.iter().filter(|it| {
+        !it.is_surplus()
+            && !is_discarded(view, service, it.instance)
+            && !withdrawn.contains(&(it.instance.id, StopCause::Surplus))
+    });
+    let is_usable = |it: &Instance| {
+        view.cluster.agents.get(&it.agent).is_some_and(|it| it.is_active())
+            && !is_lost(view.cluster, service, it)
+    };
+    returning.sort_by_cached_key(|Member { instance: it, .. }| {
+        (is_usable(it), Reverse(it.index), it.launched_at)
+    });
+    let retired = returning.iter().take(kept.count().saturating_sub(desired));
+    retired.map(|it| (it.instance.id, StopCause::Surplus)).collect()
+}
+
+/// Returns the stopped instances in the order in which they start. Those that were scaled down return last, so that
+/// the service keeps its most recent data.
+pub(crate) fn return_order<'a>(view: View<'_>, service: &'a Service) -> Vec<&'a Instance> {
+    let stopped = service.instances.values().map(AsRef::as_ref);
+    let mut stopped: Vec<&Instance> = stopped
+        .filter(|it: &&Instance| it.is_stopped() && !is_discarded(view, service, it))
+        .collect();
+    stopped.sort_by_key(|it| {
+        let was_surplus = it.stopping.filter(|it| it.cause == StopCause::Surplus);
+        (was_surplus.map(|it| Reverse(it.kill_at)), it.index, it.launched_at)
+    });
+    stopped
+}
+
+/// The launches that can proceed.
+#[derive(Debug, Default)]
+pub(super) struct Launches {
+    pub(super) pinned: Vec<Pinned>,
+    /// The number of new instances.
+    pub(super) fresh: usize,
+    /// Why the others cannot.
+    pub(super) hold: Option<DataHold>,
+}
+
+/// Divides `missing` launches into returning and new instances.
+pub(super) fn launches(
+    state: &State,
+    view: View<'_>,
+    service: &Service,
+    version: &Version,
+    missing: usize,
+) -> Launches {
+    let spec = &version.spec;
+    let mut launches = Launches { fresh: missing, ..Launches::default() };
+    if !spec.needs.is_stateful() && !spec.is_exclusive {
+        return launches;
+    }
+    for instance in return_order(view, service).into_iter().take(missing) {
+        launches.fresh -= 1;
+        match pin(view, service, version, instance) {
+            Ok(pinned) => launches.pinned.push(pinned),
+            Err(hold) => launches.hold = launches.hold.or(Some(hold)),
+        }
+    }
+    let hold = (launches.fresh > 0).then(|| fresh_hold(state, view, service, version)).flatten();
+    if hold.is_some() {
+        (launches.fresh, launches.hold) = (0, launches.hold.or(hold));
+    }
+    launches
+}
+
+fn pin(
+    view: View<'_>,
+    service: &Service,
+    version: &Version,
+    instance: &Instance,
+) -> Result<Pinned, DataHold> {
+    let Instance { id, index, agent, .. } = *instance;
+    let holding =
+        locate(view.cluster, instance).filter(|_| !is_lost(view.cluster, service, instance));
+    let holding = holding.ok_or(DataHold::Lost { instance: id, index, agent })?;
+    if let Some(hold) = resize_hold(view, service, version, instance) {
+        return Err(hold);
+    }
+    let own = holding.rest();
+    let ports = host_ports(&version.spec.needs, &instance.ports, &own, &own);
+    Ok(Pinned { instance: id, agent: holding.agent.id, labels: holding.labels.clone(), ports })
+}
+
+/// Returns why an instance could not start with `version` if it were stopped now.
+pub(super) fn resize_hold(
+    view: View<'_>,
+    service: &Service,
+    version: &Version,
+    instance: &Instance,
+) -> Option<DataHold> {
+    let holding = locate(view.cluster, instance)?;
+    let lack = match Resize::of(holding, (&service.id, instance), &version.spec.needs) {
+        Ok(it) if it.is_reserved() && (it.grow.is_empty() || !instance.is_stopped()) => {
+            return None;
+        }
+        Ok(_) => Lack::Reservation,
+        Err(lack) => lack,
+    };
+    let Instance { id, index, .. } = *instance;
+    Some(DataHold::Resize { instance: id, index, agent: holding.agent.id, lack })
+}
+
+/// Returns why a new instance could take the place of one that has the data.
+fn fresh_hold(
+    state: &State,
+    view: View<'_>,
+    service: &Service,
+    version: &Version,
+) -> Option<DataHold> {
+    let (spec, owner) = (&version.spec, service.owner.as_ref());
+    if spec.is_exclusive {
+        // The kill of an unreachable task means that an operator has fenced it.
+        let mut writers = strays(state, view.cluster, &service.id);
+        if let Some(it) = writers.find(|it| it.state != TaskState::Unreachable || it.kill.is_none())
+        {
+            return Some(DataHold::Writer { instance: None, agent: it.agent });
+        }
+    }
+    let retained = state.retained.values().filter(|it| it.is_for(&service.id));
+    let mut mismatches = retained.filter_map(|it| it.mismatch(&spec.needs, owner));
+    let mismatch = mismatches.next().filter(|_| spec.needs.is_stateful());
+    mismatch.map(DataHold::Retained).or_else(|| restore_hold(view, state.restored_at?))
+}
+
+fn restore_hold(view: View<'_>, restored_at: Time) -> Option<DataHold> {
+    if (restored_at..restored_at.after_ms(RESTORE_GRACE_MS)).contains(&view.now) {
+        return Some(DataHold::Restore(None));
+    }
+    let mut agents = view.cluster.agents.values();
+    let silent = agents.find(|it| {
+        !it.connection.is_connected()
+            && it.reregistered_at.unwrap_or(it.registered_at) < restored_at
+    });
+    silent.map(|it| DataHold::Restore(Some(it.id)))
+}
+
+/// Returns the instance that is not replaced because it may still write to an exclusive volume.
+pub(super) fn writer_hold(
+    view: View<'_>,
+    service: &Service,
+    members: &[Member<'_>],
+) -> Option<DataHold> {
+    let writer = members.iter().find(|it| {
+        is_unfenced(view, service, it.instance)
+            || matches!(it.condition, Condition::Unreachable(_))
+                && service.version_of(it.instance).spec.is_exclusive
+    })?;
+    Some(DataHold::Writer { instance: Some(writer.instance.id), agent: writer.instance.agent })
+}

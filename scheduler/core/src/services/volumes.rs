@@ -1,0 +1,182 @@
+//! Decides the commands about volumes, and the changes to a definition that would cost data.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use statemachine::cluster::FeatureLevel;
+use statemachine::{Principal, Time};
+
+use super::command::{Command, Rejection};
+use super::stop::withdrawal;
+use crate::event::Event;
+use crate::model::{Needs, Path, Retained, Service, State, StopCause, Uuid, Volume};
+
+/// Gives up the data of instances, or retained volumes.
+pub(super) fn wipe(
+    state: &State,
+    now: Time,
+    instances: &[(Path, Uuid)],
+) -> Result<Vec<Event>, Rejection> {
+    let wipe = |(id, instance): &(Path, Uuid)| {
+        let own = state.services.get(id).and_then(|it| Some((it, it.instances.get(instance)?)));
+        let retained = state.retained.get(instance).filter(|it| it.service == *id);
+        own.map(|(service, it)| withdrawal(service, it, StopCause::Wiped, now))
+            .or_else(|| retained.map(|it| discard(it)))
+            .ok_or_else(|| Rejection::NotFound(format!("instance {instance} of {id}")))
+    };
+    instances.iter().collect::<BTreeSet<_>>().into_iter().map(wipe).collect()
+}
+
+fn discard(retained: &Retained) -> Event {
+    Event::VolumesRetained {
+        retained: Arc::new(Retained { is_discarded: true, ..retained.clone() }),
+    }
+}
+
+/// Discards the retained volumes that a service would have taken up.
+pub(super) fn discard_retained(state: &State, service: &Service) -> Vec<Event> {
+    let (needs, owner) = (&service.current.spec.needs, service.owner.as_ref());
+    if !needs.is_stateful() {
+        return Vec::new();
+    }
+    let own = state.retained.values().filter(|it| it.is_for(&service.id));
+    own.filter(|it| it.mismatch(needs, owner).is_none()).map(|it| discard(it)).collect()
+}
+
+/// Retains the volumes of one service for another, with a new owner.
+pub(super) fn assign(
+    state: &State,
+    (from, to): (&Path, &Path),
+    owner: Option<&Principal>,
+) -> Result<Vec<Event>, Rejection> {
+    let has_instances =
+        |id: &Path| state.services.get(id).is_some_and(|it| !it.instances.is_empty());
+    if from != to {
+        let is_taken = has_instances(to) || state.retained.values().any(|it| it.is_for(to));
+        if has_instances(from) {
+            let cause = format!("{from} has instances; remove it first, which keeps its volumes");
+            return Err(Rejection::Conflict(cause));
+        } else if is_taken {
+            return Err(Rejection::Conflict(format!("{to} has instances or volumes already")));
+        }
+    }
+    let assigned = |it: &Arc<Retained>| {
+        let retained =
+            Retained { service: to.clone(), owner: owner.cloned(), ..Retained::clone(it) };
+        Event::VolumesRetained { retained: Arc::new(retained) }
+    };
+    let events: Vec<Event> =
+        state.retained.values().filter(|it| it.is_for(from)).map(assigned).collect();
+    if events.is_empty() {
+        return Err(Rejection::NotFound(format!("a retained volume of {from}")));
+    }
+    Ok(events)
+}
+
+/// Returns why instances that ran with `before` cannot continue with `after`.
+pub(super) fn check_change(before: &Needs, after: &Needs) -> Result<(), (&'static str, String)> {
+    if before.is_stateful() != after.is_stateful() {
+        let cause = "a service with instances cannot get its first persistent volume or lose its \
+                     last; remove it first";
+        return Err(("volumes", cause.into()));
+    }
+    if before.is_stateful() && before.role != after.role {
+        let cause = format!("the volumes belong to role '{}', which cannot change", before.role);
+        return Err(("role", cause));
+    }
+    let named = |needs: &Needs, it: &Volume| -> Option<Volume> {
+        needs.volumes.iter().find(|other| other.name == it.name).cloned()
+    };
+    let added = after.volumes.iter().find(|it| named(before, it).is_none());
+    for volume in &before.volumes {
+        let name = &volume.name;
+        let cause = match (named(after, volume), added) {
+            (Some(it), _) if it.disk != volume.disk => {
+                format!("the disk type of volume '{name}' cannot change")
+            }
+            (None, Some(it)) => format!(
+                "the empty volume '{}' would replace '{name}'; keep the name, or remove and add \
+                 volumes in separate updates",
+                it.name
+            ),
+            _ => continue,
+        };
+        return Err(("volumes", cause));
+    }
+    Ok(())
+}
+
+/// Completes the events of a command with what depends on the feature level and the caller.
+///
+/// # Errors
+/// If the level is too low for the command, or a service would start empty beside its retained volumes.
+pub fn complete(
+    state: &State,
+    (level, caller): (FeatureLevel, Option<&Principal>),
+    command: &Command,
+    events: &mut Vec<Event>,
+) -> Result<(), Rejection> {
+    if level < FeatureLevel::WORKLOADS {
+        return restrict(state, command, events);
+    }
+    let mut owners = Vec::new();
+    for event in events.iter() {
+        let Event::ServiceDefined { service: id, spec, .. } = event else { continue };
+        let existing = state.services.get(id);
+        let spec = spec.as_ref().or(existing.map(|it| &it.current.spec));
+        let Some(needs) = spec.map(|it| &it.needs).filter(|it| it.is_stateful()) else { continue };
+        let known = existing.and_then(|it| it.owner.as_ref());
+        let retained = state.retained.values().filter(|it| it.is_for(id));
+        let mismatch = retained.filter_map(|it| it.mismatch(needs, known.or(caller))).next();
+        if let Some(mismatch) = mismatch.filter(|_| existing.is_none()) {
+            let cause = format!(
+                "cannot take up the retained volumes: {mismatch}; see `mesolith service volumes`"
+            );
+            return Err(Rejection::Invalid { id: id.clone(), field: "volumes", cause });
+        }
+        let owner = caller.filter(|_| known.is_none()).cloned();
+        owners.extend(owner.map(|owner| Event::OwnerAssigned { service: id.clone(), owner }));
+    }
+    events.extend(owners);
+    Ok(())
+}
+
+/// Keeps to what a master of release 0.2.0 can continue.
+fn restrict(state: &State, command: &Command, events: &mut [Event]) -> Result<(), Rejection> {
+    let requires = |what: &str| {
+        let level = FeatureLevel::WORKLOADS;
+        format!("{what} requires feature level {level}; finish upgrading the masters")
+    };
+    let reservation = |it: &Needs| Needs { constraints: Vec::new(), ..it.clone() };
+    for event in events {
+        match event {
+            Event::ServiceDeleted { keeps_volumes, service, .. } if *keeps_volumes => {
+                let mut instances =
+                    state.services.get(service).into_iter().flat_map(|it| it.instances.values());
+                if !matches!(command, Command::Rollback(_))
+                    && instances.any(|it| it.reservation.is_some())
+                {
+                    return Err(Rejection::Conflict(requires("keeping volumes")));
+                }
+                *keeps_volumes = false;
+            }
+            Event::ServiceDefined { service, spec: Some(spec), .. } if spec.needs.is_stateful() => {
+                let existing = state.services.get(service).filter(|it| !it.instances.is_empty());
+                if existing.is_some_and(|it| {
+                    reservation(&it.current.spec.needs) != reservation(&spec.needs)
+                }) {
+                    let cause = requires(
+                        "changing the resources, host ports or volumes of a stateful service",
+                    );
+                    return Err(Rejection::Invalid {
+                        id: service.clone(),
+                        field: "volumes",
+                        cause,
+                    });
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! Finds the reservation of a stateful instance.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use statemachine::agent::Agent;
+use statemachine::resources::{Resource, Resources};
+use statemachine::task::Task;
+
+use crate::model::{Instance, Service};
+use crate::placement::{match_volumes, reserved_by};
+
+/// One instance's reservation on one agent. It has at least one volume.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Holding<'a> {
+    pub(crate) agent: &'a Agent,
+    pub(crate) labels: &'a Bytes,
+}
+
+impl<'a> Holding<'a> {
+    /// Returns the reservation if the agent has a volume with these labels.
+    pub(crate) fn on(agent: &'a Agent, labels: &'a Bytes) -> Option<Self> {
+        Some(Self { agent, labels }).filter(|it| it.volumes().next().is_some())
+    }
+
+    pub(crate) fn volumes(self) -> impl Iterator<Item = &'a Resource> {
+        let volumes = self.agent.total.iter().filter(|it| it.volume_id().is_some());
+        volumes.filter(move |it| reserved_by(it, self.labels))
+    }
+
+    /// Returns the reserved resources other than volumes.
+    pub(crate) fn rest(self) -> Resources {
+        self.agent.total.filtered(|it| it.volume_id().is_none() && reserved_by(it, self.labels))
+    }
+
+    /// Returns whether a task or an executor uses any of it.
+    pub(crate) fn is_used(self) -> bool {
+        self.agent.used.iter().any(|it| reserved_by(it, self.labels))
+    }
+
+    /// Iterates over the tasks of any framework that use it and have not terminated.
+    pub(crate) fn tasks(
+        self,
+        cluster: &'a statemachine::State,
+    ) -> impl Iterator<Item = &'a Arc<Task>> {
+        let tasks = self.agent.tasks.iter().filter_map(|key| cluster.tasks.get(key));
+        tasks.filter(move |task| {
+            !task.state.is_terminal()
+                && task.resources.iter().any(|it| reserved_by(it, self.labels))
+        })
+    }
+}
+
+/// Returns the reservation of an instance. An agent keeps its volumes when it registers under a new id.
+pub(crate) fn locate<'a>(
+    cluster: &'a statemachine::State,
+    instance: &'a Instance,
+) -> Option<Holding<'a>> {
+    let labels = instance.reservation.as_ref()?;
+    let recorded = cluster.agents.get(&instance.agent).and_then(|it| Holding::on(it, labels));
+    if recorded.is_some_and(|it| it.agent.connection.is_connected()) {
+        return recorded;
+    }
+    let succeeds = |it: &Holding<'_>| {
+        recorded.is_none_or(|Holding { agent: former, .. }| {
+            let is_replaced = former.unreachable_since.is_some()
+                || former.description.hostname == it.agent.description.hostname
+                || it.is_used();
+            is_replaced && it.agent.id > former.id && it.agent.connection.is_connected()
+        })
+    };
+    let mut others = cluster.agents.values().rev().filter_map(|it| Holding::on(it, labels));
+    others.find(succeeds).or(recorded)
+}
+
+/// Returns whether no agent has all volumes that a stateful instance ran with.
+pub(crate) fn is_lost(
+    cluster: &statemachine::State,
+    service: &Service,
+    instance: &Instance,
+) -> bool {
+    instance.reservation.is_some()
+        && locate(cluster, instance).is_none_or(|holding| {
+            let needs = &service.version_of(instance).spec.needs;
+            !instance.is_adopted && match_volumes(needs, holding.volumes()).contains(&None)
+        })
+}
+
+/// Iterates over the indexes that no instance of a service has, lowest first.
+pub(super) fn free_indexes(service: &Service) -> impl Iterator<Item = u32> + use<> {
+    let used: BTreeSet<u32> = service.instances.values().filter_map(|it| it.index).collect();
+    (0..u32::MAX).filter(move |it| !used.contains(it))
+}
+
+/// Returns the index of a service's next new instance.
+pub(crate) fn free_index(service: &Service) -> Option<u32> {
+    free_indexes(service).next()
+}

@@ -1,0 +1,168 @@
+//! Lists the scheduler's volumes, and the tasks that have no definition.
+
+use std::sync::Arc;
+
+use statemachine::resources::{Resource, Scalar};
+use statemachine::task::Task;
+use statemachine::{AgentId, Principal, Role};
+
+use super::holding::locate;
+use super::name::instance_of_task;
+use crate::model::{Instance, Path, Retained, Service, State, StopCause, Uuid, Workload};
+use crate::placement::{match_volumes, size, volume_name};
+
+/// One persistent volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listed {
+    /// The name in the definition.
+    pub name: Arc<str>,
+    pub owner: Option<Principal>,
+    pub role: Role,
+    /// The service that uses it, or that would take it up.
+    pub service: Path,
+    pub instance: Uuid,
+    pub index: Option<u32>,
+    /// The agent that has it, or that had it last.
+    pub agent: AgentId,
+    /// `None` if it is lost.
+    pub persistence_id: Option<Arc<str>>,
+    /// In MB; `None` if it is lost.
+    pub size: Option<Scalar>,
+    pub state: VolumeState,
+    /// Whether it belongs to no instance.
+    pub is_retained: bool,
+}
+
+/// What a volume is used for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VolumeState {
+    /// A task has it mounted.
+    InUse,
+    /// Its instance is stopped, or no longer mounts it.
+    Idle,
+    /// It belongs to no instance, and no task uses it.
+    Retained,
+    /// Its agent is not connected.
+    Unreachable,
+    /// No agent has it.
+    Lost,
+    /// It is destroyed once it is unused and its agent is connected.
+    Destroying,
+}
+
+/// A task of the scheduler's framework that belongs to no instance or run.
+#[derive(Clone, Debug)]
+pub struct Stray<'a> {
+    pub task: &'a Task,
+    /// The service or job that its id names.
+    pub workload: Option<Workload>,
+}
+
+/// Lists all volumes by service, index and name.
+pub fn list(state: &State, cluster: &statemachine::State) -> Vec<Listed> {
+    collect(cluster, state.services.values(), state.retained.values())
+}
+
+/// Lists the volumes that a service uses or would take up.
+pub fn list_of(state: &State, cluster: &statemachine::State, service: &Path) -> Vec<Listed> {
+    let retained = state.retained.values().filter(|it| it.service == *service);
+    collect(cluster, state.services.get(service).into_iter(), retained)
+}
+
+/// Lists the tasks that were launched after a backup, and that nothing has adopted or is killing.
+pub fn stray_tasks<'a>(state: &State, cluster: &'a statemachine::State) -> Vec<Stray<'a>> {
+    let tasks = state.framework.into_iter().flat_map(|it| cluster.tasks_of(it));
+    let unowned = tasks.filter(|it| !state.owners.contains_key(&it.key.task));
+    let stray = |task: &'a Task| {
+        let id = &task.key.task;
+        let job = id.strip_prefix("ct:").and_then(|it| it.split(':').nth(2));
+        let service = || instance_of_task(id).map(|it| Workload::Service(it.0));
+        Stray { task, workload: job.map(|it| Workload::Job(it.into())).or_else(service) }
+    };
+    unowned.filter(|it| !it.state.is_terminal() && it.kill.is_none()).map(|it| stray(it)).collect()
+}
+
+fn collect<'a>(
+    cluster: &statemachine::State,
+    services: impl Iterator<Item = &'a Arc<Service>>,
+    retained: impl Iterator<Item = &'a Arc<Retained>>,
+) -> Vec<Listed> {
+    let mut listed = Vec::new();
+    for service in services.filter(|it| it.current.spec.needs.is_stateful()) {
+        for instance in service.instances.values() {
+            let needs = &service.version_of(instance).spec.needs;
+            let held = locate(cluster, instance).into_iter().flat_map(super::Holding::volumes);
+            let matched = needs.volumes.iter().zip(match_volumes(needs, held));
+            let missing = matched.filter(|(_, held)| held.is_none()).map(|(it, _)| &it.name);
+            let is_discarded = instance.is_stopped_for(StopCause::Wiped)
+                || service.is_removed && !service.keeps_volumes;
+            let state = if is_discarded { VolumeState::Destroying } else { VolumeState::Idle };
+            let blank = blank(&service.id, service.owner.as_ref(), &needs.role, instance, state);
+            add(&mut listed, cluster, instance, &blank, missing);
+        }
+    }
+    for it in retained {
+        let is_held = locate(cluster, &it.instance).is_some();
+        let missing = it.volumes.iter().filter(|_| !is_held && !it.is_discarded);
+        let state = if it.is_discarded { VolumeState::Destroying } else { VolumeState::Retained };
+        let blank = blank(&it.service, it.owner.as_ref(), &it.role, &it.instance, state);
+        add(&mut listed, cluster, &it.instance, &Listed { is_retained: true, ..blank }, missing);
+    }
+    listed.sort_by_cached_key(|it| (it.service.clone(), it.index, it.is_retained, it.name.clone()));
+    listed
+}
+
+/// Fills in what an instance's volumes have in common. `state` is that of an unused volume.
+fn blank(
+    service: &Path,
+    owner: Option<&Principal>,
+    role: &Role,
+    instance: &Instance,
+    state: VolumeState,
+) -> Listed {
+    Listed {
+        name: Arc::default(),
+        owner: owner.cloned(),
+        role: role.clone(),
+        service: service.clone(),
+        instance: instance.id,
+        index: instance.index,
+        agent: instance.agent,
+        persistence_id: None,
+        size: None,
+        state,
+        is_retained: false,
+    }
+}
+
+fn add<'a>(
+    listed: &mut Vec<Listed>,
+    cluster: &statemachine::State,
+    instance: &Instance,
+    blank: &Listed,
+    missing: impl Iterator<Item = &'a Arc<str>>,
+) {
+    let holding = locate(cluster, instance);
+    // An adopted instance may never have had all volumes of the definition.
+    let missing = missing.filter(|_| holding.is_none() || !instance.is_adopted);
+    listed.extend(missing.map(|it| Listed {
+        name: it.clone(),
+        state: VolumeState::Lost,
+        ..blank.clone()
+    }));
+    let Some(holding) = holding else { return };
+    let state = |volume: &Resource| match blank.state {
+        VolumeState::Destroying => VolumeState::Destroying,
+        _ if !holding.agent.connection.is_connected() => VolumeState::Unreachable,
+        _ if holding.agent.used.iter().any(|it| it == volume) => VolumeState::InUse,
+        unused => unused,
+    };
+    listed.extend(holding.volumes().map(|it| Listed {
+        name: volume_name(it).into(),
+        agent: holding.agent.id,
+        persistence_id: it.volume_id().map(|(_, id)| id.clone()),
+        size: Some(size(it)),
+        state: state(it),
+        ..blank.clone()
+    }));
+}

@@ -1,0 +1,17 @@
+//! The persistent volumes of stateful instances, as pure functions of the two states.
+//!
+//! A volume's id names its service, instance and index, so the agents' resources suffice to rebuild what a restore
+//! removed from the journal.
+
+mod adopt;
+mod holding;
+mod listing;
+mod name;
+mod resize;
+
+pub(crate) use adopt::{adoptions, found_on, retention, strays};
+pub(crate) use holding::{Holding, free_index, is_lost, locate};
+pub use listing::{Listed, Stray, VolumeState, list, list_of, stray_tasks};
+pub(crate) use name::{instance_of_task, persistence_id};
+pub use resize::Lack;
+pub(crate) use resize::{Resize, excess, host_ports};
