@@ -11,6 +11,7 @@ from unittest import SkipTest
 from scenarios import (
     access,
     agent_health,
+    availability,
     clocks,
     commands,
     configuration,
@@ -113,6 +114,7 @@ SCENARIOS = {
     "dns": dns.run,
     "dns-api": dns_api.run,
     "services": services.run,
+    "availability": availability.run,
     "services-access": services_access.run,
     "leave-marathon": leave_marathon.run,
     "postgres": services.run_postgres,

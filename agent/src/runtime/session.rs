@@ -31,6 +31,8 @@ const OUTBOUND_LIMIT: usize = 65_536;
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Minimum ping timeout. With a timeout of 0, the agent would disconnect at once.
 const PING_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// How late a heartbeat may be. Agents must have left a dead leader before its successor withdraws their instances.
+const HEARTBEAT_DELAY_MAX: Duration = Duration::from_secs(2);
 /// Initial backoff after all masters have failed. It doubles up to `--registration-backoff-factor`.
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 /// Maximum number of candidate masters.
@@ -260,7 +262,11 @@ impl Session {
         let opened = timeout(GREETING_TIMEOUT, opened).await.map_err(timed_out)?;
         let response = opened.map_err(|status| Outcome::Failed(cause(&status)))?;
         let has_heartbeats = response.metadata().contains_key(rpc::HEARTBEAT_HEADER);
-        let silence_max = if has_heartbeats { 2 * rpc::KEEPALIVE_INTERVAL } else { Duration::MAX };
+        let silence_max = if has_heartbeats {
+            rpc::KEEPALIVE_INTERVAL + HEARTBEAT_DELAY_MAX
+        } else {
+            Duration::MAX
+        };
         let reports = reporter.run(response.metadata().clone());
         let recovery = RecoveryTerm::of(response.metadata());
         let mut inbound = Inbound { messages: response.into_inner(), silence_max, recovery };

@@ -15,9 +15,11 @@ use protocol::v1::master::response::get_agents::Agent;
 use protocol::v1::master::{Call, call};
 use serde::Serialize;
 
+use super::agent_drain_report::{Progress, lines};
 use super::agent_show::active_tasks;
 use super::{Masters, block_on, resolve_agents};
 use crate::client::{Leader, OperatorError};
+use crate::plain::plain;
 use crate::say::say;
 
 /// Interval between polls of a drain.
@@ -56,6 +58,7 @@ pub(crate) enum AgentAction {
 }
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "one per flag")]
 pub(crate) struct Drain {
     #[command(flatten)]
     change: Change,
@@ -68,9 +71,13 @@ pub(crate) struct Drain {
     #[arg(long)]
     mark_gone: bool,
 
-    /// Wait until the agent is drained
+    /// Wait until the agent is drained, and report what it waits for
     #[arg(long)]
     wait: bool,
+
+    /// List what the drain would do to services and jobs, and change nothing
+    #[arg(long, conflicts_with_all = ["wait", "cancel", "json"])]
+    dry_run: bool,
 
     /// Cancel the drain and resume offers; kills already sent are not undone
     #[arg(long, conflicts_with_all = ["max_grace_period", "mark_gone", "wait"])]
@@ -136,18 +143,35 @@ impl Gone {
     }
 }
 
+async fn predict(leader: &Leader, agent_id: &str) -> anyhow::Result<ExitCode> {
+    let (lines, tasks) = (lines(leader, agent_id).await?, active_tasks(leader, agent_id).await?);
+    let summary = format!(
+        "{} active task(s) in all; those of other frameworks are killed at once",
+        tasks.len()
+    );
+    lines.iter().chain([&summary]).try_for_each(|it| writeln!(io::stdout(), "{}", plain(it)))?;
+    Ok(ExitCode::SUCCESS)
+}
+
 impl Drain {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         if self.cancel {
             return self.change.run(AgentAction::Reactivate);
         }
         let leader = self.change.leader()?;
-        let call = self.call();
+        let (call, id) = (self.call(), &self.change.agent_id);
+        if self.dry_run {
+            return block_on(predict(&leader, id))
+                .with_context(|| format!("cannot inspect agent {id}"));
+        }
         let state = block_on(async {
+            // Before the drain, the report includes the instances that it stops at once.
+            let mut progress = Progress::default();
+            progress.print(&leader, id).await;
             leader.change(&call).await?;
-            if self.wait { self.drained(&leader).await } else { Ok("DRAINING") }
+            progress.print(&leader, id).await;
+            if self.wait { self.drained(&leader, progress).await } else { Ok("DRAINING") }
         });
-        let id = &self.change.agent_id;
         self.change.print(state.with_context(|| format!("cannot drain agent {id}"))?)
     }
 
@@ -166,7 +190,11 @@ impl Drain {
     }
 
     /// Waits for the drain to finish, across leader changes.
-    async fn drained(&self, leader: &Leader) -> anyhow::Result<&'static str> {
+    async fn drained(
+        &self,
+        leader: &Leader,
+        mut progress: Progress,
+    ) -> anyhow::Result<&'static str> {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let agents = match leader.operate(Type::GetAgents).await {
@@ -186,7 +214,7 @@ impl Drain {
             }
             match agents.agents.iter().find(has_id).map(|agent| &agent.drain_info) {
                 Some(Some(info)) if info.state() == DrainState::Drained => return Ok("DRAINED"),
-                Some(Some(_)) => {}
+                Some(Some(_)) => progress.print(leader, id).await,
                 Some(None) => bail!("the drain was cancelled"),
                 // The agent is either unreachable and still draining, or removed. Repeating the call distinguishes the
                 // two.

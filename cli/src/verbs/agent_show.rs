@@ -11,8 +11,9 @@ use protocol::v1::{Attribute, Resource, Task};
 use serde::Serialize;
 
 use super::task_row::{Names, TaskRow};
-use super::{Masters, agent_list, block_on, details, holdings};
+use super::{Masters, agent_drain_report, agent_list, block_on, details, holdings};
 use crate::client::Leader;
+use crate::plain::plain;
 use crate::table;
 
 /// Show an agent's attributes, resources, reservations and tasks
@@ -44,6 +45,9 @@ struct Report {
     offered: String,
     reserved: BTreeMap<String, String>,
     volumes: Vec<String>,
+    /// What its drain waits for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    drain: Vec<String>,
     tasks: Vec<TaskRow>,
 }
 
@@ -73,7 +77,12 @@ impl AgentShow {
         }
         let disks = agent.total_resources.iter().filter_map(|it| it.disk.clone());
         let domain = info.domain.as_ref().and_then(|it| it.fault_domain.as_ref());
+        let drain = match agent.drain_info {
+            Some(_) => agent_drain_report::lines(&leader, &agent_id).await.unwrap_or_default(),
+            None => Vec::new(),
+        };
         Ok(Report {
+            drain,
             agent_id,
             hostname: info.hostname.clone(),
             port: info.port(),
@@ -127,6 +136,9 @@ impl fmt::Display for Report {
                 ("Volumes", &self.volumes.join(", ")),
             ],
         )?;
+        for (index, line) in self.drain.iter().enumerate() {
+            write!(out, "{}\n  {}", if index == 0 { "\n\nDrain:" } else { "" }, plain(line))?;
+        }
         details::section(out, &self.tasks)
     }
 }

@@ -2,6 +2,7 @@
 
 mod agent;
 mod agent_change;
+mod agent_drain_report;
 mod agent_held;
 mod agent_list;
 mod agent_load_images;

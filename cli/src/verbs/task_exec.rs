@@ -33,6 +33,25 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct TaskExec {
+    #[command(flatten)]
+    flags: ExecFlags,
+
+    #[command(flatten)]
+    selector: TaskSelector,
+
+    /// Shell command, or a program and its arguments
+    #[arg(
+        required = true,
+        value_name = "COMMAND",
+        trailing_var_arg = true,
+        allow_hyphen_values = true
+    )]
+    command: Vec<String>,
+}
+
+/// How a command runs in a container.
+#[derive(Debug, Args)]
+pub(super) struct ExecFlags {
     /// Forward stdin to the command
     #[arg(long, short)]
     interactive: bool,
@@ -48,34 +67,30 @@ pub(crate) struct TaskExec {
     /// Set an environment variable (repeatable)
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<Variable>,
-
-    #[command(flatten)]
-    selector: TaskSelector,
-
-    /// Shell command, or a program and its arguments
-    #[arg(
-        required = true,
-        value_name = "COMMAND",
-        trailing_var_arg = true,
-        allow_hyphen_values = true
-    )]
-    command: Vec<String>,
 }
 
 impl TaskExec {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let task = self.selector.task.clone();
-        block_on(self.exec())
-            .map(ExitCode::from)
-            .with_context(|| format!("cannot run a command in the container of task {task}"))
+        block_on(async {
+            self.flags.exec(container(&mut self.selector).await?, &self.command).await
+        })
+        .map(ExitCode::from)
+        .with_context(|| format!("cannot run a command in the container of task {task}"))
     }
+}
 
-    async fn exec(&mut self) -> anyhow::Result<u8> {
-        let (agent, host) = container(&mut self.selector).await?;
+impl ExecFlags {
+    /// Runs a command in a container on an agent, and returns its exit code.
+    pub(super) async fn exec(
+        &self,
+        (agent, host): (Address, ContainerId),
+        command: &[String],
+    ) -> anyhow::Result<u8> {
         let agent = Containers(agent);
         let value = Uuid::new_v4().to_string();
         let container_id = ContainerId { value, parent: Some(Box::new(host)) };
-        let launch = self.launch(container_id.clone());
+        let launch = self.launch(container_id.clone(), command);
         let output = agent.watch(&launch).await?;
         let console =
             Console { has_input: self.interactive, is_terminal: self.tty, is_attached: false };
@@ -91,7 +106,7 @@ impl TaskExec {
         }))
     }
 
-    fn launch(&self, container_id: ContainerId) -> Call {
+    fn launch(&self, container_id: ContainerId, command: &[String]) -> Call {
         let mut env = self.env.clone();
         if self.tty
             && let Ok(terminal) = std::env::var("TERM")
@@ -104,7 +119,7 @@ impl TaskExec {
             tty_info: Some(size().unwrap_or_default()),
             ..ContainerInfo::default()
         });
-        let command = Some(command_info(&self.command, &env, self.user.as_ref()));
+        let command = Some(command_info(command, &env, self.user.as_ref()));
         Call {
             r#type: Some(Type::LaunchNestedContainerSession.into()),
             launch_nested_container_session: Some(LaunchNestedContainerSession {
@@ -130,7 +145,8 @@ pub(super) async fn container(
     Ok((address(&leader, &task.agent_id.value).await?, id))
 }
 
-fn container_id(task: &Task) -> Option<ContainerId> {
+/// Returns the container of a task that has started.
+pub(super) fn container_id(task: &Task) -> Option<ContainerId> {
     let mut statuses = task.statuses.iter().rev();
     statuses.find_map(|status| status.container_status.as_ref()?.container_id.clone())
 }

@@ -30,10 +30,11 @@ fn role(text: &str) -> Result<String, protocol::role::RoleError> {
 }
 
 impl ServiceFlags {
-    pub(crate) fn scheduler(&self) -> scheduler_core::Options {
+    pub(crate) fn scheduler(&self, ping_timeout: Duration) -> scheduler_core::Options {
         let mut options = scheduler_core::Options::default();
         options.framework_name = self.services_framework_name.as_str().into();
         options.failure_retry_ms = self.failure_retry.as_millis().try_into().unwrap_or(u64::MAX);
+        options.ping_timeout_ms = ping_timeout.as_millis().try_into().unwrap_or(u64::MAX);
         options
     }
 

@@ -232,10 +232,11 @@ pub(super) async fn handle_message(
     (session, term): (Session, u64),
     message: from_agent::Message,
 ) -> Result<(), Ended> {
+    let agent = master.streams.note_message(session);
     if matches!(message, from_agent::Message::Pong(_)) {
         return Ok(());
     }
-    let Some(agent) = master.streams.agent(session) else {
+    let Some(agent) = agent else {
         // The agent is not registered yet, or its session has just ended.
         master.counters.count("dropped_messages");
         return if master.streams.is_open(session) { Ok(()) } else { Err(Ended) };

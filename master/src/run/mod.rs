@@ -264,7 +264,7 @@ fn start(
         outgoing: outgoing_sender,
         meter: counters.meter.clone(),
         allocator: modules.allocator.clone(),
-        scheduler: config.options.services.scheduler(),
+        scheduler: config.options.services.scheduler(config.ping_timeout()),
         led: None,
         public: Some(config.public_address()).filter(|it| *it != config.address()).map(Into::into),
     };
@@ -295,6 +295,7 @@ fn start(
     });
     services.open(master.clone());
     let publisher = discovery::spawn(master.clone());
+    let prober = crate::service::probes::spawn(master.clone());
     let leading = lead(shell);
     let sending = effects::send(master, outgoing);
     async {
@@ -302,6 +303,6 @@ fn start(
             _ = async { tokio::join!(leading, sending) } => {}
             () = fencing.then(|()| std::future::pending()) => {}
         }
-        drop(publisher);
+        drop((publisher, prober));
     }
 }

@@ -10,6 +10,7 @@ pub(crate) mod metrics;
 pub(crate) mod modules;
 pub(crate) mod names;
 pub(crate) mod operator;
+pub(crate) mod probes;
 pub(crate) mod queries;
 pub(crate) mod render;
 pub(crate) mod scheduler;

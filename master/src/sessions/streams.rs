@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use protocol::agents::ToAgent;
+use protocol::agents::{Ping, ToAgent, to_agent};
 use protocol::media::ContentType;
 use protocol::v1::scheduler::Event;
 use protocol::{pb, recordio};
@@ -67,6 +67,8 @@ struct Agent {
     outbox: Outbox<Box<ToAgent>>,
     /// Set once the registration is committed.
     agent: Option<AgentId>,
+    /// The number of probes since the agent's latest message.
+    unanswered: u8,
 }
 
 /// An operator's stream.
@@ -116,7 +118,7 @@ impl Streams {
     /// Opens an agent's stream to the leader of `term`.
     pub(crate) fn open_agent(&self, term: u64) -> Opened<Box<ToAgent>> {
         let (outbox, opened) = self.opened(term);
-        self.lock().agents.insert(opened.session, Agent { outbox, agent: None });
+        self.lock().agents.insert(opened.session, Agent { outbox, agent: None, unanswered: 0 });
         opened
     }
 
@@ -162,9 +164,26 @@ impl Streams {
         true
     }
 
-    /// Returns the agent of an open, registered stream.
-    pub(crate) fn agent(&self, session: Session) -> Option<AgentId> {
-        self.lock().agents.get(&session)?.agent
+    /// Notes that a message arrived on a stream, and returns its agent if it is open and registered.
+    pub(crate) fn note_message(&self, session: Session) -> Option<AgentId> {
+        let mut open = self.lock();
+        let stream = open.agents.get_mut(&session)?;
+        stream.unanswered = 0;
+        stream.agent
+    }
+
+    /// Pings an agent, unless `limit` pings are unanswered. Returns its session and the number of earlier unanswered ones.
+    pub(crate) fn probe(&self, agent: AgentId, limit: u8) -> Option<(Session, u8)> {
+        let mut open = self.lock();
+        let session = *open.registered.get(&agent)?;
+        let stream = open.agents.get_mut(&session)?;
+        let unanswered = stream.unanswered;
+        if unanswered < limit {
+            stream.unanswered += 1;
+            drop(open);
+            self.direct(session, ToAgent { message: Some(to_agent::Message::Ping(Ping {})) });
+        }
+        Some((session, unanswered))
     }
 
     /// Checks whether an agent's stream is open.

@@ -139,6 +139,17 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .text("instance", instance)
             .text("reason", format!("{:?}", stopping.cause))
             .text("until", moment::text(stopping.kill_at)),
+        Event::InstanceContactChanged { instance, silence, .. } => it
+            .text("instance", instance)
+            .text("in_contact", silence.is_none())
+            .maybe("published", silence.map(|it| it.is_published))
+            .maybe("lost", silence.map(|it| it.is_lost)),
+        Event::UpdateFailureChanged { failure, .. } => it
+            .maybe("version", failure.as_ref().map(|it| moment::text(it.version)))
+            .maybe("message", failure.as_ref().map(|it| &it.cause)),
+        Event::AttemptEvacuated { run, index, task, .. } => {
+            it.number("run", *run).number("array_index", *index).text("task_id", task)
+        }
         Event::InstanceTaskEnded { instance, task, state: ended, .. } => {
             it.text("instance", instance).text("task_id", task).text("state", state(*ended))
         }

@@ -57,9 +57,11 @@ impl<'a> Context<'a> {
 
     /// Returns the user of tasks that name none.
     pub fn default_user(&self) -> &'a str {
-        let framework = self.framework();
-        let unregistered = if self.view.settings.root_submissions { "" } else { "nobody" };
-        protocol::access::runs_as(None, framework.map_or(unregistered, |it| &it.description.user))
+        let own = self.framework().map_or("", |it| &it.description.user);
+        protocol::access::runs_as(
+            None,
+            self.view.substitute_user(self.state.framework).unwrap_or(own),
+        )
     }
 
     /// Returns the users that a definition's tasks run as.

@@ -22,6 +22,27 @@ pub struct View<'a> {
     pub wire: &'a dyn Wire,
 }
 
+impl View<'_> {
+    /// Returns the user of tasks that name none, if that is not the framework's user. A framework keeps its user for
+    /// good, also if `--root-submissions` is turned off later.
+    pub fn substitute_user(&self, framework: Option<FrameworkId>) -> Option<&'static str> {
+        let known = framework.and_then(|it| self.cluster.frameworks.get(&it));
+        let is_root = known.is_none_or(|it| matches!(&*it.description.user, "" | "root"));
+        (is_root && !self.settings.root_submissions).then_some("nobody")
+    }
+
+    /// Returns when a timeout ends that started at `since`. It starts again at an election, because the time without
+    /// a leader is unknown and must not count.
+    pub(crate) fn timeout(&self, since: Time, duration_ms: u64) -> Time {
+        since.max(self.cluster.cluster.elected_at).after_ms(duration_ms)
+    }
+
+    /// Returns whether the feature level allows the events that release 0.2.0 lacks.
+    pub(crate) fn has_workloads_level(&self) -> bool {
+        self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::WORKLOADS
+    }
+}
+
 /// The leader, while it builds one journal entry.
 pub trait Host {
     /// Returns the working state, with the results of all calls so far.
@@ -80,6 +101,8 @@ pub trait Wire: Debug + Sync {
 #[derive(Clone, Copy, Debug)]
 pub struct JobLaunch<'a> {
     pub framework: FrameworkId,
+    /// See [`View::substitute_user`].
+    pub substitute_user: Option<&'a str>,
     pub job: &'a Job,
     pub run: &'a Run,
     pub attempt: &'a Attempt,
@@ -90,6 +113,8 @@ pub struct JobLaunch<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Launch<'a> {
     pub framework: FrameworkId,
+    /// See [`View::substitute_user`].
+    pub substitute_user: Option<&'a str>,
     pub service: &'a Path,
     pub version: &'a Version,
     /// Has the task ids, the agent and the host ports.

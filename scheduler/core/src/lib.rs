@@ -14,10 +14,12 @@
 //! - [`volumes`]: the data of stateful instances.
 //! - [`preemption`]: the choice of tasks to evict.
 //! - [`services`], [`jobs`]: commands, and the level-triggered plan for one service or job.
+//! - [`drain`]: what a drain does to both.
 //! - `engine`: the leader's [`Scheduler`], which tracks what changed and executes the plans.
 #![forbid(unsafe_code)]
 
 mod codec;
+pub mod drain;
 mod engine;
 mod event;
 mod host;

@@ -131,6 +131,18 @@ impl<'a> Stream<'a> {
         }
     }
 
+    /// Reports that an instance has left discovery or returned to it.
+    fn contact_changed(&mut self, service: &Service, instance: &Instance) {
+        let earlier =
+            self.earlier.services.get(&service.id).and_then(|it| it.instances.get(&instance.id));
+        if earlier.is_some_and(|it| it.accepts_traffic() == instance.accepts_traffic())
+            || !instance.is_ready()
+        {
+            return;
+        }
+        self.status_of_all(service, instance, tasks::published_state(instance, TaskState::Running));
+    }
+
     fn scheduler_event(&mut self, record: &Record, event: &Event) -> Option<()> {
         let client = record.origin.as_deref().unwrap_or_default();
         match event {
@@ -154,6 +166,10 @@ impl<'a> Stream<'a> {
             Event::InstanceReady { service, instance } => {
                 let (service, instance) = self.instance(service, *instance)?;
                 self.status_of_all(service, instance, TaskState::Running);
+            }
+            Event::InstanceContactChanged { service, instance, silence } => {
+                let (service, instance) = self.instance(service, *instance)?;
+                self.contact_changed(service, &Instance { silence: *silence, ..instance.clone() });
             }
             Event::InstanceWithdrawn { service, instance, stopping } => {
                 let (service, instance) = self.instance(service, *instance)?;

@@ -37,7 +37,7 @@ pub fn instance(
             ..task::render(&shared, container, &name, generated)
         }
     });
-    let tasks = tasks.collect();
+    let tasks = with_user(tasks.collect(), launch.substitute_user);
     let Some((pod, resources)) = pod.as_deref().zip(launch.executor) else { return single(tasks) };
     let Pod { resources: _, labels: own, linux } = pod;
     let id = format!("{}.{}", instance_name(launch.service, instance.id), instance.incarnation);
@@ -78,7 +78,17 @@ pub fn attempt(
             ..task::render(&shared, &container, &name, generated)
         }
     });
-    single(tasks.collect())
+    single(with_user(tasks.collect(), launch.substitute_user))
+}
+
+/// Sets the user of the tasks that name none.
+fn with_user(mut tasks: Vec<v1::TaskInfo>, user: Option<&str>) -> Vec<v1::TaskInfo> {
+    for command in tasks.iter_mut().filter_map(|it| it.command.as_mut()) {
+        if user.is_some() && command.user().is_empty() {
+            command.user = user.map(str::to_owned);
+        }
+    }
+    tasks
 }
 
 fn single(task_infos: Vec<v1::TaskInfo>) -> offer::Operation {

@@ -119,6 +119,7 @@ impl Parts<'_> {
             ports,
             // The checks that Marathon ran itself have no results here.
             ready_at: first.map(|_| now),
+            silence: None,
             stopping: None,
             reservation: self.reservation.filter(|_| needs.is_stateful()).map(|it| it.1.clone()),
             ..Instance::new(id, agent, now, now)

@@ -13,7 +13,7 @@ use crate::verbs::definitions::read;
 
 /// Create or replace services from a file of Marathon apps, pods or groups
 ///
-/// A field that the file omits returns to its default. A group deletes the apps that its list omits.
+/// A field that the file omits returns to its default, except `instances`. A group deletes the apps that its list omits.
 #[derive(Debug, Args)]
 pub(super) struct Apply {
     /// JSON or YAML file, or - for standard input

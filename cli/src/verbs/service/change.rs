@@ -5,10 +5,11 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use clap::Args;
 use http::Method;
-use scheduler_api::types::{RollBackService, ScaleService};
+use scheduler_api::types::{RollBackService, ScaleService, ServiceState};
 
-use super::deploy::{DeployFlags, Submission, follow_all};
-use super::target::ServiceId;
+use super::deploy::{DeployFlags, Submission};
+use super::follow::WaitFlags;
+use super::target::{ServiceId, Target};
 use crate::client::Leader;
 use crate::say::say;
 
@@ -28,8 +29,11 @@ pub(super) struct Scale {
 }
 
 impl Scale {
-    pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        self.id.find(leader).await?;
+    pub(super) async fn run(mut self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        let service = self.id.find(leader).await?;
+        // The new deployment waits at the same canaries, so superseding one of only this service loses nothing.
+        self.flags.force |= service.summary.state == ServiceState::Canary
+            && service.deployments.first().is_some_and(|it| it.actions.len() == 1);
         let (route, body) =
             (self.id.route() + "/scale", ScaleService { instances: self.instances });
         self.flags.deploy(leader, &[Submission::new(Method::POST, route, &body)]).await
@@ -70,16 +74,15 @@ pub(super) struct Rollback {
     #[arg(long)]
     dry_run: bool,
 
-    /// Print the deployment's id and exit, instead of waiting for it
-    #[arg(long, short)]
-    detach: bool,
+    #[command(flatten)]
+    wait: WaitFlags,
 }
 
 impl Rollback {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         self.id.find(leader).await?;
         let flags =
-            DeployFlags { dry_run: self.dry_run, detach: self.detach, force: self.to.is_some() };
+            DeployFlags { dry_run: self.dry_run, wait: self.wait, force: self.to.is_some() };
         let (route, body) = (self.id.route() + "/rollback", RollBackService { version: self.to });
         flags.deploy(leader, &[Submission::new(Method::POST, route, &body)]).await
     }
@@ -102,15 +105,14 @@ pub(super) struct Promote {
     #[arg(value_name = "SERVICE")]
     id: ServiceId,
 
-    /// Print the deployment's id and exit, instead of waiting for it
-    #[arg(long, short)]
-    detach: bool,
+    #[command(flatten)]
+    wait: WaitFlags,
 }
 
 impl Promote {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let deployment = steer(&self.id, leader, "promote").await?;
-        follow_all(leader, &[deployment], self.detach).await
+        self.wait.follow_all(leader, &[deployment]).await
     }
 }
 
@@ -130,10 +132,10 @@ impl Cancel {
     }
 }
 
-/// Stop all instances and delete the service
+/// Stop all instances and delete a service, or a group with all its services
 #[derive(Debug, Args)]
 pub(super) struct Remove {
-    /// Service id
+    /// Id of a service or group
     #[arg(value_name = "SERVICE")]
     id: ServiceId,
 
@@ -141,19 +143,25 @@ pub(super) struct Remove {
     #[arg(long)]
     destroy_volumes: bool,
 
-    /// Print the deployment's id and exit, instead of waiting for it
-    #[arg(long, short)]
-    detach: bool,
+    #[command(flatten)]
+    wait: WaitFlags,
 }
 
 impl Remove {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let service = self.id.find(leader).await?;
+        let (route, has_volumes) = match self.id.resolve(leader).await? {
+            Target::Service(it) => {
+                (self.id.route(), it.summary.stateful && !it.instances.is_empty())
+            }
+            Target::Group(members) => {
+                (format!("groups{}", self.id.0), members.iter().any(|it| it.stateful))
+            }
+        };
         ensure!(
-            self.destroy_volumes || !service.summary.stateful || service.instances.is_empty(),
+            self.destroy_volumes || !has_volumes,
             "its persistent volumes would be destroyed; pass --destroy-volumes, or scale it to 0 to keep them"
         );
-        let flags = DeployFlags { dry_run: false, force: true, detach: self.detach };
-        flags.deploy(leader, &[Submission::new(Method::DELETE, self.id.route(), &())]).await
+        let flags = DeployFlags { dry_run: false, force: true, wait: self.wait };
+        flags.deploy(leader, &[Submission::new(Method::DELETE, route, &())]).await
     }
 }

@@ -1,31 +1,21 @@
-//! Sends changes, and follows their deployments.
+//! Validates and sends the changes that start deployments.
 
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::{self, Write};
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
 use http::Method;
-use scheduler_api::types::{
-    Deployment, DeploymentProgress, DeploymentState, Plan, ServiceState, ServiceSummary, Started,
-};
+use scheduler_api::types::{Plan, Started};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::follow::WaitFlags;
 use super::target::change;
 use crate::client::Leader;
-use crate::exit;
 use crate::plain::plain;
-use crate::say::say;
 use crate::verbs::definitions::{evictions, warn_of_ignored};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long the masters may be unreachable while a deployment is followed.
-const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The flags of every command that starts a deployment.
 #[derive(Debug, Args)]
@@ -38,9 +28,8 @@ pub(super) struct DeployFlags {
     #[arg(long)]
     pub(super) force: bool,
 
-    /// Print the deployment's id and exit, instead of waiting for it
-    #[arg(long, short)]
-    pub(super) detach: bool,
+    #[command(flatten)]
+    pub(super) wait: WaitFlags,
 }
 
 /// One request that starts a deployment.
@@ -103,7 +92,7 @@ impl DeployFlags {
                 submission.send(leader, &format!("force={}", self.force)).await?;
             deployments.push(started.deployment_id);
         }
-        follow_all(leader, &deployments, self.detach).await
+        self.wait.follow_all(leader, &deployments).await
     }
 }
 
@@ -127,86 +116,4 @@ fn print_prediction(plan: &Plan) -> io::Result<()> {
         lines.iter().try_for_each(|line| writeln!(out, "{}", plain(line)))?;
     }
     Ok(())
-}
-
-pub(super) async fn follow_all(
-    leader: &Leader,
-    deployments: &[String],
-    detach: bool,
-) -> anyhow::Result<ExitCode> {
-    let leader = leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
-    let mut code = ExitCode::SUCCESS;
-    for id in deployments {
-        if detach {
-            writeln!(io::stdout(), "{}", plain(id))?;
-            continue;
-        }
-        let Some(ended) = follow(&leader, id).await? else { continue };
-        if ended.state != DeploymentState::Succeeded {
-            code = exit::FAILED.into();
-        }
-        if let Some(rollback) =
-            ended.successor.as_ref().filter(|_| ended.state == DeploymentState::Failed)
-        {
-            say("rolling back");
-            follow(&leader, rollback).await?;
-        }
-    }
-    Ok(code)
-}
-
-/// Prints progress until the deployment ends. Returns `None` if it waits for promotion instead.
-async fn follow(leader: &Leader, id: &str) -> anyhow::Result<Option<Deployment>> {
-    let mut shown: BTreeMap<String, String> = BTreeMap::new();
-    loop {
-        let DeploymentProgress { deployment, pending } =
-            leader.workloads(&format!("deployments/{id}")).await?;
-        if deployment.state != DeploymentState::Running {
-            let cause = deployment.cause.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
-            say(&if deployment.actions.is_empty() {
-                "no changes".into()
-            } else {
-                format!("deployment {id} {}{cause}", deployment.state)
-            });
-            return Ok(Some(deployment));
-        }
-        for service in &pending {
-            let line = progress(service, &deployment);
-            if shown.insert(service.id.clone(), line.clone()).as_ref() != Some(&line) {
-                say(&line);
-            }
-        }
-        let are_canaries = pending.iter().all(|it| it.state == ServiceState::Canary);
-        if let Some(ServiceSummary { id, .. }) = pending.first().filter(|_| are_canaries) {
-            say(&format!(
-                "continue with `mesolith service promote {id}`, or undo with `mesolith service rollback {id}`"
-            ));
-            return Ok(None);
-        }
-        tokio::time::sleep(POLL_INTERVAL * (1 + pending.len().min(1000) as u32 / 50)).await;
-    }
-}
-
-fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
-    let mut line =
-        format!("{}: {}/{} updated and healthy", service.id, service.updated, service.desired);
-    let counts = [
-        (service.staged, "staged"),
-        (service.unhealthy, "unhealthy"),
-        (service.stopping, "stopping"),
-        (service.waiting, "waiting"),
-    ];
-    for (count, state) in counts.into_iter().filter(|(count, _)| *count > 0) {
-        let _ = write!(line, ", {count} {state}");
-    }
-    // The remaining delay would print a line per poll.
-    if let Some(reason) = service.reason.as_ref().filter(|it| !it.starts_with("backing off")) {
-        let _ = write!(line, "; {reason}");
-    }
-    if let Some(failure) =
-        service.last_failure.as_ref().filter(|it| it.version == deployment.version)
-    {
-        let _ = write!(line, "; last failure: {}", failure.message);
-    }
-    line
 }

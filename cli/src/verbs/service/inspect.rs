@@ -7,7 +7,7 @@ use clap::Args;
 use scheduler_api::types::{Deployment, Instance, Service, ServiceSummary, Services, Version};
 use serde::Serialize;
 
-use super::target::{ServiceId, change};
+use super::target::{ServiceId, Target, change};
 use crate::client::Leader;
 use crate::table::{self, Row, or_dash};
 use crate::verbs::definitions::Outline;
@@ -94,9 +94,14 @@ impl fmt::Display for Report {
             "{} of {} serving, {} updated",
             service.serving, service.desired, service.updated
         );
-        let waiting = service.reason.as_ref().map(|reason| match service.waiting {
-            0 => reason.clone(),
-            count => format!("{count} instances: {reason}"),
+        let update_failure = service.update_failure.as_deref().unwrap_or_default();
+        let is_repeated =
+            |it: &&String| service.update_failure.is_some() && it.ends_with(update_failure);
+        let waiting = service.reason.as_ref().filter(|it| !is_repeated(it)).map(|reason| {
+            match service.waiting {
+                0 => reason.clone(),
+                count => format!("{count} instances: {reason}"),
+            }
         });
         let evacuating = (service.evacuating > 0)
             .then(|| format!("{} instances wait for their replacements", service.evacuating));
@@ -117,7 +122,9 @@ impl fmt::Display for Report {
                 ("Deployment", service.deployment.as_deref().unwrap_or_default()),
                 ("Waiting", &waiting.unwrap_or_default()),
                 ("Draining", &evacuating.unwrap_or_default()),
+                ("Failed update", &update_failure.replace('\n', " ")),
                 ("Last failure", &failure.unwrap_or_default().replace('\n', " ")),
+                ("Failed task", service.last_failure.as_ref().map_or("", |it| &it.task_id)),
             ],
         )?;
         section(f, &self.0.instances)
@@ -133,7 +140,10 @@ impl List {
 
 impl Inspect {
     pub(super) async fn show(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        table::print_report(&Report(self.id.find(leader).await?), self.json)?;
+        match self.id.resolve(leader).await? {
+            Target::Service(service) => table::print_report(&Report(*service), self.json)?,
+            Target::Group(members) => table::print(&members, self.json)?,
+        }
         Ok(ExitCode::SUCCESS)
     }
 

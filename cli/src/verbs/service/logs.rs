@@ -3,11 +3,13 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::ensure;
 use clap::Args;
 use scheduler_api::types::Service;
 
-use super::target::ServiceId;
-use crate::client::Leader;
+use super::target::{ServiceId, Target};
+use crate::client::{Leader, ServiceError};
+use crate::say::say;
 use crate::verbs::definitions;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -17,9 +19,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A line on stderr names each task. While no instance exists, it prints the last task that failed.
 #[derive(Debug, Args)]
 pub(super) struct Logs {
-    /// Service id
+    /// Id of a service or group
     #[arg(value_name = "SERVICE")]
     id: ServiceId,
+
+    /// Print the last task that failed, instead of the running ones
+    #[arg(long, visible_alias = "previous")]
+    failed: bool,
 
     /// Keep printing, including the output of new instances
     #[arg(long, short)]
@@ -34,26 +40,50 @@ impl Logs {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let mut logs = definitions::Logs::new(self.tail, self.follow);
         loop {
-            let service = self.id.find(leader).await?;
-            let code = logs
-                .print(
-                    leader,
-                    service.framework_id.as_deref().unwrap_or_default(),
-                    &task_ids(&service),
-                )
-                .await?;
+            let services = self.services(leader).await?;
+            let framework = services.iter().find_map(|it| it.framework_id.as_deref());
+            let tasks: Vec<&str> = services.iter().flat_map(|it| self.task_ids(it)).collect();
+            ensure!(!self.failed || self.follow || !tasks.is_empty(), "no task has failed");
+            let code = logs.print(leader, framework.unwrap_or_default(), &tasks).await?;
             if !self.follow {
+                for it in &services {
+                    let failure = it.summary.last_failure.as_ref();
+                    let is_current = it.summary.update_failure.is_some()
+                        || failure.is_some_and(|failure| failure.version == it.summary.version);
+                    if is_current && failure.is_some_and(|it| !tasks.contains(&it.task_id.as_str()))
+                    {
+                        say(&format!(
+                            "a task of {} has failed; --failed prints its output",
+                            it.summary.id
+                        ));
+                    }
+                }
                 return Ok(code);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-}
 
-fn task_ids(service: &Service) -> Vec<&str> {
-    let tasks = service.instances.iter().flat_map(|it| &it.tasks);
-    let started = tasks.filter(|it| it.state.as_deref() != Some("TASK_STAGING"));
-    let ids: Vec<&str> = started.map(|it| it.id.as_str()).collect();
-    let failed = service.summary.last_failure.iter().map(|it| it.task_id.as_str());
-    if ids.is_empty() { failed.collect() } else { ids }
+    async fn services(&self, leader: &Leader) -> anyhow::Result<Vec<Service>> {
+        let members = match self.id.resolve(leader).await? {
+            Target::Service(service) => return Ok(vec![*service]),
+            Target::Group(members) => members,
+        };
+        let mut services = Vec::new();
+        for member in members {
+            match leader.workloads(&format!("services{}", member.id)).await {
+                Err(error) if ServiceError::is_not_found(&error) => {}
+                found => services.push(found?),
+            }
+        }
+        Ok(services)
+    }
+
+    fn task_ids<'a>(&self, service: &'a Service) -> Vec<&'a str> {
+        let tasks = service.instances.iter().flat_map(|it| &it.tasks);
+        let started = tasks.filter(|it| it.state.as_deref() != Some("TASK_STAGING"));
+        let ids: Vec<&str> = started.map(|it| it.id.as_str()).collect();
+        let failed = service.summary.last_failure.iter().map(|it| it.task_id.as_str());
+        if self.failed || ids.is_empty() { failed.collect() } else { ids }
+    }
 }

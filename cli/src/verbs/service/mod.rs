@@ -4,6 +4,8 @@ mod adopt;
 mod apply;
 mod change;
 mod deploy;
+mod exec;
+mod follow;
 mod import;
 mod inspect;
 mod logs;
@@ -45,7 +47,7 @@ enum Verb {
     Apply(apply::Apply),
     #[command(visible_alias = "ls")]
     List(inspect::List),
-    /// Show a service, its instances and what it waits for
+    /// Show a service with its instances and what it waits for, or the services of a group
     Show(inspect::Inspect),
     /// List the versions of a service, with their changes and outcomes
     History(inspect::Inspect),
@@ -56,6 +58,7 @@ enum Verb {
     Cancel(change::Cancel),
     #[command(visible_alias = "log")]
     Logs(logs::Logs),
+    Exec(exec::Exec),
     #[command(visible_alias = "rm")]
     Remove(change::Remove),
     Import(import::Import),
@@ -84,6 +87,7 @@ impl Service {
                     verb.run(leader).await.context("cannot cancel the deployment")
                 }
                 Verb::Logs(verb) => verb.run(leader).await.context("cannot read the logs"),
+                Verb::Exec(verb) => verb.run(leader).await.context("cannot run the command"),
                 Verb::Remove(verb) => verb.run(leader).await.context("cannot remove the service"),
                 Verb::Import(verb) => verb.run(leader).await.context("cannot import from Marathon"),
                 Verb::Adopt(verb) => verb.run(leader).await.context("cannot adopt the framework"),

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use scheduler_api::types::{FieldChange, Service, Services};
+use scheduler_api::types::{FieldChange, Service, ServiceSummary, Services};
 
 use crate::client::{Leader, ServiceError};
 
@@ -25,6 +25,14 @@ impl FromStr for ServiceId {
     }
 }
 
+/// What an id names.
+#[derive(Debug)]
+pub(super) enum Target {
+    Service(Box<Service>),
+    /// The services below a group.
+    Group(Vec<ServiceSummary>),
+}
+
 impl ServiceId {
     /// Returns the service's route.
     pub(super) fn route(&self) -> String {
@@ -33,11 +41,28 @@ impl ServiceId {
 
     /// Reads the service's details, or fails with the names that are similar.
     pub(super) async fn find(&self, leader: &Leader) -> anyhow::Result<Service> {
+        match self.resolve(leader).await? {
+            Target::Service(service) => Ok(*service),
+            Target::Group(members) => {
+                let example = members.first().map_or("", |it| &it.id);
+                anyhow::bail!("{} is a group; name one of its services, such as {example}", self.0)
+            }
+        }
+    }
+
+    /// Like [`Self::find`], but also accepts a group that has services.
+    pub(super) async fn resolve(&self, leader: &Leader) -> anyhow::Result<Target> {
         match leader.workloads(&self.route()).await {
             Err(error) if ServiceError::is_not_found(&error) => {}
-            found => return found,
+            found => return found.map(Target::Service),
         }
         let all: Services = leader.workloads("services").await?;
+        let prefix = format!("{}/", self.0);
+        let members: Vec<_> =
+            all.services.iter().filter(|it| it.id.starts_with(&prefix)).cloned().collect();
+        if !members.is_empty() {
+            return Ok(Target::Group(members));
+        }
         let near = replay::near(&self.0, all.services.iter().map(|it| it.id.as_str()));
         let (name, place) = (self.0.clone(), "in this cluster".into());
         Err(replay::Unknown { what: "service", name, place, near }.into())

@@ -10,7 +10,7 @@ use statemachine::{FrameworkId, State, TaskKey};
 use super::entry::{FrameworkEntry, TaskEntry};
 use super::ip_sources::IpSources;
 use super::labels::reversed;
-use super::published::is_running;
+use super::published::may_be_running;
 
 #[derive(Default)]
 pub(super) struct Index {
@@ -61,7 +61,7 @@ impl Index {
 
     fn insert(&mut self, task: &Task) {
         self.remove(&task.key);
-        let framework = self.frameworks.get(&task.key.framework).filter(|_| is_running(task));
+        let framework = self.frameworks.get(&task.key.framework).filter(|_| may_be_running(task));
         if let Some(mut entry) =
             framework.and_then(|framework| TaskEntry::new(task, &framework.name))
         {

@@ -3,7 +3,8 @@
 use statemachine::task::Task;
 use statemachine::{ExecutorKey, State, TaskState};
 
-/// Returns whether a task appears in DNS answers: it is running, healthy, and not being killed.
+/// Returns whether a task appears in DNS answers: it is running, healthy, and not being killed. An unreachable instance
+/// stays while no other instance of its service serves.
 ///
 /// This runs again after every change of the state, so a condition may depend on any part of it. The caller supplies
 /// `has_health_check` because it is costly to decode.
@@ -13,15 +14,17 @@ pub(super) fn is_published(
     task: &Task,
     has_health_check: bool,
 ) -> bool {
-    is_running(task)
+    (task.state == TaskState::Running || scheduler.is_last_resort(&task.key))
+        && may_be_running(task)
         && is_healthy(task, has_health_check)
         && !is_stopping(state, task)
         && !is_withdrawn(state, scheduler, task)
 }
 
-/// The state can be ahead of the status updates, and only they carry the container's address.
-pub(super) fn is_running(task: &Task) -> bool {
-    task.state == TaskState::Running
+/// Returns whether a task is running, or was when its agent became unreachable. The state can be ahead of the status
+/// updates, and only they carry the container's address.
+pub(super) fn may_be_running(task: &Task) -> bool {
+    matches!(task.state, TaskState::Running | TaskState::Unreachable)
         && task.statuses.iter().any(|it| it.state == TaskState::Running)
 }
 

@@ -354,6 +354,7 @@ impl Relay<'_> {
                 }
                 self.ping(Some(resources.index));
             }
+            Some(to_agent::Message::Ping(_)) => self.ping(None),
             other => {
                 if let Some(message) = other.and_then(|it| self.translator.directive(it)) {
                     self.link.queue(message);
@@ -379,6 +380,7 @@ impl Relay<'_> {
                 return Ok(());
             }
             Request::Pong => {
+                self.endpoint.master.streams.note_message(self.opened.session);
                 let Some(confirms) = self.pings.pop_front() else { return Ok(()) };
                 (self.phase, self.missed) = (Phase::Established, 0);
                 let Some(index) = confirms else { return Ok(()) };

@@ -1,5 +1,6 @@
 //! Runs the built-in scheduler inside the leader's iteration, so that its decisions and their launches share one entry.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use scheduler_core::services::{
@@ -9,7 +10,8 @@ use scheduler_core::{Event as SchedulerEvent, Host, Record, SESSION, Scheduler, 
 use statemachine::allocator::Allocate;
 use statemachine::task::Update;
 use statemachine::{
-    AgentId, Command, Directive, Effect, Event, FrameworkMessage, Rejection, Reply, State, TaskKey,
+    AgentId, Command, Directive, Effect, Event, FrameworkMessage, Rejection, Reply, Session, State,
+    TaskKey,
 };
 
 use super::{Caller, Core, Decided, Input, Iteration};
@@ -41,6 +43,12 @@ pub(crate) struct Transaction<'a> {
     scheduler: &'a mut Scheduler,
     host: &'a mut dyn RecordingHost,
     caller: Caller,
+}
+
+impl Transaction<'_> {
+    pub(crate) fn report_silence(&mut self, silent: BTreeMap<AgentId, Session>) {
+        self.scheduler.report_silence(self.host.view().cluster, silent);
+    }
 }
 
 impl scheduler_api::Transaction for Transaction<'_> {

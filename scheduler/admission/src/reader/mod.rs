@@ -24,6 +24,8 @@ const DEFINITION_BYTES_MAX: usize = 128 << 10;
 pub struct Reader<'a> {
     pub context: Context<'a>,
     pub report: Report,
+    /// Whether a document without a number of instances keeps the current one, instead of its format's default.
+    pub keeps_scale: bool,
     ports: ServicePorts,
     /// The services and jobs that the request has named.
     names: BTreeSet<String>,
@@ -53,6 +55,7 @@ impl<'a> Reader<'a> {
         Self {
             context,
             report: Report::default(),
+            keeps_scale: false,
             ports: ServicePorts::new(held),
             names: BTreeSet::new(),
             patterns: BTreeSet::new(),

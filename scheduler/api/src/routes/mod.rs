@@ -2,6 +2,7 @@
 
 pub(crate) mod adoption;
 mod deployments;
+mod drains;
 mod jobs;
 mod preemption;
 mod route;
@@ -14,8 +15,14 @@ use scheduler_admission::{Error, Request};
 pub(crate) use self::route::{Handler, Route};
 
 pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
-    let all =
-        [services::routes, deployments::routes, jobs::routes, preemption::routes, adoption::routes];
+    let all = [
+        services::routes,
+        deployments::routes,
+        drains::routes,
+        jobs::routes,
+        preemption::routes,
+        adoption::routes,
+    ];
     all.into_iter().flat_map(|routes| routes()).collect()
 });
 

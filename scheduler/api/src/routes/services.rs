@@ -21,6 +21,11 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get("services/{id}", "Show a service with its instances and versions", show),
         deploys(Route::change(("PUT", "services"), "Create or replace services", define)),
         deploys(Route::action(("DELETE", "services/{id}"), "Stop and delete a service", delete)),
+        deploys(Route::action(
+            ("DELETE", "groups/{id}"),
+            "Delete a group with its services",
+            delete_group,
+        )),
         deploys(Route::change(
             ("POST", "services/{id}/scale"),
             "Change the number of instances",
@@ -78,10 +83,12 @@ fn define(
     Intent::deploy(request, change, 200, Body::Deployment)
 }
 
-/// Translates Marathon's documents as its own API does, without a partial update.
+/// Translates Marathon's documents as its own API does, but without a partial update, and an omitted number of
+/// instances keeps the current one.
 fn marathon(reader: &mut Reader<'_>, request: &Request, _: &str) -> Result<Intent, Error> {
     let mut translated = Request { path: request.segments()[1..].join("/"), ..request.clone() };
     translated.query.push(("partialUpdate".into(), "false".into()));
+    reader.keeps_scale = true;
     let intent = marathon::api::translate(reader, &translated)?;
     Ok(Intent { status: 200, body: Body::Deployment, ..intent })
 }
@@ -89,6 +96,15 @@ fn marathon(reader: &mut Reader<'_>, request: &Request, _: &str) -> Result<Inten
 fn delete(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
     let deleted = vec![reader.context.any_service(&path(id)?)?.id.clone()];
     Intent::deploy(request, Change { deleted, ..Change::default() }, 200, Body::Deployment)
+}
+
+fn delete_group(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
+    let id = path(id)?;
+    if id.is_root() || !reader.context.state.groups.contains_key(&id) {
+        return Err(Error::NotFound(format!("Group '{id}' does not exist")));
+    }
+    let change = Change { deleted_groups: vec![id], ..Change::default() };
+    Intent::deploy(request, change, 200, Body::Deployment)
 }
 
 fn scale(

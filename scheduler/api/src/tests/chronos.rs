@@ -106,6 +106,7 @@ fn a_task_has_the_arguments_of_its_run_and_chronos_variables() {
     let (run, framework) = (&job.active[&1], state.framework.expect("subscribed"));
     let launch = JobLaunch {
         framework,
+        substitute_user: None,
         job,
         run,
         attempt: &run.running[&0],

@@ -1,5 +1,6 @@
 //! Tests of the three APIs on a cluster's state machine.
 
+mod availability;
 mod changes;
 mod chronos;
 mod marathon;
@@ -122,6 +123,7 @@ impl Client {
         let none = vec![Resources::default(); instance.tasks.len()];
         let launch = Launch {
             framework: self.harness.state().framework.expect("subscribed"),
+            substitute_user: self.context().view.substitute_user(self.harness.state().framework),
             service: &service.id,
             version: &service.current,
             instance,

@@ -37,11 +37,13 @@ macro_rules! words {
 }
 
 mod deployments;
+mod drains;
 mod jobs;
 mod preemption;
 mod services;
 
 pub use deployments::*;
+pub use drains::*;
 pub use jobs::*;
 pub use preemption::*;
 pub use services::*;

@@ -14,6 +14,7 @@ words! {
         Healthy = "healthy",
         Degraded = "degraded",
         Down = "down",
+        Failed = "failed",
         Suspended = "suspended",
         Deploying = "deploying",
         Canary = "canary",
@@ -28,6 +29,7 @@ words! {
         Withdrawn = "withdrawn",
         Stopping = "stopping",
         Stopped = "stopped",
+        Disconnected = "disconnected",
         Unreachable = "unreachable",
     }
 }
@@ -76,7 +78,7 @@ body! {
         /// Whether it has persistent volumes.
         pub stateful: bool,
         pub desired: usize,
-        /// The instances that receive traffic.
+        /// The instances that are ready, and whose agent is in contact.
         pub serving: usize,
         /// The healthy instances of the current definition.
         pub updated: usize,
@@ -88,8 +90,10 @@ body! {
         pub waiting: usize,
         /// The instances that delay a drain until they are replaced.
         pub evacuating: usize,
-        /// What it waits for. In a list, only the first 100 waiting services have a detailed reason.
+        /// What it waits for, or else why its latest update failed. In a list, only the first 100 waiting services have a detailed reason.
         pub reason: Option<String>,
+        /// Why its latest update failed, until the next change.
+        pub update_failure: Option<String>,
         /// The deployment that locks it.
         pub deployment: Option<String>,
         pub version: String,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Context, state_name};
 use scheduler_core::model::{Instance, Kind, Scale, Service, VERSIONS_MAX, Version};
-use scheduler_core::services::{Condition, Hold, condition, status};
+use scheduler_core::services::{Condition, Hold, condition, is_in_contact, status};
 use scheduler_core::template::Template;
 use scheduler_render::instance_name;
 
@@ -26,11 +26,12 @@ pub(crate) fn summaries<'a>(
 fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> ServiceSummary {
     let (version, status) = (&service.current, status(context.state, context.view, service));
     let counts = context.counts(service.instances.values().map(AsRef::as_ref));
-    let serving = service.instances.values().filter(|it| is_serving(context, it)).count();
+    let serving = status.serving;
     let state = match status.hold {
         _ if service.is_removed => ServiceState::Removing,
         Some(Hold::Promotion) => ServiceState::Canary,
         _ if service.rollout.is_some() => ServiceState::Deploying,
+        _ if status.is_failed => ServiceState::Failed,
         _ if status.desired == 0 => ServiceState::Suspended,
         _ if serving >= status.desired => ServiceState::Healthy,
         _ if serving == 0 => ServiceState::Down,
@@ -64,6 +65,7 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
         waiting: status.waiting,
         evacuating: status.evacuating,
         reason,
+        update_failure: status.failed_update.as_ref().map(|it| it.cause.to_string()),
         deployment: service.rollout.map(|it| it.deployment.to_string()),
         version: timestamp(version.at),
         role: version.spec.needs.role.to_string(),
@@ -85,11 +87,6 @@ fn failure(context: Context<'_>, service: &Service) -> Option<types::Failure> {
         timestamp: timestamp(failure.at),
         version: timestamp(failure.version),
     })
-}
-
-fn is_serving(context: Context<'_>, instance: &Instance) -> bool {
-    instance.accepts_traffic()
-        && condition(context.state, context.view.cluster, instance) == Condition::Running
 }
 
 /// Renders a service with its definition, instances, versions and deployments.
@@ -124,6 +121,7 @@ fn instance(context: Context<'_>, service: &Service, instance: &Instance) -> typ
         Condition::Unreachable(_) => InstanceState::Unreachable,
         Condition::Terminating => InstanceState::Stopping,
         _ if instance.stopping.is_some() => InstanceState::Withdrawn,
+        _ if !is_in_contact(cluster, instance) => InstanceState::Disconnected,
         Condition::Staging => InstanceState::Staging,
         _ if instance.tasks.iter().any(|it| it.health_failures() > 0) => InstanceState::Unhealthy,
         Condition::Running if instance.accepts_traffic() => InstanceState::Serving,

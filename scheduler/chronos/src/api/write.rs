@@ -38,10 +38,20 @@ pub fn translate(reader: &mut Reader<'_>, request: &Request) -> Result<Intent, E
 }
 
 /// Translates one document or a list of them, which change together. Unlike in Chronos's routes, a job without a
-/// schedule does not start.
+/// schedule does not start, and one without `disabled` stays suspended.
 pub fn definitions(reader: &mut Reader<'_>, body: &Value) -> Command {
     let documents = body.as_array().map_or(std::slice::from_ref(body), Vec::as_slice);
-    define(reader, documents, body.is_array(), Vec::new())
+    let state = reader.context.state;
+    let keep_suspension = |given: &Value| {
+        let mut job = given.clone();
+        let is_suspended = state.job(given["name"].text()).is_some_and(|it| it.spec.is_suspended);
+        if is_suspended && given["disabled"].is_null() {
+            job.set("disabled", true);
+        }
+        job
+    };
+    let documents: Vec<Value> = documents.iter().map(keep_suspension).collect();
+    define(reader, &documents, body.is_array(), Vec::new())
 }
 
 fn define(

@@ -200,6 +200,21 @@ impl Agenda {
         }
     }
 
+    /// Notes a change of an agent, which concerns the workloads that run or could run there.
+    pub(super) fn note_agent(
+        &mut self,
+        state: &State,
+        cluster: &statemachine::State,
+        agent: AgentId,
+    ) {
+        self.agents.insert(agent);
+        self.workloads.extend(self.per_agent.iter().cloned().map(Workload::Service));
+        let tasks = cluster.agents.get(&agent).into_iter().flat_map(|it| &it.tasks);
+        for task in tasks.filter(|it| Some(it.framework) == state.framework) {
+            self.workloads.extend(state.owners.get(&task.task).map(Owner::workload));
+        }
+    }
+
     /// Notes a cluster event that was applied to `cluster`.
     pub(super) fn note_cluster_event(
         &mut self,
@@ -207,14 +222,7 @@ impl Agenda {
         cluster: &statemachine::State,
         event: &ClusterEvent,
     ) {
-        let mut agent_changed = |agent: AgentId| {
-            self.agents.insert(agent);
-            self.workloads.extend(self.per_agent.iter().cloned().map(Workload::Service));
-            let tasks = cluster.agents.get(&agent).into_iter().flat_map(|it| &it.tasks);
-            for task in tasks.filter(|it| Some(it.framework) == state.framework) {
-                self.workloads.extend(state.owners.get(&task.task).map(Owner::workload));
-            }
-        };
+        let mut agent_changed = |agent: AgentId| self.note_agent(state, cluster, agent);
         match event {
             ClusterEvent::AgentRegistered(it) => {
                 agent_changed(it.id);
@@ -239,13 +247,23 @@ impl Agenda {
                     self.tasks.insert(it.key.task.clone());
                 }
                 if it.latest.is_terminal() {
-                    self.agents.extend(cluster.tasks.get(&it.key).map(|task| task.agent));
+                    let agent = cluster.tasks.get(&it.key).map(|task| task.agent);
+                    self.agents.extend(agent);
+                    // Per-agent instances leave a draining agent last.
+                    if agent
+                        .and_then(|it| cluster.agents.get(&it))
+                        .is_none_or(|it| it.is_draining())
+                    {
+                        self.workloads
+                            .extend(self.per_agent.iter().cloned().map(Workload::Service));
+                    }
                 }
             }
             ClusterEvent::ExecutorEnded(it) => self.agents.extend([it.key.agent]),
             ClusterEvent::FrameworkStopped(it) => self.agents.extend([it.agent]),
             ClusterEvent::ResourcesConverted(it) => self.agents.extend([it.agent]),
             ClusterEvent::MaintenanceScheduled(_)
+            | ClusterEvent::FeatureLevelRaised(_)
             | ClusterEvent::MachinesDowned(_)
             | ClusterEvent::MachinesUpped(_) => {
                 self.workloads.extend(services(state));
@@ -254,7 +272,11 @@ impl Agenda {
             ClusterEvent::FrameworkRemoved(it) if Some(it.id) == state.framework => {
                 *self = Self::everything(state);
             }
-            ClusterEvent::FrameworkRemoved(_) | ClusterEvent::QuotasUpdated(_) => self.search_all(),
+            ClusterEvent::FrameworkRemoved(_) => {
+                self.workloads.extend(self.per_agent.iter().cloned().map(Workload::Service));
+                self.search_all();
+            }
+            ClusterEvent::QuotasUpdated(_) => self.search_all(),
             _ => {}
         }
     }

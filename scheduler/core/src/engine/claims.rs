@@ -81,7 +81,9 @@ impl Step<'_> {
             };
             let has_quota =
                 view.cluster.quotas.keys().any(|it| waiting.demand.needs.role.is_within(it));
-            if waiting.demand.priority <= lowest && !has_quota {
+            if waiting.demand.priority <= lowest && !has_quota
+                || !self.scheduler.failures.may_evict(&id, view.now)
+            {
                 continue;
             }
             if visits >= TASK_VISITS_MAX {
@@ -150,7 +152,8 @@ impl Step<'_> {
                 .agents
                 .get(&claim.agent)
                 .filter(|it| it.is_reachable() && !it.deactivated);
-            let is_expired = view.now.0.abs_diff(claim.at.0) > CLAIM_MS;
+            let is_expired = view.now > view.timeout(claim.at, CLAIM_MS)
+                || claim.at.since_ms(view.now) > CLAIM_MS;
             if let Some(agent) = agent.filter(|_| is_wanted && !is_expired) {
                 if !agent.connection.is_connected()
                     || claim.victims.iter().any(|it| is_alive(&it.task))

@@ -14,13 +14,20 @@ use crate::placement::Allocation;
 impl Step<'_> {
     pub(super) fn supervise_job(&mut self, name: &JobName) {
         let (id, view) = (Workload::Job(name.clone()), self.host.view());
-        let (state, agenda) = (&self.scheduler.state, &mut self.scheduler.agenda);
+        let state = &self.scheduler.state;
         let job = state.jobs.get(name);
         let plan = job.map(|it| plan(state, view, it)).unwrap_or_default();
         if plan.events.is_empty() {
-            let launch = job.and_then(|it| demand(view, it)).map(|it| (None, it));
-            agenda.set_waiting(&id, launch, view.now);
-            agenda.set_timer(&id, plan.wake);
+            let (mut launch, mut wake) = (job.and_then(|it| demand(view, it)), plan.wake);
+            if let Some((job, demand)) = job.zip(launch.as_mut()) {
+                self.steer(&id, demand);
+                for (agent, until) in self.scheduler.failures.exclusions(job, view.now) {
+                    demand.avoidance.excluded.insert(agent);
+                    wake = Some(wake.map_or(until, |it| it.min(until)));
+                }
+            }
+            self.scheduler.agenda.set_waiting(&id, launch.map(|it| (None, it)), view.now);
+            self.scheduler.agenda.set_timer(&id, wake);
         }
         for event in &plan.events {
             self.record(event);
@@ -52,6 +59,7 @@ impl Step<'_> {
         let (run, attempt) = next_attempt(job, offer.agent, view.now)?;
         let launch = JobLaunch {
             framework: offer.framework,
+            substitute_user: view.substitute_user(Some(offer.framework)),
             job,
             run: &run,
             attempt: &attempt,

@@ -125,6 +125,7 @@ impl Step<'_> {
         };
         let launch = Launch {
             framework: offer.framework,
+            substitute_user: view.substitute_user(Some(offer.framework)),
             service,
             version,
             instance: &instance,

@@ -4,6 +4,8 @@
 
 mod agenda;
 mod claims;
+mod contact;
+mod failures;
 mod jobs;
 mod launch;
 mod offers;
@@ -22,10 +24,11 @@ use statemachine::framework::Framework;
 use statemachine::{Principal, Session, Time};
 
 use self::agenda::Agenda;
+use self::failures::Failures;
 use crate::event::{Event, apply};
 use crate::host::Host;
 use crate::model::{Receipt, State, Workload};
-use crate::services::{self, Command, Rejection, Reply};
+use crate::services::{self, Command, Contacts, Rejection, Reply};
 
 /// The session of the scheduler's framework. No stream has it, so the master drops its messages.
 pub const SESSION: Session = Session(u64::MAX);
@@ -41,11 +44,17 @@ pub struct Options {
     pub framework_name: Arc<str>,
     /// The delay before a job's failed task is retried, unless the job has its own.
     pub failure_retry_ms: u64,
+    /// The time after which a disconnected agent is marked unreachable.
+    pub ping_timeout_ms: u64,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { framework_name: "marathon".into(), failure_retry_ms: 60_000 }
+        Self {
+            framework_name: "marathon".into(),
+            failure_retry_ms: 60_000,
+            ping_timeout_ms: 75_000,
+        }
     }
 }
 
@@ -55,12 +64,15 @@ pub struct Scheduler {
     state: State,
     options: Options,
     agenda: Agenda,
+    contacts: Contacts,
+    failures: Failures,
 }
 
 impl Scheduler {
     /// Continues from a committed state.
     pub fn new(state: State, options: Options) -> Self {
-        Self { agenda: Agenda::everything(&state), state, options }
+        let (contacts, failures) = (Contacts::default(), Failures::of(&state));
+        Self { agenda: Agenda::everything(&state), contacts, failures, state, options }
     }
 
     /// Returns the working state.
@@ -158,6 +170,7 @@ impl Scheduler {
         }
         if !self.state.is_unused() {
             for event in events {
+                self.contacts.note(event, cluster.cluster.now);
                 self.agenda.note_cluster_event(&self.state, cluster, event);
             }
         }
@@ -243,6 +256,7 @@ impl Step<'_> {
     fn record(&mut self, event: &Event) {
         let now = self.now();
         self.scheduler.agenda.note_event(&self.scheduler.state, event);
+        self.scheduler.failures.note(&self.scheduler.state, now, event);
         apply(&mut self.scheduler.state, now, event);
         self.host.record(event);
     }

@@ -1,6 +1,7 @@
 //! Executes the plan of a service, and advances deployments.
 
 use std::fmt::Write;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use statemachine::task::Kill;
@@ -8,8 +9,13 @@ use statemachine::{TaskId, TaskKey, Time};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Instance, Outcome, Path, Rollout, Scale, Service, Uuid, Workload};
-use crate::services::{Hold, Plan, plan, reverse, status, withdrawal};
+use crate::model::{
+    Deployment, FailedUpdate, Failure, Instance, Outcome, Path, Phase, Rollout, Scale, Service,
+    Uuid, Workload,
+};
+use crate::services::{
+    Hold, Plan, RECONNECT_GRACE_MS, current_failure, plan, reverse, status, withdrawal,
+};
 
 impl Step<'_> {
     pub(super) fn advance_deployment(&mut self, id: Uuid) {
@@ -28,6 +34,7 @@ impl Step<'_> {
             return;
         }
         let (now, key) = (self.now(), &Workload::Service(id.clone()));
+        let review_at = self.review_contact(id);
         let (state, agenda) = (&self.scheduler.state, &mut self.scheduler.agenda);
         let Some(service) = state.services.get(id).cloned() else {
             agenda.set_waiting(key, None, now);
@@ -46,15 +53,20 @@ impl Step<'_> {
         }
         let is_blocked = agenda.waiting.get(key).is_some_and(|it| it.is_blocked);
         let mut plan = plan(state, self.host.view(), &service, is_blocked);
-        agenda.set_waiting(
-            key,
-            plan.launch.take().map(|(version, demand)| (Some(version), demand)),
-            now,
-        );
+        let launch = plan.launch.take().map(|(version, mut demand)| {
+            self.steer(key, &mut demand);
+            (Some(version), demand)
+        });
+        self.scheduler.agenda.set_waiting(key, launch, now);
         self.stop_instances(&service, &plan);
         let deadline =
             service.active_rollout().and_then(|it| self.follow_rollout(&service, it, &plan));
-        self.scheduler.agenda.set_timer(key, plan.wake.into_iter().chain(deadline).min());
+        self.scheduler
+            .agenda
+            .set_timer(key, [plan.wake, deadline, review_at].into_iter().flatten().min());
+        if current_failure(&service).is_some() && plan.healthy >= plan.desired.max(1) {
+            self.record(&Event::UpdateFailureChanged { service: id.clone(), failure: None });
+        }
         if plan.is_converged {
             self.kill_orphans(id);
         }
@@ -132,11 +144,15 @@ impl Step<'_> {
             self.record(&Event::RolloutProgressed { deployment, service: id, healthy });
             return None;
         }
-        if plan.hold == Some(Hold::Promotion) || healthy >= plan.desired {
+        if plan.hold == Some(Hold::Promotion) || healthy + plan.unconfirmed >= plan.desired {
             return None;
         }
-        let deadline = rollout.progress_at.after_ms(deadline_ms);
-        if deadline > self.now() {
+        // Agents report what happened without a leader only after they have reconnected.
+        let view = self.host.view();
+        let is_interrupted = view.cluster.cluster.elected_at > rollout.progress_at;
+        let grace_ms = if is_interrupted { RECONNECT_GRACE_MS } else { 0 };
+        let deadline = view.timeout(rollout.progress_at, deadline_ms.saturating_add(grace_ms));
+        if deadline > view.now {
             return Some(deadline);
         }
         self.fail_deployment(service, deployment, deadline_ms);
@@ -177,12 +193,64 @@ impl Step<'_> {
         // An automatic rollback keeps new services, because deleting them would destroy their volumes.
         let reversed = is_reversible
             .then(|| reverse(state, view.now, seed, deployment, false, |it| failed(Some(it))));
-        let events = match reversed {
+        let mut events = match reversed {
             Some(Ok(decision)) => decision.events,
             _ => vec![Event::DeploymentEnded { deployment: id, outcome: failed(None) }],
         };
+        events.extend(self.stalled_task(service));
+        events.extend(self.failed_updates(deployment, &service.id, &cause));
         for event in &events {
             self.record(event);
         }
+    }
+
+    /// Returns the event that names a task which never became ready, so that its output can be found, unless a task of
+    /// the update has failed by itself.
+    fn stalled_task(&self, service: &Service) -> Option<Event> {
+        let (target, view) = (service.target()?, self.host.view());
+        if service.last_failure.as_ref().is_some_and(|it| it.version >= target.changed_at) {
+            return None;
+        }
+        let mut instances = service.instances.values();
+        let instance =
+            instances.find(|it| it.ready_at.is_none() && !service.is_outdated(it, target))?;
+        let unhealthy = instance.tasks.iter().find(|it| it.health_failures() > 0);
+        let task =
+            self.scheduler.state.task(view.cluster, &unhealthy.or(instance.tasks.first())?.id)?;
+        let failure = Arc::new(Failure {
+            task: task.key.task.clone(),
+            agent: instance.agent,
+            version: instance.version,
+            state: task.state,
+            reason: None,
+            message: "Not healthy and ready before the deployment's deadline".into(),
+            at: view.now,
+        });
+        Some(Event::FailureRecorded { service: service.id.clone(), failure })
+    }
+
+    /// Returns the events that mark the services which a failing deployment has not finished.
+    fn failed_updates(&self, deployment: &Deployment, culprit: &Path, cause: &str) -> Vec<Event> {
+        let mut events = Vec::new();
+        if !self.host.view().has_workloads_level() {
+            return events;
+        }
+        let services =
+            deployment.actions().filter_map(|it| self.scheduler.state.service(&it.service));
+        let is_unfinished = |it: Rollout| it.deployment == deployment.id && it.phase != Phase::Done;
+        for it in services.filter(|it| it.rollout.is_some_and(is_unfinished)) {
+            let cause = if it.id == *culprit {
+                cause.into()
+            } else {
+                format!("{culprit}, which was deployed with it, failed").into()
+            };
+            let failure = Some(Arc::new(FailedUpdate { version: it.current.at, cause }));
+            events.push(Event::UpdateFailureChanged { service: it.id.clone(), failure });
+            // The delay of the failed version must not hold back replacements that run the stable one.
+            if it.backoff.is_some() && it.stable.is_some() {
+                events.push(Event::BackoffChanged { service: it.id.clone(), backoff: None });
+            }
+        }
+        events
     }
 }

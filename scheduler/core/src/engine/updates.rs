@@ -6,6 +6,7 @@ use statemachine::task::Acknowledge;
 use statemachine::{Reason, Status, TaskId, TaskState};
 
 use super::Step;
+use super::failures::Incident;
 use crate::event::Event;
 use crate::model::{Backoff, Failure, Instance, Service, StopCause, Stopping, Workload};
 use crate::placement::reserved_by;
@@ -54,7 +55,23 @@ impl Step<'_> {
             let is_healthy = status.healthy == Some(true);
             let cause = status.message.as_deref().filter(|_| !is_healthy).map(truncated);
             let (service, instance, task) = (service.id.clone(), instance.id, task.clone());
-            self.record(&Event::HealthReported { service, instance, task, is_healthy, cause });
+            let reported =
+                Event::HealthReported { service, instance, task: task.clone(), is_healthy, cause };
+            self.record(&reported);
+            self.check_health_limit(&task);
+        }
+    }
+
+    /// Delays the replacement of an instance that has just failed its last allowed health check.
+    fn check_health_limit(&mut self, task: &TaskId) {
+        let Some((service, instance)) = self.instance_of(task) else { return };
+        let mut tasks = instance.tasks.iter().zip(&service.version_of(&instance).spec.tasks);
+        let is_exceeded = tasks.any(|(it, policy)| {
+            it.id == *task
+                && policy.max_health_failures.filter(|it| *it > 0) == Some(it.health_failures())
+        });
+        if is_exceeded && instance.stopping.is_none() {
+            self.back_off(&service, &instance, false);
         }
     }
 
@@ -109,7 +126,12 @@ impl Step<'_> {
         let is_last = instance.tasks.iter().all(|it| it.id == *id || it.ended.is_some());
         let is_unexpected =
             instance.stopping.is_none() && (is_last || status.state != TaskState::Finished);
-        if is_unexpected || instance.stopping.is_some_and(|it| it.cause == StopCause::Unhealthy) {
+        // The task that failed a pod can be reported after the siblings that were killed for it.
+        let is_cause = instance.stopping.is_some_and(|it| {
+            it.cause == StopCause::Unhealthy
+                || it.cause == StopCause::TaskFailed && status.state == TaskState::Failed
+        });
+        if is_unexpected || is_cause {
             self.record_failure(&owner, &instance, id, status);
         }
         let (service, key) = (owner.id.clone(), instance.id);
@@ -163,7 +185,9 @@ impl Step<'_> {
                 format!("Killed after {} failed health checks: {cause}", it.failures)
             });
         let state = status.state;
-        if state == TaskState::Killed && unhealthy.is_none() {
+        let known = self.scheduler.state.task(self.host.view().cluster, task);
+        let is_requested = state == TaskState::Killed && known.is_none_or(|it| it.kill.is_some());
+        if is_requested && unhealthy.is_none() {
             return;
         }
         let message =
@@ -173,17 +197,39 @@ impl Step<'_> {
         let failure = Arc::new(Failure { task, agent, version, state, reason, message, at: now });
         self.record(&Event::FailureRecorded { service: service.id.clone(), failure });
 
-        let is_rejected = instance.launched_at == now && status.update.is_none();
-        let is_own_fault =
-            !matches!(state, TaskState::Killed | TaskState::Gone | TaskState::GoneByOperator);
+        // The delay of an instance that is stopping started when it was found to have failed.
+        if instance.stopping.is_none() && state != TaskState::GoneByOperator {
+            self.back_off(
+                service,
+                instance,
+                instance.launched_at == now && status.update.is_none(),
+            );
+        }
+    }
+
+    /// Delays the next launch after an instance has failed, and steers it to another agent.
+    fn back_off(&mut self, service: &Service, instance: &Instance, is_rejected: bool) {
+        let at = self.now();
+        self.extend_delay(service, instance, is_rejected);
+        let backoff = self.scheduler.state.services.get(&service.id).and_then(|it| it.backoff);
+        let retry_at = backoff.and_then(|it| it.pending(at)).unwrap_or(at);
+        let incident =
+            Incident { agent: instance.agent, launched_at: instance.launched_at, at, retry_at };
+        self.scheduler.failures.add(&Workload::Service(service.id.clone()), incident);
+    }
+
+    fn extend_delay(&mut self, service: &Service, instance: &Instance, is_rejected: bool) {
+        let now = self.now();
         // Beside canaries, the previous version is launched too.
         let has_canaries = service.current.spec.update.canaries > 0
             && service.active_rollout().is_some_and(|it| !it.is_promoted);
-        let is_current =
-            has_canaries || service.target().is_some_and(|it| !service.is_outdated(instance, it));
+        // During an update, the failure of an old instance must not delay the new version.
+        let is_current = has_canaries
+            || service.active_rollout().is_none()
+            || service.target().is_some_and(|it| !service.is_outdated(instance, it));
         // Instances that fail together count as one failure.
         let is_delayed = service.backoff.is_some_and(|it| it.pending(now).is_some());
-        if is_delayed || !(is_rejected || is_own_fault && is_current) {
+        if is_delayed || !(is_rejected || is_current) {
             return;
         }
         let policy = service.current.spec.backoff;

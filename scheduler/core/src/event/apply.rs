@@ -41,6 +41,7 @@ impl State {
             Event::ServiceTerminated { service } => {
                 let removed = self.services.remove(service)?;
                 self.count_ports(&removed, false);
+                self.labels.remove(&(service.dns_label(), service.clone()));
                 self.deployment_mut(removed.rollout?.deployment)?.pending.remove(service);
             }
             Event::BackoffChanged { service, backoff } => {
@@ -70,6 +71,9 @@ impl State {
             Event::DeploymentEnded { deployment, outcome } => {
                 self.end_deployment(*deployment, at, outcome)?;
             }
+            Event::UpdateFailureChanged { service, failure } => {
+                self.service_mut(service)?.failed_update.clone_from(failure);
+            }
             Event::InstanceLaunched { service, instance }
             | Event::InstanceAdopted { service, instance } => {
                 self.service_mut(service)?.instances.insert(instance.id, instance.clone());
@@ -82,6 +86,9 @@ impl State {
             }
             Event::InstanceReady { service, instance } => {
                 self.instance_mut(service, *instance)?.ready_at = Some(at);
+            }
+            Event::InstanceContactChanged { service, instance, silence } => {
+                self.instance_mut(service, *instance)?.silence = *silence;
             }
             Event::InstanceWithdrawn { service, instance, stopping } => {
                 self.instance_mut(service, *instance)?.stopping = Some(*stopping);
@@ -129,6 +136,9 @@ impl State {
             Event::RunEnded { job, run, outcome } => self.end_run(job, *run, at, *outcome)?,
             Event::AttemptLaunched { job, run, attempt } => {
                 self.launch_attempt(job, *run, attempt)?;
+            }
+            Event::AttemptEvacuated { job, run, index, .. } => {
+                self.run_mut(job, *run)?.running.get_mut(index)?.is_evacuated = true;
             }
             Event::AttemptEnded { job, run, index, end, .. } => {
                 self.note_lost_end(job, (*run, *index), end);
@@ -229,7 +239,9 @@ impl State {
             None => new_service(id, current, deployment),
         };
         service.versions.insert(at, service.current.clone());
+        service.failed_update = None;
         prune_versions(&mut service);
+        self.labels.insert((id.dns_label(), id.clone()));
         self.count_ports(&service, true);
         self.services.insert(id.clone(), Arc::new(service));
         self.touch_groups(id.ancestors(), at);
@@ -330,6 +342,7 @@ fn new_service(id: &Path, current: Arc<Version>, deployment: Uuid) -> Service {
         last_failure: None,
         owner: None,
         keeps_volumes: false,
+        failed_update: None,
     }
 }
 

@@ -11,8 +11,9 @@ use statemachine::{AgentId, FrameworkId, Principal, Role, TaskId, TaskState, Tim
 
 pub use self::apply::apply;
 use crate::model::{
-    Action, Attempt, AttemptEnd, Backoff, Eviction, Failure, Instance, JobName, JobSpec, Outcome,
-    Path, Receipt, Retained, RunCause, RunOutcome, Scale, Skip, Spec, Stopping, Uuid, Workload,
+    Action, Attempt, AttemptEnd, Backoff, Eviction, FailedUpdate, Failure, Instance, JobName,
+    JobSpec, Outcome, Path, Receipt, Retained, RunCause, RunOutcome, Scale, Silence, Skip, Spec,
+    Stopping, Uuid, Workload,
 };
 
 macro_rules! events {
@@ -86,6 +87,8 @@ events! {
     RolloutFinished { deployment: Uuid, service: Path },
     /// A deployment ended and unlocked its services.
     DeploymentEnded { deployment: Uuid, outcome: Outcome },
+    /// The update of a service failed or, with `None`, all its instances became healthy after all.
+    UpdateFailureChanged { service: Path, failure: Option<Arc<FailedUpdate>> },
     /// An instance's tasks were launched in this entry.
     InstanceLaunched { service: Path, instance: Arc<Instance> },
     /// An agent reported the result of a health check.
@@ -98,6 +101,8 @@ events! {
     },
     /// An instance is running, healthy and ready for the first time.
     InstanceReady { service: Path, instance: Uuid },
+    /// The agent of an instance is out of contact or, with `None`, in contact again.
+    InstanceContactChanged { service: Path, instance: Uuid, silence: Option<Silence> },
     /// An instance was withdrawn from discovery, and will be killed.
     InstanceWithdrawn { service: Path, instance: Uuid, stopping: Stopping },
     /// One task of a pod terminated before the others.
@@ -146,6 +151,8 @@ events! {
     RunEnded { job: JobName, run: u64, outcome: RunOutcome },
     /// A job's task was launched in this entry.
     AttemptLaunched { job: JobName, run: u64, attempt: Attempt },
+    /// A job's task is killed for a drain.
+    AttemptEvacuated { job: JobName, run: u64, index: u32, task: TaskId },
     /// A job's task terminated, or was abandoned on an unreachable agent.
     AttemptEnded { job: JobName, run: u64, index: u32, task: TaskId, end: AttemptEnd },
     /// An operator made a role preemptible, or with `None` ended that.
@@ -171,6 +178,8 @@ impl Event {
             | Self::InstanceLaunched { service, .. }
             | Self::HealthReported { service, .. }
             | Self::InstanceReady { service, .. }
+            | Self::InstanceContactChanged { service, .. }
+            | Self::UpdateFailureChanged { service, .. }
             | Self::InstanceWithdrawn { service, .. }
             | Self::InstanceTaskEnded { service, .. }
             | Self::InstanceStopped { service, .. }
@@ -196,6 +205,7 @@ impl Event {
             | Self::RunStopped { job, .. }
             | Self::RunEnded { job, .. }
             | Self::AttemptLaunched { job, .. }
+            | Self::AttemptEvacuated { job, .. }
             | Self::AttemptEnded { job, .. } => Some(job),
             _ => None,
         }

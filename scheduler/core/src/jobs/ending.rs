@@ -56,6 +56,8 @@ pub(crate) fn end_of(
                 format!("Killed after its time limit of {} s", limit_ms as f64 / 1000.0).into();
             failure()
         }
+        // The drain may have been cancelled since the kill.
+        _ if attempt.is_evacuated => Verdict::Displaced,
         (TaskState::Killed, None) if is_drained || reason == Some(Reason::AGENT_DRAINING) => {
             Verdict::Displaced
         }

@@ -10,6 +10,9 @@ use crate::host::View;
 use crate::model::{Attempt, Job, Overlap, Run, RunOutcome, State, Verdict};
 use crate::placement::Demand;
 
+/// The number of due retries among which a launch seeks one that failed on another agent.
+const RETRIES_SEARCHED_MAX: usize = 256;
+
 /// What a job needs now. After `events` it is planned again.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
@@ -80,16 +83,23 @@ fn watch(
     let Some(task) = state.task(view.cluster, &attempt.task) else { return };
     // A drain lets the task finish, for at most its maximum grace period.
     let drain = agent.and_then(|it| it.drain.as_ref()).filter(|it| it.runs());
-    let drain = drain.and_then(|it| Some(it.started_at.after_ms(it.max_grace_ns? / 1_000_000)));
-    let must_stop = run.stopping.is_some()
-        || limit.into_iter().chain(drain).any(|it| plan.reached(it, view.now));
+    let drain =
+        drain.and_then(|it| Some(view.timeout(it.started_at, it.max_grace_ns? / 1_000_000)));
+    let is_evacuated = drain.is_some_and(|it| plan.reached(it, view.now));
+    let must_stop = is_evacuated
+        || run.stopping.is_some()
+        || limit.is_some_and(|it| plan.reached(it, view.now));
     if task.state == TaskState::Unreachable {
         let since = agent.and_then(|it| it.unreachable_since).unwrap_or_default();
-        if must_stop || plan.reached(since.after_ms(job.spec.unreachable_ms), view.now) {
+        if must_stop || plan.reached(view.timeout(since, job.spec.unreachable_ms), view.now) {
             plan.abandon.push(attempt.task.clone());
         }
     } else if must_stop && task.kill.is_none() {
         plan.kill.push(attempt.task.clone());
+        if is_evacuated && !attempt.is_evacuated && view.has_workloads_level() {
+            let (job, index, task) = (job.name.clone(), attempt.index, attempt.task.clone());
+            plan.events.push(Event::AttemptEvacuated { job, run: run.number, index, task });
+        }
     }
 }
 
@@ -119,14 +129,17 @@ pub fn demand(view: View<'_>, job: &Job) -> Option<Demand> {
     Some(demand)
 }
 
-/// Returns the run and the attempt to launch next on an agent. Retries go first.
+/// Returns the run and the attempt to launch next on an agent. Retries go first, except on the agent where they
+/// failed.
 pub(crate) fn next_attempt(
     job: &Job,
     agent: statemachine::AgentId,
     now: Time,
 ) -> Option<(Arc<Run>, Attempt)> {
     let (run, _) = launchable(job, now).find(|(_, count)| *count > 0)?;
-    let earlier = run.retries.get_min().filter(|((at, _), _)| *at <= now).map(|(_, it)| it);
+    let due = || run.retries.iter().take_while(|((at, _), _)| *at <= now).map(|(_, it)| it);
+    let elsewhere = due().take(RETRIES_SEARCHED_MAX).find(|it| it.agent != agent);
+    let earlier = elsewhere.or_else(|| due().next().filter(|_| run.next_index >= run.count));
     let (index, number, failures) = earlier.map_or((run.next_index, 0, 0), |it| {
         let is_displaced = it.end.as_ref().is_some_and(|end| end.verdict == Verdict::Displaced);
         (it.index, it.number + 1, it.failures + u32::from(!is_displaced))
@@ -135,6 +148,15 @@ pub(crate) fn next_attempt(
     let task = format!("ct:{}:{number}:{}:{}.{index}", run.due.0, job.name, run.number).into();
     Some((
         run.clone(),
-        Attempt { index, number, failures, task, agent, launched_at: now, end: None },
+        Attempt {
+            index,
+            number,
+            failures,
+            task,
+            agent,
+            launched_at: now,
+            end: None,
+            is_evacuated: false,
+        },
     ))
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum length of a path. Task ids contain it, and they are file names on the agent.
 pub const PATH_BYTES_MAX: usize = 128;
+const DNS_LABEL_BYTES_MAX: usize = 63;
 
 /// The absolute id of a service or group, such as `/prod/web`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -77,6 +78,12 @@ impl Path {
     /// Iterates over the enclosing groups, innermost first.
     pub fn ancestors(&self) -> impl Iterator<Item = Self> + use<> {
         std::iter::successors(self.parent(), Self::parent)
+    }
+
+    /// Returns the DNS label of this service, such as `web-prod`. Different paths can have the same label.
+    pub fn dns_label(&self) -> String {
+        let name = self.segments().rev().collect::<Vec<_>>().join("-").replace('.', "-");
+        name.get(..DNS_LABEL_BYTES_MAX).unwrap_or(&name).trim_end_matches('-').to_owned()
     }
 
     /// Returns the start of this service's task ids, such as `prod_web.instance-`.

@@ -224,6 +224,9 @@ pub struct Attempt {
     pub launched_at: Time,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<AttemptEnd>,
+    /// Whether the scheduler killed it for a drain.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_evacuated: bool,
 }
 
 /// How an attempt ended.

@@ -26,8 +26,8 @@ pub use needs::{Amounts, Constraint, DiskType, Field, Needs, Operator, Port, Vol
 pub use receipt::{RECEIPT_BYTES_MAX, RECEIPTS_MAX, Receipt, Receipts, Reply};
 pub use retained::{Mismatch, Retained};
 pub use service::{
-    Backoff, Failure, Health, Instance, InstanceTask, Service, StopCause, Stopping, VERSIONS_MAX,
-    Version,
+    Backoff, FailedUpdate, Failure, Health, Instance, InstanceTask, Service, Silence, StopCause,
+    Stopping, VERSIONS_MAX, Version,
 };
 pub use spec::{BackoffPolicy, Kind, Scale, Spec, TaskPolicy, UnreachablePolicy, UpdatePolicy};
 pub use state::{FINISHED_DEPLOYMENTS_MAX, Group, Owner, Release, State};

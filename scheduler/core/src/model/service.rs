@@ -39,6 +39,16 @@ pub struct Service {
     /// Whether its volumes are retained when it is removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_volumes: bool,
+    /// Set from a failed deployment until the next definition, other than its automatic rollback.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_update: Option<Arc<FailedUpdate>>,
+}
+
+/// A version whose deployment failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedUpdate {
+    pub version: Time,
+    pub cause: Arc<str>,
 }
 
 /// One definition of a service.
@@ -74,6 +84,9 @@ pub struct Instance {
     /// When it was first running, healthy and ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready_at: Option<Time>,
+    /// Set while its agent is out of contact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silence: Option<Silence>,
     /// Set once it is withdrawn from discovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopping: Option<Stopping>,
@@ -86,6 +99,15 @@ pub struct Instance {
     /// Whether the journal lacks its launch. What it runs is then unknown, and `version` is only an assumption.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_adopted: bool,
+}
+
+/// The treatment of an instance whose agent is out of contact, and which may or may not be alive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Silence {
+    /// Whether it stays in discovery, because no instance of its service is known to serve.
+    pub is_published: bool,
+    /// Whether it has been out of contact for long enough to be replaced.
+    pub is_lost: bool,
 }
 
 /// What the scheduler records about a task, beyond the cluster's state.
@@ -199,6 +221,7 @@ impl Instance {
             tasks: Vec::new(),
             ports: Vec::new(),
             ready_at: None,
+            silence: None,
             stopping: None,
             reservation: None,
             index: None,
@@ -216,9 +239,18 @@ impl Instance {
         self.tasks.is_empty()
     }
 
-    /// Returns whether discovery and load balancers may publish its running tasks: it has become ready, passes its
-    /// health checks, and is not withdrawn.
+    /// Returns whether discovery and load balancers may publish its running tasks.
     pub fn accepts_traffic(&self) -> bool {
+        self.is_ready() && self.silence.is_none_or(|it| it.is_published)
+    }
+
+    /// Returns whether it stays in discovery although its agent is out of contact, or even unreachable.
+    pub fn is_last_resort(&self) -> bool {
+        self.silence.is_some() && self.accepts_traffic()
+    }
+
+    /// Returns whether it has become ready, passed its latest health checks, and is not withdrawn.
+    pub fn is_ready(&self) -> bool {
         self.ready_at.is_some()
             && self.stopping.is_none()
             && !self.is_stopped()

@@ -68,6 +68,9 @@ pub struct State {
     /// The owner of each task. Derived.
     #[serde(skip)]
     pub owners: OrdMap<TaskId, Owner>,
+    /// Pairs of a DNS label and a service that has it. Derived.
+    #[serde(skip)]
+    pub labels: OrdSet<(String, Path)>,
     /// The number of uses of each service port. Derived.
     #[serde(skip)]
     pub service_ports: OrdMap<u16, u32>,
@@ -209,6 +212,12 @@ impl State {
             && self.instance_of(&task.task).is_some_and(|(_, it)| !it.accepts_traffic())
     }
 
+    /// Returns whether a task belongs to an instance that stays in discovery although its agent is out of contact.
+    pub fn is_last_resort(&self, task: &TaskKey) -> bool {
+        self.framework == Some(task.framework)
+            && self.instance_of(&task.task).is_some_and(|(_, it)| it.is_last_resort())
+    }
+
     /// Looks up one of the scheduler's tasks that is not completed.
     pub fn task<'a>(&self, cluster: &'a statemachine::State, id: &TaskId) -> Option<&'a Arc<Task>> {
         cluster.tasks.get(&TaskKey { framework: self.framework?, task: id.clone() })
@@ -218,6 +227,7 @@ impl State {
     pub(crate) fn reindex(&mut self) {
         for service in self.services.clone().values() {
             self.count_ports(service, true);
+            self.labels.insert((service.id.dns_label(), service.id.clone()));
             for instance in service.instances.values() {
                 self.index_tasks(&service.id, instance);
             }

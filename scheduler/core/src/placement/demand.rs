@@ -9,6 +9,7 @@ use statemachine::agent::Agent;
 use statemachine::resources::{Name, Quantities, Resources};
 use statemachine::{AgentId, Time};
 
+use super::avoidance::Avoidance;
 use super::fit::{Allocation, Shortage, Source};
 use super::spread::Spread;
 use crate::host::View;
@@ -29,6 +30,7 @@ pub struct Demand {
     /// Stateful instances that return to their reservation.
     pub pinned: Vec<Pinned>,
     pub spread: Spread,
+    pub avoidance: Avoidance,
 }
 
 /// A stopped stateful instance.
@@ -57,7 +59,8 @@ pub enum Obstacle {
 impl Demand {
     /// Creates a demand for `count` instances on any agents.
     pub fn new(needs: Arc<Needs>, priority: i32, count: usize) -> Self {
-        Self { needs, priority, count, agents: None, pinned: Vec::new(), spread: Spread::default() }
+        let (spread, avoidance) = (Spread::default(), Avoidance::default());
+        Self { needs, priority, count, agents: None, pinned: Vec::new(), spread, avoidance }
     }
 
     /// Returns the number of waiting instances.
@@ -84,11 +87,11 @@ impl Demand {
         self.needs.total().named().all(|(name, needed)| pool.get(&name) >= needed)
     }
 
-    /// Ranks an agent for the next instance, lowest first: it spreads instances over agents, and leaves agents with
-    /// GPUs to those that need them.
+    /// Ranks an agent for the next instance, lowest first: it avoids agents where the workload failed, spreads
+    /// instances over agents, and leaves agents with GPUs to those that need them.
     pub(crate) fn penalty(&self, agent: &Agent) -> u32 {
         let wastes_gpus = agent.total.scalar(&Name::Gpus).0 > 0 && self.needs.total().gpus.0 == 0;
-        self.spread.on(agent.id) * 2 + u32::from(wastes_gpus)
+        self.avoidance.penalty(agent.id) + self.spread.on(agent.id) * 2 + u32::from(wastes_gpus)
     }
 
     /// Selects resources from `pool` for one waiting instance. Returns them, the rest of the pool, and the stateful
@@ -103,7 +106,10 @@ impl Demand {
         if !agent.connection.is_connected() || !agent.is_reachable() {
             return Err(Obstacle::Disconnected);
         }
-        if !agent.is_active() || !view.settings.is_whitelisted(agent) {
+        if !agent.is_active()
+            || !view.settings.is_whitelisted(agent)
+            || self.avoidance.excluded.contains(&agent.id)
+        {
             return Err(Obstacle::Inactive);
         }
         let mut obstacle = Obstacle::Inactive;
@@ -148,6 +154,7 @@ impl Demand {
             return;
         }
         self.count = self.count.saturating_sub(1);
+        self.avoidance.latest = None;
         self.spread.add(view, &self.needs.constraints, agent, false);
         if let Some(agents) = &mut self.agents {
             agents.remove(&agent);

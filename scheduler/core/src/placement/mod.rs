@@ -1,10 +1,12 @@
 //! Finds agents for instances: constraints, resource matching, and the reasons when there is none.
 
+mod avoidance;
 mod demand;
 mod explain;
 mod fit;
 mod spread;
 
+pub use avoidance::Avoidance;
 pub use demand::{Demand, MAINTENANCE_LEAD_MS, Obstacle, Pinned};
 pub(crate) use demand::{available, available_quantities, maintenance_period};
 pub(crate) use explain::exceeded_limit;

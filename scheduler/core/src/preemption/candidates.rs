@@ -132,7 +132,9 @@ impl<'a> Candidates<'a> {
         let is_serving = |it: &Instance| {
             let mut tasks =
                 it.tasks.iter().filter_map(|it| self.state.task(self.view.cluster, &it.id));
-            it.accepts_traffic()
+            it.is_ready()
+                && it.silence.is_none()
+                && self.view.cluster.agents.get(&it.agent).is_some_and(|it| it.session().is_some())
                 && tasks.any(|it| it.state == TaskState::Running && it.kill.is_none())
         };
         service.instances.values().filter(|it| is_serving(it)).count().saturating_sub(floor)

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use statemachine::Time;
 
 use super::command::{Change, Decision, Definition, Rejection, Reply};
+use super::names::check_name;
 use super::order::depths;
 use super::stop::{find, stop};
+use super::versions::restored_scale;
 use super::volumes::{check_change, discard_retained};
 use crate::event::{Event, apply};
 use crate::model::{
@@ -53,7 +55,10 @@ pub(crate) fn reverse(
             continue;
         }
         match &action.previous {
-            Some(it) => builder.define(&action.service, &it.spec, it.scale, it.restarted_at)?,
+            Some(it) => {
+                let scale = existing.map_or(it.scale, |service| restored_scale(service, it));
+                builder.define(&action.service, &it.spec, scale, it.restarted_at)?;
+            }
             None if deletes_new => builder.delete(&action.service, true),
             None => {}
         }
@@ -210,6 +215,9 @@ impl<'a> Builder<'a> {
         });
         let changed: Vec<&Path> = actions.keys().chain(groups).collect();
         changed.iter().try_for_each(|id| check_tree(&after, id))?;
+        if rollback_of.is_none() {
+            actions.keys().try_for_each(|id| check_name(state, &after, id))?;
+        }
         let depths = depths(&after, changed.iter().copied()).map_err(|cycle| {
             let names: Vec<&str> = cycle.iter().map(Path::as_str).collect();
             let id = changed.iter().copied().find(|id| cycle.contains(id)).unwrap_or(&cycle[0]);

@@ -1,9 +1,12 @@
 //! Long-running services: the commands that change them, and the plan that moves each towards its definition.
 
 mod adopt;
+mod capacity;
 mod change;
 mod command;
+mod contact;
 mod decide;
+mod names;
 mod order;
 mod plan;
 mod stateful;
@@ -11,6 +14,7 @@ mod status;
 mod stop;
 mod surplus;
 mod survey;
+mod versions;
 mod volumes;
 
 pub(crate) use change::reverse;
@@ -18,6 +22,8 @@ pub use change::{CHANGE_BYTES_MAX, DEPENDENCIES_MAX, INSTANCES_MAX, SERVICES_MAX
 pub use command::{
     Adoption, CAUSES, Change, Command, Decision, Definition, Rejection, Reply, STEP_CAUSE,
 };
+pub(crate) use contact::Contacts;
+pub use contact::{RECONNECT_GRACE_MS, is_serving};
 pub use decide::decide;
 pub use plan::Hold;
 pub(crate) use plan::{Plan, plan};
@@ -25,5 +31,6 @@ pub use stateful::DataHold;
 pub(crate) use stateful::{is_discarded, is_unfenced, return_order};
 pub use status::{Forecast, Status, forecast, status};
 pub(crate) use stop::withdrawal;
-pub use survey::{Condition, condition};
+pub use survey::{Condition, condition, is_in_contact};
+pub(crate) use versions::current_failure;
 pub use volumes::complete;

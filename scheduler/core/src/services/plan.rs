@@ -7,9 +7,11 @@ use std::sync::Arc;
 
 use statemachine::{AgentId, Time};
 
+use super::capacity::{Capacity, has_other_tasks, unreplaced};
 use super::stateful::{self, DataHold, Launches};
 use super::surplus::sort_for_stopping;
 use super::survey::{Condition, Member, Standing, Timer, is_replaced_in_place, survey};
+use super::versions::{is_rescaled, launched_version, was_deployed};
 use crate::host::View;
 use crate::model::{Scale, Service, State, StopCause, Uuid, Version};
 use crate::placement::{Demand, is_eligible};
@@ -26,8 +28,12 @@ pub(crate) struct Plan {
     pub(crate) expunge: Vec<Uuid>,
     pub(crate) hold: Option<Hold>,
     pub(crate) desired: usize,
-    /// The number of healthy instances that count towards `desired`.
+    /// The number of healthy instances of the deployed version that count towards `desired`.
     pub(crate) healthy: usize,
+    /// The number of further such instances that were serving when their agent went out of contact.
+    pub(crate) unconfirmed: usize,
+    /// Whether an update can proceed only by launching, because the minimum keeps all old instances running.
+    pub(crate) is_at_minimum: bool,
     /// The number of instances that wait for an agent or for the launch delay.
     pub(crate) waiting: usize,
     /// The number of instances that must leave their agent.
@@ -54,7 +60,8 @@ pub enum Hold {
 
 /// Plans one service. `is_blocked` says that no agent can take its waiting instances.
 pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked: bool) -> Plan {
-    let target = match service.target() {
+    let launched = launched_version(service);
+    let target = match &launched {
         Some(target) => target,
         None if service.is_removed => &service.current,
         None => return Plan { hold: Some(Hold::Dependencies), ..Plan::default() },
@@ -107,8 +114,13 @@ impl<'a> Planner<'a> {
             let id = withdrawn.instance.id;
             self.plan.withdraw.push((id, cause));
             if let Ok(index) = self.members.binary_search_by_key(&id, |it| it.instance.id) {
-                let (standing, is_serving, is_healthy) = (Standing::Leaving, false, false);
-                self.members[index] = Member { standing, is_serving, is_healthy, ..*withdrawn };
+                self.members[index] = Member {
+                    standing: Standing::Leaving,
+                    is_serving: false,
+                    is_healthy: false,
+                    is_unconfirmed: false,
+                    ..*withdrawn
+                };
             }
         }
     }
@@ -131,22 +143,32 @@ impl<'a> Planner<'a> {
             let current = self.select(|it| it.standing == Standing::Current);
             self.withdraw(&current[..surplus], StopCause::Surplus);
         }
+        let canaries = self.canaries(desired);
+        if canaries.is_some() && is_rescaled(self.target) {
+            self.scale_down_outdated(desired);
+        }
         let retired =
             stateful::retired(self.view, self.service, &self.members, &self.plan.withdraw, desired);
         self.plan.withdraw.extend(retired);
-        let canaries = self.canaries(desired);
         self.replace_outdated(floor, canaries);
         self.plan_launches(desired, ceiling, canaries, vacant);
         self.replace_displaced(desired, floor);
 
         self.plan.desired = desired;
-        self.plan.healthy = self.count(|it| it.standing == Standing::Current && it.is_healthy);
-        if canaries.is_some_and(|canaries| self.plan.healthy >= canaries) {
+        self.plan.healthy = self.count(|it| self.is_updated(it) && it.is_healthy);
+        self.plan.unconfirmed = self.count(|it| self.is_updated(it) && it.is_unconfirmed);
+        self.plan.is_at_minimum = canaries.is_none()
+            && !in_place
+            && self.standing(Standing::Outdated) > 0
+            && self.standing(Standing::Leaving) == 0
+            && self.standing(Standing::Current) == self.plan.healthy;
+        if canaries.is_some_and(|canaries| self.plan.healthy + self.plan.unconfirmed >= canaries) {
             self.plan.hold.get_or_insert(Hold::Promotion);
         }
         // An unreachable instance of a per-agent service cannot be replaced, so it delays no deployment.
         let is_excused = |it: &Member<'_>| {
             self.target.scale == Scale::PerAgent
+                && it.standing != Standing::Outdated
                 && matches!(it.condition, Condition::Unreachable(_))
         };
         let is_settled = |it: &Member<'_>| match it.standing {
@@ -159,6 +181,14 @@ impl<'a> Planner<'a> {
         self.plan.is_converged = present >= desired
             && canaries.is_none()
             && self.members.iter().all(|it| is_settled(it) || is_excused(it) || it.is_stranded());
+    }
+
+    /// Returns whether an instance stays, and runs the deployed version. After a failed update, that is not the
+    /// version that is launched.
+    fn is_updated(&self, member: &Member<'_>) -> bool {
+        let deployed = self.service.target();
+        member.standing == Standing::Current
+            && deployed.is_some_and(|it| !self.service.is_outdated(member.instance, it))
     }
 
     /// Stops the instances of a per-agent service that are on the wrong agents. Returns the desired number of
@@ -195,7 +225,19 @@ impl<'a> Planner<'a> {
         let is_update = previous.spec.fingerprint != self.target.spec.fingerprint
             && previous.scale != Scale::Count(0);
         let canaries = (self.target.spec.update.canaries as usize).min(desired);
-        (is_update && canaries > 0).then_some(canaries)
+        (is_update
+            && canaries > 0
+            && !was_deployed(self.state, self.service, self.target, previous))
+        .then_some(canaries)
+    }
+
+    /// Stops the old instances that are surplus after a scale-down beside canaries.
+    fn scale_down_outdated(&mut self, desired: usize) {
+        let in_place = is_replaced_in_place(self.target);
+        let replaced = if in_place { self.standing(Standing::Current) } else { 0 };
+        let outdated = self.select(|it| it.standing == Standing::Outdated);
+        let surplus = outdated.len().saturating_sub(desired.saturating_sub(replaced));
+        self.withdraw(&outdated[..surplus], StopCause::Surplus);
     }
 
     fn replace_outdated(&mut self, floor: usize, canaries: Option<usize>) {
@@ -213,10 +255,17 @@ impl<'a> Planner<'a> {
             // Canaries run beside the old instances.
             Some(_) => 0,
         };
-        let mut spare = self.count(|it| it.is_healthy).saturating_sub(floor);
+        // Nothing can replace an unreachable instance of a per-agent service, so it lowers the minimum, and goes last.
+        let is_absent = |it: &Member<'_>| {
+            matches!(it.condition, Condition::Unreachable(_)) && it.standing != Standing::Leaving
+        };
+        let absent = if self.target.scale == Scale::PerAgent { self.count(is_absent) } else { 0 };
+        let updated = self.count(|it| it.is_new && it.is_healthy);
+        let keeps_absent = absent > 0 && (updated == 0 || updated + absent < self.members.len());
+        let mut capacity = Capacity::new(&self.members, floor.saturating_sub(absent));
         for member in self.select(|it| it.standing == Standing::Outdated) {
-            if allowed == 0 || member.is_healthy && spare == 0 {
-                break;
+            if allowed == 0 || !capacity.can_spare(&member) || keeps_absent && is_absent(&member) {
+                continue;
             }
             let hold = stateful::resize_hold(self.view, self.service, self.target, member.instance);
             if hold.is_some() {
@@ -224,7 +273,7 @@ impl<'a> Planner<'a> {
                 continue;
             }
             allowed -= 1;
-            spare -= usize::from(member.is_healthy);
+            capacity.remove(&member);
             self.withdraw(&[member], StopCause::Outdated);
         }
     }
@@ -237,11 +286,16 @@ impl<'a> Planner<'a> {
             self.withdraw(&unhealthy, StopCause::Unhealthy);
         }
         let minimum = if self.is_blocked { floor } else { desired };
-        let mut spare = self.count(|it| it.is_healthy).saturating_sub(minimum);
+        let mut capacity = Capacity::new(&self.members, minimum);
         for member in self.select(|it| matches!(it.standing, Standing::Evacuating(_))) {
             let Standing::Evacuating(deadline) = member.standing else { continue };
-            if in_place || !member.is_serving || spare > 0 || self.timer.reached(deadline) {
-                spare = spare.saturating_sub(usize::from(member.is_healthy));
+            let may_stop = if self.target.scale == Scale::PerAgent {
+                !has_other_tasks(self.state, self.view.cluster, member.instance.agent)
+            } else {
+                in_place || capacity.can_spare(&member) || self.timer.reached(deadline)
+            };
+            if may_stop {
+                capacity.remove(&member);
                 self.withdraw(&[member], StopCause::Evacuated);
             } else {
                 self.plan.evacuating += 1;
@@ -279,10 +333,9 @@ impl<'a> Planner<'a> {
             }
         } else if let Some((canaries, previous)) = canaries.zip(previous) {
             // Until the promotion, the previous version keeps its capacity.
-            let kept = if let Scale::Count(count) = previous.scale {
-                desired.min(count as usize)
-            } else {
-                desired
+            let kept = match previous.scale {
+                Scale::Count(count) if !is_rescaled(self.target) => desired.min(count as usize),
+                _ => desired,
             };
             // Canaries go first, because they may correct a version that cannot run.
             if current < canaries {
@@ -348,6 +401,7 @@ impl<'a> Planner<'a> {
     fn finish_stopping(&mut self) {
         let policy = self.target.spec.unreachable.filter(|_| !is_replaced_in_place(self.target));
         let longest_delay = self.view.now.after_ms(self.service.current.spec.withdrawal_ms);
+        let unreplaced = unreplaced(&self.members, self.plan.desired);
         for member in &self.members {
             let instance = member.instance;
             let is_expunged =
@@ -356,7 +410,10 @@ impl<'a> Planner<'a> {
                     (None, Condition::Unreachable(since)) => {
                         instance.stopping.is_some()
                             || policy.is_some_and(|it| {
-                                self.timer.reached(since.after_ms(it.expunge_after_ms))
+                                !unreplaced.contains(&instance.id)
+                                    && self
+                                        .timer
+                                        .reached(self.view.timeout(since, it.expunge_after_ms))
                             })
                     }
                     _ => false,

@@ -1,23 +1,32 @@
 //! Reports what a service waits for, and predicts whether a change would fit.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use super::contact::is_serving;
 use super::plan::{Hold, plan};
+use super::versions::current_failure;
 use crate::event::{Event, apply};
 use crate::host::View;
-use crate::model::{Eviction, Path, Service, State, Workload};
+use crate::model::{Eviction, FailedUpdate, Path, Service, State, Workload};
 use crate::placement::{Demand, Explanation, explain, simulate};
 use crate::preemption::{is_withheld, select};
 
 /// The maximum number of instances per service for which evictions are predicted.
 const FORECAST_EVICTIONS_MAX: usize = 100;
 
+/// The remedy for an update that needs the resources or ports of the instances that it replaces.
+const AT_MINIMUM: &str =
+    ". To let the update stop an old instance first, lower its minimum (minimumHealthCapacity)";
+
 /// The progress of a service towards its definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// For a per-agent service, the number of matching agents.
     pub desired: usize,
-    /// The number of healthy instances that count towards `desired`.
+    /// The number of instances of any version that are ready and known to be alive.
+    pub serving: usize,
+    /// The number of healthy instances of the deployed version that count towards `desired`.
     pub healthy: usize,
     /// The number of instances that wait for an agent or for the launch delay.
     pub waiting: usize,
@@ -26,6 +35,11 @@ pub struct Status {
     pub hold: Option<Hold>,
     /// The instances that wait for an agent.
     pub demand: Option<Demand>,
+    /// The latest update, if it failed and no deployment runs.
+    pub failed_update: Option<Arc<FailedUpdate>>,
+    /// Whether the definition is still that of `failed_update`, which was not rolled back.
+    pub is_failed: bool,
+    is_at_minimum: bool,
 }
 
 /// Returns the progress of a service.
@@ -33,6 +47,14 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
     let plan = plan(state, view, service, false);
     Status {
         desired: plan.desired,
+        serving: service
+            .instances
+            .values()
+            .filter(|it| is_serving(state, view.cluster, it))
+            .count(),
+        failed_update: service.failed_update.clone().filter(|_| service.rollout.is_none()),
+        is_failed: current_failure(service).is_some(),
+        is_at_minimum: plan.is_at_minimum,
         healthy: plan.healthy,
         waiting: plan.waiting,
         evacuating: plan.evacuating,
@@ -42,13 +64,23 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
 }
 
 impl Status {
-    /// Describes what the service waits for, unless it only waits for instances to become healthy. If instances
-    /// wait for an agent, it evaluates every agent.
+    /// Describes what the service waits for, unless it only waits for instances to become healthy, or else why its
+    /// latest update failed. If instances wait for an agent, it evaluates every agent.
     pub fn reason(&self, view: View<'_>) -> Option<String> {
         if let Some(demand) = &self.demand {
-            return Some(explain(view, demand).to_string());
+            let explanation = explain(view, demand);
+            let is_stuck = self.is_at_minimum && explanation.suitable == 0;
+            let remedy = if is_stuck { AT_MINIMUM } else { "" };
+            return Some(format!("{explanation}{remedy}"));
         }
-        Some(match self.hold? {
+        let Some(hold) = self.hold else {
+            let outcome = if self.is_failed { "failed" } else { "failed and was rolled back" };
+            return Some(format!(
+                "the latest update {outcome}: {}",
+                self.failed_update.as_ref()?.cause
+            ));
+        };
+        Some(match hold {
             Hold::Dependencies => "its dependencies are not deployed yet".into(),
             Hold::Backoff(until) => {
                 format!(

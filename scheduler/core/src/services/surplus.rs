@@ -7,8 +7,8 @@ use crate::host::View;
 use crate::model::{Operator, Spec};
 use crate::placement::field_value;
 
-/// Sorts instances into the order in which they are stopped: those that do not serve, then those that unbalance a
-/// `GROUP_BY` constraint, then by index or age.
+/// Sorts instances into the order in which they are stopped: those that do not serve, then outdated ones, then those
+/// that unbalance a `GROUP_BY` constraint, then by index or age.
 pub(super) fn sort_for_stopping(view: View<'_>, spec: &Spec, members: &mut [Member<'_>]) {
     members.sort_by_key(|it| (it.instance.launched_at, it.instance.id));
     if spec.stops_oldest_first {
@@ -30,6 +30,13 @@ pub(super) fn sort_for_stopping(view: View<'_>, spec: &Spec, members: &mut [Memb
     // An adopted instance is known to be alive, while the others may have ended after the backup.
     let is_adopted = |it: &Member<'_>| it.instance.is_adopted && it.instance.index.is_none();
     members.sort_by_key(|it| {
-        (it.is_healthy, it.is_serving, it.condition, is_adopted(it), ranks[&it.instance.id])
+        (
+            it.is_healthy,
+            it.is_serving,
+            it.condition,
+            is_adopted(it),
+            it.is_new,
+            ranks[&it.instance.id],
+        )
     });
 }

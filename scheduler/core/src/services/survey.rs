@@ -41,6 +41,12 @@ pub fn condition(state: &State, cluster: &statemachine::State, instance: &Instan
     conditions.min().unwrap_or(Condition::Stopped)
 }
 
+/// Returns whether the agent of an instance is connected and responds, so that the state of its tasks is current.
+pub fn is_in_contact(cluster: &statemachine::State, instance: &Instance) -> bool {
+    instance.silence.is_none()
+        && cluster.agents.get(&instance.agent).is_some_and(|it| it.connection.is_connected())
+}
+
 /// What the plan must do about an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
@@ -54,23 +60,26 @@ pub(super) enum Standing {
     Unhealthy,
     /// It is withdrawn or terminating, and still occupies resources.
     Leaving,
-    /// It has been unreachable for long enough to be replaced.
+    /// It has been out of contact for long enough to be replaced.
     Lost,
     Stopped,
 }
 
 /// One instance, classified.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the plan filters by each")]
 pub(super) struct Member<'a> {
     pub(super) instance: &'a Instance,
     pub(super) condition: Condition,
     pub(super) standing: Standing,
     /// Whether it runs the target's definition.
     pub(super) is_new: bool,
-    /// Whether it receives traffic.
+    /// Whether it is ready, and running according to its latest update.
     pub(super) is_serving: bool,
-    /// Whether it counts towards the minimum. A new instance must have been ready for a while.
+    /// Whether it counts towards the minimum: it is known to be alive, and has been ready for a while.
     pub(super) is_healthy: bool,
+    /// Whether it was serving when its agent went out of contact.
+    pub(super) is_unconfirmed: bool,
 }
 
 impl Member<'_> {
@@ -124,8 +133,17 @@ pub(super) fn survey<'a>(
     let member = |instance: &'a Instance| {
         let condition = condition(state, view.cluster, instance);
         let is_new = !service.is_outdated(instance, target);
-        let is_lost = matches!(condition, Condition::Unreachable(since)
-            if unreachable.is_some_and(|it| timer.reached(since.after_ms(it.replace_after_ms))));
+        let is_lost = unreachable.is_some_and(|policy| match (instance.silence, condition) {
+            (Some(silence), _) => silence.is_lost,
+            // The feature level does not allow `Silence`.
+            (None, Condition::Unreachable(since)) => {
+                timer.reached(since.after_ms(policy.replace_after_ms))
+            }
+            (None, _) => false,
+        });
+        // A per-agent instance can stay on a draining agent for long, and must not delay an update.
+        let is_outdated = is_deploying && !is_new;
+        let may_evacuate = !is_outdated || target.scale != Scale::PerAgent;
         let standing = if condition == Condition::Stopped {
             Standing::Stopped
         } else if is_lost {
@@ -134,22 +152,26 @@ pub(super) fn survey<'a>(
             Standing::Leaving
         } else if exceeds_health_failures(service, instance) {
             Standing::Unhealthy
-        } else if let Some(deadline) = evacuation(view, instance, in_place, timer) {
+        } else if let Some(deadline) =
+            evacuation(view, instance, in_place, timer).filter(|_| may_evacuate)
+        {
             Standing::Evacuating(deadline)
-        } else if is_deploying && !is_new {
+        } else if is_outdated {
             Standing::Outdated
         } else {
             Standing::Current
         };
-        let is_serving = condition == Condition::Running && instance.accepts_traffic();
+        let is_serving = condition == Condition::Running && instance.is_ready();
+        let is_unconfirmed = is_serving && !is_in_contact(view.cluster, instance)
+            || instance.is_ready() && matches!(condition, Condition::Unreachable(_));
         let delay_ms = target.spec.update.minimum_ready_ms;
         let is_healthy = is_serving
-            && (!is_deploying
-                || !is_new
+            && !is_unconfirmed
+            && (is_outdated
                 || instance
                     .ready_at
                     .is_some_and(|at| at > timer.now || timer.reached(at.after_ms(delay_ms))));
-        Member { instance, condition, standing, is_new, is_serving, is_healthy }
+        Member { instance, condition, standing, is_new, is_serving, is_healthy, is_unconfirmed }
     };
     service.instances.values().map(AsRef::as_ref).map(member).collect()
 }
@@ -172,7 +194,7 @@ fn evacuation(
     let agent = view.cluster.agents.get(&instance.agent)?;
     if let Some(drain) = agent.drain.as_ref().filter(|drain| drain.runs()) {
         let limit_ms = drain.max_grace_ns.map_or(u64::MAX, |it| it / 1_000_000);
-        return Some(drain.started_at.after_ms(limit_ms));
+        return Some(view.timeout(drain.started_at, limit_ms));
     }
     // An instance that cannot move keeps running until the machine goes down.
     let period = maintenance_period(view, agent.id).filter(|_| !in_place)?;

@@ -1,12 +1,16 @@
 //! Tests of the scheduler on a cluster's state machine.
 
+mod contact;
 mod data;
 mod deployments;
+mod drains;
 mod golden;
 mod jobs;
 mod placement;
 mod preemption;
+mod releases;
 mod restore;
+mod retries;
 mod stateful;
 mod supervision;
 

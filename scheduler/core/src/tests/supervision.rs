@@ -2,6 +2,7 @@
 
 use statemachine::agent::DrainAgent;
 use statemachine::maintenance::{Unavailability, UpdateSchedule, Window};
+use statemachine::task::Kill;
 use statemachine::{AgentId, TaskId, TaskState};
 
 use super::{AGENT, with_needs};
@@ -18,8 +19,10 @@ fn running(spec: Spec, agents: usize) -> (Harness, TaskId, AgentId) {
 }
 
 #[test]
-fn failures_back_off_and_kills_do_not() {
+fn failures_back_off_and_requested_kills_do_not() {
     let (mut harness, task, _) = running(spec(1), 1);
+    let framework = harness.state().framework.expect("subscribed");
+    harness.call(Kill { framework, task: task.clone(), agent: None, policy: bytes::Bytes::new() });
     harness.report(&task, TaskState::Killed, None);
     for delay_ms in [1000, 1150] {
         let task = harness.instances("web")[0].tasks[0].id.clone();
@@ -38,12 +41,13 @@ fn unhealthy_instance_is_withheld_at_once_and_replaced_after_its_limit() {
     let (mut harness, task, _) = running(checked, 1);
     assert_eq!(harness.serving("web"), 0);
     for (healthy, serving, instances) in
-        [(true, 1, 1), (false, 0, 1), (true, 1, 1), (false, 0, 1), (false, 0, 2)]
+        [(true, 1, 1), (false, 0, 1), (true, 1, 1), (false, 0, 1), (false, 0, 1)]
     {
         harness.report(&task, TaskState::Running, Some(healthy));
         assert_eq!((harness.serving("web"), harness.instances("web").len()), (serving, instances));
     }
     harness.run(1, |_| ());
+    assert_ne!(harness.instances("web")[0].tasks[0].id, task);
     let failure = harness.state().services[&path("web")].last_failure.clone().expect("recorded");
     assert_eq!(&*failure.message, "Killed after 2 failed health checks: reported");
 }
@@ -54,6 +58,7 @@ fn unreachable_instance_is_replaced_and_killed_if_it_returns() {
     harness.host.world.disconnect(agent);
     harness.pass_ms(600_000);
     harness.run(1, |_| ());
+    assert_eq!(harness.instances("web").len(), 1);
     assert_ne!(harness.instances("web")[0].agent, agent);
     assert!(harness.state().task(harness.cluster(), &task).is_some_and(|it| it.kill.is_some()));
 }

@@ -54,7 +54,11 @@ pub(crate) fn read(
     document.sort_all_objects();
     let shape = Shape::of(kind, &document);
     rules::check(&shape, path, &mut reader.report);
-    let definition = policy::definition(&shape, template, instances.number() as u32);
+    let mut definition = policy::definition(&shape, template, instances.number() as u32);
+    let scaling = if kind == Kind::Pod { &given["scaling"] } else { given };
+    if reader.keeps_scale && scaling["instances"].is_null() {
+        definition.instances = None;
+    }
     let locate = |field: &str| format!("{path}{}", locate::path(&shape, field));
     let source = Source { document: document.to_string().into_bytes(), locate: &locate };
     let read =

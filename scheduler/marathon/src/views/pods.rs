@@ -60,7 +60,7 @@ pub(crate) fn instance(context: Context<'_>, service: &Service, instance: &Insta
         })
     });
     let status = match condition(context.state, cluster, instance) {
-        Condition::Running if instance.accepts_traffic() => "STABLE",
+        Condition::Running if instance.is_ready() && instance.silence.is_none() => "STABLE",
         Condition::Staging | Condition::Starting => "STAGING",
         Condition::Running | Condition::Unreachable(_) if instance.stopping.is_none() => "DEGRADED",
         _ => "TERMINAL",

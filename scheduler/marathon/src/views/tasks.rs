@@ -10,11 +10,16 @@ use scheduler_admission::{Context, state_name};
 use scheduler_render::{agent_status, instance_name};
 
 /// Returns the state that Marathon's routes show. Load balancers send traffic to every `TASK_RUNNING` task, so an
-/// instance is `TASK_STARTING` until it is ready, and `TASK_KILLING` once it is withdrawn.
+/// instance is `TASK_STARTING` until it is ready, and `TASK_KILLING` once it is withdrawn. One whose agent is out of
+/// contact is `TASK_UNREACHABLE`, unless no other instance serves.
 pub(crate) fn published_state(instance: &Instance, state: TaskState) -> TaskState {
     match state {
         TaskState::Running if instance.stopping.is_some() => TaskState::Killing,
         TaskState::Running if instance.ready_at.is_none() => TaskState::Starting,
+        TaskState::Running | TaskState::Unreachable if instance.is_last_resort() => {
+            TaskState::Running
+        }
+        TaskState::Running if instance.silence.is_some() => TaskState::Unreachable,
         state => state,
     }
 }
@@ -72,11 +77,11 @@ pub(crate) fn task(context: Context<'_>, service: &Service, instance: &Instance)
     task
 }
 
-/// Renders a health check result. marathon-lb uses only `alive`, so a withdrawn instance is not alive.
+/// Renders a health check result. marathon-lb uses only `alive`, so an instance outside discovery is not alive.
 fn health(instance: &Instance, task: &InstanceTask, name: &str) -> Option<Value> {
     let health = task.health.as_ref()?;
     Some(json!({
-        "alive": health.failures == 0 && instance.stopping.is_none(),
+        "alive": health.failures == 0 && instance.stopping.is_none() && instance.silence.is_none_or(|it| it.is_published),
         "consecutiveFailures": health.failures,
         "firstSuccess": health.first_success.map(timestamp),
         "lastSuccess": health.last_success.map(timestamp),

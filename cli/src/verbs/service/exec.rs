@@ -1,0 +1,81 @@
+//! `mesolith service exec`: runs a command in the container of an instance.
+
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::Args;
+use protocol::v1::master::call::Type;
+use scheduler_api::types::{InstanceState, Service};
+
+use super::target::ServiceId;
+use crate::client::Leader;
+use crate::say::say;
+use crate::verbs::task_exec::{ExecFlags, container_id};
+use crate::verbs::task_find::address;
+
+/// Run a command in the container of one instance, as `task exec` does
+///
+/// It prefers an instance that serves.
+#[derive(Debug, Args)]
+pub(super) struct Exec {
+    #[command(flatten)]
+    flags: ExecFlags,
+
+    /// Use an instance on the agent with this hostname
+    #[arg(long, value_name = "HOSTNAME")]
+    host: Option<String>,
+
+    /// Use this container of a pod [default: the first]
+    #[arg(long, value_name = "NAME")]
+    container: Option<String>,
+
+    /// Service id
+    #[arg(value_name = "SERVICE")]
+    id: ServiceId,
+
+    /// Shell command, or a program and its arguments
+    #[arg(
+        required = true,
+        value_name = "COMMAND",
+        trailing_var_arg = true,
+        allow_hyphen_values = true
+    )]
+    command: Vec<String>,
+}
+
+impl Exec {
+    pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        let service = self.id.find(leader).await?;
+        let id = self
+            .choose(&service)
+            .context("no matching task is running; see `mesolith service show`")?;
+        if service.instances.len() > 1 {
+            say(&format!("==> {id} <=="));
+        }
+        let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default().tasks;
+        let task = tasks.iter().find(|it| {
+            it.task_id.value == id && Some(&it.framework_id.value) == service.framework_id.as_ref()
+        });
+        let task = task.with_context(|| format!("task {id} has terminated"))?;
+        let container =
+            container_id(task).with_context(|| format!("task {id} has no container"))?;
+        let agent = address(leader, &task.agent_id.value).await?;
+        Ok(self.flags.exec((agent, container), &self.command).await?.into())
+    }
+
+    fn choose<'a>(&self, service: &'a Service) -> Option<&'a str> {
+        let instances = service
+            .instances
+            .iter()
+            .filter(|it| self.host.as_ref().is_none_or(|host| *host == it.host));
+        let tasks = instances.flat_map(|it| it.tasks.iter().map(move |task| (it.state, task)));
+        let running = tasks.filter(|(_, it)| {
+            it.state.as_deref() == Some("TASK_RUNNING")
+                && self.container.as_ref().is_none_or(|name| *name == it.name)
+        });
+        let (_, task) = running.min_by_key(|(state, _)| {
+            (*state != InstanceState::Serving, *state == InstanceState::Disconnected)
+        })?;
+        Some(&task.id)
+    }
+}

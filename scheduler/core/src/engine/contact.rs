@@ -1,0 +1,53 @@
+//! Takes the leader's reports of silent agents, and records what they mean for instances and for placement.
+
+use std::collections::BTreeMap;
+
+use statemachine::{AgentId, Session, Time};
+
+use super::{Scheduler, Step};
+use crate::model::{Path, Workload};
+use crate::placement::Demand;
+
+impl Scheduler {
+    /// Replaces the agents that do not respond on their open session. The master closes such a session only after
+    /// the ping timeouts, which is too late for discovery.
+    pub fn report_silence(
+        &mut self,
+        cluster: &statemachine::State,
+        silent: BTreeMap<AgentId, Session>,
+    ) {
+        let earlier = std::mem::replace(&mut self.contacts.silent, silent);
+        let silent = &self.contacts.silent;
+        let agents = earlier.keys().chain(silent.keys());
+        for agent in agents.filter(|it| earlier.get(it) != silent.get(it)) {
+            self.agenda.note_agent(&self.state, cluster, *agent);
+        }
+        self.agenda.workloads.extend(self.agenda.waiting.keys().cloned());
+    }
+}
+
+impl Step<'_> {
+    /// Records which instances of a service are out of contact. Returns when that may change without an event.
+    pub(super) fn review_contact(&mut self, id: &Path) -> Option<Time> {
+        let Scheduler { state, contacts, options, .. } = &*self.scheduler;
+        let service = state.services.get(id)?;
+        let (events, wake) =
+            contacts.review((state, self.host.view()), service, options.ping_timeout_ms);
+        for event in &events {
+            self.record(event);
+        }
+        wake
+    }
+
+    /// Adds the agents that a workload avoids to its demand.
+    pub(super) fn steer(&self, workload: &Workload, demand: &mut Demand) {
+        let (view, Scheduler { contacts, failures, .. }) = (self.host.view(), &*self.scheduler);
+        let avoidance = failures.avoidance(workload, view.now);
+        (demand.avoidance.failed, demand.avoidance.latest) = (avoidance.failed, avoidance.latest);
+        let silent = contacts.silent.keys().filter_map(|it| view.cluster.agents.get(it));
+        demand
+            .avoidance
+            .excluded
+            .extend(silent.filter(|it| contacts.is_silent(it)).map(|it| it.id));
+    }
+}
