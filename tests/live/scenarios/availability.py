@@ -13,7 +13,7 @@ from daemons import wait
 from scenarios.dns import dig
 
 IDLE = {"cmd": "exec sleep 600", "cpus": 0.1, "mem": 32, "mesolith": {"withdrawalSeconds": 0}}
-WEB = IDLE | {"id": "/shop/web", "instances": 2, "constraints": [["hostname", "UNIQUE"]]}
+WEB = IDLE | {"id": "/shop/web", "instances": 2}
 
 
 def run(mesolith: str, rng: random.Random) -> None:
@@ -66,11 +66,12 @@ def check_failed_update(user: User) -> None:
 
 
 def check_drain(user: User) -> None:
-    agent = user.serving("shop/web")[0]["agentId"]
+    agent, other = (it["agentId"] for it in user.serving("shop/web"))
+    user.run("agent", "deactivate", other)
     assert "/shop/web" in user.run("agent", "drain", agent, "--dry-run").stdout
     user.run("agent", "drain", agent)
-    wait("the cause", lambda: "excluded by constraint" in user.run("agent", "show", agent).stdout)
+    wait("the cause", lambda: "none of 2 agents is suitable" in user.run("agent", "show", agent).stdout)
     assert len(user.serving("shop/shipper")) == 2
-    user.run("service", "scale", "shop/web", "1")
+    user.run("agent", "reactivate", other)
     user.run("agent", "drain", agent, "--wait")
-    assert [it["agentId"] != agent for name in ("web", "shipper") for it in user.serving(f"shop/{name}")] == [True, True]
+    assert [it["agentId"] for name in ("web", "shipper") for it in user.serving(f"shop/{name}")] == [other] * 3
