@@ -1,6 +1,6 @@
-"""Injects a series of faults into a cluster while tasks run. scenarios/faults.py starts it in new namespaces.
+"""Injects a series of faults into a cluster while tasks, services and a job run.
 
-At the end the client's ledger must match the journal of every master.
+scenarios/faults.py starts it in new namespaces. At the end the client's ledger must match the journal of every master.
 """
 
 import argparse
@@ -15,6 +15,7 @@ from scenarios import crashes
 from .cluster import FragileCluster
 from .kinds import EXCLUSIVE, OVERLAPPING
 from .restore import check_restore, take_backup
+from .workloads import Workloads, is_built_in
 
 # How long all tasks may take after the last fault.
 TIMEOUT_SECONDS = 180
@@ -39,6 +40,8 @@ def main():
         marks = cluster.path("marks")
         os.mkdir(marks)
         backup = take_backup(cluster)
+        workloads = Workloads(cluster, random.Random(f"{arguments.seed} workloads"))
+        workloads.start()
         with Client(cluster.addresses(), capabilities=CAPABILITIES) as client:
             client.wait("a registration", lambda: client.registrations)
             stop = threading.Event()
@@ -51,6 +54,7 @@ def main():
             inject(cluster, arguments.seed, arguments.faults)
             cluster.wait_leader()
             stop.set()
+            workloads.check()
             again = crashes.relaunch_lost(cluster, client, marks)
             client.wait_ended(TIMEOUT_SECONDS)
             crashes.wait_acknowledged(cluster, client)
@@ -115,7 +119,7 @@ def check_journals(cluster, client, last):
         events = [dict(event, committed=True) for event in cluster.journal(name) if event["index"] <= last]
         first = first or events
         assert events == first, f"{name} has a different history"
-        crashes.compare(client, [event for event in events if "task_id" in event])
+        crashes.compare(client, [event for event in events if "task_id" in event and not is_built_in(event["task_id"])])
     print(f"  {len(first)} events on each of {len(cluster.masters)} masters, all intact", flush=True)
 
 
