@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::candidate::{CandidateAgent, CandidateAgents, is_enough};
 use super::coalescing::below_minimum;
+use super::exclusions::Exclusions;
 use super::free_resources::FreeResources;
 use super::headroom::Headroom;
 use super::search::{Choice, Pass, Search};
@@ -38,15 +39,16 @@ pub fn allocate(
     agents: Option<&[AgentId]>,
     trace: &mut impl Trace,
 ) -> Vec<OfferSpec> {
-    run(state, context, (agents, &BTreeSet::new()), trace).0
+    run(state, context, (agents, &BTreeSet::new()), &Exclusions::default(), trace).0
 }
 
-/// Like [`allocate`], but coalesces freed resources on `busy` agents. Also returns whether a limit ended the cycle
-/// early.
+/// Like [`allocate`], but coalesces freed resources on `busy` agents, and skips the excluded ones. Also returns
+/// whether a limit ended the cycle early.
 pub(crate) fn run(
     state: &State,
     context: &Context,
     (agents, busy): (Option<&[AgentId]>, &BTreeSet<AgentId>),
+    exclusions: &Exclusions,
     trace: &mut impl Trace,
 ) -> (Vec<OfferSpec>, bool) {
     let settings = &*context.settings;
@@ -58,7 +60,7 @@ pub(crate) fn run(
     // A framework's own minimum may be lower than the default.
     let lowest_minimums: &[Amounts] =
         if tree.has_minimums() { &anything } else { &settings.offer_minimums };
-    let mut candidates = candidates((state, context), agents, lowest_minimums, trace);
+    let mut candidates = candidates((state, context), agents, exclusions, lowest_minimums, trace);
     let coalescing = below_minimum(state, context, busy);
     candidates.retain(|candidate| !coalescing.contains(&candidate.agent.id));
     shuffle(&mut candidates, context.seed);
@@ -90,6 +92,7 @@ pub(crate) fn run(
 fn candidates<'a>(
     (state, context): (&'a State, &'a Context),
     agents: Option<&[AgentId]>,
+    exclusions: &Exclusions,
     lowest_minimums: &[Amounts],
     trace: &mut impl Trace,
 ) -> Vec<CandidateAgent<'a>> {
@@ -104,6 +107,7 @@ fn candidates<'a>(
         } else if let Some((_, agent)) = cursor
             .next(id)
             .filter(|(_, agent)| agent.is_active() && context.settings.is_whitelisted(agent))
+            .filter(|_| exclusions.get(id).is_none())
         {
             found.push(candidates.next(agent, free));
         } else {
@@ -236,5 +240,17 @@ impl Allocate {
     /// Returns a cycle limited to these agents.
     pub fn of(agents: Vec<AgentId>) -> Self {
         Self { agents: Some(agents), busy: BTreeSet::new() }
+    }
+}
+
+impl Exclusions {
+    /// Returns a cycle of the agents that can be offered, which are the candidates of an allocator module.
+    pub fn candidates(&self, state: &State, cycle: &Allocate) -> Allocate {
+        let mut cycle = cycle.clone();
+        if !self.is_empty() {
+            let agents = cycle.agents.get_or_insert_with(|| state.agents.keys().copied().collect());
+            agents.retain(|agent| self.get(*agent).is_none());
+        }
+        cycle
     }
 }

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::candidate::{CandidateAgent, CandidateAgents, is_enough};
-use super::cycle::allocate;
+use super::cycle;
+use super::exclusions::{Exclusion, Exclusions};
 use super::free_resources::FreeResources;
 use super::headroom::{Bound, Headroom};
 use super::trace::{Obstacle, Step};
@@ -113,22 +114,43 @@ pub enum Inactive {
 
 /// Explains the current allocation for each requested role. Returns nothing for an unknown framework or role.
 pub fn explain(state: &State, context: &Context, question: &Question) -> Vec<RoleAnswer> {
-    let Some(framework) = state.frameworks.get(&question.framework) else { return Vec::new() };
-    let mut steps = Vec::new();
-    allocate(state, context, question.agent.as_ref().map(std::slice::from_ref), &mut steps);
-    let mut next: BTreeMap<AgentId, Vec<(FrameworkId, Role)>> = BTreeMap::new();
-    for step in steps {
-        if let Step::Offered(offer, _) = step {
-            next.entry(offer.agent).or_default().push((offer.framework, offer.role));
+    Exclusions::default().explain(state, context, question)
+}
+
+impl Exclusions {
+    /// Explains the allocation without the excluded agents. [`Self::overriding`] completes their verdicts.
+    pub fn explain(
+        &self,
+        state: &State,
+        context: &Context,
+        question: &Question,
+    ) -> Vec<RoleAnswer> {
+        let Some(framework) = state.frameworks.get(&question.framework) else { return Vec::new() };
+        let mut steps = Vec::new();
+        let agents = question.agent.as_ref().map(std::slice::from_ref);
+        cycle::run(state, context, (agents, &BTreeSet::new()), self, &mut steps);
+        let mut next: BTreeMap<AgentId, Vec<(FrameworkId, Role)>> = BTreeMap::new();
+        for step in steps {
+            if let Step::Offered(offer, _) = step {
+                next.entry(offer.agent).or_default().push((offer.framework, offer.role));
+            }
         }
+        let (tree, headroom) =
+            (Tree::new(state, &context.settings, context.seed), Headroom::new(state));
+        let explainer = Explainer { state, context, question, framework, next, tree, headroom };
+        let roles = framework.description.roles.iter();
+        let roles =
+            roles.filter(|role| question.role.as_ref().is_none_or(|explainer| explainer == *role));
+        roles.map(|role| explainer.role(role)).collect()
     }
-    let (tree, headroom) =
-        (Tree::new(state, &context.settings, context.seed), Headroom::new(state));
-    let explainer = Explainer { state, context, question, framework, next, tree, headroom };
-    let roles = framework.description.roles.iter();
-    let roles =
-        roles.filter(|role| question.role.as_ref().is_none_or(|explainer| explainer == *role));
-    roles.map(|role| explainer.role(role)).collect()
+
+    /// Returns the exclusion of an agent if it takes precedence over `verdict`. An outstanding offer and an inactive
+    /// agent come first. A claim is short, so it also yields to the causes that would remain after it.
+    pub fn overriding(&self, agent: AgentId, verdict: &Verdict) -> Option<&Exclusion> {
+        let comes_first = matches!(verdict, Verdict::Offered(_) | Verdict::Inactive(_));
+        let is_permanent = matches!(verdict, Verdict::Unfit(_) | Verdict::Reserved(_));
+        self.get(agent).filter(|it| !comes_first && (it.is_fault || !is_permanent))
+    }
 }
 
 /// A query, with the data shared by all agents.

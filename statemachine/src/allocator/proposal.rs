@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::candidate::{CandidateAgent, CandidateAgents};
 use super::coalescing::below_minimum;
 use super::cycle::{Allocate, OFFER_BYTES_PER_CYCLE, OFFERS_PER_CYCLE_MAX};
+use super::exclusions::Exclusions;
 use super::free_resources::FreeResources;
 use super::headroom::Headroom;
 use super::trace::Obstacle;
@@ -60,8 +61,14 @@ pub fn changed_between(before: &State, after: &State) -> (Vec<AgentId>, BTreeSet
 
 impl ProposeOffers {
     /// Returns the valid offers, and whether a limit ended the cycle early.
-    pub(crate) fn validate(&self, state: &State, context: &Context) -> (Vec<OfferSpec>, bool) {
+    pub(crate) fn validate(
+        &self,
+        state: &State,
+        context: &Context,
+        exclusions: &Exclusions,
+    ) -> (Vec<OfferSpec>, bool) {
         let mut agents = self.candidates(state, context);
+        agents.retain(|agent, _| exclusions.get(*agent).is_none());
         let minimums: &[Amounts] =
             if state.book.roster.has_minimums() { &[] } else { &context.settings.offer_minimums };
         let headroom = Headroom::new(state);

@@ -26,7 +26,7 @@ impl Trace for () {
 /// Why an agent was not considered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Skip {
-    /// The agent is inactive or not whitelisted.
+    /// The agent is inactive, excluded or not whitelisted.
     Inactive,
     /// The agent's free resources are below the minimum for an offer.
     TooLittle,

@@ -1,6 +1,7 @@
 //! Allocator tests.
 
 mod eligibility;
+mod exclusions;
 mod explain;
 mod fairness;
 mod properties;

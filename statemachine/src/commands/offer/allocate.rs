@@ -2,11 +2,17 @@
 
 use crate::allocator::cycle;
 use crate::allocator::cycle::Allocate;
+use crate::allocator::exclusions::Exclusions;
 use crate::allocator::proposal::ProposeOffers;
-use crate::commands::draft::{Decide, Draft, Reply};
+use crate::commands::Command;
+use crate::commands::agent::drain::finish_drains;
+use crate::commands::draft::{Decide, Decision, Draft, Reply};
 use crate::commands::maintenance::inverse::make_inverse_offers;
 use crate::events::offer::OffersMade;
+use crate::model::context::Context;
 use crate::model::offer::OfferSpec;
+use crate::model::settings::LeaderSettings;
+use crate::model::state::State;
 use crate::types::id::OfferId;
 use crate::types::rejection::Rejection;
 
@@ -24,18 +30,49 @@ impl Allocate {
     }
 }
 
+impl Exclusions {
+    /// Decides an `Allocate` or a `ProposeOffers` as [`decide`](crate::decide) does, but offers no excluded agent.
+    /// Returns `None` for any other command.
+    pub fn decide(
+        &self,
+        state: &mut State,
+        context: &Context,
+        command: &Command,
+    ) -> Option<Decision> {
+        let settings = LeaderSettings::from(context.settings.clone());
+        let mut draft = Draft::new(state, context, &settings);
+        let reply = if let Command::Allocate(cycle) = command {
+            self.allocate(&mut draft, cycle)
+        } else if let Command::ProposeOffers(proposed) = command {
+            self.propose(&mut draft, proposed)
+        } else {
+            return None;
+        };
+        finish_drains(&mut draft);
+        Some(draft.finish(reply))
+    }
+
+    fn allocate(&self, draft: &mut Draft<'_>, cycle: &Allocate) -> Reply {
+        let scope = (cycle.agents.as_deref(), &cycle.busy);
+        let (offers, is_cut_short) =
+            cycle::run(draft.state(), draft.context(), scope, self, &mut ());
+        cycle.record(draft, offers, is_cut_short)
+    }
+
+    fn propose(&self, draft: &mut Draft<'_>, proposed: &ProposeOffers) -> Reply {
+        let (offers, is_cut_short) = proposed.validate(draft.state(), draft.context(), self);
+        proposed.cycle.record(draft, offers, is_cut_short)
+    }
+}
+
 impl Decide for Allocate {
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
-        let context = draft.context();
-        let (agents, busy) = (self.agents.as_deref(), &self.busy);
-        let (offers, is_cut_short) = cycle::run(draft.state(), context, (agents, busy), &mut ());
-        Ok(self.record(draft, offers, is_cut_short))
+        Ok(Exclusions::default().allocate(draft, self))
     }
 }
 
 impl Decide for ProposeOffers {
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
-        let (offers, is_cut_short) = self.validate(draft.state(), draft.context());
-        Ok(self.cycle.record(draft, offers, is_cut_short))
+        Ok(Exclusions::default().propose(draft, self))
     }
 }
