@@ -3,9 +3,6 @@
 //!
 //! The event log and past states come from the `history` crate, whose main items are re-exported.
 
-// A new event must not compile until every `match` over events handles it; see `history::any_of`.
-#![deny(clippy::wildcard_enum_match_arm)]
-
 mod compare;
 mod compat;
 mod priority;

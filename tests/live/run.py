@@ -70,6 +70,7 @@ from scenarios import (
     upgrade,
     upgrade_workloads,
     vanished_scheduler,
+    workload_history,
     workload_requests,
     zk,
 )
@@ -116,6 +117,7 @@ SCENARIOS = {
     "services": services.run,
     "availability": availability.run,
     "services-access": services_access.run,
+    "workload-history": workload_history.run,
     "leave-marathon": leave_marathon.run,
     "postgres": services.run_postgres,
     "marathon-client": marathon_client.run,

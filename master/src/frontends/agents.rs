@@ -220,7 +220,6 @@ async fn run_session(
         }
     };
     master.streams.end_because(session, cause);
-    agent_health::record(&master, session, None);
 }
 
 /// The agent's session has ended.

@@ -22,4 +22,4 @@ pub use core::{Caller, Core, Decided, Input, Proposal, Release, WINDOW_BATCHES};
 pub(crate) use inbox::{Inbox, ReplyTo, SubmitError, inbox};
 pub(crate) use plan::Plan;
 pub(crate) use shell::{Outgoing, Shell, lead};
-pub(crate) use unhealthy::{AgentFaults, annotate_unhealthy};
+pub(crate) use unhealthy::AgentFaults;

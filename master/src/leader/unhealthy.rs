@@ -1,27 +1,23 @@
-//! The agents that report that they cannot run tasks, and are therefore not offered.
+//! The latest reports of the agents that cannot run tasks.
 //!
-//! A report belongs to a session and is not replicated: an agent repeats it to each new leader.
+//! A report belongs to a session, and an agent repeats it to each new leader. The leader journals the reports from
+//! feature level 5 on; below that level, only this copy excludes the agents.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use protocol::agents::HealthFault;
-use protocol::explanation::Explanation;
-use serde::Serialize;
-use statemachine::allocator::Allocate;
-use statemachine::{AgentId, Session, State};
+use query::UnhealthyAgent;
+use scheduler_core::model::Fault;
+use statemachine::allocator::Exclusion;
+use statemachine::{AgentId, Session, State, Time};
 
 /// The current fault of each agent session that has one. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AgentFaults(Arc<Mutex<BTreeMap<Session, HealthFault>>>);
-
-/// An agent that cannot run tasks, as the API lists it.
-#[derive(Debug, Serialize)]
-pub(crate) struct UnhealthyAgent {
-    pub(crate) agent_id: String,
-    pub(crate) hostname: String,
-    pub(crate) cause: String,
-    pub(crate) message: String,
+pub(crate) struct AgentFaults {
+    reports: Arc<Mutex<BTreeMap<Session, HealthFault>>>,
+    has_changed: Arc<AtomicBool>,
 }
 
 impl AgentFaults {
@@ -33,53 +29,47 @@ impl AgentFaults {
         is_open: impl Fn(Session) -> bool,
     ) {
         let mut faults = self.lock();
-        faults.remove(&session);
+        if faults.remove(&session) != fault {
+            self.has_changed.store(true, Ordering::Relaxed);
+        }
         faults.extend(fault.map(|fault| (session, fault)));
         faults.retain(|session, _| is_open(*session));
     }
 
-    /// Lists the connected agents that have a fault.
-    pub(crate) fn list(&self, state: &State) -> Vec<UnhealthyAgent> {
+    /// Returns whether a report has changed since the last call of [`Self::take_change`].
+    pub(super) fn has_changed(&self) -> bool {
+        self.has_changed.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn take_change(&self) -> bool {
+        self.has_changed.swap(false, Ordering::Relaxed)
+    }
+
+    /// Returns the faults of the connected agents, dated `at`.
+    pub(super) fn by_agent(&self, state: &State, at: Time) -> BTreeMap<AgentId, Arc<Fault>> {
         let faults = self.lock().clone();
         if faults.is_empty() {
-            return Vec::new();
+            return BTreeMap::new();
         }
         let unhealthy = state.agents.values().filter_map(|agent| {
             let HealthFault { cause, message } = faults.get(&agent.session()?)?.clone();
-            let hostname = agent.description.hostname.to_string();
-            Some(UnhealthyAgent { agent_id: state.agent_text(agent.id), hostname, cause, message })
+            Some((agent.id, Arc::new(Fault { cause: cause.into(), message: message.into(), at })))
         });
         unhealthy.collect()
     }
 
-    /// Removes the unhealthy agents from an allocation cycle, and returns them.
-    pub(super) fn exclude(&self, state: &State, cycle: &mut Allocate) -> Vec<AgentId> {
-        let faults = self.lock();
-        if faults.is_empty() {
-            return Vec::new();
-        }
-        let is_unhealthy = |id: &mut AgentId| {
-            let session = state.agents.get(&*id).and_then(|agent| agent.session());
-            session.is_some_and(|it| faults.contains_key(&it))
-        };
-        let agents = cycle.agents.get_or_insert_with(|| state.agents.keys().copied().collect());
-        agents.extract_if(.., is_unhealthy).collect()
+    /// Lists the connected agents that have a fault.
+    pub(crate) fn list(&self, state: &State) -> Vec<UnhealthyAgent> {
+        UnhealthyAgent::list(state, &self.by_agent(state, state.cluster.now))
+    }
+
+    /// Returns the exclusions of those agents.
+    pub(crate) fn exclusions(&self, state: &State) -> Vec<(AgentId, Exclusion)> {
+        let faults = self.by_agent(state, state.cluster.now);
+        faults.iter().map(|(agent, fault)| (*agent, fault.exclusion())).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Session, HealthFault>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Replaces the verdicts on unhealthy agents, except those that name an offer or an operator's decision.
-pub(crate) fn annotate_unhealthy(explanation: &mut Explanation, unhealthy: &[UnhealthyAgent]) {
-    let messages: BTreeMap<_, _> = unhealthy.iter().map(|it| (&it.agent_id, &it.message)).collect();
-    for agent in explanation.roles.iter_mut().flat_map(|role| &mut role.agents) {
-        if let Some(message) = messages.get(&agent.agent_id)
-            && !matches!(agent.verdict.as_str(), "OFFERED" | "DEACTIVATED" | "DRAINING" | "DRAINED")
-        {
-            (agent.verdict, agent.message) =
-                ("UNHEALTHY".to_owned(), format!("the agent cannot run tasks: {message}"));
-        }
+        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use history::{Journal, JournalError, Past};
+use history::states::States;
+use history::{Journal, JournalError};
 use query::{Engine, Request, Source};
 use statemachine::Settings;
 use tokio::sync::{Semaphore, watch};
@@ -36,11 +37,12 @@ struct RunningMaster {
 }
 
 impl Source for RunningMaster {
-    fn newest(&self) -> Past {
+    fn newest(&self) -> States {
         // Raft's own entries advance the index without changing the state.
         let applied = *self.applied.borrow();
-        let newest = self.committed.load();
-        Past { index: newest.index.max(applied), state: newest.state.clone() }
+        let newest = self.committed.machines();
+        let cluster = newest.cluster.state.clone();
+        States::new(newest.cluster.index.max(applied), cluster, newest.scheduler.clone())
     }
 
     fn first(&self) -> u64 {

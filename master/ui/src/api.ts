@@ -50,9 +50,11 @@ function describe(body: string): string {
   }
 }
 
-/** Changes a service or a job. `path` starts with a slash, and may have a query. */
+/** Changes a service or a job through the typed API. `path` is relative to it, and may have a query. */
 export async function request(method: string, path: string, body?: object): Promise<void> {
-  await send(`.${path}`, { method, headers: { "Content-Type": "application/json" }, body: body && JSON.stringify(body) });
+  const headers = { "Content-Type": "application/json" };
+  const response = await send(`./api/workloads/${path}`, { method, headers, body: body && JSON.stringify(body) });
+  minIndex = response.headers.get("Mesolith-Index") ?? minIndex;
   refresh();
 }
 

@@ -93,3 +93,36 @@ test("jobs show their next times, runs and dependencies", async () => {
   assert.equal(await page.getByRole("link", { name: /^Run 1: succeeded/ }).count(), 2);
   await checkLayout("jobs");
 });
+
+test("services and jobs are shown in the past, with their authors", async () => {
+  const put = (path, body) => cluster.fetch(`/api/workloads/${path}`, { method: "PUT", body: JSON.stringify(body) });
+  const define = async (cmd) => {
+    const response = await put("marathon/apps/idle?force=true", { cmd, instances: 0, fetch: [{ uri: "ftp://me:hunter2@files/a" }] });
+    assert.equal(response.status, 200);
+    return response.headers.get("Mesolith-Index");
+  };
+  const [first, second] = [await define("sleep 1"), await define("sleep 2")];
+  await page.goto(`${origin}/#/services/idle?tab=versions`);
+  await see('"sleep 1" → "sleep 2"');
+  await page.getByRole("cell", { name: "ops", exact: true }).first().waitFor();
+  await checkLayout("versions");
+  await page.goto(`${origin}/#/services/idle?tab=definition&at=${first}`);
+  await see('"cmd": "sleep 1"');
+  await see("ftp://me:***@files/a");
+  assert.equal(await page.getByRole("button", { name: "Edit" }).count(), 0);
+  await checkLayout("service-past");
+  await page.goto(`${origin}/#/changes?from=${first}&at=${second}`);
+  await see("sleep 1 → sleep 2");
+  await checkLayout("changes");
+  await page.goto(`${origin}/#/audit?service=idle&event=ServiceDefined`);
+  await page.locator("summary").first().click();
+  await see('"cmd": "sleep 2"');
+  await checkLayout("audit");
+  await page.goto(`${origin}/#/jobs/backup?tab=events&at=${second}`);
+  await see(/by ops/);
+  await see("JobDefined");
+  await checkLayout("job-past");
+  const asGuest = (path) => cluster.fetch(`/ui/api/workloads/${path}?at=${first}`, { user: "guest" });
+  assert.deepEqual((await (await asGuest("services")).json()).services, []);
+  assert.equal((await asGuest("services/idle")).status, 404);
+});

@@ -60,8 +60,8 @@ impl Journal {
         let mut index = end;
         while let (Some((begin, _)), true) = (times, index > first_retained) {
             index -= 1;
-            if let Some(batch) = self.batch(index)? {
-                times = Some((begin, batch.at));
+            if let Some(at) = self.entry_time(index)? {
+                times = Some((begin, at));
                 break;
             }
         }
@@ -173,11 +173,19 @@ impl Journal {
     fn next_time(&self, from: u64, end: u64) -> Result<Option<(u64, Time)>, JournalError> {
         let gaps = self.reader.gaps();
         for index in (from..end).filter(|index| !gaps.iter().any(|gap| gap.contains(index))) {
-            if let Some(batch) = self.batch(index)? {
-                return Ok(Some((index, batch.at)));
+            if let Some(at) = self.entry_time(index)? {
+                return Ok(Some((index, at)));
             }
         }
         Ok(None)
+    }
+
+    /// Returns the time of an entry that has events of either state machine.
+    pub(crate) fn entry_time(&self, index: u64) -> Result<Option<Time>, JournalError> {
+        let entry = self.decoded(index..=index).next_with_scheduler().transpose()?;
+        let entry =
+            entry.filter(|(it, records)| !it.batch.records.is_empty() || !records.is_empty());
+        Ok(entry.map(|(it, _)| it.batch.at))
     }
 }
 

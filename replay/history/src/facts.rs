@@ -1,5 +1,7 @@
 //! Converts each event kind into key-value facts for `replay` and `/events`.
 
+#![deny(clippy::wildcard_enum_match_arm)]
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;

@@ -4,15 +4,14 @@
 //! The master serves `/events` and `/explain` with this crate. The `replay` crate builds the analysis
 //! tools on it.
 
-// A new event must not compile until every `match` over events handles it; see `history::any_of`.
-#![deny(clippy::wildcard_enum_match_arm)]
-
 pub mod batches;
+pub mod class;
 pub mod decoded;
 pub mod describer;
-mod event_pattern;
+pub mod exclusions;
 pub mod explanation;
 mod extent;
+mod fact_builder;
 pub mod facts;
 pub mod filter;
 mod follow;
@@ -30,14 +29,17 @@ pub mod past;
 pub mod placements;
 pub mod renderer;
 pub mod resolve;
+mod scheduler_state;
 pub mod services;
 pub mod snapshot;
+pub mod states;
 pub mod subjects;
 pub mod suggest;
 mod task_state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod timeline;
+pub mod workloads;
 
 pub use explanation::{AskError, OfferQuery, explain};
 pub use extent::Extent;

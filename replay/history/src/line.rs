@@ -30,6 +30,7 @@ pub fn cause_names() -> impl Iterator<Item = &'static str> {
         .chain(scheduler_core::services::CAUSES)
         .chain(scheduler_core::jobs::CAUSES)
         .copied()
+        .chain([scheduler_core::HEALTH_CAUSE])
 }
 
 /// One line of the event log. Its JSON form is a flat object of these fields and the facts.
@@ -77,7 +78,7 @@ impl fmt::Display for Line {
             }
             match fact {
                 Fact::Number(number) => write!(f, "{number}")?,
-                Fact::Text(text) => word(f, text)?,
+                Fact::Text(text) => value(f, name, text)?,
                 Fact::List(list) => words(f, list)?,
             }
         }
@@ -108,6 +109,11 @@ impl fmt::Display for Caller<'_> {
 /// Writes untrusted text, quoted if it could break the line or be mistaken for another fact.
 pub fn word(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     if is_plain(text) { f.write_str(text) } else { write!(f, "{text:?}") }
+}
+
+/// Writes the text of a fact. A definition is JSON, which delimits itself, so it is not quoted.
+pub(crate) fn value(f: &mut fmt::Formatter<'_>, name: &str, text: &str) -> fmt::Result {
+    if name == "definition" { f.write_str(&escape(text)) } else { word(f, text) }
 }
 
 fn words(f: &mut fmt::Formatter<'_>, list: &[String]) -> fmt::Result {

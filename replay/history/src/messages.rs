@@ -7,8 +7,6 @@ use serde_json::Value;
 use statemachine::Event;
 use statemachine::task::NewExecutor;
 
-use crate::any_of;
-
 /// A field name such as `task_info`, and the message in v1 JSON.
 pub type EmbeddedMessage = (&'static str, Value);
 
@@ -40,18 +38,7 @@ pub fn of(event: &Event) -> Vec<EmbeddedMessage> {
             let tasks = it.tasks.iter().filter_map(|it| task(&it.payload));
             executor(&it.new_executor).into_iter().chain(tasks).collect()
         }
-        any_of! {
-            AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-            AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-            AgentUnreachable, AgentUnregistered, AgentsSpared, CallRemembered, EpochStarted,
-            ExecutorEnded, ExecutorShutdownRequested, FeatureLevelRaised, FrameworkDisconnected,
-            FrameworkRemoved, FrameworkStopped, HistoryForgotten, InverseOffersAnswered,
-            InverseOffersMade, LeaderElected, MachinesDowned, MachinesUpped, MaintenanceScheduled,
-            OffersAccepted, OffersDeclined, OffersFiltered, OffersMade, OffersRescinded,
-            OperationAcknowledged, OperationRefused, OperationsFinished, QuotasUpdated,
-            ResourcesConverted, RolesRevived, RolesSuppressed, TaskAcknowledged, TaskKillRequested,
-            TaskRefused, WeightsUpdated
-        } => Vec::new(),
+        _ => Vec::new(),
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use statemachine::{AgentId, Event, FrameworkId, OfferId, State};
 
-use crate::any_of;
+use crate::class::Class;
 use crate::journal::{Journal, JournalError};
 use crate::offered::OfferOwners;
 use crate::placements::Placements;
@@ -81,24 +81,9 @@ impl Names {
     /// Records the ids that an event assigns. Call it after rendering the event.
     pub fn learn(&mut self, event: &Event) {
         self.placements.learn(event);
-        let (first, created) = match event {
-            Event::OffersMade(created) => (created.first, created.offers.len()),
-            Event::InverseOffersMade(created) => (created.first, created.offers.len()),
-            any_of! {
-                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
-                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
-                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
-                FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
-                FrameworkSubscribed, FrameworkUpdated, GroupLaunched, HistoryForgotten,
-                InverseOffersAnswered, LeaderElected, MachinesDowned, MachinesUpped,
-                MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered,
-                OffersRescinded, OperationAcknowledged, OperationRefused, OperationsFinished,
-                QuotasUpdated, ResourcesConverted, RolesRevived, RolesSuppressed, TaskAcknowledged,
-                TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused, TaskUpdated,
-                WeightsUpdated
-            } => (None, 0),
+        let (first, created) = match Class::of(event) {
+            Class::OffersCreated { first, count } => (first, count),
+            _ => (None, 0),
         };
         self.offered.learn(event, first.or(self.next_offer.map(OfferId)));
         if let Some(next) = &mut self.next_offer {

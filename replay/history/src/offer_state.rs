@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use statemachine::offer::OffersMade;
 use statemachine::{AgentId, Batch, Event, FrameworkId, OfferId, State, apply};
 
-use crate::any_of;
+use crate::class::Class;
 use crate::journal::{Journal, JournalError};
 use crate::moment::Moment;
 use crate::past::{Past, PastError};
@@ -29,7 +29,9 @@ impl Journal {
         // A new oversubscription estimate can rescind a revocable offer at any time.
         let is_revocable = spec.resources.iter().any(|resource| resource.revocable);
         if is_revocable
-            || entries.values().any(|batch| events(batch).any(|event| removes(event, offer)))
+            || entries.values().any(|batch| {
+                events(batch).any(|event| Class::of(event).removed_offers().contains(&offer))
+            })
         {
             return Ok(None);
         }
@@ -86,29 +88,6 @@ fn creation(batch: &Batch, id: OfferId) -> Option<OffersMade> {
         let spec = creation.offers.get(usize::try_from(offset).ok()?)?;
         Some(OffersMade { offers: vec![spec.clone()], until: creation.until, first: Some(id) })
     })
-}
-
-fn removes(event: &Event, id: OfferId) -> bool {
-    match event {
-        Event::OffersAccepted(it) => it.offers.contains(&id),
-        Event::OffersDeclined(it) => it.offers.contains(&id),
-        Event::OffersRescinded(it) => it.offers.contains(&id),
-        Event::FrameworkResubscribed(it) => it.discarded.contains(&id),
-        Event::FrameworkUpdated(it) => it.rescinded.contains(&id),
-        any_of! {
-            AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-            AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-            AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered, AgentsSpared,
-            CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded, ExecutorShutdownRequested,
-            FeatureLevelRaised, FrameworkAdopted, FrameworkDisconnected, FrameworkRemoved,
-            FrameworkStopped, FrameworkSubscribed, GroupLaunched, HistoryForgotten,
-            InverseOffersAnswered, InverseOffersMade, LeaderElected, MachinesDowned, MachinesUpped,
-            MaintenanceScheduled, OffersFiltered, OffersMade, OperationAcknowledged,
-            OperationRefused, OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived,
-            RolesSuppressed, TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched,
-            TaskRefused, TaskUpdated, WeightsUpdated
-        } => false,
-    }
 }
 
 fn creates_framework(event: &Event, id: FrameworkId) -> bool {

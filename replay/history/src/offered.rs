@@ -6,7 +6,7 @@ use imbl::OrdMap;
 use statemachine::offer::Offer;
 use statemachine::{AgentId, Event, FrameworkId, OfferId, Role, State};
 
-use crate::any_of;
+use crate::class::Class;
 
 /// Maximum number of tracked offers; the oldest are dropped. No event lists the offers removed with an agent or a
 /// framework.
@@ -54,25 +54,7 @@ impl OfferOwners {
                     insert_bounded(&mut self.inverse, id, (*agent, *framework));
                 }
             }
-            Event::OffersAccepted(it) => self.remove_all(&it.offers),
-            Event::OffersDeclined(it) => self.remove_all(&it.offers),
-            Event::OffersRescinded(it) => self.remove_all(&it.offers),
-            Event::InverseOffersAnswered(it) => self.remove_all(&it.offers),
-            Event::FrameworkResubscribed(it) => self.remove_all(&it.discarded),
-            Event::FrameworkUpdated(it) => self.remove_all(&it.rescinded),
-            any_of! {
-                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
-                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
-                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
-                FrameworkDisconnected, FrameworkRemoved, FrameworkStopped, FrameworkSubscribed,
-                GroupLaunched, HistoryForgotten, LeaderElected, MachinesDowned, MachinesUpped,
-                MaintenanceScheduled, OffersFiltered, OperationAcknowledged, OperationRefused,
-                OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived,
-                RolesSuppressed, TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched,
-                TaskRefused, TaskUpdated, WeightsUpdated
-            } => {}
+            _ => self.remove_all(Class::of(event).removed_offers()),
         }
     }
 

@@ -3,10 +3,11 @@
 use ::journal::ReadError;
 use statemachine::{Batch, State};
 
-use crate::decoded::Decoded;
+use crate::decoded::{Decoded, with_records};
 use crate::extent::Extent;
 use crate::journal::{Journal, JournalError};
 use crate::moment::Moment;
+use crate::scheduler_state::scheduler_state;
 use crate::snapshot::Base;
 
 /// The state at one moment.
@@ -48,6 +49,15 @@ impl Journal {
     /// # Errors
     /// Fails if the moment is outside the history or the journal cannot be read.
     pub fn past(&self, moment: Moment) -> Result<Past, PastError> {
+        self.replay(moment, None)
+    }
+
+    /// Implements [`Self::past`]. It also reconstructs the built-in scheduler's state, if there is a place for it.
+    pub(crate) fn replay(
+        &self,
+        moment: Moment,
+        mut scheduler: Option<&mut scheduler_core::State>,
+    ) -> Result<Past, PastError> {
         self.reached(moment)?;
         let at_most = match moment {
             Moment::Index(index) => Some(index),
@@ -59,8 +69,14 @@ impl Journal {
             self.check_bases(at_most.unwrap_or(0))?;
             return Err(self.outside(moment));
         };
-        for decoded in self.decoded(past.index.saturating_add(1)..=at_most) {
-            let Decoded { place, batch, .. } = decoded?;
+        if let Some(scheduler) = scheduler.as_deref_mut().filter(|_| past.index > 0) {
+            *scheduler = scheduler_state(self, past.index)?;
+        }
+        for entry in with_records(self.decoded(past.index.saturating_add(1)..=at_most)) {
+            let (Decoded { place, batch, .. }, records) = entry?;
+            if let Some(scheduler) = scheduler.as_deref_mut() {
+                scheduler.apply_records(batch.at, &records);
+            }
             batch.apply(&mut past.state);
             past.index = place.index;
         }

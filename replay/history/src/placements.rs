@@ -6,7 +6,7 @@ use imbl::OrdMap;
 use statemachine::task::Task;
 use statemachine::{AgentId, Event, Role, State, TaskKey};
 
-use crate::any_of;
+use crate::class::Class;
 
 /// The agents and roles of non-terminal tasks.
 #[derive(Clone, Debug, Default)]
@@ -43,19 +43,13 @@ impl Placements {
 
     /// Tracks an event after it was rendered.
     pub(crate) fn learn(&mut self, event: &Event) {
+        if let Class::Launch(launch) = Class::of(event) {
+            for (task, _) in launch.tasks() {
+                let key = TaskKey { framework: launch.framework, task: task.clone() };
+                self.launched.insert(key, (launch.agent, launch.role.clone()));
+            }
+        }
         match event {
-            Event::TaskLaunched(it) => {
-                self.launched.insert(it.key.clone(), (it.agent, it.role.clone()));
-            }
-            Event::TaskAdopted(it) => {
-                self.launched.insert(it.key.clone(), (it.agent, it.task.role.clone()));
-            }
-            Event::GroupLaunched(it) => {
-                for task in &it.tasks {
-                    let key = TaskKey { framework: it.framework, task: task.id.clone() };
-                    self.launched.insert(key, (it.agent, it.role.clone()));
-                }
-            }
             // A task that was only reported as lost to its framework may come back.
             Event::TaskUpdated(it) if it.latest.is_terminal() && it.status.state.is_terminal() => {
                 self.remove_task(&it.key);
@@ -72,20 +66,7 @@ impl Placements {
                     self.remove_task(&key);
                 }
             }
-            any_of! {
-                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
-                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
-                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
-                FrameworkDisconnected, FrameworkResubscribed, FrameworkStopped, FrameworkSubscribed,
-                FrameworkUpdated, HistoryForgotten, InverseOffersAnswered, InverseOffersMade,
-                LeaderElected, MachinesDowned, MachinesUpped, MaintenanceScheduled, OffersAccepted,
-                OffersDeclined, OffersFiltered, OffersMade, OffersRescinded, OperationAcknowledged,
-                OperationRefused, OperationsFinished, QuotasUpdated, ResourcesConverted,
-                RolesRevived, RolesSuppressed, TaskAcknowledged, TaskKillRequested, TaskRefused,
-                TaskUpdated, WeightsUpdated
-            } => {}
+            _ => {}
         }
     }
 

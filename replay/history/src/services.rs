@@ -1,74 +1,17 @@
-//! Replays the built-in scheduler's state, and converts its events into facts.
+//! Converts the built-in scheduler's events into facts.
 
-use std::fmt::Display;
+#![deny(clippy::wildcard_enum_match_arm)]
 
+use scheduler_core::Event;
 use scheduler_core::model::{AttemptEnd, Eviction, Outcome, Scale, Verdict};
-use scheduler_core::{Event, State};
 
-use crate::decoded::with_records;
 use crate::describer::state;
-use crate::facts::{Fact, Facts};
-use crate::journal::{Journal, JournalError};
+use crate::fact_builder::Builder;
+use crate::facts::Facts;
 use crate::moment;
 use crate::names::Names;
-use crate::snapshot::state_bytes;
-
-impl Journal {
-    /// Returns the built-in scheduler's state after the entry of a [`Past`](crate::Past), as release 0.2.0 has it.
-    ///
-    /// # Errors
-    /// Fails if the journal cannot be read.
-    pub fn scheduler_at(&self, index: u64) -> Result<scheduler::State, JournalError> {
-        let view = scheduler::view::state(&scheduler_state(self, index)?);
-        view.map_err(|source| JournalError::State { index, source })
-    }
-}
-
-/// Returns the built-in scheduler's live state after an entry. It is no method of [`Journal`], because that would
-/// make the live types part of the stable API.
-pub fn scheduler_state(journal: &Journal, index: u64) -> Result<State, JournalError> {
-    let (mut state, next) = match journal.reader.snapshot(index)? {
-        Some(mut snapshot) => {
-            let index = snapshot.index;
-            let state = scheduler::stored::state_of_snapshot(&state_bytes(&mut snapshot)?);
-            (state.map_err(|source| JournalError::State { index, source })?, index + 1)
-        }
-        None => (State::default(), journal.first()),
-    };
-    for entry in with_records(journal.decoded(next..=index)) {
-        let (decoded, records) = entry?;
-        state.apply_records(decoded.batch.at, &records);
-    }
-    Ok(state)
-}
-
-#[derive(Default)]
-struct Builder(Facts);
-
-impl Builder {
-    fn text(mut self, name: &'static str, value: impl Display) -> Self {
-        self.0.0.push((name.into(), Fact::Text(value.to_string())));
-        self
-    }
-
-    fn maybe(self, name: &'static str, value: Option<impl Display>) -> Self {
-        match value {
-            Some(value) => self.text(name, value),
-            None => self,
-        }
-    }
-
-    fn number(mut self, name: &'static str, value: impl TryInto<i64>) -> Self {
-        self.0.0.push((name.into(), Fact::Number(value.try_into().unwrap_or(i64::MAX))));
-        self
-    }
-
-    fn list(mut self, name: &'static str, values: impl Iterator<Item = impl Display>) -> Self {
-        let values: Vec<_> = values.map(|it| it.to_string()).collect();
-        self.0.0.extend((!values.is_empty()).then(|| (name.into(), Fact::List(values))));
-        self
-    }
-}
+pub use crate::scheduler_state::scheduler_state;
+use crate::workloads::{resources, trigger};
 
 /// Returns the facts of an event. Definitions are left out, because they can hold secrets.
 #[expect(clippy::too_many_lines, reason = "one short arm per event")]
@@ -82,10 +25,15 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             it.text("group", group).list("dependencies", dependencies.iter())
         }
         Event::GroupDeleted { group, .. } => it.text("group", group),
-        Event::ServiceDefined { deployment, scale, .. } => match scale {
-            Scale::Count(count) => it.text("deployment", deployment).number("instances", *count),
-            Scale::PerAgent => it.text("deployment", deployment).text("scale", "per-agent"),
-        },
+        Event::ServiceDefined { deployment, scale, spec, .. } => {
+            let it = match scale {
+                Scale::Count(count) => {
+                    it.text("deployment", deployment).number("instances", *count)
+                }
+                Scale::PerAgent => it.text("deployment", deployment).text("scale", "per-agent"),
+            };
+            it.maybe("resources", spec.as_ref().map(|it| resources(&it.needs)))
+        }
         Event::RequestCompleted { .. }
         | Event::ServiceDeleted { .. }
         | Event::ServiceTerminated { .. }
@@ -100,7 +48,7 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .text("agent_id", names.agent(failure.agent))
             .text("state", state(failure.state))
             .text("message", &failure.message),
-        Event::DeploymentStarted { deployment, version, steps, rollback_of } => it
+        Event::DeploymentStarted { deployment, version, steps, rollback_of, .. } => it
             .text("deployment", deployment)
             .text("version", moment::text(*version))
             .list("services", steps.iter().flatten().map(|it| &it.service))
@@ -158,7 +106,11 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         | Event::InstanceRemoved { instance, .. }
         | Event::InstanceDetached { instance, .. }
         | Event::ReservationReleased { instance } => it.text("instance", instance),
-        Event::JobDefined { next, .. } => it.maybe("next", next.map(moment::text)),
+        Event::JobDefined { spec, next, .. } => it
+            .text("resources", resources(&spec.task.needs))
+            .text("trigger", trigger(spec))
+            .text("suspended", spec.is_suspended)
+            .maybe("next", next.map(moment::text)),
         Event::SlotsSkipped { skip, next, .. } => it
             .text("due", moment::text(skip.first))
             .number("slots", skip.count)
@@ -187,6 +139,11 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .maybe("priority", *priority),
         Event::TasksPreempted { eviction } => with_eviction(it, eviction, names),
         Event::ClaimReleased { agent } => it.text("agent_id", names.agent(*agent)),
+        Event::AgentHealthChanged { agent, fault } => it
+            .text("agent_id", names.agent(*agent))
+            .text("healthy", fault.is_none())
+            .maybe("reason", fault.as_ref().map(|it| &it.cause))
+            .maybe("message", fault.as_ref().map(|it| &it.message)),
     };
     it.0
 }

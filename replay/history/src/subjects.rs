@@ -2,11 +2,9 @@
 //! fully indexed; frameworks and agents only by their lifecycle events; roles are not indexed.
 
 use ::journal::{ReadError, Subject, Subjects};
-use statemachine::maintenance::InverseOffersMade;
-use statemachine::offer::OffersMade;
 use statemachine::{AgentId, Batch, Event, FrameworkId, OfferId, OperationKey, TaskId};
 
-use crate::any_of;
+use crate::class::Class;
 use crate::journal::Journal;
 
 /// This many consecutive offers share an index key. Offers are created together, and one key per offer would make the
@@ -68,30 +66,19 @@ fn subjects(payload: &[u8]) -> Vec<Subject> {
 }
 
 fn index_keys<'a>(event: &'a Event, emit: &mut impl FnMut(IndexKey<'a>)) {
-    let mut offers = |ids: &[OfferId]| ids.iter().for_each(|id| emit(IndexKey::Offer(*id)));
-    let created = |first: Option<OfferId>, count: usize| -> Vec<OfferId> {
-        let ids = first.map(|first| (first.0..).take(count).map(OfferId));
-        ids.into_iter().flatten().collect()
-    };
-    match event {
-        Event::OffersMade(OffersMade { first: None, .. })
-        | Event::InverseOffersMade(InverseOffersMade { first: None, .. }) => {
-            emit(IndexKey::OldOffers);
+    let class = Class::of(event);
+    class.removed_offers().iter().for_each(|id| emit(IndexKey::Offer(*id)));
+    match class {
+        Class::OffersCreated { first: None, .. } => emit(IndexKey::OldOffers),
+        Class::OffersCreated { first: Some(first), count } => {
+            (first.0..).take(count).for_each(|id| emit(IndexKey::Offer(OfferId(id))));
         }
-        Event::OffersMade(it) => offers(&created(it.first, it.offers.len())),
-        Event::InverseOffersMade(it) => offers(&created(it.first, it.offers.len())),
-        Event::InverseOffersAnswered(it) => offers(&it.offers),
-        Event::OffersAccepted(it) => offers(&it.offers),
-        Event::OffersDeclined(it) => offers(&it.offers),
-        Event::OffersRescinded(it) => offers(&it.offers),
-        Event::FrameworkResubscribed(it) => offers(&it.discarded),
-        Event::FrameworkUpdated(it) => offers(&it.rescinded),
-        Event::TaskLaunched(it) => emit(IndexKey::Task(&it.key.task)),
-        Event::GroupLaunched(it) => it.tasks.iter().for_each(|task| emit(IndexKey::Task(&task.id))),
+        Class::Launch(launch) => launch.tasks().for_each(|(task, _)| emit(IndexKey::Task(task))),
+        Class::Task(key) => emit(IndexKey::Task(&key.task)),
+        Class::OffersRemoved(_) | Class::Subscription { .. } | Class::Other => {}
+    }
+    match event {
         Event::TaskRefused(it) => emit(IndexKey::Task(&it.task)),
-        Event::TaskUpdated(it) => emit(IndexKey::Task(&it.key.task)),
-        Event::TaskAcknowledged(it) => emit(IndexKey::Task(&it.key.task)),
-        Event::TaskKillRequested(it) => emit(IndexKey::Task(&it.key.task)),
         Event::OperationRefused(it) => emit(IndexKey::Operation(&it.key)),
         Event::OperationAcknowledged(it) => emit(IndexKey::Operation(&it.key)),
         Event::OperationsFinished(it) => {
@@ -112,15 +99,8 @@ fn index_keys<'a>(event: &'a Event, emit: &mut impl FnMut(IndexKey<'a>)) {
         Event::AgentsSpared(it) => it.agents.iter().for_each(|id| emit(IndexKey::Agent(*id))),
         Event::AgentAdopted(it) => emit(IndexKey::Agent(it.id)),
         Event::FrameworkAdopted(it) => emit(IndexKey::Framework(it.id)),
-        Event::TaskAdopted(it) => emit(IndexKey::Task(&it.key.task)),
         Event::MaintenanceScheduled(_) => emit(IndexKey::Schedule),
-        any_of! {
-            AgentDrained, AgentNamed, AgentOversubscribed, AgentReactivated, CallRemembered,
-            EpochStarted, ExecutorAdopted, ExecutorEnded, ExecutorShutdownRequested,
-            FeatureLevelRaised, FrameworkStopped, HistoryForgotten, LeaderElected, MachinesDowned,
-            MachinesUpped, OffersFiltered, QuotasUpdated, ResourcesConverted, RolesRevived,
-            RolesSuppressed, WeightsUpdated
-        } => {}
+        _ => {}
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::{AgentId, Batch, Event, FrameworkId, Retention, State, TaskId, Time, apply};
 
-use crate::any_of;
+use crate::class::Class;
 use crate::journal::{Journal, JournalError};
 use crate::moment::Moment;
 use crate::past::{Past, PastError};
@@ -82,8 +82,8 @@ impl Journal {
     pub(crate) fn time_at(&self, index: u64) -> Result<Time, JournalError> {
         for index in (self.first()..=index).rev() {
             // Internal Raft entries have no time.
-            if let Some(batch) = self.batch(index)? {
-                return Ok(batch.at);
+            if let Some(at) = self.entry_time(index)? {
+                return Ok(at);
             }
         }
         Ok(Time(0))
@@ -111,59 +111,28 @@ impl TaskScope {
     /// Returns `None` if no such task was launched.
     fn new<'a>(task: TaskId, entries: impl Iterator<Item = &'a Batch>) -> Option<Self> {
         let events = entries.flat_map(|batch| &batch.records).flat_map(|record| &record.events);
-        let placements = events.filter_map(|event| match event {
-            Event::TaskLaunched(it) if it.key.task == task => Some((it.key.framework, it.agent)),
-            Event::TaskAdopted(it) if it.key.task == task => Some((it.key.framework, it.agent)),
-            Event::GroupLaunched(it) if it.tasks.iter().any(|it| it.id == task) => {
-                Some((it.framework, it.agent))
-            }
-            any_of! {
-                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
-                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
-                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
-                FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
-                FrameworkSubscribed, FrameworkUpdated, GroupLaunched, HistoryForgotten,
-                InverseOffersAnswered, InverseOffersMade, LeaderElected, MachinesDowned,
-                MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered,
-                OffersMade, OffersRescinded, OperationAcknowledged, OperationRefused,
-                OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived,
-                RolesSuppressed, TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched,
-                TaskRefused, TaskUpdated, WeightsUpdated
-            } => None,
-        });
+        let launches = events.filter_map(|event| Class::of(event).launch());
+        let placements = launches
+            .filter(|it| it.resources_of(&task).is_some())
+            .map(|it| (it.framework, it.agent));
         let (frameworks, agents): (BTreeSet<_>, BTreeSet<_>) = placements.unzip();
         (!agents.is_empty()).then_some(Self { task, frameworks, agents })
     }
 
     fn concerns(&self, event: &Event) -> bool {
         match event {
-            Event::TaskLaunched(it) => it.key.task == self.task,
-            Event::GroupLaunched(it) => it.tasks.iter().any(|it| it.id == self.task),
-            Event::TaskUpdated(it) => it.key.task == self.task,
-            Event::TaskAcknowledged(it) => it.key.task == self.task,
-            Event::TaskKillRequested(it) => it.key.task == self.task,
             Event::FrameworkSubscribed(it) => self.frameworks.contains(&it.id),
             Event::FrameworkRemoved(it) => self.frameworks.contains(&it.id),
             Event::AgentRegistered(it) => self.agents.contains(&it.id),
             Event::AgentNamed(it) => self.agents.contains(&it.id),
             Event::AgentAdopted(it) => self.agents.contains(&it.id),
             Event::FrameworkAdopted(it) => self.frameworks.contains(&it.id),
-            Event::TaskAdopted(it) => it.key.task == self.task,
             Event::AgentForgotten(it) => self.agents.contains(&it.id),
-            any_of! {
-                AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining, AgentGone,
-                AgentOversubscribed, AgentReactivated, AgentReregistered, AgentUnreachable,
-                AgentUnregistered, AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted,
-                ExecutorEnded, ExecutorShutdownRequested, FeatureLevelRaised, FrameworkDisconnected,
-                FrameworkResubscribed, FrameworkStopped, FrameworkUpdated, HistoryForgotten,
-                InverseOffersAnswered, InverseOffersMade, LeaderElected, MachinesDowned,
-                MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered,
-                OffersMade, OffersRescinded, OperationAcknowledged, OperationRefused,
-                OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived,
-                RolesSuppressed, TaskRefused, WeightsUpdated
-            } => false,
+            _ => match Class::of(event) {
+                Class::Launch(launch) => launch.resources_of(&self.task).is_some(),
+                Class::Task(key) => key.task == self.task,
+                _ => false,
+            },
         }
     }
 

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Instant;
 
-use history::{Change, Facts, Field, IndexKey, Kind, Line, Moment, moment_text, resolve};
+use history::log::{last_within, search_within};
+use history::states::time_of;
+use history::workloads::{self, ItemChange, ItemKind, LogDefinitions, Selection};
+use history::{Facts, Field, IndexKey, Line, Moment, moment_text, resolve};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -25,8 +28,27 @@ pub(crate) struct Listings(Mutex<Option<Listing>>);
 #[derive(Debug)]
 struct Listing {
     indexes: (Option<u64>, u64),
+    contents: Contents,
     created: Instant,
-    items: Vec<Change>,
+    items: Vec<ItemChange>,
+}
+
+/// What a response includes besides the cluster's state or events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Contents {
+    Cluster,
+    Workloads,
+    Definitions,
+}
+
+impl Contents {
+    fn of(request: &Request) -> Self {
+        match (request.wants_workloads(), request.viewer.hides_definitions) {
+            (false, _) => Self::Cluster,
+            (true, true) => Self::Workloads,
+            (true, false) => Self::Definitions,
+        }
+    }
 }
 
 /// Items bypass `Value`, which would sort their fields.
@@ -39,13 +61,16 @@ struct Page<T> {
 
 #[derive(Serialize)]
 struct Row<'a> {
-    kind: Kind,
+    kind: ItemKind,
     fields: &'a Option<Facts>,
 }
 
-fn place(frame: &Frame) -> Value {
-    let now = frame.state.cluster.now;
-    json!({"index": frame.index, "time": (now.0 > 0).then(|| moment_text(now)), "committed": true})
+fn place(store: &Store, frame: &Frame) -> Result<Value, Error> {
+    let (journal, _) = store.journal(Moment::Index(frame.index))?;
+    let now = time_of(&journal, frame.index)?.max(frame.time);
+    Ok(
+        json!({"index": frame.index, "time": (now.0 > 0).then(|| moment_text(now)), "committed": true}),
+    )
 }
 
 fn texts(facts: &Facts) -> impl Iterator<Item = &str> {
@@ -61,28 +86,31 @@ impl Listings {
 
     pub(crate) fn state(&self, store: &Store, request: &Request) -> Result<String, Error> {
         let frame = store.frame(request.moment("at")?, u64::MAX)?;
-        self.page(None, &frame, request)
+        self.page(store, None, &frame, request)
     }
 
     pub(crate) fn diff(&self, store: &Store, request: &Request) -> Result<String, Error> {
         request.required("from")?;
         let before = store.frame(request.moment("from")?, u64::MAX)?;
         let after = store.frame(request.moment("to")?, u64::MAX)?;
-        self.page(Some(&before), &after, request)
+        self.page(store, Some(&before), &after, request)
     }
 
     fn page(
         &self,
+        store: &Store,
         before: Option<&Frame>,
         after: &Frame,
         request: &Request,
     ) -> Result<String, Error> {
         let indexes = (before.map(|it| it.index), after.index);
+        let contents = Contents::of(request);
         let mut cached = lock(&self.0);
-        cached.take_if(|it| it.indexes != indexes);
+        cached.take_if(|it| (it.indexes, it.contents) != (indexes, contents));
         let listing = cached.get_or_insert_with(|| Listing {
             indexes,
-            items: list(before, after),
+            contents,
+            items: list(before, after, contents),
             created: Instant::now(),
         });
         let search = request.get("search").map(str::to_lowercase);
@@ -97,10 +125,10 @@ impl Listings {
                 );
             }
         }
-        let mut header = json!({"cluster_id": after.state.cluster.id, "after": place(after), "total": items.len(), "counts": counts});
+        let mut header = json!({"cluster_id": after.state.cluster.id, "after": place(store, after)?, "total": items.len(), "counts": counts});
         let items = &items[request.window(items.len())?];
         if let Some(before) = before {
-            header["before"] = place(before);
+            header["before"] = place(store, before)?;
             let facts = items
                 .iter()
                 .flat_map(|it| [&it.name].into_iter().chain(&it.before).chain(&it.after));
@@ -114,13 +142,24 @@ impl Listings {
     }
 }
 
-fn list(before: Option<&Frame>, after: &Frame) -> Vec<Change> {
+fn list(before: Option<&Frame>, after: &Frame, contents: Contents) -> Vec<ItemChange> {
+    let (has_workloads, definitions) =
+        (contents != Contents::Cluster, contents == Contents::Definitions);
     if let Some(before) = before {
-        return history::changes(&before.state, &after.state);
+        let scheduler = has_workloads
+            .then(|| workloads::changes(&before.states(), &after.states(), definitions));
+        let cluster =
+            history::changes(&before.state, &after.state).into_iter().map(ItemChange::from);
+        return cluster.chain(scheduler.into_iter().flatten()).collect();
     }
     let added =
-        |kind, facts| Change { kind, name: Facts::default(), before: None, after: Some(facts) };
-    let rows = history::rows(&after.state).into_iter();
+        |kind, facts| ItemChange { kind, name: Facts::default(), before: None, after: Some(facts) };
+    let cluster =
+        history::rows(&after.state).into_iter().map(|(kind, rows)| (ItemKind::Cluster(kind), rows));
+    let scheduler = has_workloads.then(|| workloads::rows(&after.states(), definitions));
+    let scheduler =
+        scheduler.into_iter().flatten().map(|(kind, rows)| (ItemKind::Scheduler(kind), rows));
+    let rows = cluster.chain(scheduler);
     rows.flat_map(|(kind, rows)| rows.into_iter().map(move |facts| added(kind, facts))).collect()
 }
 
@@ -169,13 +208,15 @@ pub(crate) fn log(store: &Store, request: &Request) -> Result<String, Error> {
     let position = request.get("cursor").map(cursor).transpose()?;
     let (start, skip) = position.unwrap_or((if descending { last } else { first }, 0));
     let span = if request.get("task").is_some() { u64::MAX } else { SCAN_MAX };
+    let selection = Selection::new(request.all("service"), request.all("job"));
     let (mut items, unscanned): (Vec<Line>, _) = if descending {
         let end = start.saturating_sub(span).max(first);
-        let (lines, _) = history::last(&journal, end..=start.min(last), &filter, skip + limit + 1)?;
+        let (lines, _) =
+            last_within(&journal, end..=start.min(last), &filter, &selection, skip + limit + 1)?;
         (lines.into_iter().rev().skip(skip).collect(), (end > first).then(|| end - 1))
     } else {
         let end = start.saturating_add(span).min(last);
-        let lines = history::search(&journal, start..=end, &filter)?;
+        let lines = search_within(&journal, start..=end, &filter, &selection)?;
         (lines.skip(skip).take(limit + 1).collect::<Result<_, _>>()?, (end < last).then(|| end + 1))
     };
     let following = items.get(limit).map(|line| line.index);
@@ -184,13 +225,20 @@ pub(crate) fn log(store: &Store, request: &Request) -> Result<String, Error> {
         let returned = items.iter().filter(|line| line.index == index).count();
         format!("{index}.{}", returned + if index == start { skip } else { 0 })
     });
-    for line in &mut items {
+    let mut definitions =
+        (Contents::of(request) == Contents::Definitions).then(LogDefinitions::default);
+    let mut in_order: Vec<_> = items.iter_mut().collect();
+    if descending {
+        in_order.reverse();
+    }
+    for line in in_order {
         line.committed = true;
+        definitions.as_mut().map_or(Ok(()), |it| it.add(&journal, line))?;
     }
     let names = newest.names(items.iter().flat_map(|it| texts(&it.facts)));
     let events: Vec<_> = history::decision_names().collect();
     encode(&Page {
-        header: json!({"first": first, "last": last, "next": next, "events": events, "names": names}),
+        header: json!({"first": first, "last": last, "next": next, "workloads": true, "events": events, "names": names}),
         items,
     })
 }

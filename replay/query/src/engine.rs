@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use history::{Moment, PastError};
-use protocol::explanation::Explanation;
-use statemachine::quota::Amounts;
-use statemachine::{Context, State, Time};
+use history::states::States;
+use history::{Moment, Past, PastError};
+use statemachine::{State, Time};
 
 use crate::audit::{self, Listings};
 use crate::frame::Frame;
@@ -13,7 +12,7 @@ use crate::request::{Error, Request, encode, invalid};
 use crate::store::{Source, Store};
 use crate::tables::{agents, frameworks, roles, tasks};
 use crate::timeline::{self, Timeline};
-use crate::{WhyError, offer_reasons, show, why};
+use crate::{AllocatorInputs, WhyError, offer_reasons, show_entry, unhealthy, why};
 
 /// Answers queries. The caller limits their concurrency.
 #[derive(Debug)]
@@ -34,29 +33,17 @@ impl Engine {
 
     /// Samples the timeline and releases old cache entries. Call it about once a second.
     pub fn tick(&self) {
-        self.timeline.record(&self.store.source.newest());
+        let newest = self.store.source.newest();
+        self.timeline.record(&Past { index: newest.index, state: newest.cluster });
         self.store.expire();
         self.listings.expire();
     }
 
-    /// Returns the JSON response. `context` and `needs` are the allocator's inputs for `why-not`, and
-    /// `annotate` can change its verdicts before they are counted and paged.
-    pub fn answer(
-        &self,
-        request: &Request,
-        context: &Context,
-        needs: &Amounts,
-        annotate: &dyn Fn(&mut Explanation),
-    ) -> Result<String, Error> {
+    /// Returns the JSON response. Only `why-not` uses `inputs`.
+    pub fn answer(&self, request: &Request, inputs: &AllocatorInputs<'_>) -> Result<String, Error> {
         request.authorize()?;
         let attempt = || match request.endpoint.as_str() {
-            "why-not" => offer_reasons::answer(
-                &self.store,
-                request,
-                context.clone(),
-                needs.clone(),
-                annotate,
-            ),
+            "why-not" => offer_reasons::answer(&self.store, request, inputs),
             _ => self.dispatch(request),
         };
         match attempt() {
@@ -75,6 +62,16 @@ impl Engine {
         Ok(self.frame(request)?.state.clone())
     }
 
+    /// Returns both states at the request's `at`. The caller applies the view ACLs.
+    pub fn states(&self, request: &Request) -> Result<States, Error> {
+        let at = request.moment("at")?;
+        let mut states = self.store.frame(at, u64::MAX)?.states();
+        if let Moment::Time(time) = at {
+            states.time = states.time.max(time);
+        }
+        Ok(states)
+    }
+
     /// Locates the sandbox of the request's task, if the client may view the task.
     pub fn sandbox(&self, request: &Request) -> Result<tasks::Sandbox, Error> {
         tasks::sandbox(&self.frame(request)?.visible_to(&request.viewer), request)
@@ -88,7 +85,7 @@ impl Engine {
         let (task, framework) = (request.required("task_id")?, request.get("framework_id"));
         let launched = request.parse::<u64>("launched")?.map(|it| Moment::Time(Time(it)));
         let at = match launched.unwrap_or(request.moment("at")?) {
-            Moment::Time(time) if time >= self.store.source.newest().state.cluster.now => {
+            Moment::Time(time) if time >= self.store.source.newest().cluster.cluster.now => {
                 Moment::Now
             }
             at @ (Moment::Index(_) | Moment::Time(_) | Moment::Now) => at,
@@ -115,6 +112,7 @@ impl Engine {
             "reservations" => agents::reservations,
             "maintenance" => agents::maintenance,
             "roles" => roles::list,
+            "unhealthy-agents" => return encode(&unhealthy::list(&*self.frame(request)?)),
             "timeline" => return self.timeline.answer(&self.store, request),
             "state" => return self.listings.state(&self.store, request),
             "diff" => return self.listings.diff(&self.store, request),
@@ -126,9 +124,9 @@ impl Engine {
                     .parse::<u64>()
                     .map_err(|it| invalid("index", &it))?;
                 let (journal, committed) = self.store.journal(Moment::Index(index))?;
-                let mut entry = show(&journal, index)?;
-                entry.committed = index <= committed;
-                entry.mask_configuration();
+                let mut entry = show_entry(&journal, index, !request.viewer.hides_definitions)?;
+                entry.shown.committed = index <= committed;
+                entry.shown.mask_configuration();
                 return encode(&entry);
             }
             "why" => return self.story(request),

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
-use history::Past;
-use statemachine::State;
+use history::states::States;
+use statemachine::{State, Time};
 
 use crate::request::{Error, Request, Viewer};
 use crate::tables::{Labels, SearchText};
@@ -23,7 +23,11 @@ const REDACTED_MAX: usize = 4;
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub(crate) index: u64,
+    /// See [`States::time`].
+    pub(crate) time: Time,
     pub(crate) state: State,
+    /// View ACLs are not applied to it; its readers check them.
+    pub(crate) scheduler: scheduler_core::State,
     pub(crate) created: Instant,
     /// Built by the first search of the task table.
     pub(crate) task_text: OnceLock<SearchText>,
@@ -38,11 +42,13 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Frame {
-    pub(crate) fn new(Past { index, state }: Past) -> Arc<Self> {
+    pub(crate) fn new(States { index, time, cluster, scheduler }: States) -> Arc<Self> {
         let (task_text, labels, rendering_us, responses, redacted) = Default::default();
         Arc::new(Self {
             index,
-            state,
+            time,
+            state: cluster,
+            scheduler,
             created: Instant::now(),
             task_text,
             labels,
@@ -50,6 +56,11 @@ impl Frame {
             responses,
             redacted,
         })
+    }
+
+    pub(crate) fn states(&self) -> States {
+        let (cluster, scheduler) = (self.state.clone(), self.scheduler.clone());
+        States { index: self.index, time: self.time, cluster, scheduler }
     }
 
     pub(crate) fn labels(&self) -> &Labels {
@@ -71,7 +82,7 @@ impl Frame {
         }
         cached.truncate(REDACTED_MAX - 1);
         let frame =
-            Self::new(Past { index: self.index, state: redact(&viewer.rights, &self.state) });
+            Self::new(States { cluster: redact(&viewer.rights, &self.state), ..self.states() });
         cached.insert(0, (viewer.cache_key.clone(), frame.clone()));
         frame
     }

@@ -3,9 +3,6 @@
 //!
 //! [`Engine`] turns a [`Request`] into JSON. It blocks and knows nothing of HTTP.
 
-// A new event must not compile until every `match` over events handles it; see `history::any_of`.
-#![deny(clippy::wildcard_enum_match_arm)]
-
 mod audit;
 mod engine;
 mod frame;
@@ -16,13 +13,16 @@ mod show;
 mod store;
 mod tables;
 mod timeline;
+mod unhealthy;
 mod why;
 mod why_not;
 
 pub use engine::Engine;
+pub use offer_reasons::AllocatorInputs;
 pub use request::{Error, Redactor, Request, Viewer};
-pub use show::{Shown, ShownEvent, ShownRecord, show};
+pub use show::{Shown, ShownEntry, ShownEvent, ShownRecord, show, show_entry};
 pub use store::Source;
 pub use tables::tasks::Sandbox;
+pub use unhealthy::UnhealthyAgent;
 pub use why::{Before, DeclinedOffer, Step, TaskHistory, WhyError, why};
 pub use why_not::{WhyNot, amounts, why_not};

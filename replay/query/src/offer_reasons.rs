@@ -1,13 +1,15 @@
 //! The `why-not` endpoint: the allocator's verdict for each role and agent, as a table.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use history::Moment;
-use history::explanation::explain_with_origins;
+use history::explanation::explain_with;
 use protocol::explanation::{AgentExplanation, Explanation};
 use serde_json::json;
-use statemachine::Context;
+use statemachine::allocator::Exclusion;
 use statemachine::quota::Amounts;
+use statemachine::{AgentId, Context};
 
 use crate::request::{Error, Request, encode};
 use crate::store::Store;
@@ -15,13 +17,29 @@ use crate::tables::{Column, page};
 use crate::why_not::origins::Origins;
 use crate::{WhyError, WhyNot};
 
+/// What an explanation needs besides the journal.
+pub struct AllocatorInputs<'a> {
+    pub context: Context,
+    /// The resources that an offer must contain.
+    pub needs: Amounts,
+    /// The faults that the leader has received, which are not journaled below feature level 5.
+    pub reported: Vec<(AgentId, Exclusion)>,
+    /// Changes the verdicts before they are counted and paged.
+    pub annotate: &'a dyn Fn(&mut Explanation),
+}
+
+impl fmt::Debug for AllocatorInputs<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AllocatorInputs").field("needs", &self.needs).finish_non_exhaustive()
+    }
+}
+
 pub(crate) fn answer(
     store: &Store,
     request: &Request,
-    mut context: Context,
-    needs: Amounts,
-    annotate: &dyn Fn(&mut Explanation),
+    inputs: &AllocatorInputs<'_>,
 ) -> Result<String, Error> {
+    let (mut context, needs) = (inputs.context.clone(), inputs.needs.clone());
     let at = request.moment("at")?;
     let frame = store.frame(at, u64::MAX)?;
     let (journal, _) = store.journal(Moment::Now)?;
@@ -38,7 +56,7 @@ pub(crate) fn answer(
     let question = asked
         .question(&frame.state, &format!("at index {}", frame.index))
         .map_err(WhyError::from)?;
-    let recorded = frame.state.cluster.now;
+    let recorded = frame.time;
     context.now = match at {
         Moment::Index(_) => recorded,
         Moment::Time(time) => recorded.max(time),
@@ -46,14 +64,16 @@ pub(crate) fn answer(
     };
     let mut origins = Origins::new(&journal, question.framework, frame.index, context.now);
     let mut times = BTreeMap::new();
-    let mut explanation = explain_with_origins(&frame.state, &context, &question, |setting| {
+    let mut exclusions = frame.scheduler.exclusions();
+    exclusions.extend(inputs.reported.iter().cloned());
+    let mut explanation = explain_with(&frame.state, &exclusions, &context, &question, |setting| {
         let origin = origins.find(setting)?;
         times
             .entry(origin.index)
             .or_insert_with(|| journal.batch(origin.index).ok().flatten().map(|it| it.at));
         Some(origin)
     });
-    annotate(&mut explanation);
+    (inputs.annotate)(&mut explanation);
     let (mut rows, mut counts) = (Vec::new(), BTreeMap::<_, u64>::new());
     for role in &mut explanation.roles {
         for agent in std::mem::take(&mut role.agents) {

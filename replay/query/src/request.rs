@@ -32,6 +32,8 @@ pub struct Viewer {
     pub cache_key: String,
     /// Set if the client may not view everything.
     pub redactor: Option<Redactor>,
+    /// Set if the client could not read all definitions through the built-in scheduler's API.
+    pub hides_definitions: bool,
 }
 
 /// Why a query failed.
@@ -126,6 +128,11 @@ impl Request {
     pub(crate) fn window(&self, total: usize) -> Result<std::ops::Range<usize>, Error> {
         let start: usize = self.parse("offset")?.unwrap_or(0).min(total);
         Ok(start..total.min(start.saturating_add(self.limit()?)))
+    }
+
+    /// Returns whether the client asks for the scheduler's items and definitions. Release 0.2.0 cannot decode them.
+    pub(crate) fn wants_workloads(&self) -> bool {
+        self.get("workloads") == Some("true")
     }
 
     pub(crate) fn filter(&self) -> Filter {

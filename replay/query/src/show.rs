@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use history::decoded::with_records;
 use history::facts::Facts;
 use history::item::{Change, changes};
 use history::journal::{Journal, JournalError};
@@ -12,11 +13,14 @@ use history::messages::{self, EmbeddedMessage};
 use history::moment::{self, Moment};
 use history::names::Names;
 use history::past::PastError;
-use history::renderer::{LineRenderer, Place};
+use history::renderer::{LineRenderer, Place, render_entry};
+use history::states::States;
+use history::workloads::{self, DEFINITION, ItemChange, definition_of};
 use protocol::redact::MASK;
+use scheduler_core::Entry;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use statemachine::{Batch, State};
+use statemachine::Batch;
 
 /// The full description of one entry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,11 +39,22 @@ pub struct Shown {
     pub changes: Option<Vec<Change>>,
 }
 
+/// An entry with the changes to both states.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ShownEntry {
+    #[serde(flatten)]
+    pub shown: Shown,
+    /// The changes to the built-in scheduler's state.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scheduler_changes: Vec<ItemChange>,
+}
+
 impl Shown {
     /// Masks environment values, Docker parameters and `data`, which often hold plaintext passwords.
     pub(crate) fn mask_configuration(&mut self) {
         let events = self.records.iter_mut().flat_map(|it| &mut it.events);
-        for (_, message) in events.flat_map(|it| &mut it.messages) {
+        // A definition is visible to the same clients through the scheduler's API.
+        for (_, message) in events.flat_map(|it| &mut it.messages).filter(|it| it.0 != DEFINITION) {
             mask("", message);
         }
     }
@@ -83,7 +98,7 @@ pub struct ShownEvent {
     /// The event's fields.
     #[serde(flatten)]
     pub facts: Facts,
-    /// The v1 messages that a framework or an agent sent.
+    /// The v1 messages that a framework or an agent sent, or the definition of a service or a job.
     #[serde(default, deserialize_with = "read_messages", skip_serializing_if = "Vec::is_empty")]
     pub messages: Vec<EmbeddedMessage>,
 }
@@ -91,7 +106,8 @@ pub struct ShownEvent {
 fn read_messages<'de, D: serde::Deserializer<'de>>(
     from: D,
 ) -> Result<Vec<EmbeddedMessage>, D::Error> {
-    let names = ["agent_info", "executor_info", "framework_info", "task_info", "task_status"];
+    let names =
+        ["agent_info", "executor_info", "framework_info", "task_info", "task_status", DEFINITION];
     let intern = |name: &str| names.into_iter().find(|it| *it == name).unwrap_or("message");
     let messages = Vec::<(String, Value)>::deserialize(from)?;
     Ok(messages.into_iter().map(|(name, message)| (intern(&name), message)).collect())
@@ -102,42 +118,68 @@ fn read_messages<'de, D: serde::Deserializer<'de>>(
 /// # Errors
 /// Fails if there is no such entry or the journal cannot be read.
 pub fn show(journal: &Journal, index: u64) -> Result<Shown, PastError> {
+    Ok(show_entry(journal, index, true)?.shown)
+}
+
+/// Like [`show`], with the changes to services and jobs, and their definitions if requested.
+///
+/// # Errors
+/// As [`show`].
+pub fn show_entry(
+    journal: &Journal,
+    index: u64,
+    with_definitions: bool,
+) -> Result<ShownEntry, PastError> {
     if index < journal.first() || journal.last().is_none_or(|last| index > last) {
         return Err(journal.not_there(Moment::Index(index)));
     }
     let committed = journal.committed().is_some_and(|committed| index <= committed);
-    let Some(batch) = journal.batch(index)? else {
+    let entry = with_records(journal.decoded(index..=index)).next().transpose()?;
+    let entry = entry.map(|(decoded, scheduled)| (decoded.batch, scheduled));
+    let Some((batch, scheduled)) = entry.filter(|it| !it.0.records.is_empty() || !it.1.is_empty())
+    else {
         let lines = log(journal, index..=index)?.collect::<Result<Vec<Line>, JournalError>>()?;
         let records = lines.into_iter().map(|line| to_record(vec![(line, Vec::new())])).collect();
         let (cluster_id, changes) = (String::new(), Some(Vec::new()));
-        return Ok(Shown { index, cluster_id, time: None, committed, records, changes });
+        let shown = Shown { index, cluster_id, time: None, committed, records, changes };
+        return Ok(ShownEntry { shown, scheduler_changes: Vec::new() });
     };
-    let before = match index.checked_sub(1).map(|before| journal.past(Moment::Index(before))) {
-        None => Some(State::default()),
-        Some(Ok(past)) => Some(past.state),
+    let before = match index.checked_sub(1).map(|before| States::at(journal, Moment::Index(before)))
+    {
+        None => Some(States::default()),
         Some(Err(PastError::Outside { .. })) => None,
-        Some(Err(error)) => return Err(error),
+        Some(states) => Some(states?),
     };
+    let mut scheduler_changes = Vec::new();
     let (mut renderer, after, changes) = if let Some(before) = before {
         let mut after = before.clone();
-        batch.apply(&mut after);
-        let changes = changes(&before, &after);
-        (LineRenderer::after(&before), after, Some(changes))
+        after.apply(index, &batch, &scheduled);
+        scheduler_changes = workloads::changes(&before, &after, with_definitions);
+        let changes = changes(&before.cluster, &after.cluster);
+        (LineRenderer::after(&before.cluster), after.cluster, Some(changes))
     } else {
         let newest = journal.base(u64::MAX)?.map(|base| base.state).unwrap_or_default();
         (LineRenderer::knowing(Names::anywhere(journal)?), newest, None)
     };
-    let cluster_id = after.cluster.id.to_string();
-    let at = batch.at;
-    let place = Place { index, term: 0, committed };
-    let records = batch.records.into_iter().map(|record| {
+    let (at, place) = (batch.at, Place { index, term: 0, committed });
+    let mut records = Vec::new();
+    for record in batch.records {
         let messages: Vec<_> = record.events.iter().map(messages::of).collect();
         let lines = renderer.tell(place, &Batch { at, records: vec![record] });
-        to_record(lines.into_iter().zip(messages).collect())
-    });
-    let records = records.collect();
-    let time = Some(moment::text(at));
-    Ok(Shown { index, cluster_id, time, committed, records, changes })
+        records.push(to_record(lines.into_iter().zip(messages).collect()));
+    }
+    for record in scheduled {
+        let definitions =
+            record.events.iter().map(|it| with_definitions.then(|| definition_of(it)).flatten());
+        let messages: Vec<Vec<_>> =
+            definitions.map(|it| it.map(|it| (DEFINITION, it)).into_iter().collect()).collect();
+        let entry = Entry { cluster: Batch { at, records: Vec::new() }, scheduler: vec![record] };
+        let lines = render_entry(&mut renderer, place, &entry);
+        records.push(to_record(lines.into_iter().zip(messages).collect()));
+    }
+    let (cluster_id, time) = (after.cluster.id.to_string(), Some(moment::text(at)));
+    let shown = Shown { index, cluster_id, time, committed, records, changes };
+    Ok(ShownEntry { shown, scheduler_changes })
 }
 
 fn to_record(lines: Vec<(Line, Vec<EmbeddedMessage>)>) -> ShownRecord {

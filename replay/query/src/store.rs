@@ -4,7 +4,10 @@ use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use history::{Journal, JournalError, Moment, Past};
+use history::decoded::with_records;
+use history::states::States;
+use history::{Journal, JournalError, Moment};
+use statemachine::Time;
 
 use crate::frame::{Frame, lock};
 use crate::request::Error;
@@ -16,8 +19,8 @@ pub(crate) const CACHE_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// A running master, or a journal copy.
 pub trait Source: Debug + Send + Sync {
-    /// Returns the newest committed state.
-    fn newest(&self) -> Past;
+    /// Returns the newest committed states.
+    fn newest(&self) -> States;
     /// Returns the index of the oldest retained entry.
     fn first(&self) -> u64;
     /// Opens the journal as it is now.
@@ -88,14 +91,21 @@ impl Store {
         match at {
             Moment::Now => Ok(self.live(newest, min_index)),
             Moment::Index(index) if index == newest.index => Ok(self.live(newest, index)),
-            Moment::Time(time) if time >= newest.state.cluster.now => {
+            Moment::Time(time) if time >= newest.time && self.ends_by(&newest, time)? => {
                 Ok(self.live(newest, u64::MAX))
             }
             Moment::Index(_) | Moment::Time(_) => self.replay(at),
         }
     }
 
-    fn live(&self, newest: Past, min_index: u64) -> Arc<Frame> {
+    /// Returns whether the newest entry is not after `time`. Entries of the scheduler alone leave the cluster's time
+    /// behind, so only the journal has theirs.
+    fn ends_by(&self, newest: &States, time: Time) -> Result<bool, JournalError> {
+        let (journal, _) = self.journal(Moment::Time(time))?;
+        Ok(journal.first_since(time.after_ms(1))? > newest.index)
+    }
+
+    fn live(&self, newest: States, min_index: u64) -> Arc<Frame> {
         let mut live = lock(&self.live);
         live.take_if(|it| it.index != newest.index && (it.index < min_index || !it.is_reusable()));
         live.get_or_insert_with(|| Frame::new(newest)).clone()
@@ -123,16 +133,17 @@ impl Store {
         let snapshots = journal.reader.snapshot_indexes().map_err(JournalError::from)?;
         let snapshot = snapshots.into_iter().filter(|it| *it <= index).max().unwrap_or(0);
         let bases = frames.iter().filter(|it| precedes(it) && it.index >= snapshot);
-        let base = bases.max_by_key(|it| it.index).map(|it| (it.index, it.state.clone()));
+        let base = bases.max_by_key(|it| it.index).map(|it| it.states());
         frames.truncate(PAST_FRAMES_MAX - 1);
         let frame = Frame::new(match base {
-            Some((from, mut state)) => {
-                for entry in journal.batches(from + 1..=index) {
-                    entry?.1.apply(&mut state);
+            Some(mut states) => {
+                for entry in with_records(journal.decoded(states.index + 1..=index)) {
+                    let (decoded, records) = entry?;
+                    states.apply(decoded.place.index, &decoded.batch, &records);
                 }
-                Past { index, state }
+                States { index, ..states }
             }
-            None => journal.past(at)?,
+            None => States::at(&journal, at)?,
         });
         frames.insert(0, frame.clone());
         Ok(frame)

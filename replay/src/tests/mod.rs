@@ -6,3 +6,4 @@ mod extent;
 mod secrets;
 mod what_if_baseline;
 mod why_not;
+mod workloads;

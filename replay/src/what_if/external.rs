@@ -1,6 +1,5 @@
 //! Replays external events in the simulation: framework, agent and operator changes.
 
-use history::any_of;
 use statemachine::agent::{self, AgentReregistered};
 use statemachine::framework::{FrameworkResubscribed, FrameworkSubscribed, FrameworkUpdated};
 use statemachine::task::ExecutorEnded;
@@ -61,7 +60,10 @@ impl Simulation<'_> {
             | Event::AgentGone(agent::AgentGone { id, .. })
                 if self.gone.contains(id) => {}
             Event::AgentReregistered(event) => self.reregister(event),
-            any_of! { AgentDeactivated, AgentDisconnected, AgentReactivated, AgentRegistered } => {
+            Event::AgentDeactivated(_)
+            | Event::AgentDisconnected(_)
+            | Event::AgentReactivated(_)
+            | Event::AgentRegistered(_) => {
                 self.apply_event(event.clone());
             }
             Event::AgentUnreachable(it) => {
@@ -74,18 +76,7 @@ impl Simulation<'_> {
                 self.lose_tasks(*id);
                 self.apply_event(event.clone());
             }
-            any_of! {
-                AgentAdopted, AgentDrained, AgentForgotten, AgentNamed, AgentOversubscribed,
-                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted,
-                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
-                FrameworkDisconnected, FrameworkStopped, GroupLaunched, HistoryForgotten,
-                InverseOffersAnswered, InverseOffersMade, LeaderElected, MachinesDowned,
-                MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered,
-                OffersMade, OffersRescinded, OperationAcknowledged, OperationRefused,
-                OperationsFinished, ResourcesConverted, RolesRevived, RolesSuppressed,
-                TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused,
-                TaskUpdated
-            } => {}
+            _ => {}
         }
     }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use history::any_of;
 use history::decoded::Decoded;
+use history::exclusions::{Period, periods};
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
 use history::past::Past;
@@ -30,6 +30,8 @@ pub(super) struct Workload {
     pub(super) totals: Totals,
     /// Framework, agent and operator changes, in order.
     pub(super) events: Vec<(Time, Event)>,
+    /// The times during which agents were unhealthy or claimed.
+    pub(super) exclusions: Vec<Period>,
     /// The largest number of runs that each framework launched on one offer.
     pub(super) at_once: BTreeMap<(FrameworkId, Role), usize>,
 }
@@ -70,6 +72,7 @@ pub(super) fn read(
         }
         reader.record.last = place.index;
     }
+    reader.record.exclusions = periods(journal, start.index, reader.record.last)?;
     Ok((start, reader.record))
 }
 
@@ -90,7 +93,16 @@ impl WorkloadReader {
         let from = state.cluster.now;
         let totals = vec![(from, state.book.total.clone())];
         let (runs, events, at_once) = (Vec::new(), Vec::new(), BTreeMap::new());
-        let record = Workload { from, to: from, last: index, runs, totals, events, at_once };
+        let record = Workload {
+            from,
+            to: from,
+            last: index,
+            runs,
+            totals,
+            events,
+            exclusions: Vec::new(),
+            at_once,
+        };
         let mut reader = Self {
             record,
             demand: DemandEstimator::default(),
@@ -193,19 +205,7 @@ impl WorkloadReader {
                 let holds = !event.latest.is_terminal() && event.latest != TaskState::Unreachable;
                 self.set_holding(&event.key, holds, at);
             }
-            any_of! {
-                AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining, AgentForgotten,
-                AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated, AgentRegistered,
-                AgentReregistered, AgentUnreachable, AgentUnregistered, AgentsSpared,
-                CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
-                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkDisconnected,
-                FrameworkRemoved, FrameworkResubscribed, FrameworkStopped, FrameworkSubscribed,
-                FrameworkUpdated, HistoryForgotten, InverseOffersAnswered, InverseOffersMade,
-                LeaderElected, MachinesDowned, MachinesUpped, MaintenanceScheduled, OffersMade,
-                OffersRescinded, OperationAcknowledged, OperationRefused, OperationsFinished,
-                QuotasUpdated, ResourcesConverted, RolesRevived, RolesSuppressed, TaskAcknowledged,
-                TaskAdopted, TaskKillRequested, TaskRefused, WeightsUpdated
-            } => self.read_other(event, at),
+            _ => self.read_other(event, at),
         }
     }
 
@@ -259,17 +259,7 @@ impl WorkloadReader {
             | Event::AgentUnreachable(_)
             | Event::AgentUnregistered(_)
             | Event::AgentGone(_) => {}
-            any_of! {
-                AgentAdopted, AgentDrained, AgentForgotten, AgentOversubscribed, AgentsSpared,
-                CallRemembered, EpochStarted, ExecutorAdopted, ExecutorShutdownRequested,
-                FeatureLevelRaised, FrameworkAdopted, FrameworkDisconnected, FrameworkStopped,
-                GroupLaunched, HistoryForgotten, InverseOffersAnswered, InverseOffersMade,
-                LeaderElected, MachinesDowned, MachinesUpped, MaintenanceScheduled, OffersAccepted,
-                OffersDeclined, OffersFiltered, OffersMade, OffersRescinded, OperationAcknowledged,
-                OperationRefused, OperationsFinished, ResourcesConverted, RolesSuppressed,
-                TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused,
-                TaskUpdated
-            } => return,
+            _ => return,
         }
         self.record.events.push((at, event.clone()));
     }

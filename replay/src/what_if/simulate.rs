@@ -1,11 +1,12 @@
 //! Discrete-event simulation of the recorded workload. The real state machine makes the decisions;
 //! external events occur as recorded.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use statemachine::agent::{AgentRegistered, Description};
+use statemachine::allocator::Exclusions;
 use statemachine::cluster::Weigh;
 use statemachine::framework::{RolesRevived, RolesSuppressed};
 use statemachine::offer::OffersRescinded;
@@ -58,6 +59,8 @@ enum ScheduledEvent {
     Pending(usize),
     /// A run has reached its recorded duration.
     Finished(usize),
+    /// An agent becomes unhealthy or claimed, or that ends.
+    ExclusionsChange,
 }
 
 pub(super) struct Simulation<'a> {
@@ -76,6 +79,7 @@ pub(super) struct Simulation<'a> {
     pub(super) gone: Vec<AgentId>,
     /// Roles with an overridden weight or quota, which recorded updates do not change.
     pub(super) fixed: Vec<Role>,
+    exclusions: Exclusions,
     decisions: u64,
 }
 
@@ -101,12 +105,18 @@ impl<'a> Simulation<'a> {
             running: BTreeMap::new(),
             gone: Vec::new(),
             fixed: Vec::new(),
+            exclusions: Exclusions::default(),
             decisions: 0,
             state,
             record,
         };
         for (position, (at, _)) in record.events.iter().enumerate() {
             simulation.schedule(*at, ScheduledEvent::Event(position));
+        }
+        let bounds =
+            record.exclusions.iter().flat_map(|it| [it.from.or(Some(record.from)), it.until]);
+        for at in bounds.flatten().collect::<BTreeSet<_>>() {
+            simulation.schedule(at, ScheduledEvent::ExclusionsChange);
         }
         for (position, run) in record.runs.iter().enumerate() {
             match &run.known {
@@ -194,7 +204,8 @@ impl<'a> Simulation<'a> {
         self.decisions += 1;
         let settings = self.settings.clone();
         let context = Context { now: self.now, seed: self.decisions, principal: None, settings };
-        decide(&mut self.state, &context, command)
+        let cycle = self.exclusions.decide(&mut self.state, &context, command);
+        cycle.map_or_else(|| decide(&mut self.state, &context, command), Ok)
     }
 
     fn note_total(&mut self) {
@@ -208,6 +219,13 @@ impl<'a> Simulation<'a> {
             ScheduledEvent::Event(position) => {
                 let record = self.record;
                 self.take(&record.events[position].1);
+            }
+            ScheduledEvent::ExclusionsChange => {
+                let now = self.now;
+                let current = self.record.exclusions.iter().filter(|it| {
+                    it.from.is_none_or(|at| at <= now) && it.until.is_none_or(|at| now < at)
+                });
+                self.exclusions = current.map(|it| (it.agent, it.exclusion.clone())).collect();
             }
             ScheduledEvent::Pending(position) => {
                 let Run { framework, role, .. } = &self.runs[position];

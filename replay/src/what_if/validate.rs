@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::any_of;
+use history::class::Class;
 use history::explanation::agent_named;
 use history::filter::Field;
 use history::past::Past;
@@ -51,23 +51,9 @@ pub(super) fn check_roles(
     let state = &start.state;
     let mut known: BTreeSet<&Role> = state.weights.keys().chain(state.quotas.keys()).collect();
     known.extend(state.frameworks.values().flat_map(|it| it.description.roles.iter()));
-    known.extend(record.events.iter().flat_map(|(_, event)| match event {
-        Event::FrameworkSubscribed(it) => &it.description.roles[..],
-        Event::FrameworkResubscribed(it) => &it.description.roles[..],
-        Event::FrameworkUpdated(it) => &it.description.roles[..],
-        any_of! {
-            AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-            AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-            AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered, AgentsSpared,
-            CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded, ExecutorShutdownRequested,
-            FeatureLevelRaised, FrameworkAdopted, FrameworkDisconnected, FrameworkRemoved,
-            FrameworkStopped, GroupLaunched, HistoryForgotten, InverseOffersAnswered,
-            InverseOffersMade, LeaderElected, MachinesDowned, MachinesUpped, MaintenanceScheduled,
-            OffersAccepted, OffersDeclined, OffersFiltered, OffersMade, OffersRescinded,
-            OperationAcknowledged, OperationRefused, OperationsFinished, QuotasUpdated,
-            ResourcesConverted, RolesRevived, RolesSuppressed, TaskAcknowledged, TaskAdopted,
-            TaskKillRequested, TaskLaunched, TaskRefused, TaskUpdated, WeightsUpdated
-        } => &[],
+    known.extend(record.events.iter().flat_map(|(_, event)| match Class::of(event) {
+        Class::Subscription { description, .. } => &description.roles[..],
+        _ => &[],
     }));
     let quotas = changes.guarantees.iter().chain(&changes.limits).map(|(role, _)| role);
     let mut requested = changes.weights.iter().map(|(role, _)| role).chain(quotas);

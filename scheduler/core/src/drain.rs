@@ -69,7 +69,7 @@ pub fn departures(state: &State, view: View<'_>, agent: AgentId) -> Vec<Departur
             treatment == Treatment::Replace && agent.is_draining() && explained < REASONS_MAX;
         explained += usize::from(is_explained);
         let status = service.filter(|_| is_explained).map(|it| status(state, view, it));
-        let reason = status.filter(|it| it.waiting > 0).and_then(|it| it.reason(view));
+        let reason = status.filter(|it| it.waiting > 0).and_then(|it| it.reason(state, view));
         let count = owners.len();
         departures.push(Departure { workload, count, treatment, serving_elsewhere, reason });
     }

@@ -8,7 +8,9 @@ use statemachine::framework::Description;
 use statemachine::offer::Operation;
 use statemachine::resources::Resources;
 use statemachine::task::Task;
-use statemachine::{AgentId, Command, FrameworkId, Rejection, Reply, Role, Settings, Time};
+use statemachine::{
+    AgentId, Command, FrameworkId, Principal, Rejection, Reply, Role, Settings, Time,
+};
 
 use crate::event::Event;
 use crate::model::{Attempt, Instance, Job, Path, Run, Spec, Uuid, Version};
@@ -54,6 +56,9 @@ pub trait Host {
     /// Decides a command in this entry. The events are passed to [`observe`](crate::Scheduler::observe) by the
     /// scheduler itself.
     fn call(&mut self, command: Command) -> Result<(Reply, Vec<statemachine::Event>), Rejection>;
+
+    /// Returns the principal of the request that is being decided.
+    fn author(&self) -> Option<&Principal>;
 
     /// Adds a scheduler event to this entry.
     fn record(&mut self, event: &Event);

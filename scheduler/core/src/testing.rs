@@ -109,6 +109,8 @@ pub struct TestHost {
     pub world: World,
     /// All scheduler events so far.
     pub events: Vec<Event>,
+    /// The principal of the following requests.
+    pub author: Option<statemachine::Principal>,
     writer: EntryWriter,
     counter: u64,
 }
@@ -131,6 +133,10 @@ impl Host for TestHost {
         let before = self.world.events.len();
         let reply = self.world.ask(command)?;
         Ok((reply, self.world.events[before..].to_vec()))
+    }
+
+    fn author(&self) -> Option<&statemachine::Principal> {
+        self.author.as_ref()
     }
 
     fn record(&mut self, event: &Event) {
@@ -167,8 +173,13 @@ impl Harness {
     pub fn at_level(level: FeatureLevel, agents: &[&str]) -> Self {
         let mut world = World::new();
         world.must(RaiseFeatureLevel { level, term_start: EventNumber(0) });
-        let host =
-            TestHost { world, events: Vec::new(), writer: EntryWriter::default(), counter: 0 };
+        let host = TestHost {
+            world,
+            events: Vec::new(),
+            author: None,
+            writer: EntryWriter::default(),
+            counter: 0,
+        };
         let mut harness = Self { host, scheduler: Scheduler::default(), replica: State::default() };
         for resources in agents {
             harness.add_agent(resources, &[]);
@@ -207,7 +218,7 @@ impl Harness {
     pub fn call(&mut self, command: impl Into<Command>) {
         let mut command = command.into();
         if let Command::Allocate(cycle) = &mut command {
-            self.scheduler.exclude_claimed(self.cluster(), cycle);
+            *cycle = self.state().exclusions().candidates(self.cluster(), cycle);
         }
         let command = self.scheduler.annotate(self.cluster(), &command).unwrap_or(command);
         let (_, events) = self.host.call(command).expect("the command is accepted");

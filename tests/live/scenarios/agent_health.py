@@ -72,6 +72,7 @@ def run(mesolith: str, rng: random.Random) -> None:
             read_only = "mount --bind slaves slaves && mount -o remount,bind,ro slaves"
             check_outage("read-only", "DISK_READ_ONLY", read_only, "mount -o remount,bind,rw slaves")
             assert client.tasks["survivor"].state == "TASK_RUNNING"
+            check_journaled(mesolith, port, client.framework_id)
 
 
 def check_visible(mesolith: str, port: int, framework_id: str, cause: str) -> None:
@@ -84,3 +85,13 @@ def check_visible(mesolith: str, port: int, framework_id: str, cause: str) -> No
     assert f"mesolith_master_agent_unhealthy{{{labels}}} 1" in get(port, "/metrics/prometheus")
     assert json.loads(get(port + 1, "/metrics/snapshot"))["slave/healthy"] == 0
     assert "UNHEALTHY" in get(port, f"/explain?framework_id={framework_id}")
+
+
+def check_journaled(mesolith: str, port: int, framework_id: str) -> None:
+    """Each fault is journaled once, despite the restart of the master, and explains the past."""
+    events = json.loads(get(port, "/ui/api/log?event=AgentHealthChanged"))["items"]
+    assert [it.get("reason") for it in events] == ["DISK_FULL", None, "DISK_READ_ONLY", None], events
+    at = str(events[0]["index"])
+    explanation = cli(mesolith, "replay", "why-not", "--master", f"127.0.0.1:{port}", "--framework", framework_id, "--at", at).stdout
+    assert "UNHEALTHY" in explanation and events[0]["message"] in explanation, explanation
+    assert [it["cause"] for it in json.loads(get(port, f"/ui/api/unhealthy-agents?at={at}"))["agents"]] == ["DISK_FULL"]

@@ -4,7 +4,9 @@ use std::io::{self, BufWriter, Write};
 
 use anyhow::Context;
 use clap::Args;
-use replay::{Change, Journal, Moment};
+use history::states::States;
+use history::workloads::{self, ItemChange};
+use replay::{Journal, Moment};
 use serde::Serialize;
 
 use super::place::Place;
@@ -41,14 +43,16 @@ pub(super) struct Diff {
 struct Difference {
     before: Place,
     after: Place,
-    changes: Vec<Change>,
+    changes: Vec<ItemChange>,
 }
 
 impl Diff {
     pub(super) fn print(&self, journal: &Journal) -> anyhow::Result<()> {
-        let (before, after) = (journal.past(self.before)?, journal.past(self.after)?);
-        let changes = replay::changes(&before.state, &after.state);
-        let cluster = after.state.cluster.id.clone();
+        let (before, after) = (States::at(journal, self.before)?, States::at(journal, self.after)?);
+        let changes =
+            replay::changes(&before.cluster, &after.cluster).into_iter().map(ItemChange::from);
+        let changes = changes.chain(workloads::changes(&before, &after, true)).collect();
+        let cluster = after.cluster.cluster.id.clone();
         let [before, after] = [before, after].map(|past| Place::of(&past, journal));
         self.output(Difference { before, after, changes }, &cluster)
     }
@@ -75,7 +79,7 @@ impl Diff {
 /// Writes changes grouped by kind, with short ids.
 pub(super) fn write_grouped(
     out: &mut impl Write,
-    changes: Vec<Change>,
+    changes: Vec<ItemChange>,
     cluster: &str,
 ) -> io::Result<()> {
     if changes.is_empty() {

@@ -7,12 +7,16 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use history::log::{last_within, search_within};
+use history::states::States;
+use history::workloads::{self, LogDefinitions};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use replay::{Bookmark, Field, Filter, Follow, Journal, Moment, Newer};
+use replay::{Bookmark, Field, Filter, Follow, Journal, Line, Moment, Newer};
 
 use super::printer::{Form, Printer};
 use super::remote::{PAGE, Remote, moment};
 use super::source::Source;
+use super::workloads::{WorkloadFilters, Workloads};
 use crate::client::{can_appear, sendable};
 use crate::say::{chain, say};
 use crate::verbs::block_on;
@@ -28,6 +32,7 @@ Examples:
   mesolith replay log DIR --last 20
   mesolith replay log DIR --task web-1 --event TaskLaunched,TaskUpdated
   mesolith replay log DIR --from 2026-11-20T14:02:03Z --to 2026-11-20T14:05:00Z --agent S0
+  mesolith replay log DIR --service web
   mesolith replay log DIR --follow --principal ops
   mesolith replay log DIR --csv > events.csv";
 
@@ -68,6 +73,9 @@ pub(super) struct Log {
 
     #[command(flatten)]
     filters: EventFilters,
+
+    #[command(flatten)]
+    workloads: WorkloadFilters,
 }
 
 /// The final error after missed entries, which were reported as they occurred.
@@ -77,8 +85,11 @@ struct Missed;
 
 #[derive(serde::Deserialize)]
 struct Page {
-    items: Vec<replay::Line>,
+    items: Vec<Line>,
     next: Option<String>,
+    /// Whether the master can filter by service and job.
+    #[serde(default)]
+    workloads: bool,
 }
 
 impl Log {
@@ -100,6 +111,9 @@ impl Log {
         parameters.extend(self.from.map(|it| ("from", moment(it))));
         parameters.extend(self.to.map(|it| ("to", moment(it))));
         parameters.extend(self.last.map(|_| ("order", "desc".to_owned())));
+        let selection = self.workloads.selection();
+        parameters.extend(selection.parameters());
+        parameters.push(("workloads", (!selection.is_empty()).to_string()));
         let wanted = self.last.unwrap_or(usize::MAX);
         parameters.push(("limit", wanted.min(PAGE).to_string()));
         let (mut printer, mut newest, mut next) =
@@ -107,6 +121,10 @@ impl Log {
         while let Some(cursor) = next.filter(|_| newest.len() < wanted) {
             let mut page: Page =
                 remote.get("log", &[&parameters[..], &[("cursor", cursor)]].concat())?;
+            anyhow::ensure!(
+                page.workloads || selection.is_empty(),
+                "cannot filter by service or job: the master's version does not support it"
+            );
             page.items.retain(|line| sent == filter || filter.takes(line));
             if self.last.is_some() {
                 newest.extend(page.items);
@@ -160,14 +178,17 @@ impl Log {
         for (first, last) in journal.gaps().filter(|gap| range.contains(&gap.1)) {
             say(&format!("no file holds entries {first} to {last}"));
         }
+        let (selection, mut complete) = (self.workloads.selection(), self.completion(journal));
         let bookmark = if let Some(count) = self.last {
-            let (lines, bookmark) = replay::last(journal, range, &filter, count)?;
-            lines.iter().try_for_each(|line| printer.print(line))?;
+            let (lines, bookmark) = last_within(journal, range, &filter, &selection, count)?;
+            for line in lines {
+                printer.print(&complete(line)?)?;
+            }
             bookmark
         } else {
-            let mut log = replay::search(journal, range, &filter)?;
+            let mut log = search_within(journal, range, &filter, &selection)?;
             for line in &mut log {
-                let line = line?;
+                let line = complete(line?)?;
                 printer.print(&line)?;
                 // All lines of an entry are returned before the next entry is read.
                 *next = line.index + 1;
@@ -182,7 +203,30 @@ impl Log {
         if printer.is_unused() && journal.first() > 1 && start >= journal.first() {
             say(&format!("entries before {} have been pruned", journal.first()));
         }
+        if printer.is_unused() && !selection.is_empty() {
+            self.check_workloads(journal)?;
+        }
         Ok(bookmark)
+    }
+
+    /// Returns a function that adds its definition to a line, if services or jobs are selected.
+    fn completion(&self, journal: &Journal) -> impl FnMut(Line) -> anyhow::Result<Line> {
+        let mut definitions =
+            (!self.workloads.selection().is_empty()).then(LogDefinitions::default);
+        move |mut line| {
+            definitions.as_mut().map_or(Ok(()), |it| it.add(journal, &mut line))?;
+            Ok(line)
+        }
+    }
+
+    /// Fails if the selected services and jobs have no event at all, and one of them does not exist.
+    fn check_workloads(&self, journal: &Journal) -> anyhow::Result<()> {
+        let selection = self.workloads.selection();
+        if search_within(journal, 0..=u64::MAX, &Filter::default(), &selection)?.next().is_some() {
+            return Ok(());
+        }
+        let newest = Workloads(workloads::rows(&States::at(journal, Moment::Now)?, false));
+        newest.unknown(&selection, "in this journal").map_or(Ok(()), |it| Err(it.into()))
     }
 
     /// Replaces names with ids, and fails on a value that matches nothing and cannot appear later.
@@ -238,7 +282,8 @@ impl Log {
                 *has_missed = true;
             }
             let mut log = bookmark.go_on(&journal, committed)?;
-            log.try_for_each(|line| anyhow::Ok(printer.print(&line?)?))?;
+            let mut complete = self.completion(&journal);
+            log.try_for_each(|line| anyhow::Ok(printer.print(&complete(line?)?)?))?;
             bookmark = log.end();
             printer.flush()?;
         }

@@ -18,6 +18,7 @@ mod verify;
 mod what_if;
 mod why;
 mod why_not;
+mod workloads;
 
 use std::panic;
 use std::process::ExitCode;

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use replay::{Journal, Past, Shown, Time};
+use history::states::States;
+use replay::{Journal, Shown, Time};
 use serde::{Deserialize, Serialize};
 
 /// An entry's index and time.
@@ -16,8 +17,8 @@ pub(super) struct Place {
 }
 
 impl Place {
-    pub(super) fn of(past: &Past, journal: &Journal) -> Self {
-        let now = past.state.cluster.now;
+    pub(super) fn of(past: &States, journal: &Journal) -> Self {
+        let now = past.time;
         Self {
             index: past.index,
             // The state has no time before the first batch.

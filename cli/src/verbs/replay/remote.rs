@@ -144,6 +144,7 @@ impl Remote {
                     (name, moment(to)),
                     ("offset", offset.to_string()),
                     ("limit", PAGE.to_string()),
+                    ("workloads", true.to_string()),
                 ],
             )
         };

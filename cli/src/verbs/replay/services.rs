@@ -1,8 +1,9 @@
 //! `mesolith replay services`: lists the services at a past point.
 
 use clap::Args;
+use history::states::States;
 use replay::{Journal, Moment};
-use scheduler::model::{Scale, Service};
+use scheduler_core::model::{Scale, Service};
 use serde::Serialize;
 
 use super::place::Place;
@@ -28,6 +29,7 @@ pub(super) struct Services {
 struct ServiceRow {
     id: String,
     version: String,
+    author: Option<String>,
     /// `None` for a per-agent service.
     desired: Option<u32>,
     instances: usize,
@@ -39,9 +41,8 @@ struct ServiceRow {
 
 impl Services {
     pub(super) fn print(&self, journal: &Journal) -> anyhow::Result<()> {
-        let past = journal.past(self.at)?;
-        let state = journal.scheduler_at(past.index)?;
-        let services = state.services.values().filter(|it| !it.is_removed);
+        let past = States::at(journal, self.at)?;
+        let services = past.scheduler.services.values().filter(|it| !it.is_removed);
         let rows: Vec<_> = services.map(|it| ServiceRow::of(it)).collect();
         if !self.json {
             say(&format!("after {}", Place::of(&past, journal)));
@@ -56,6 +57,7 @@ impl ServiceRow {
         Self {
             id: service.id.to_string(),
             version: replay::moment_text(service.current.at),
+            author: service.current.author.as_ref().map(ToString::to_string),
             desired: match service.current.scale {
                 Scale::Count(count) => Some(count),
                 Scale::PerAgent => None,
@@ -70,8 +72,16 @@ impl ServiceRow {
 }
 
 impl Row for ServiceRow {
-    const HEADINGS: &'static [&'static str] =
-        &["SERVICE", "VERSION", "DESIRED", "INSTANCES", "SERVING", "OUTDATED", "DEPLOYMENT"];
+    const HEADINGS: &'static [&'static str] = &[
+        "SERVICE",
+        "VERSION",
+        "DESIRED",
+        "INSTANCES",
+        "SERVING",
+        "OUTDATED",
+        "DEPLOYMENT",
+        "AUTHOR",
+    ];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -82,6 +92,7 @@ impl Row for ServiceRow {
             self.serving.to_string(),
             self.outdated.to_string(),
             table::or_dash(self.deployment.as_deref().unwrap_or_default()),
+            table::or_dash(self.author.as_deref().unwrap_or_default()),
         ]
     }
 }

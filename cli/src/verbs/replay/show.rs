@@ -3,7 +3,9 @@
 use std::io::{self, BufWriter, Write};
 
 use clap::Args;
-use replay::{Journal, Shown};
+use history::workloads::ItemChange;
+use query::ShownEntry;
+use replay::Journal;
 
 use super::diff::write_grouped;
 use super::place::Place;
@@ -32,14 +34,14 @@ pub(super) struct Show {
 
 impl Show {
     pub(super) fn print(&self, journal: &Journal) -> anyhow::Result<()> {
-        self.output(replay::show(journal, self.index)?)
+        self.output(query::show_entry(journal, self.index, true)?)
     }
 
     pub(super) fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {
         self.output(remote.get("entry", &[("index", self.index.to_string())])?)
     }
 
-    fn output(&self, shown: Shown) -> anyhow::Result<()> {
+    fn output(&self, shown: ShownEntry) -> anyhow::Result<()> {
         if self.json {
             return Ok(table::print_object(&shown)?);
         }
@@ -47,7 +49,10 @@ impl Show {
     }
 }
 
-fn write(out: &mut impl Write, shown: Shown) -> io::Result<()> {
+fn write(
+    out: &mut impl Write,
+    ShownEntry { shown, scheduler_changes }: ShownEntry,
+) -> io::Result<()> {
     let cluster = &shown.cluster_id;
     writeln!(out, "cluster {cluster} {}", Place::from(&shown))?;
     for record in shown.records {
@@ -68,7 +73,10 @@ fn write(out: &mut impl Write, shown: Shown) -> io::Result<()> {
     }
     writeln!(out, "\nstate changes")?;
     match shown.changes {
-        Some(changes) => write_grouped(out, changes, cluster)?,
+        Some(changes) => {
+            let changes = changes.into_iter().map(ItemChange::from).chain(scheduler_changes);
+            write_grouped(out, changes.collect(), cluster)?;
+        }
         None => writeln!(out, "\nunknown: no earlier state is retained")?,
     }
     out.flush()

@@ -5,19 +5,23 @@ use std::io::{self, BufWriter, Write};
 
 use clap::Args;
 use history::resolve::replace_names;
+use history::states::States;
+use history::workloads::{self, ItemKind};
 use protocol::v1::master::Response;
 use protocol::v1::master::response::{GetState, Type};
-use replay::{Fact, Facts, Field, Filter, Journal, Kind, Moment, Past, PastError, Unknown};
+use replay::{Fact, Facts, Field, Filter, Journal, Kind, Moment, PastError, Unknown};
 
 use super::place::Place;
 use super::remote::Remote;
 use super::source::Source;
+use super::workloads::{WorkloadFilters, Workloads};
 use crate::table;
 
 const EXAMPLES: &str = "\
 Examples:
   mesolith replay state DIR
   mesolith replay state DIR --at 2026-11-20T14:02:03Z --agent S0
+  mesolith replay state DIR --at 1200 --service web
   mesolith replay state DIR --at 1200 --json | jq '.get_state.get_tasks.tasks[].task_id.value'";
 
 #[derive(Debug, Args)]
@@ -47,11 +51,14 @@ pub(super) struct State {
     #[arg(long, value_name = "ID")]
     offer: Option<String>,
 
+    #[command(flatten)]
+    workloads: WorkloadFilters,
+
     /// Include the completed tasks and frameworks that the master retained
     #[arg(long, short)]
     all: bool,
 
-    /// Print a v1 `GET_STATE` response, which includes completed items
+    /// Print a v1 `GET_STATE` response, which includes completed items, with the further keys `services` and `jobs`
     #[arg(long, conflicts_with = "all")]
     json: bool,
 
@@ -66,49 +73,70 @@ impl State {
     pub(super) fn print(&self, journal: &Journal) -> anyhow::Result<()> {
         let filter = self.filter();
         let past = self.past(journal, &filter)?;
-        if self.json && filter.is_empty() {
-            return Ok(table::print_object(&to_response(master::get_state(&past.state)))?);
+        let workloads = Workloads(workloads::rows(&past, true));
+        if self.json && self.is_unfiltered() {
+            return print_json(master::get_state(&past.cluster), &workloads);
         }
-        let (rows, place) = (replay::rows(&past.state), Place::of(&past, journal));
-        self.output(rows, &past.state.cluster.id, &place, || Ok(master::get_state(&past.state)))
+        let (rows, place) = (replay::rows(&past.cluster), Place::of(&past, journal));
+        self.output((rows, workloads), &past.cluster.cluster.id, &place, || {
+            Ok(master::get_state(&past.cluster))
+        })
     }
 
     pub(super) fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {
         #[derive(serde::Deserialize)]
         struct Row {
-            kind: Kind,
+            kind: ItemKind,
             fields: Facts,
         }
         let listing = remote.listing::<Row>(None, self.at)?;
-        let mut rows = Rows::new();
+        let (mut rows, mut workloads) = (Rows::new(), Workloads::default());
         for row in listing.items {
-            rows.entry(row.kind).or_default().push(row.fields);
+            match row.kind {
+                ItemKind::Cluster(kind) => rows.entry(kind).or_default().push(row.fields),
+                ItemKind::Scheduler(kind) => workloads.0.entry(kind).or_default().push(row.fields),
+            }
         }
         let at = [("at", listing.after.index.to_string())];
-        self.output(rows, &listing.cluster_id, &listing.after, || remote.get("get-state", &at))
+        self.output((rows, workloads), &listing.cluster_id, &listing.after, || {
+            remote.get("get-state", &at)
+        })
     }
 
     fn output(
         &self,
-        mut rows: Rows,
+        (mut rows, mut workloads): (Rows, Workloads),
         cluster: &str,
         place: &Place,
         get_state: impl FnOnce() -> anyhow::Result<GetState>,
     ) -> anyhow::Result<()> {
         let filter = replace_names(&self.filter(), |field, name| ids_named(&rows, field, name));
-        if self.json && filter.is_empty() {
-            return Ok(table::print_object(&to_response(get_state()?))?);
+        if self.json && self.is_unfiltered() {
+            return print_json(get_state()?, &workloads);
         }
-        if let Some(unknown) = unknown(&filter, &rows, cluster, place.index) {
+        let selection = self.workloads.selection();
+        let unknown = unknown(&filter, &rows, cluster, place.index)
+            .or_else(|| workloads.unknown(&selection, &format!("at index {}", place.index)));
+        if let Some(unknown) = unknown {
             return Err(unknown.into());
         }
+        workloads.retain(&selection, &Filter::default());
+        let tasks = workloads.tasks();
+        let is_selected = |row: &Facts| {
+            selection.is_empty() || Field::Task.named(row).any(|it| tasks.contains(it))
+        };
         for rows in rows.values_mut() {
-            rows.retain(|row| filter.takes_facts(row));
+            rows.retain(|row| filter.takes_facts(row) && is_selected(row));
+        }
+        if selection.is_empty() {
+            // One task is reconstructed without the scheduler's state, so a master's answer omits it too.
+            workloads.0.retain(|_, _| self.task.is_none());
+            workloads.retain(&selection, &filter);
         }
         if self.json {
             let mut state = get_state()?;
             select(&mut state, &rows);
-            return Ok(table::print_object(&to_response(state))?);
+            return print_json(state, &workloads);
         }
         if !self.all && filter.is_empty() {
             // A task stays listed until its terminal update is acknowledged.
@@ -119,13 +147,18 @@ impl State {
                 rows.retain(|row| !is_completed(row));
             }
         }
-        Ok(write(&mut BufWriter::new(io::stdout()), cluster, place, rows)?)
+        Ok(write(&mut BufWriter::new(io::stdout()), cluster, place, rows, workloads)?)
+    }
+
+    fn is_unfiltered(&self) -> bool {
+        self.filter().is_empty() && self.workloads.selection().is_empty()
     }
 
     /// Reconstructs a state that contains at least the filtered items.
-    fn past(&self, journal: &Journal, filter: &Filter) -> Result<Past, PastError> {
+    fn past(&self, journal: &Journal, filter: &Filter) -> Result<States, PastError> {
         let mut asked = filter.asked();
         let single = match (asked.next(), asked.next()) {
+            _ if !self.workloads.selection().is_empty() => None,
             (Some((Field::Task, task)), None) => journal.past_of_task(task, self.at)?,
             (Some((Field::Offer, offer)), None) => match replay::offer_number(offer) {
                 Some(id) => journal.past_of_offer(id, self.at)?,
@@ -133,7 +166,9 @@ impl State {
             },
             _ => None,
         };
-        single.map_or_else(|| journal.past(self.at), Ok)
+        let single =
+            single.map(|it| States::new(it.index, it.state, scheduler_core::State::default()));
+        single.map_or_else(|| States::at(journal, self.at), Ok)
     }
 
     fn filter(&self) -> Filter {
@@ -179,9 +214,17 @@ fn unknown(filter: &Filter, rows: &Rows, cluster: &str, index: u64) -> Option<Un
     Some(Unknown::among(rows, cluster, asked, format!("at index {index}")))
 }
 
-fn to_response(state: GetState) -> Response {
+fn print_json(state: GetState, workloads: &Workloads) -> anyhow::Result<()> {
+    #[derive(serde::Serialize)]
+    struct Output {
+        #[serde(flatten)]
+        response: Response,
+        #[serde(flatten)]
+        workloads: serde_json::Map<String, serde_json::Value>,
+    }
     let r#type = Some(Type::GetState as i32);
-    Response { r#type, get_state: Some(state), ..Response::default() }
+    let response = Response { r#type, get_state: Some(state), ..Response::default() };
+    Ok(table::print_object(&Output { response, workloads: workloads.to_json() })?)
 }
 
 /// Reduces a `GET_STATE` response to the items in `rows`. A framework also stays if one of its offers does.
@@ -224,11 +267,18 @@ fn select(state: &mut GetState, rows: &Rows) {
 }
 
 /// Writes the position, then one table per kind of item.
-fn write(out: &mut impl Write, cluster: &str, place: &Place, rows: Rows) -> io::Result<()> {
+fn write(
+    out: &mut impl Write,
+    cluster: &str,
+    place: &Place,
+    rows: Rows,
+    workloads: Workloads,
+) -> io::Result<()> {
     writeln!(out, "cluster {cluster} after {place}")?;
     for (kind, rows) in rows.into_iter().filter(|(_, rows)| !rows.is_empty()) {
         write!(out, "\n{}\n{}", kind.plural(), listing(rows, cluster))?;
     }
+    workloads.write(out, |rows| listing(rows, cluster))?;
     out.flush()
 }
 

@@ -5,7 +5,7 @@ use master::config::{AllocationFlags, AllocatorModuleFlags, Weights, quantities}
 use master::leader::AllocatorSession;
 use modules::Modules;
 use protocol::role;
-use replay::{Amounts, Changes, Forecast, Journal, Moment, what_if, what_if_with_policy};
+use replay::{Amounts, Changes, Forecast, Journal, Moment, Time, what_if, what_if_with_policy};
 
 use super::source::Source;
 use crate::say::say;
@@ -13,6 +13,9 @@ use crate::table;
 
 /// Maximum count of one `--add-agent`.
 const ADDED_MAX: usize = 10_000;
+
+/// Maximum number of faults and claims that are named.
+const EXCLUSIONS_MAX: usize = 10;
 
 const EXAMPLES: &str = "\
 Replays the recorded workload through the real allocator in simulated time. Each task is pending
@@ -84,6 +87,25 @@ fn agents(text: &str) -> Result<(usize, Amounts), String> {
     Ok((count, quantities(resources).map_err(|error| error.to_string())?))
 }
 
+/// Names the faults and claims, which the simulation applies as they were recorded.
+fn report_exclusions(journal: &Journal, (first, last): (u64, u64)) -> anyhow::Result<()> {
+    let periods = history::exclusions::periods(journal, first.saturating_sub(1), last)?;
+    if periods.is_empty() {
+        return Ok(());
+    }
+    let names = history::names::Names::anywhere(journal)?;
+    let time = |at: Option<Time>, or: &str| at.map_or_else(|| or.to_owned(), replay::moment_text);
+    for it in periods.iter().take(EXCLUSIONS_MAX) {
+        let (from, until) = (time(it.from, "the start"), time(it.until, "the end"));
+        let agent = names.agent(it.agent);
+        say(&format!("agent {agent} is not offered from {from} to {until}: {}", it.exclusion));
+    }
+    if periods.len() > EXCLUSIONS_MAX {
+        say(&format!("{} more faults and claims apply", periods.len() - EXCLUSIONS_MAX));
+    }
+    Ok(())
+}
+
 impl WhatIf {
     pub(super) fn print(&self, journal: &Journal) -> anyhow::Result<()> {
         let added = self.add_agent.iter();
@@ -103,6 +125,7 @@ impl WhatIf {
         {
             say(&format!("no file holds entries {first} to {last}: starting after them"));
         }
+        report_exclusions(journal, forecast.entries)?;
         Ok(table::print_report(&forecast, self.json)?)
     }
 

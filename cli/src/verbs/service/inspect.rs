@@ -69,7 +69,7 @@ struct VersionRow<'a> {
 }
 
 impl Row for VersionRow<'_> {
-    const HEADINGS: &'static [&'static str] = &["VERSION", "DEPLOYMENT", "CHANGES"];
+    const HEADINGS: &'static [&'static str] = &["VERSION", "DEPLOYMENT", "AUTHOR", "CHANGES"];
 
     fn cells(&self) -> Vec<String> {
         let Self { version, deployment } = self;
@@ -80,7 +80,8 @@ impl Row for VersionRow<'_> {
         );
         changes.extend(deployment.and_then(|it| it.cause.clone()));
         let state = deployment.map(|it| it.state.to_string()).unwrap_or_default();
-        vec![version.version.clone(), or_dash(&state), changes.join("; ")]
+        let author = or_dash(version.author.as_deref().unwrap_or_default());
+        vec![version.version.clone(), or_dash(&state), author, changes.join("; ")]
     }
 }
 

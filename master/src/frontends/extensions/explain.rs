@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use history::OfferQuery;
+use history::explanation::explain_with;
 use http::Response;
 use http::request::Parts;
 use statemachine::Context;
@@ -11,7 +12,6 @@ use crate::config::quantities;
 use crate::frontends::http::body::{ApiError, Body, json};
 use crate::frontends::http::route::parameter;
 use crate::frontends::http::{caller, read};
-use crate::leader::annotate_unhealthy;
 use crate::service::master::Master;
 use crate::views::json::to_vec;
 
@@ -38,15 +38,16 @@ pub(crate) async fn handle(
         }
         _ => None,
     };
-    let unhealthy = master.agent_faults.list(snapshot.state());
+    let mut exclusions = master.committed.machines().scheduler.exclusions();
+    exclusions.extend(master.agent_faults.exclusions(snapshot.state()));
     let now = master.now();
     let write = move || {
         let context = Context { now, seed: 0, principal: None, settings };
-        let mut explanation = history::explain(shared.state(), &context, &question);
+        let mut explanation =
+            explain_with(shared.state(), &exclusions, &context, &question, |_| None);
         if let Some(allocator) = allocator {
             allocator.annotate(&mut explanation, reasons.as_deref());
         }
-        annotate_unhealthy(&mut explanation, &unhealthy);
         to_vec(&explanation)
     };
     Ok(snapshot.mark(json(read::text(master, subject, write).await?)))

@@ -8,6 +8,7 @@ pub(crate) mod proxy;
 mod reads;
 mod sandbox;
 mod status;
+mod workloads;
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use crate::auth::{Permissions, Realm};
 use crate::service::master::Master;
 
 pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> Response<Body> {
-    let Some(request) = reads::request(parts, viewer(master, parts)) else {
+    let Some(request) = reads::request(parts, viewer(master, parts).await) else {
         return assets::secure(assets::handle(parts), &master.addresses());
     };
     let response = match (&parts.method, request.endpoint.as_str()) {
@@ -30,10 +31,15 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
         (method, "call" | "kill") => Err(ApiError::MethodNotAllowed("POST", method.to_string())),
         (&Method::GET, "status") => Ok(status::own(master, parts)),
         (&Method::GET, "why-not") => offer_reasons::handle(master, parts, request).await,
-        (&Method::GET, "unhealthy-agents") => status::unhealthy_agents(master, parts).await,
+        (&Method::GET, "unhealthy-agents") => {
+            status::unhealthy_agents(master, parts, request).await
+        }
         (&Method::GET, "quorum") => Ok(status::quorum(master).await),
         (&Method::GET, "files/browse" | "files/read" | "files/download" | "containers") => {
             sandbox::handle(master, parts, request).await
+        }
+        (_, endpoint) if endpoint.starts_with(workloads::PREFIX) => {
+            workloads::handle(master, parts, request).await
         }
         // Task commands stay private in a cluster that leaves only the read-only realm open.
         (_, "entry") => match master.access.authenticate(Realm::ReadWrite, &parts.headers).await {
@@ -45,7 +51,7 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
     assets::secure(response, &[])
 }
 
-fn viewer(master: &Master, parts: &Parts) -> Viewer {
+async fn viewer(master: &Master, parts: &Parts) -> Viewer {
     // A change of the ACLs, by a reload or an authorizer module, invalidates cached responses.
     let acls = master.access.acls(caller::authenticated(parts));
     let acls = acls.map(|it| blake3::hash(it.to_string().as_bytes()));
@@ -54,6 +60,18 @@ fn viewer(master: &Master, parts: &Parts) -> Viewer {
     Viewer {
         cache_key: format!("{acls:?}{}", permissions.whose()),
         redactor: (!permissions.can_view_all()).then_some(redactor),
+        hides_definitions: !may_view_definitions(master, parts).await,
         rights: permissions.0,
     }
+}
+
+/// Checks the conditions under which the built-in scheduler's API shows every definition. That API requires
+/// authentication even where the read-only realm is open.
+async fn may_view_definitions(master: &Master, parts: &Parts) -> bool {
+    let endpoint = parts.uri.path().strip_prefix("/ui/api/");
+    if !matches!(endpoint, Some("state" | "diff" | "log" | "entry")) {
+        return false;
+    }
+    let principal = master.access.authenticate(Realm::Services, &parts.headers).await;
+    principal.is_ok_and(|it| master.access.permissions(it.as_ref()).can_view_all())
 }

@@ -1,4 +1,4 @@
-//! "Why no offer?": replaces DRF's predictions with agent faults and the reasons of an allocator module.
+//! "Why no offer?": adds what only the leader knows: the reasons of an allocator module, and faults that are not journaled.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use http::request::Parts;
 use modules::api::Reason;
 use protocol::explanation::Explanation;
 use query::Request;
+use statemachine::cluster::FeatureLevel;
 
 use super::{proxy, reads};
 use crate::frontends::http::body::{ApiError, Body};
-use crate::leader::annotate_unhealthy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 
@@ -25,21 +25,19 @@ pub(super) async fn handle(
     // The query engine rejects a client with a filtered view.
     let allocator = master.modules.allocator.clone().filter(|_| request.viewer.redactor.is_none());
     let is_current = request.get("at").is_none_or(|at| at == "now");
-    let unhealthy = if is_current {
-        master.agent_faults.list(&master.committed.load().state)
-    } else {
-        Vec::new()
-    };
+    let newest = master.committed.load();
+    let reported =
+        if is_current { master.agent_faults.exclusions(&newest.state) } else { Vec::new() };
     let Some(allocator) = allocator else {
-        // Only the leader knows the unhealthy agents. Without it, the rest of the explanation still holds.
+        // Without the leader, the rest of the explanation still holds.
         if is_current
+            && newest.state.cluster.feature_level < FeatureLevel::WORKLOADS
             && let LeaderStatus::Following(leader) = master.leadership.now()
             && let Ok(response) = proxy::to_leader(master, &leader, parts, Bytes::new()).await
         {
             return Ok(response);
         }
-        let annotate = move |it: &mut Explanation| annotate_unhealthy(it, &unhealthy);
-        return reads::handle_annotated(&master.queries, parts, request, annotate).await;
+        return reads::handle_annotated(&master.queries, parts, request, reported, |_| {}).await;
     };
     let is_known = |id: &&str| master.committed.load().state.framework_by_wire_id(id).is_some();
     let framework = request.get("framework_id").filter(is_known).map(str::to_owned);
@@ -53,9 +51,6 @@ pub(super) async fn handle(
         }
         _ => Some(vec![Reason { text: NOT_RECORDED.to_owned(), ..Reason::default() }]),
     };
-    let annotate = move |it: &mut Explanation| {
-        allocator.annotate(it, reasons.as_deref());
-        annotate_unhealthy(it, &unhealthy);
-    };
-    reads::handle_annotated(&master.queries, parts, request, annotate).await
+    let annotate = move |it: &mut Explanation| allocator.annotate(it, reasons.as_deref());
+    reads::handle_annotated(&master.queries, parts, request, reported, annotate).await
 }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use history::states::States;
 use history::{Journal, JournalError, Past};
 use http::header::HOST;
 use http::request::Parts;
@@ -15,20 +16,21 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use protocol::access::Rights;
 use query::{Source, Viewer};
 use serde_json::json;
 use statemachine::{Settings, Time};
 use tokio::net::TcpListener;
 
-use super::{assets, reads};
+use super::{assets, reads, workloads};
 use crate::frontends::http::body::{self, ApiError, Body};
 use crate::service::queries::Queries;
 
 #[derive(Debug)]
-struct JournalCopy(Arc<Journal>, Past);
+struct JournalCopy(Arc<Journal>, States);
 
 impl Source for JournalCopy {
-    fn newest(&self) -> Past {
+    fn newest(&self) -> States {
         self.1.clone()
     }
 
@@ -49,7 +51,8 @@ pub fn serve_journal(
     settings: Settings,
 ) -> BoxFuture<'static, io::Result<()>> {
     Box::pin(async move {
-        let end = newest.state.cluster.now;
+        let newest = States::of(&journal, newest).map_err(io::Error::other)?;
+        let end = newest.time;
         let queries = Queries::start(Box::new(JournalCopy(Arc::new(journal), newest)), settings);
         loop {
             let (stream, _) = listener.accept().await?;
@@ -87,9 +90,15 @@ async fn handle(
         let status = json!({"version": env!("CARGO_PKG_VERSION"), "masters": [], "read_only": true, "now": end});
         return Ok(body::json(status.to_string()));
     }
-    // By default, offer filters are evaluated at the end of the journal and not at the wall clock.
-    if let Some(request) = Arc::get_mut(&mut request).filter(|it| it.endpoint == "why-not") {
+    // By default, offer filters and delays are evaluated at the end of the journal and not at the wall clock.
+    let is_workloads = request.endpoint.starts_with(workloads::PREFIX);
+    if let Some(request) =
+        Arc::get_mut(&mut request).filter(|it| is_workloads || it.endpoint == "why-not")
+    {
         request.parameters.push(("at".into(), history::moment_text(end)));
+    }
+    if is_workloads {
+        return workloads::from_journal(queries, parts, request, Rights::default()).await;
     }
     reads::handle(queries, parts, request).await
 }

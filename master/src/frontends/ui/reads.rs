@@ -6,8 +6,9 @@ use std::time::Duration;
 use http::request::Parts;
 use http::{Method, Response};
 use protocol::explanation::Explanation;
-use query::{Engine, Error, Request, Viewer};
-use statemachine::Context;
+use query::{AllocatorInputs, Engine, Error, Request, Viewer};
+use statemachine::allocator::Exclusion;
+use statemachine::{AgentId, Context};
 
 use crate::config::{clock, quantities};
 use crate::frontends::http::body::{ApiError, Body, json};
@@ -27,14 +28,15 @@ pub(super) async fn handle(
     parts: &Parts,
     request: Arc<Request>,
 ) -> Result<Response<Body>, ApiError> {
-    handle_annotated(queries, parts, request, |_| {}).await
+    handle_annotated(queries, parts, request, Vec::new(), |_| {}).await
 }
 
-/// Like [`handle`], and applies `annotate` to the result of `why-not`.
+/// Like [`handle`], but `why-not` also excludes the `reported` agents, and applies `annotate` to its result.
 pub(super) async fn handle_annotated(
     queries: &Arc<Queries>,
     parts: &Parts,
     request: Arc<Request>,
+    reported: Vec<(AgentId, Exclusion)>,
     annotate: impl Fn(&mut Explanation) + Send + 'static,
 ) -> Result<Response<Body>, ApiError> {
     if parts.method != Method::GET {
@@ -51,7 +53,10 @@ pub(super) async fn handle_annotated(
     };
     let render = move |engine: &Engine, request: &Request| match request.endpoint.as_str() {
         "get-state" => Ok(json(to_vec(&crate::get_state(&engine.state(request)?)))),
-        _ => engine.answer(request, &context, &needs, &annotate).map(json),
+        _ => {
+            let inputs = AllocatorInputs { context, needs, reported, annotate: &annotate };
+            engine.answer(request, &inputs).map(json)
+        }
     };
     Ok(queries.run(request, render).await.ok_or_else(busy)??)
 }

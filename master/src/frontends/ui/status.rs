@@ -1,5 +1,6 @@
 //! The `status`, `quorum` and `unhealthy-agents` endpoints: this master's identity, and the health of masters and agents.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,7 +8,7 @@ use http::request::Parts;
 use http::{Request, Response};
 use serde_json::json;
 
-use super::proxy;
+use super::{proxy, reads};
 use crate::frontends::extensions::unhealthy;
 use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::{caller, leader};
@@ -59,11 +60,14 @@ pub(super) async fn quorum(master: &Master) -> Response<Body> {
 pub(super) async fn unhealthy_agents(
     master: &Master,
     parts: &Parts,
+    request: Arc<query::Request>,
 ) -> Result<Response<Body>, ApiError> {
+    let is_current = !request.is_historical();
     match master.leadership.now() {
-        LeaderStatus::Following(leader) => {
+        LeaderStatus::Following(leader) if is_current => {
             proxy::to_leader(master, &leader, parts, Bytes::new()).await
         }
-        _ => Ok(unhealthy::list(master)),
+        LeaderStatus::Leading(_) if is_current => Ok(unhealthy::list(master)),
+        _ => reads::handle(&master.queries, parts, request).await,
     }
 }

@@ -1,7 +1,7 @@
 //! Tracks the one allocation cycle that an allocator module is working on. Demand accumulates in the meantime.
 
 use statemachine::Command;
-use statemachine::allocator::Allocate;
+use statemachine::allocator::{Allocate, ProposeOffers};
 
 #[derive(Debug, Default)]
 pub(crate) struct Delegation {
@@ -9,23 +9,32 @@ pub(crate) struct Delegation {
     pub(crate) request: Option<Allocate>,
     /// The command that completes the cycle, to be decided in the next loop iteration.
     pub(crate) response: Option<Command>,
-    is_pending: bool,
+    /// The pending cycle, with the excluded agents.
+    pending: Option<Allocate>,
 }
 
 impl Delegation {
     pub(crate) fn is_pending(&self) -> bool {
-        self.is_pending
+        self.pending.is_some()
     }
 
-    pub(crate) fn begin(&mut self, cycle: Allocate) {
-        self.request = Some(cycle);
-        self.is_pending = true;
+    /// Starts a cycle, of which the module receives only the `candidates`.
+    pub(crate) fn begin(&mut self, cycle: Allocate, candidates: Allocate) {
+        self.request = Some(candidates);
+        self.pending = Some(cycle);
     }
 
     /// Ends the cycle if its response has arrived.
     pub(crate) fn finish(&mut self) -> Option<Command> {
-        let command = self.response.take()?;
-        self.is_pending = false;
+        let mut command = self.response.take()?;
+        // The excluded agents still receive inverse offers.
+        if let Command::Allocate(cycle) | Command::ProposeOffers(ProposeOffers { cycle, .. }) =
+            &mut command
+            && let Some(whole) = self.pending.take()
+        {
+            *cycle = whole;
+        }
+        self.pending = None;
         Some(command)
     }
 }

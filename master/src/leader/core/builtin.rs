@@ -74,7 +74,7 @@ impl scheduler_api::Transaction for Transaction<'_> {
     }
 }
 
-trait RecordingHost: Host {
+pub(super) trait RecordingHost: Host {
     /// Attributes the following scheduler events to a command and its sender.
     fn begin(&mut self, cause: &str, caller: Caller);
 }
@@ -111,7 +111,7 @@ impl<T> Core<T> {
     }
 
     /// Takes the scheduler out while it runs. Its unused stand-in observes and rejects nothing.
-    fn with_scheduler<R>(
+    pub(super) fn with_scheduler<R>(
         &mut self,
         turn: &mut Iteration<T>,
         run: impl FnOnce(&mut Scheduler, &mut dyn RecordingHost) -> R,
@@ -149,6 +149,7 @@ fn acknowledge_untracked(state: &State, update: &Update) -> Option<Effect> {
 
 impl<T> RecordingHost for IterationHost<'_, T> {
     fn begin(&mut self, cause: &str, Caller { principal, origin, .. }: Caller) {
+        self.turn.author.clone_from(&principal);
         self.turn.scheduled.begin(Record {
             cause: cause.into(),
             principal,
@@ -188,15 +189,17 @@ impl<T> Host for IterationHost<'_, T> {
         Ok((reply, self.turn.records.get(recorded).map(|it| it.events.clone()).unwrap_or_default()))
     }
 
+    fn author(&self) -> Option<&statemachine::Principal> {
+        self.turn.author.as_ref()
+    }
+
     fn record(&mut self, event: &SchedulerEvent) {
         self.turn.scheduled.push(event);
     }
 
     fn allocate(&mut self, agents: Vec<AgentId>) {
         if self.core.delegation.is_none() {
-            let mut cycle = Allocate::of(agents);
-            self.core.faults.exclude(&self.core.state, &mut cycle);
-            self.core.decide(self.turn, &cycle.into(), Caller::default(), None);
+            self.core.decide(self.turn, &Allocate::of(agents).into(), Caller::default(), None);
         }
     }
 

@@ -7,20 +7,21 @@
 //! ```
 
 mod builtin;
+mod exclusions;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
+use scheduler_core::model::Fault;
 use scheduler_core::{EntryWriter, Scheduler};
-use statemachine::allocator::Allocate;
 use statemachine::cluster::Tick;
 use statemachine::operation::Retell;
 use statemachine::{
-    Batch, Command, Effect, LeaderSettings, Principal, Record, Rejection, Reply, Settings, State,
-    Time, Written,
+    AgentId, Batch, Command, Effect, LeaderSettings, Principal, Record, Rejection, Reply, Settings,
+    State, Time, Written,
 };
 
 pub(crate) use self::builtin::{Transaction, TransactionBody, Work};
@@ -109,6 +110,8 @@ pub struct Core<T> {
     /// Set if an allocator module runs the cycles.
     pub(super) delegation: Option<Delegation>,
     pub(super) faults: AgentFaults,
+    /// The faults of the connected agents when `faults` was read last.
+    reported: BTreeMap<AgentId, Arc<Fault>>,
     next_allocation: Time,
     /// When operation status updates were last resent. `None` before this leader's first batch.
     last_resend: Option<Time>,
@@ -132,6 +135,7 @@ impl<T> Core<T> {
             parked: VecDeque::new(),
             delegation: None,
             faults: AgentFaults::default(),
+            reported: BTreeMap::new(),
             next_allocation: Time(0),
             last_resend: None,
             meter: Arc::default(),
@@ -172,6 +176,7 @@ impl<T> Core<T> {
         self.next_allocation <= now
             || self.demand.is_pending()
             || self.delegation.as_ref().is_some_and(|it| it.response.is_some())
+            || self.faults.has_changed()
             || self.is_tick_due(now)
             || self.is_resend_due(now)
             || self.scheduler.is_due(&self.state, now)
@@ -226,6 +231,7 @@ impl<T> Core<T> {
             self.last_resend = Some(now);
             self.decide(&mut turn, &Retell { since }.into(), Caller::default(), None);
         }
+        self.follow_health(&mut turn);
         // The scheduler first states its demand, and then answers the cycle's offers.
         self.step_scheduler(&mut turn);
         if !turn.is_full() {
@@ -260,30 +266,18 @@ impl<T> Core<T> {
         if self.next_allocation <= turn.now {
             self.demand.add_all();
         }
-        let Some(mut allocate) = self.demand.take(turn.now) else {
+        let Some(allocate) = self.demand.take(turn.now) else {
             return;
         };
         if allocate.agents.is_none() {
             self.next_allocation = turn.now.after_ms(self.settings.allocation_interval_ms);
         }
-        self.scheduler.exclude_claimed(&self.state, &mut allocate);
-        let unhealthy = self.faults.exclude(&self.state, &mut allocate);
-        if !unhealthy.is_empty() {
-            self.make_only_inverse_offers(turn, Allocate::of(unhealthy));
-        }
-        match &mut self.delegation {
-            Some(delegation) => delegation.begin(allocate),
+        let candidates =
+            self.delegation.as_ref().map(|_| self.exclusions().candidates(&self.state, &allocate));
+        match self.delegation.as_mut().zip(candidates) {
+            Some((delegation, candidates)) => delegation.begin(allocate, candidates),
             None => self.run_cycle(turn, &allocate.into()),
         }
-    }
-
-    /// Runs a cycle under an empty whitelist, so that maintenance is still announced for agents that are not offered.
-    fn make_only_inverse_offers(&mut self, turn: &mut Iteration<T>, cycle: Allocate) {
-        let closed =
-            Settings { whitelist: Some(Arc::default()), ..Settings::clone(&self.settings) };
-        let settings = std::mem::replace(&mut self.settings.base, Arc::new(closed));
-        self.decide(turn, &cycle.into(), Caller::default(), None);
-        self.settings.base = settings;
     }
 
     fn run_cycle(&mut self, turn: &mut Iteration<T>, command: &Command) {
@@ -318,8 +312,9 @@ impl<T> Core<T> {
         let annotated = self.scheduler.annotate(&self.state, command);
         let command = annotated.as_ref().unwrap_or(command);
         let allowed = self.scheduler.protect(&self.state, command);
-        let decision = allowed.and_then(|()| {
-            self.settings.decide(&mut self.state, turn.now, seed, principal, command)
+        let decision = allowed.and_then(|()| match self.decide_cycle(turn.now, seed, command) {
+            Some(decision) => Ok(decision),
+            None => self.settings.decide(&mut self.state, turn.now, seed, principal, command),
         });
         let decided = decision.and_then(|mut decision| {
             builtin::absorb(&self.state, command, &mut decision.effects);
@@ -404,13 +399,27 @@ struct Iteration<T> {
     /// The events of the built-in scheduler, and the number of random numbers that it has drawn.
     scheduled: EntryWriter,
     draws: u64,
+    /// The principal of the scheduler command that is being decided.
+    author: Option<Principal>,
 }
 
 impl<T> Iteration<T> {
     fn new(now: Time, seed: u64, before: State) -> Self {
         let (records, encoded, decided) = (Vec::new(), Vec::new(), Vec::new());
         let (began, scheduled) = (Instant::now(), EntryWriter::default());
-        Self { now, seed, began, before, records, encoded, bytes: 0, decided, scheduled, draws: 0 }
+        Self {
+            now,
+            seed,
+            began,
+            before,
+            records,
+            encoded,
+            bytes: 0,
+            decided,
+            scheduled,
+            draws: 0,
+            author: None,
+        }
     }
 
     fn is_full(&self) -> bool {

@@ -1,22 +1,12 @@
 // What the pages of services and jobs share.
-import type { ComponentChildren as Children, VNode } from "preact";
-import { useContext } from "preact/hooks";
-import { type Result, StatusContext } from "../api";
-import { here, route } from "../router";
+import type { VNode } from "preact";
+import { type Result, useCluster } from "../api";
 import type { Page } from "../types";
-import { Empty } from "./basics";
 import { paging } from "./table";
 
-/** The built-in scheduler's APIs serve only the leader's present state. */
-export function Present({ children }: { children: Children }): VNode | null {
-  const status = useContext(StatusContext);
-  if (status?.read_only) return <Empty>A journal copy shows services and jobs only in the audit log.</Empty>;
-  if (!route().query.at) return status ? <>{children}</> : null;
-  return (
-    <Empty>
-      Services and jobs are shown for <a href={here({ at: null })}>the present</a> only. The audit log has their history.
-    </Empty>
-  );
+/** Reads a route of the typed API at the selected moment. A past state has its `time`. */
+export function useWorkloads<T>(...path: string[]): Result<T & { time?: number }> {
+  return useCluster(`workloads/${path.map(encodeURIComponent).join("/")}`);
 }
 
 /** Searches and pages a list that the master sends whole. */

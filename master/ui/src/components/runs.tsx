@@ -1,7 +1,7 @@
 // Draws the runs of jobs on a timeline, and their dependencies as a graph.
 import type { VNode } from "preact";
 import { dateTime } from "../format";
-import { link } from "../router";
+import { link, route } from "../router";
 import type { JobSummary } from "../types";
 import { Card, Empty, Time, tone } from "./basics";
 
@@ -40,7 +40,7 @@ export function RunTimeline({ jobs, now }: { jobs: JobSummary[]; now: number }):
       {shown.length > 0 && (
         <footer>
           <Time value={start} />
-          <div class="end">Now</div>
+          <div class="end">{route().query.at ? <Time value={now} /> : "Now"}</div>
         </footer>
       )}
     </Card>

@@ -11,29 +11,51 @@ type Line = Fields & { index: number; time?: string; event: string; principal?: 
 type Change = Fields & { kind: string; before: Fields | null; after: Fields | null };
 type Place = { index: number; time: string | null };
 
-const ROUTINE = ["OffersMade", "OffersAccepted", "OffersDeclined", "OffersFiltered", "TaskAcknowledged", "CallRemembered", "JournalBlank"];
+const ROUTINE = [
+  "OffersMade",
+  "OffersAccepted",
+  "OffersDeclined",
+  "OffersFiltered",
+  "TaskAcknowledged",
+  "CallRemembered",
+  "RequestCompleted",
+  "JournalBlank",
+];
 const ENVELOPE = ["index", "term", "committed", "time", "cause", "principal", "origin", "event", "uuid", "kind", "before", "after"];
-const FILTERS = ["principal", "task", "framework", "agent", "role"];
+const FILTERS = ["principal", "service", "job", "task", "framework", "agent", "role"];
 
 function text(value: Fields[string], names?: Names): string {
   const all = [value].flat();
   return named(all.slice(0, 8).join(", "), names) + (all.length > 8 ? ` and ${all.length - 8} more` : "") || "none";
 }
 
+/** The path of a field in a definition is shown as it is written. */
+function label(name: string): string {
+  return name.startsWith("definition.") ? name.replace("definition.", "") : name.replace("_id", "").replaceAll("_", " ");
+}
+
+/** Returns the page that a field refers to. */
+function pathOf(name: string, all: Fields): string[] | undefined {
+  const id = String(all[name]);
+  if (name === "service") return ["services", ...id.split("/").filter(Boolean)];
+  if (name === "task_id") return all.framework_id ? ["tasks", String(all.framework_id), id] : undefined;
+  return { framework_id: ["frameworks", id], agent_id: ["agents", id], job: ["jobs", id] }[name];
+}
+
 /** Lists fields, with their old values if `before` is given. Ids link to their pages at index `at`. */
 function fields(all: Fields, names?: Names, at?: number, before?: Fields | null): VNode {
   const value = (name: string): ComponentChildren => {
-    const path = { task_id: ["tasks", all.framework_id], framework_id: ["frameworks"], agent_id: ["agents"] }[name];
-    return path ? <a href={link([...path, all[name]].map(String), { at })}>{text(all[name], names)}</a> : text(all[name], names);
+    const path = pathOf(name, all);
+    return path ? <a href={link(path, { at })}>{text(all[name], names)}</a> : text(all[name], names);
   };
   return (
     <div class="fields">
       {Object.keys(all)
-        .filter((name) => !ENVELOPE.includes(name))
+        .filter((name) => !ENVELOPE.includes(name) && name !== "definition")
         .map((name) => (
           <span key={name}>
-            <span class="muted">{name.replace("_id", "").replaceAll("_", " ")}</span>{" "}
-            {before ? (
+            <span class="muted">{label(name)}</span>{" "}
+            {before && !(name === "author" && before.author === all.author) ? (
               <>
                 <del>{text(before[name])}</del> → <ins>{value(name)}</ins>
               </>
@@ -42,6 +64,12 @@ function fields(all: Fields, names?: Names, at?: number, before?: Fields | null)
             )}
           </span>
         ))}
+      {all.definition && (
+        <details>
+          <summary>Definition</summary>
+          <pre>{JSON.stringify(JSON.parse(String(all.definition)), null, 2)}</pre>
+        </details>
+      )}
     </div>
   );
 }
@@ -84,7 +112,7 @@ export function Events({ filter = {} }: { filter?: Params }): VNode {
   const typed = Object.fromEntries(FILTERS.map((name) => [name, query[name]]));
   const result = useApi<{ items: Line[]; next: string | null; first: number; events: string[]; names: Names }>(
     "log",
-    { ...typed, ...filter, event, cursor, order: "desc", to: query.at, exclude: routine ? null : ROUTINE },
+    { ...typed, ...filter, event, cursor, order: "desc", to: query.at, workloads: "true", exclude: routine ? null : ROUTINE },
     false,
   );
   return (
@@ -136,7 +164,7 @@ export function Changes({ first }: { first: number }): VNode {
   const { from = first, at, kind } = route().query;
   const result = useApi<Page<Change> & { before: Place; after: Place; names: Names; counts: Record<string, number> }>(
     "diff",
-    { from, to: at, kind, ...paging() },
+    { from, to: at, kind, workloads: "true", ...paging() },
     false,
   );
   const { before, after, counts, names } = result.data ?? {};

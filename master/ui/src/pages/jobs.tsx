@@ -1,17 +1,19 @@
 // The job table and the job page.
 import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
-import { request, StatusContext, useApi } from "../api";
+import { request, StatusContext } from "../api";
 import { Action } from "../components/action";
 import { Badge, Card, Header, Load, Properties, Tabs, Time } from "../components/basics";
-import { Definition, DefinitionField, Field, paged } from "../components/builtin";
+import { Definition, DefinitionField, Field, paged, useWorkloads } from "../components/builtin";
 import { Dependencies, RunTimeline } from "../components/runs";
 import { type Column, Rows, Table } from "../components/table";
 import { duration, sentence } from "../format";
 import { encode, here, link, route } from "../router";
 import type { JobSummary, Run } from "../types";
+import { Events } from "./history";
 
-const JOBS = "/v1/scheduler/mesolith/jobs";
+/** The route that takes Chronos's document. */
+const DOCUMENTS = "chronos/jobs";
 
 interface Attempt {
   index: number;
@@ -31,6 +33,9 @@ interface Skip {
 
 interface Job extends JobSummary {
   definition: object;
+  definedAt: string;
+  author: string | null;
+  time?: number;
   frameworkId: string;
   nextRuns: string[];
   reason?: string;
@@ -68,17 +73,20 @@ async function create(names: string[], form: Record<string, string>): Promise<vo
   if (names.includes(name)) throw new Error(`Job “${name}” exists already.`);
   const after = parents.split(",").map((it) => it.trim());
   const timing = { schedule, scheduleTimeZone: schedule ? zone : null, parents: after.filter(Boolean) };
-  await request("PUT", JOBS, { name, command, ...timing, cpus, mem, disk: 0, container: image ? { image } : null, mesolith: { count } });
+  const container = image ? { image } : null;
+  await request("PUT", DOCUMENTS, { name, command, ...timing, cpus, mem, disk: 0, container, mesolith: { count } });
   location.assign(link(["jobs", name]));
 }
 
-function useNow(): number {
-  return useContext(StatusContext)?.now ?? Date.now();
+/** Returns the time of a past state, or else the present. */
+function useNow(time?: number): number {
+  const status = useContext(StatusContext);
+  return time ?? status?.now ?? Date.now();
 }
 
 export function Jobs(): VNode {
-  const result = useApi<{ jobs: JobSummary[] }>(JOBS, {}, true);
-  const [jobs, now] = [result.data?.jobs ?? [], useNow()];
+  const result = useWorkloads<{ jobs: JobSummary[] }>("jobs");
+  const [jobs, now] = [result.data?.jobs ?? [], useNow(result.data?.time)];
   const page = paged(
     result,
     (it) => it.jobs,
@@ -117,7 +125,7 @@ export function Jobs(): VNode {
 }
 
 function Actions({ job }: { job: Job }): VNode {
-  const [{ name }, path] = [job, `${JOBS}/${encodeURIComponent(job.name)}`];
+  const [{ name }, path] = [job, `jobs/${encodeURIComponent(job.name)}`];
   const remove = async (): Promise<void> => {
     await request("DELETE", path);
     location.assign(link(["jobs"]));
@@ -139,7 +147,7 @@ function Actions({ job }: { job: Job }): VNode {
       >
         <p>A suspended job starts only manually, and does not make up for its scheduled times.</p>
       </Action>
-      <Action label="Edit" subject={name} run={async (form) => request("PUT", JOBS, JSON.parse(form.definition))}>
+      <Action label="Edit" subject={name} run={async (form) => request("PUT", DOCUMENTS, JSON.parse(form.definition))}>
         <DefinitionField definition={job.definition} />
       </Action>
       <Action label="Remove" subject={name} danger run={remove}>
@@ -179,7 +187,7 @@ function Runs({ job }: { job: Job }): VNode {
   ];
   return (
     <div class="stack">
-      <RunTimeline jobs={[job]} now={useNow()} />
+      <RunTimeline jobs={[job]} now={useNow(job.time)} />
       {run && (
         <>
           <Card name={`Tasks of run ${run.number}`}>
@@ -201,7 +209,7 @@ function Runs({ job }: { job: Job }): VNode {
 
 export function JobPage({ name }: { name: string }): VNode {
   return (
-    <Load result={useApi<Job>(`${JOBS}/${encodeURIComponent(name)}`, {}, true)}>
+    <Load result={useWorkloads<Job>("jobs", name)}>
       {(job) => (
         <div class="stack">
           <Header parent="jobs" name={job.name} state={job.state}>
@@ -213,12 +221,19 @@ export function JobPage({ name }: { name: string }): VNode {
               Trigger: trigger(job),
               "Next runs": job.nextRuns.join(", "),
               Runs: `${job.successes} succeeded, ${job.errors} failed, ${job.missed + job.overlaps} skipped`,
+              Changed: (
+                <>
+                  <Time value={job.definedAt} />
+                  {job.author && ` by ${job.author}`}
+                </>
+              ),
             }}
           />
           <Tabs
             tabs={[
               ["runs", "Runs", <Runs job={job} />],
               ["definition", "Definition", <Definition definition={job.definition} />],
+              ["events", "Events", <Events filter={{ job: job.name }} />],
             ]}
           />
         </div>

@@ -3,7 +3,6 @@ import type { VNode } from "preact";
 import { useEffect } from "preact/hooks";
 import { useCluster } from "../api";
 import { Empty, Header, Load } from "../components/basics";
-import { Present } from "../components/builtin";
 import { Browser, FileView } from "../components/files";
 import { link, type Params, route } from "../router";
 import type { Page, Sample, Task } from "../types";
@@ -36,21 +35,13 @@ export const PAGES: { id: string; name: string; group?: string; icon: string; vi
     id: "services",
     name: "Services",
     icon: "M8 1.5l6 3.3v6.4l-6 3.3-6-3.3V4.8zM2 4.8l6 3.2 6-3.2M8 8v6.5",
-    view: () => (
-      <Present>
-        <Services />
-      </Present>
-    ),
+    view: () => <Services />,
   },
   {
     id: "jobs",
     name: "Jobs",
     icon: "M8 4a5 5 0 100 10A5 5 0 008 4zM8 6.5V9h2M6 1.5h4",
-    view: () => (
-      <Present>
-        <Jobs />
-      </Present>
-    ),
+    view: () => <Jobs />,
   },
   { id: "frameworks", name: "Frameworks", icon: "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3", view: () => <Frameworks /> },
   { id: "tasks", name: "Tasks", icon: "M2 2h12v12H2zM5 6l2 2-2 2M9 10h2", view: () => <Tasks /> },
@@ -93,18 +84,8 @@ export function CurrentPage(period: Period): VNode {
     if (rest.length % 2 && rest.at(-1) === "browse") return <SandboxRedirect filter={{ agent_id: id, ...tasks }} />;
     return <AgentPage id={id} tasks={tasks} />;
   }
-  if (section === "services" && id)
-    return (
-      <Present>
-        <ServicePage path={[id, ...rest]} />
-      </Present>
-    );
-  if (section === "jobs" && id)
-    return (
-      <Present>
-        <JobPage name={id} />
-      </Present>
-    );
+  if (section === "services" && id) return <ServicePage path={[id, ...rest]} />;
+  if (section === "jobs" && id) return <JobPage name={id} />;
   if (section === "frameworks" && id) return <FrameworkPage id={id} />;
   if (section === "tasks" && rest[0]) return <TaskPage framework={id} task={rest[0]} />;
   if (section === "log")

@@ -1,12 +1,13 @@
 // The service table and the service page.
 import type { VNode } from "preact";
-import { request, useApi } from "../api";
+import { request } from "../api";
 import { Action } from "../components/action";
 import { Badge, Card, Header, Load, Meter, Properties, Tabs, Time } from "../components/basics";
-import { Definition, DefinitionField, Field, paged } from "../components/builtin";
+import { Definition, DefinitionField, Field, paged, useWorkloads } from "../components/builtin";
 import { type Column, Rows, Table } from "../components/table";
 import { sentence } from "../format";
 import { link } from "../router";
+import { Events } from "./history";
 
 interface Summary {
   id: string;
@@ -38,13 +39,14 @@ interface Instance {
 
 interface Version {
   version: string;
+  author: string | null;
   restarted: boolean;
   changes: { path: string; from: unknown; to: unknown }[] | null;
 }
 
 interface Service extends Summary {
   frameworkId: string;
-  definition: { scaling?: object };
+  definition: object;
   instances: Instance[];
   versions: Version[];
   deployments: { version: string; state: string; cause: string | null }[];
@@ -84,21 +86,17 @@ const COLUMNS: Column<Summary>[] = [
   ["reason", "Waiting for", (it) => it.reason, "wide"],
 ];
 
-async function create({ id, cmd, image, instances, cpus, mem, health }: Record<string, string>): Promise<void> {
+async function create(existing: Summary[], { id, cmd, image, instances, cpus, mem, health }: Record<string, string>): Promise<void> {
+  if (existing.some((it) => serviceLink(it.id) === serviceLink(id))) throw new Error(`Service “${id}” exists already.`);
   const check = { protocol: "MESOS_HTTP", path: health, delaySeconds: 0, intervalSeconds: 2 };
   const resources = { instances: Number(instances), cpus: Number(cpus), mem: Number(mem) };
-  await request("POST", "/v2/apps", {
-    id,
-    cmd,
-    ...resources,
-    container: image ? { docker: { image } } : null,
-    healthChecks: health ? [check] : [],
-  });
+  const app = { id, cmd, ...resources, container: image ? { docker: { image } } : null, healthChecks: health ? [check] : [] };
+  await request("PUT", "marathon/apps", [app]);
   location.assign(serviceLink(id));
 }
 
 export function Services(): VNode {
-  const result = useApi<{ services: Summary[] }>("/v2/mesolith/services", {}, true);
+  const result = useWorkloads<{ services: Summary[] }>("services");
   return (
     <Table
       result={paged(
@@ -110,7 +108,7 @@ export function Services(): VNode {
       empty="No services."
     >
       <div class="end">
-        <Action label="Create" subject="a service" run={create}>
+        <Action label="Create" subject="a service" run={(form) => create(result.data?.services ?? [], form)}>
           <Field name="id" label="Id" placeholder="/prod/web" required />
           <Field name="cmd" label="Command" placeholder="python3 -m http.server $PORT" />
           <Field name="image" label="Image (optional)" />
@@ -126,12 +124,9 @@ export function Services(): VNode {
 
 function Actions({ service }: { service: Service }): VNode {
   const { id, kind, definition, deployment } = service;
-  const route = `/v2/${kind}s${id}`;
-  const replace = (body: object): Promise<void> => request("PUT", `${route}?partialUpdate=false&force=true`, body);
-  const scale = (instances: number): Promise<void> =>
-    kind === "app"
-      ? request("PATCH", `${route}?force=true`, { instances })
-      : replace({ ...definition, scaling: { ...definition.scaling, instances } });
+  const route = `services${id}`;
+  const replace = (body: object): Promise<void> => request("PUT", `marathon/${kind}s${id}?force=true`, body);
+  const scale = (instances: number): Promise<void> => request("POST", `${route}/scale?force=true`, { instances });
   const supersedes = deployment && <p>This supersedes the running deployment.</p>;
   const remove = async (): Promise<void> => {
     await request("DELETE", `${route}?force=true`);
@@ -140,7 +135,7 @@ function Actions({ service }: { service: Service }): VNode {
   return (
     <>
       {service.state === "canary" && (
-        <Action label="Promote" subject={id} run={() => request("POST", `/v2/mesolith/deployments/${deployment}/promote`)}>
+        <Action label="Promote" subject={id} run={() => request("POST", `deployments/${deployment}/promote`)}>
           <p>The update continues beyond its canaries.</p>
         </Action>
       )}
@@ -154,7 +149,7 @@ function Actions({ service }: { service: Service }): VNode {
         <DefinitionField definition={definition} />
         {supersedes}
       </Action>
-      <Action label="Restart" subject={id} run={() => request("POST", `/v2/mesolith/services${id}/restart`)}>
+      <Action label="Restart" subject={id} run={() => request("POST", `${route}/restart`)}>
         <p>All instances are replaced in a rolling update.</p>
       </Action>
       <Action label="Remove" subject={id} danger run={remove}>
@@ -195,7 +190,7 @@ function Versions({ service }: { service: Service }): VNode {
         <Action
           label="Roll back"
           subject={service.id}
-          run={() => request("PUT", `/v2/${service.kind}s${service.id}?force=true`, { version })}
+          run={() => request("POST", `services${service.id}/rollback?force=true`, { version })}
         >
           <p>
             This deploys the definition and the instance count of <Time value={version} />.
@@ -206,6 +201,7 @@ function Versions({ service }: { service: Service }): VNode {
   const columns: Column<Version>[] = [
     ["version", "Version", (it) => <Time value={it.version} />],
     ["action", "Action", rollBack],
+    ["author", "By", (it) => it.author],
     ["state", "Deployment", (it) => <Badge state={deployment(it)?.state ?? "unknown"} />],
     ["changes", "Changes", describe, "wide"],
   ];
@@ -217,7 +213,7 @@ function Versions({ service }: { service: Service }): VNode {
 }
 
 export function ServicePage({ path }: { path: string[] }): VNode {
-  const result = useApi<Service>(`/v2/mesolith/services/${path.map(encodeURIComponent).join("/")}`, {}, true);
+  const result = useWorkloads<Service>("services", ...path);
   return (
     <Load result={result}>
       {(service) => (
@@ -244,6 +240,7 @@ export function ServicePage({ path }: { path: string[] }): VNode {
               ["instances", "Instances", <Instances service={service} />],
               ["versions", "Versions", <Versions service={service} />],
               ["definition", "Definition", <Definition definition={service.definition} />],
+              ["events", "Events", <Events filter={{ service: service.id }} />],
             ]}
           />
         </div>

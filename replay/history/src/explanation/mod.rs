@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use protocol::explanation::{AgentExplanation, Explanation, RoleExplanation};
 use statemachine::agent::Agent;
-use statemachine::allocator::{Question, RoleAnswer, Verdict, explain as ask};
+use statemachine::allocator::{Exclusions, Question, RoleAnswer, Verdict};
 use statemachine::framework::Framework;
 use statemachine::quota::Amounts;
 use statemachine::{AgentId, Context, Role, State, Time};
@@ -133,14 +133,16 @@ pub fn agent_named(state: &State, text: &str) -> Option<AgentId> {
     state.find_agent(text)
 }
 
-/// Runs the allocator on `state` and returns a verdict for each role and agent.
+/// Runs the allocator on `state` and returns a verdict for each role and agent. The cluster's state does not hold
+/// faults and claims, so they are not considered.
 pub fn explain(state: &State, context: &Context, question: &Question) -> Explanation {
-    explain_with_origins(state, context, question, |_| None)
+    explain_with(state, &Exclusions::default(), context, question, |_| None)
 }
 
-/// Like [`explain`], and cites the entries that set the blocking quotas and filters.
-pub fn explain_with_origins(
+/// Like [`explain`], but names the exclusions, and cites the entries that set the blocking quotas and filters.
+pub fn explain_with(
     state: &State,
+    exclusions: &Exclusions,
     context: &Context,
     question: &Question,
     find_origin: impl FnMut(&Setting) -> Option<Origin>,
@@ -149,13 +151,15 @@ pub fn explain_with_origins(
     let framework = state.frameworks.get(&question.framework);
     let withheld = Withheld::probe(state, context, question, &causes.exhausted());
     let mut agent = |role: &Role, id: AgentId, verdict: &Verdict| {
-        let (verdict, message) = match withheld.instead_of(verdict, role, id) {
-            Some((bound, missing)) => {
-                let cause = causes.message(role, id, &bound);
-                (bound.name(), format!("{cause}, so offers contain no {missing}"))
-            }
-            None => (verdict.name(), causes.message(role, id, verdict)),
-        };
+        let (verdict, message) =
+            match (exclusions.overriding(id, verdict), withheld.instead_of(verdict, role, id)) {
+                (Some(exclusion), _) => (exclusion.name(), exclusion.to_string()),
+                (None, Some((bound, missing))) => {
+                    let cause = causes.message(role, id, &bound);
+                    (bound.name(), format!("{cause}, so offers contain no {missing}"))
+                }
+                (None, None) => (verdict.name(), causes.message(role, id, verdict)),
+            };
         let hostname = state.agents.get(&id).map(|it| it.description.hostname.to_string());
         AgentExplanation {
             agent_id: state.agent_text(id),
@@ -188,7 +192,7 @@ pub fn explain_with_origins(
     Explanation {
         obstacle: has_none.then(|| "the framework is not subscribed to any role".into()),
         framework_id: framework.map(|it| it.wire_id.to_string()).unwrap_or_default(),
-        roles: ask(state, context, question).into_iter().map(role).collect(),
+        roles: exclusions.explain(state, context, question).into_iter().map(role).collect(),
     }
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Kind;
 use crate::facts::{Fact, Facts};
-use crate::line::word;
+use crate::line::{value, word};
 
 /// An item that differs between two states.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,34 +57,43 @@ impl Change {
 }
 
 impl fmt::Display for Change {
-    /// Writes `+` (added), `-` (removed) or `~` (changed), then the identifying fields and the values.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let write_fact = |f: &mut fmt::Formatter<'_>, fact: &Fact| match fact {
-            Fact::Number(number) => write!(f, "{number}"),
-            fact if fact.is_empty() => f.write_str("none"),
-            Fact::Text(_) | Fact::List(_) => word(f, &fact.to_string()),
-        };
-        f.write_str(match (&self.before, &self.after) {
-            (None, _) => "+",
-            (_, None) => "-",
-            _ => "~",
-        })?;
-        for (name, fact) in &self.name.0 {
-            write!(f, " {name}=")?;
-            write_fact(f, fact)?;
-        }
-        let sides = (self.before.as_ref(), self.after.as_ref());
-        let facts = sides.1.or(sides.0).into_iter().flat_map(|facts| &facts.0);
-        for (at, (name, fact)) in facts.enumerate() {
-            write!(f, "  {name}=")?;
-            if let (Some(before), Some(_)) = sides
-                && let Some((_, was)) = before.0.get(at)
-            {
-                write_fact(f, was)?;
-                f.write_str(" → ")?;
-            }
-            write_fact(f, fact)?;
-        }
-        Ok(())
+        write_change(f, &self.name, (self.before.as_ref(), self.after.as_ref()))
     }
+}
+
+/// Writes `+` (added), `-` (removed) or `~` (changed), then the identifying fields and the values.
+pub(crate) fn write_change(
+    f: &mut fmt::Formatter<'_>,
+    name: &Facts,
+    sides: (Option<&Facts>, Option<&Facts>),
+) -> fmt::Result {
+    let write_fact = |f: &mut fmt::Formatter<'_>, name: &str, fact: &Fact| match fact {
+        Fact::Number(number) => write!(f, "{number}"),
+        fact if fact.is_empty() => f.write_str("none"),
+        Fact::Text(text) => value(f, name, text),
+        Fact::List(_) => word(f, &fact.to_string()),
+    };
+    f.write_str(match sides {
+        (None, _) => "+",
+        (_, None) => "-",
+        _ => "~",
+    })?;
+    for (name, fact) in &name.0 {
+        write!(f, " {name}=")?;
+        write_fact(f, name, fact)?;
+    }
+    let facts = sides.1.or(sides.0).into_iter().flat_map(|facts| &facts.0);
+    for (at, (name, fact)) in facts.enumerate() {
+        write!(f, "  {name}=")?;
+        if let (Some(before), Some(_)) = sides
+            && let Some((_, was)) =
+                before.0.get(at).filter(|(_, was)| was != fact || name != "author")
+        {
+            write_fact(f, name, was)?;
+            f.write_str(" → ")?;
+        }
+        write_fact(f, name, fact)?;
+    }
+    Ok(())
 }

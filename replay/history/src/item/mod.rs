@@ -12,6 +12,7 @@ use statemachine::maintenance::Machine;
 use statemachine::{AgentId, ExecutorKey, FrameworkId, OfferId, OperationKey, Role, TaskKey};
 
 pub use change::Change;
+pub(crate) use change::write_change;
 pub use differ::{changes, rows};
 
 /// The kind of a state item.

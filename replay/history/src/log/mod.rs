@@ -6,7 +6,7 @@ mod tests;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
-use ::journal::Kind;
+use ::journal::{Kind, ReadError};
 use statemachine::{OfferId, TaskId};
 
 use crate::decoded::{Decoded, Decoding, Item};
@@ -19,8 +19,10 @@ use crate::moment::Moment;
 use crate::names::Names;
 use crate::past::PastError;
 use crate::renderer::{LineRenderer, Place};
+use crate::scheduler_state::scheduler_state;
 use crate::subjects::IndexKey;
 use crate::suggest::{Unknown, near};
+use crate::workloads::{Scope, Selection};
 
 /// The initial window searched for the last lines, in entries, and its growth factor.
 const LAST_ENTRIES: u64 = 4096;
@@ -70,6 +72,8 @@ pub struct Bookmark {
     next: u64,
     renderer: LineRenderer,
     filter: Filter,
+    /// Set if only some services and jobs are selected.
+    scope: Option<Scope>,
 }
 
 /// Returns the lines of the retained entries in `range`.
@@ -89,8 +93,12 @@ pub fn log(journal: &Journal, range: RangeInclusive<u64>) -> Result<Log<'_>, Jou
         let Names { placements, offered, .. } = names;
         names = Names::anywhere(journal)?.behind(placements, offered);
     }
-    let place =
-        Bookmark { next: from, renderer: LineRenderer::knowing(names), filter: Filter::default() };
+    let place = Bookmark {
+        next: from,
+        renderer: LineRenderer::knowing(names),
+        filter: Filter::default(),
+        scope: None,
+    };
     Ok(place.resume_from(journal, start, *range.end()))
 }
 
@@ -109,9 +117,34 @@ pub fn search<'a>(
     // Entries before the range are kept, because they record where tasks were launched.
     found.retain(|index| (journal.first()..=*range.end()).contains(index));
     let renderer = LineRenderer::knowing(Names::anywhere(journal)?);
-    let place = Bookmark { next: *range.start(), renderer, filter: filter.clone() };
+    let place = Bookmark { next: *range.start(), renderer, filter: filter.clone(), scope: None };
     let mut log = place.resume_from(journal, *range.start(), *range.end());
     log.entries = Source::Found(journal, found.into_iter());
+    Ok(log)
+}
+
+/// Like [`search`], but keeps only the events of the selected services and jobs, their deployments and their tasks.
+///
+/// # Errors
+/// Fails if the journal cannot be read.
+pub fn search_within<'a>(
+    journal: &'a Journal,
+    range: RangeInclusive<u64>,
+    filter: &Filter,
+    selection: &Selection,
+) -> Result<Log<'a>, JournalError> {
+    let before = range.start().saturating_sub(1);
+    let mut log = search(journal, range, filter)?;
+    if !selection.is_empty() {
+        let state = match scheduler_state(journal, before) {
+            // Without the state, only the tasks and deployments that start in the range are known.
+            Err(JournalError::Read(ReadError::Gap { .. } | ReadError::Purged { .. })) => {
+                scheduler_core::State::default()
+            }
+            state => state?,
+        };
+        log.place.scope = Some(Scope::new(selection.clone(), &state));
+    }
     Ok(log)
 }
 
@@ -152,6 +185,20 @@ pub fn last(
     filter: &Filter,
     count: usize,
 ) -> Result<(VecDeque<Line>, Bookmark), JournalError> {
+    last_within(journal, range, filter, &Selection::default(), count)
+}
+
+/// Like [`last`], with the selection of [`search_within`].
+///
+/// # Errors
+/// Fails if the journal cannot be read.
+pub fn last_within(
+    journal: &Journal,
+    range: RangeInclusive<u64>,
+    filter: &Filter,
+    selection: &Selection,
+    count: usize,
+) -> Result<(VecDeque<Line>, Bookmark), JournalError> {
     let end = journal.last().map_or(0, |last| last.min(*range.end()));
     let begin = (*range.start()).max(journal.first());
     let is_indexed =
@@ -159,7 +206,7 @@ pub fn last(
     let mut entries = if is_indexed { u64::MAX } else { LAST_ENTRIES };
     loop {
         let from = (end + 1).saturating_sub(entries).max(begin);
-        let mut log = search(journal, from..=end, filter)?;
+        let mut log = search_within(journal, from..=end, filter, selection)?;
         let mut lines = VecDeque::new();
         for line in &mut log {
             lines.push_back(line?);
@@ -236,7 +283,9 @@ impl Bookmark {
         if journal.missing(next..=to).is_empty() {
             return Ok(self.resume_from(journal, next, to));
         }
-        Ok(log(journal, next..=to)?.only(self.filter))
+        let mut log = log(journal, next..=to)?.only(self.filter);
+        log.place.scope = self.scope;
+        Ok(log)
     }
 
     fn resume_from(self, journal: &Journal, start: u64, to: u64) -> Log<'_> {
@@ -262,7 +311,7 @@ impl Log<'_> {
 
     fn read(&mut self, entry: &Decoded, scheduled: &[scheduler_core::Record]) {
         let Decoded { place, kind, batch } = entry;
-        let Bookmark { next, renderer, filter } = &mut self.place;
+        let Bookmark { next, renderer, filter, scope } = &mut self.place;
         if place.index < *next {
             renderer.learn(batch);
             return;
@@ -273,6 +322,10 @@ impl Log<'_> {
             self.lines.extend(lines.filter(|line| filter.takes(line)));
         } else {
             self.lines.extend(Some(raft_line(*place, *kind)).filter(|line| filter.takes(line)));
+        }
+        if let Some(scope) = scope {
+            scope.learn(scheduled);
+            self.lines.retain(|line| scope.takes(&line.event, &line.facts));
         }
         *next = place.index + 1;
     }

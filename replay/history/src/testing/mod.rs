@@ -28,6 +28,8 @@ const DEADLINE: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub enum Step {
     Batch(Batch),
+    /// An encoded entry, which may have events of the built-in scheduler. Snapshots omit those.
+    Entry(Vec<u8>),
     Snapshot,
 }
 
@@ -237,14 +239,18 @@ async fn write(config: Config, steps: Vec<Step>) {
     };
     let mut proposed = Vec::new();
     for step in steps {
-        let Step::Batch(batch) = step else {
-            committed(&mut proposed).await;
-            journal.take_snapshot().await.expect("a snapshot");
-            snapshot_at = journal.status().last_index;
-            continue;
+        let payload = match step {
+            Step::Batch(batch) => batch.encode(),
+            Step::Entry(payload) => payload,
+            Step::Snapshot => {
+                committed(&mut proposed).await;
+                journal.take_snapshot().await.expect("a snapshot");
+                snapshot_at = journal.status().last_index;
+                continue;
+            }
         };
         let (sender, receiver) = oneshot::channel();
-        journal.propose(term, Bytes::from(batch.encode()), move |outcome| {
+        journal.propose(term, Bytes::from(payload), move |outcome| {
             // The receiver is gone if the test has already failed.
             let _ = sender.send(outcome);
         });

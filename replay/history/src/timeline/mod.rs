@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use statemachine::resources::Quantities;
 use statemachine::{Batch, Event, Role, State, TaskState, Time};
 
-use crate::any_of;
 use crate::batches::Next;
 use crate::journal::Journal;
 use crate::moment::Moment;
@@ -142,21 +141,7 @@ impl Timeline {
             match event {
                 Event::LeaderElected(_) => self.elections.push(batch.at),
                 Event::AgentUnreachable(_) | Event::AgentGone(_) => self.losses.push(batch.at),
-                any_of! {
-                    AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-                    AgentForgotten, AgentNamed, AgentOversubscribed, AgentReactivated,
-                    AgentRegistered, AgentReregistered, AgentUnregistered, AgentsSpared,
-                    CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
-                    ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
-                    FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed,
-                    FrameworkStopped, FrameworkSubscribed, FrameworkUpdated, GroupLaunched,
-                    HistoryForgotten, InverseOffersAnswered, InverseOffersMade, MachinesDowned,
-                    MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined,
-                    OffersFiltered, OffersMade, OffersRescinded, OperationAcknowledged,
-                    OperationRefused, OperationsFinished, QuotasUpdated, ResourcesConverted,
-                    RolesRevived, RolesSuppressed, TaskAcknowledged, TaskAdopted, TaskKillRequested,
-                    TaskLaunched, TaskRefused, TaskUpdated, WeightsUpdated
-                } => {}
+                _ => {}
             }
         }
     }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use history::any_of;
 use history::names::Names;
 use statemachine::resources::{Quantities, Resources};
 use statemachine::{Batch, Event, FrameworkId, OfferId, State, Time};
@@ -53,21 +52,7 @@ impl Observer {
                         .iter()
                         .for_each(|id| self.record_decline(index, *id, state, names));
                 }
-                any_of! {
-                    AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-                    AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-                    AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
-                    AgentsSpared, CallRemembered, ExecutorAdopted, ExecutorEnded,
-                    ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
-                    FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed,
-                    FrameworkStopped, FrameworkSubscribed, FrameworkUpdated, GroupLaunched,
-                    HistoryForgotten, InverseOffersAnswered, LeaderElected, MachinesDowned,
-                    MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersFiltered,
-                    OffersRescinded, OperationAcknowledged, OperationRefused, OperationsFinished,
-                    QuotasUpdated, ResourcesConverted, RolesRevived, RolesSuppressed,
-                    TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused,
-                    TaskUpdated, WeightsUpdated
-                } => {}
+                _ => {}
             }
         }
     }

@@ -178,7 +178,6 @@ impl Ending {
                 let group_failure = self.group_failure.as_ref().filter(|(at, _)| *at <= status.at);
                 let unhealthy =
                     (status.healthy == Some(false)).then_some("its health checks failed");
-                // The master requests the kill of a preempted task in the name of its framework.
                 let is_preempted =
                     status.reason.and_then(describer::reason) == Some("REASON_CONTAINER_PREEMPTED");
                 let known = self

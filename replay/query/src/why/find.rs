@@ -3,7 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::any_of;
+use history::class::Class;
 use history::filter::Field;
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
@@ -71,44 +71,16 @@ fn launch(event: &Event, task: &str, index: u64, at: Time) -> Option<Launch> {
         needs: Resources::default(),
         at,
     };
-    match event {
-        Event::TaskLaunched(it) if &*it.key.task == task => Some(Launch {
-            executor: it.executor.clone(),
-            role: Some(it.role.clone()),
-            needs: it.resources.clone(),
-            ..rejected(it.key.framework, Some(it.agent))
-        }),
-        Event::TaskAdopted(it) if &*it.key.task == task => Some(Launch {
-            executor: it.task.executor.clone(),
-            role: Some(it.task.role.clone()),
-            needs: it.task.resources.clone(),
-            ..rejected(it.key.framework, Some(it.agent))
-        }),
-        Event::GroupLaunched(it) => {
-            let grouped = it.tasks.iter().find(|grouped| &*grouped.id == task)?;
-            Some(Launch {
-                executor: Some(it.executor.clone()),
-                role: Some(it.role.clone()),
-                needs: grouped.resources.clone(),
-                ..rejected(it.framework, Some(it.agent))
-            })
-        }
-        Event::TaskRefused(it) if &*it.task == task => Some(rejected(it.framework, it.agent)),
-        any_of! {
-            AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-            AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-            AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered, AgentsSpared,
-            CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded, ExecutorShutdownRequested,
-            FeatureLevelRaised, FrameworkAdopted, FrameworkDisconnected, FrameworkRemoved,
-            FrameworkResubscribed, FrameworkStopped, FrameworkSubscribed, FrameworkUpdated,
-            HistoryForgotten, InverseOffersAnswered, InverseOffersMade, LeaderElected,
-            MachinesDowned, MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined,
-            OffersFiltered, OffersMade, OffersRescinded, OperationAcknowledged, OperationRefused,
-            OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived, RolesSuppressed,
-            TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused,
-            TaskUpdated, WeightsUpdated
-        } => None,
+    if let Event::TaskRefused(it) = event {
+        return (&*it.task == task).then(|| rejected(it.framework, it.agent));
     }
+    let launch = Class::of(event).launch()?;
+    Some(Launch {
+        needs: launch.resources_of(task)?.clone(),
+        executor: launch.executor.cloned(),
+        role: Some(launch.role.clone()),
+        ..rejected(launch.framework, Some(launch.agent))
+    })
 }
 
 /// The launch that a query selects.

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use history::any_of;
+use history::class::Class;
 use history::describer;
 use history::moment;
 use history::names::Names;
+use scheduler_core::model::{Eviction, PREEMPTED};
 use statemachine::agent::Spared;
 use statemachine::task::Task;
 use statemachine::{
@@ -20,6 +21,8 @@ use super::recall::tasks;
 use super::{Step, duration_text, message_suffix, since};
 
 const KILL_REQUESTED: &str = "its framework requested a kill";
+/// The kill of an evicted task is recorded like one that its framework requests.
+const KILL_FOR_EVICTION: &str = "the master requested a kill to preempt it";
 
 /// Builds the history of one task.
 #[derive(Debug)]
@@ -31,6 +34,7 @@ pub(super) struct Follower<'a> {
     before: Option<Time>,
     /// The other tasks of the task group.
     siblings: Vec<TaskId>,
+    is_evicted: bool,
     ending: Ending,
 }
 
@@ -53,6 +57,7 @@ impl<'a> Follower<'a> {
             steps,
             before: None,
             siblings,
+            is_evicted: false,
             ending: Ending::new(launch.executor.is_none()),
         }
     }
@@ -82,8 +87,15 @@ impl<'a> Follower<'a> {
     }
 
     /// Starts from a snapshot's copy of a task whose launch was pruned. `killed` is the entry of its kill request, if
-    /// retained.
-    pub(super) fn recall(&mut self, task: &Task, killed: Option<u64>, names: &Names) {
+    /// retained, and `eviction` is the latest one of a task with its id.
+    pub(super) fn recall(
+        &mut self,
+        task: &Task,
+        killed: Option<u64>,
+        eviction: Option<&Eviction>,
+        names: &Names,
+    ) {
+        self.is_evicted = eviction.is_some_and(|it| task.launched_at <= it.at);
         self.ending.recall(task.launched_at);
         let what = format!("it was launched on {}", names.agent(task.agent));
         self.recalled(None, task.launched_at, what);
@@ -113,20 +125,22 @@ impl<'a> Follower<'a> {
 
     /// Adds steps for a task's stored statuses, starting at position `from`.
     fn add_stored_statuses(&mut self, task: &Task, from: usize, killed: Option<u64>) {
+        self.is_evicted |= task.statuses.iter().any(|it| it.reason == Some(PREEMPTED));
+        let requester = self.kill_requester();
         let kill = task.kill.as_ref().filter(|_| !self.ending.is_kill_requested());
         let mut kill = kill.map(|kill| kill.at);
         for status in task.statuses.iter().skip(from) {
             if let Some(at) = kill.take_if(|at| *at <= status.at) {
-                self.recalled(killed, at, KILL_REQUESTED.into());
+                self.recalled(killed, at, requester.into());
             }
             self.ending.note(status.at, status);
             self.recalled(None, status.at, update(status, status.at));
         }
         if let Some(at) = kill {
-            self.recalled(killed, at, KILL_REQUESTED.into());
+            self.recalled(killed, at, requester.into());
         }
         if task.kill.is_some() {
-            self.ending.note_kill_request(killed, "its framework requested a kill");
+            self.ending.note_kill_request(killed, requester);
         }
         if task.completed_at.is_some() {
             self.ending.acknowledge();
@@ -134,31 +148,13 @@ impl<'a> Follower<'a> {
     }
 
     fn is_launch(&self, event: &Event) -> bool {
-        match event {
-            Event::TaskLaunched(event) => event.key == self.key,
-            Event::TaskAdopted(event) => event.key == self.key,
-            Event::GroupLaunched(event) => {
-                event.framework == self.key.framework
-                    && event.tasks.iter().any(|task| task.id == self.key.task)
-            }
-            Event::TaskRefused(event) => {
-                event.framework == self.key.framework && event.task == self.key.task
-            }
-            any_of! {
-                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
-                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
-                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
-                FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
-                FrameworkSubscribed, FrameworkUpdated, HistoryForgotten, InverseOffersAnswered,
-                InverseOffersMade, LeaderElected, MachinesDowned, MachinesUpped,
-                MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered, OffersMade,
-                OffersRescinded, OperationAcknowledged, OperationRefused, OperationsFinished,
-                QuotasUpdated, ResourcesConverted, RolesRevived, RolesSuppressed, TaskAcknowledged,
-                TaskKillRequested, TaskUpdated, WeightsUpdated
-            } => false,
+        let TaskKey { framework, task } = &self.key;
+        if let Event::TaskRefused(event) = event {
+            return event.framework == *framework && event.task == *task;
         }
+        Class::of(event)
+            .launch()
+            .is_some_and(|it| it.framework == *framework && it.resources_of(task).is_some())
     }
 
     fn is_executor(&self, key: &ExecutorKey) -> bool {
@@ -171,7 +167,28 @@ impl<'a> Follower<'a> {
         key.framework == self.key.framework && self.siblings.contains(&key.task)
     }
 
-    pub(super) fn follow(&mut self, index: u64, batch: &Batch, names: &Names) {
+    fn kill_requester(&self) -> &'static str {
+        if self.is_evicted { KILL_FOR_EVICTION } else { KILL_REQUESTED }
+    }
+
+    /// Returns the explanation of the task's eviction, if the scheduler's records have it.
+    fn eviction(&self, scheduled: &[scheduler_core::Record]) -> Option<String> {
+        scheduled.iter().flat_map(|record| &record.events).find_map(|event| {
+            let scheduler_core::Event::TasksPreempted { eviction } = event else { return None };
+            eviction.victims.iter().find(|it| it.task == self.key).map(|it| eviction.explain(it))
+        })
+    }
+
+    pub(super) fn follow(
+        &mut self,
+        index: u64,
+        batch: &Batch,
+        scheduled: &[scheduler_core::Record],
+        names: &Names,
+    ) {
+        // An eviction precedes the kill that it causes, although the entry stores it afterwards.
+        let mut eviction = self.eviction(scheduled);
+        self.is_evicted |= eviction.is_some();
         for record in &batch.records {
             let context = EventContext {
                 index,
@@ -181,11 +198,18 @@ impl<'a> Follower<'a> {
                 by_election: record.cause == "Lead",
             };
             for event in &record.events {
+                let is_kill = matches!(event, Event::TaskKillRequested(it) if it.key == self.key);
+                if let Some(what) = eviction.take_if(|_| is_kill) {
+                    self.step(Some(index), batch.at, None, what);
+                }
                 let what = if self.ending.is_complete() { None } else { self.what(event, context) };
                 if let Some(what) = what {
                     self.step(Some(index), batch.at, Some(record), what);
                 }
             }
+        }
+        if let Some(what) = eviction {
+            self.step(Some(index), batch.at, None, what);
         }
     }
 
@@ -279,7 +303,7 @@ impl<'a> Follower<'a> {
                 let cause = if context.by_operator {
                     "an operator requested a kill"
                 } else {
-                    KILL_REQUESTED
+                    self.kill_requester()
                 };
                 self.ending.note_kill_request(Some(context.index), cause);
                 Some(cause.into())
@@ -296,21 +320,7 @@ impl<'a> Follower<'a> {
                 self.ending.note_kill_request(Some(context.index), "its agent was drained");
                 Some("its agent is being drained".into())
             }
-            any_of! {
-                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
-                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
-                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
-                FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
-                FrameworkSubscribed, FrameworkUpdated, GroupLaunched, HistoryForgotten,
-                InverseOffersAnswered, InverseOffersMade, LeaderElected, MachinesDowned,
-                MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered,
-                OffersMade, OffersRescinded, OperationAcknowledged, OperationRefused,
-                OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived,
-                RolesSuppressed, TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched,
-                TaskRefused, TaskUpdated, WeightsUpdated
-            } => None,
+            _ => None,
         }
     }
 
@@ -335,21 +345,7 @@ impl<'a> Follower<'a> {
                 self.ending.remove(context.index, context.at);
                 Some("its framework was removed, which kills its tasks".into())
             }
-            any_of! {
-                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
-                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
-                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
-                FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
-                FrameworkSubscribed, FrameworkUpdated, GroupLaunched, HistoryForgotten,
-                InverseOffersAnswered, InverseOffersMade, MachinesDowned, MachinesUpped,
-                MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered, OffersMade,
-                OffersRescinded, OperationAcknowledged, OperationRefused, OperationsFinished,
-                QuotasUpdated, ResourcesConverted, RolesRevived, RolesSuppressed, TaskAcknowledged,
-                TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused, TaskUpdated,
-                WeightsUpdated
-            } => None,
+            _ => None,
         }
     }
 }
@@ -375,20 +371,7 @@ fn of_agent(event: &Event, agent: AgentId, context: EventContext<'_>) -> Option<
             }
             Spared::Rate => "removal of its agent is deferred by --agent-removal-rate-limit",
         },
-        any_of! {
-            AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-            AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-            AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered, AgentsSpared,
-            CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded, ExecutorShutdownRequested,
-            FeatureLevelRaised, FrameworkAdopted, FrameworkDisconnected, FrameworkRemoved,
-            FrameworkResubscribed, FrameworkStopped, FrameworkSubscribed, FrameworkUpdated,
-            GroupLaunched, HistoryForgotten, InverseOffersAnswered, InverseOffersMade,
-            LeaderElected, MachinesDowned, MachinesUpped, MaintenanceScheduled, OffersAccepted,
-            OffersDeclined, OffersFiltered, OffersMade, OffersRescinded, OperationAcknowledged,
-            OperationRefused, OperationsFinished, QuotasUpdated, ResourcesConverted, RolesRevived,
-            RolesSuppressed, TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched,
-            TaskRefused, TaskUpdated, WeightsUpdated
-        } => return None,
+        _ => return None,
     };
     Some(words.into())
 }

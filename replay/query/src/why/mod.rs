@@ -10,6 +10,7 @@ mod show;
 #[cfg(test)]
 mod tests;
 
+use history::decoded::{Decoded, with_records};
 use history::explanation::AskError;
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
@@ -171,8 +172,8 @@ fn reconstruct(journal: &Journal, launch: &Launch, key: &TaskKey) -> Result<Task
     let (mut names, mut now) = (Names::of(&past.state), past.state.cluster.now);
     let mut observer = Observer::new(key.framework, &launch.needs, from + 1);
     let mut follower = Follower::new(key.clone(), launch);
-    for entry in journal.batches(from + 1..=u64::MAX) {
-        let (Place { index, .. }, batch) = match entry {
+    for entry in with_records(journal.decoded(from + 1..=u64::MAX)) {
+        let (Decoded { place: Place { index, .. }, batch, .. }, scheduled) = match entry {
             Ok(entry) => entry,
             Err(error) => {
                 now = now.max(recall::cross(journal, error, &mut follower, &mut names)?);
@@ -191,7 +192,7 @@ fn reconstruct(journal: &Journal, launch: &Launch, key: &TaskKey) -> Result<Task
         }
         batch.records.iter().flat_map(|it| &it.events).for_each(|event| names.learn(event));
         if index >= launch.index {
-            follower.follow(index, &batch, &names);
+            follower.follow(index, &batch, &scheduled, &names);
         }
         now = now.max(batch.at);
         if follower.is_complete() {

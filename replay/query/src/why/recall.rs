@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use history::decoded::{Decoded, with_records};
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
 use history::names::Names;
 use history::past::{Past, PastError};
 use history::placements;
+use history::services::scheduler_state;
 use history::subjects::IndexKey;
 use journal::ReadError;
 use statemachine::task::Task;
@@ -96,12 +98,14 @@ fn reconstruct_from(
     let launch = Launch::from(last);
     let history = TaskHistory::new(&last.key, &launch, &past.state, &names);
     let mut follower = Follower::new(last.key.clone(), &launch);
-    follower.recall(last, killed(journal, &last.key, past.index)?, &names);
-    for entry in journal.batches(past.index + 1..=u64::MAX) {
+    let scheduler = last.kill.as_ref().map(|_| scheduler_state(journal, past.index)).transpose()?;
+    let eviction = scheduler.as_ref().and_then(|it| it.victims.get(&last.key)).map(|it| &**it);
+    follower.recall(last, killed(journal, &last.key, past.index)?, eviction, &names);
+    for entry in with_records(journal.decoded(past.index + 1..=u64::MAX)) {
         if follower.is_complete() {
             break;
         }
-        let (place, batch) = match entry {
+        let (Decoded { place, batch, .. }, scheduled) = match entry {
             Ok(entry) => entry,
             Err(error) => {
                 now = now.max(cross(journal, error, &mut follower, &mut names)?);
@@ -109,7 +113,7 @@ fn reconstruct_from(
             }
         };
         batch.records.iter().flat_map(|it| &it.events).for_each(|event| names.learn(event));
-        follower.follow(place.index, &batch, &names);
+        follower.follow(place.index, &batch, &scheduled, &names);
         now = now.max(batch.at);
     }
     Ok(Some(TaskHistory { ending: follower.ending(now), steps: follower.steps, ..history }))

@@ -4,9 +4,10 @@ pub(crate) mod origins;
 
 use std::sync::Arc;
 
-use history::explanation::{AskError, OfferQuery, explain_with_origins};
+use history::explanation::{AskError, OfferQuery, explain_with};
 use history::journal::Journal;
 use history::moment::Moment;
+use history::states::States;
 use protocol::explanation::Explanation;
 use statemachine::allocator::Question;
 use statemachine::quota::Amounts;
@@ -25,16 +26,19 @@ pub fn why_not(
     at: Moment,
     settings: Settings,
 ) -> Result<Explanation, WhyError> {
-    let past = journal.past(at)?;
-    let question = asked.question(&past.state, &format!("at index {}", past.index))?;
-    let mut now = past.state.cluster.now;
+    let past = States::at(journal, at)?;
+    let question = asked.question(&past.cluster, &format!("at index {}", past.index))?;
+    let mut now = past.time;
     // Offer filters also expire between entries.
     if let Moment::Time(time) = at {
         now = now.max(time);
     }
     let context = Context { now, seed: 0, principal: None, settings: Arc::new(settings) };
     let mut origins = origins::Origins::new(journal, question.framework, past.index, now);
-    Ok(explain_with_origins(&past.state, &context, &question, |setting| origins.find(setting)))
+    let exclusions = past.scheduler.exclusions();
+    Ok(explain_with(&past.cluster, &exclusions, &context, &question, |setting| {
+        origins.find(setting)
+    }))
 }
 
 /// An [`OfferQuery`] that can also be derived from a past task.

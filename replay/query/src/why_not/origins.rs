@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use history::any_of;
+use history::class::Class;
 use history::explanation::{Origin, Setting};
 use history::{Journal, JournalError};
 use statemachine::{Event, FrameworkId, Time};
@@ -67,26 +67,12 @@ impl<'a> Origins<'a> {
             Event::OffersFiltered(it) if it.framework == self.framework && it.until >= self.now => {
                 vec![Setting::Filter(it.role.clone(), it.agent, it.until)]
             }
-            Event::FrameworkSubscribed(it) if it.id == self.framework => vec![Setting::Constraints],
-            Event::FrameworkResubscribed(it) if it.id == self.framework => {
-                vec![Setting::Constraints]
-            }
-            Event::FrameworkUpdated(it) if it.id == self.framework => vec![Setting::Constraints],
-            any_of! {
-                AgentAdopted, AgentDeactivated, AgentDisconnected, AgentDrained, AgentDraining,
-                AgentForgotten, AgentGone, AgentNamed, AgentOversubscribed, AgentReactivated,
-                AgentRegistered, AgentReregistered, AgentUnreachable, AgentUnregistered,
-                AgentsSpared, CallRemembered, EpochStarted, ExecutorAdopted, ExecutorEnded,
-                ExecutorShutdownRequested, FeatureLevelRaised, FrameworkAdopted,
-                FrameworkDisconnected, FrameworkRemoved, FrameworkResubscribed, FrameworkStopped,
-                FrameworkSubscribed, FrameworkUpdated, GroupLaunched, HistoryForgotten,
-                InverseOffersAnswered, InverseOffersMade, LeaderElected, MachinesDowned,
-                MachinesUpped, MaintenanceScheduled, OffersAccepted, OffersDeclined, OffersFiltered,
-                OffersMade, OffersRescinded, OperationAcknowledged, OperationRefused,
-                OperationsFinished, ResourcesConverted, RolesRevived, RolesSuppressed,
-                TaskAcknowledged, TaskAdopted, TaskKillRequested, TaskLaunched, TaskRefused,
-                TaskUpdated, WeightsUpdated
-            } => Vec::new(),
+            _ => match Class::of(event) {
+                Class::Subscription { framework, .. } if framework == self.framework => {
+                    vec![Setting::Constraints]
+                }
+                _ => Vec::new(),
+            },
         }
     }
 }

@@ -34,6 +34,8 @@ body! {
     pub struct Deployment {
         pub id: String,
         pub version: String,
+        /// The principal that requested it. An automatic rollback has none.
+        pub author: Option<String>,
         pub state: DeploymentState,
         /// Why it failed.
         pub cause: Option<String>,

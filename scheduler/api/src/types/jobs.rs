@@ -63,6 +63,10 @@ body! {
     pub struct Job {
         #[serde(flatten)]
         pub summary: JobSummary,
+        /// When the definition was changed last.
+        pub defined_at: String,
+        /// The principal that changed it.
+        pub author: Option<String>,
         pub template: Template,
         /// The job as Chronos's document.
         pub definition: Value,

@@ -155,6 +155,8 @@ body! {
 
     pub struct Version {
         pub version: String,
+        /// The principal that deployed it.
+        pub author: Option<String>,
         /// Whether it is the latest one that was deployed completely.
         pub stable: bool,
         pub restarted: bool,

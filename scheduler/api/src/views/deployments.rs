@@ -31,6 +31,7 @@ pub(crate) fn outcome(deployment: &Deployment) -> types::Deployment {
     types::Deployment {
         id: deployment.id.to_string(),
         version: timestamp(deployment.version),
+        author: deployment.author.as_ref().map(ToString::to_string),
         state,
         cause,
         successor: successor.map(|it| it.to_string()),

@@ -6,7 +6,7 @@ use scheduler_core::jobs::{Calendar, demand};
 use scheduler_core::model::{
     Attempt, Job, JobSpec, Run, RunCause, RunOutcome, Skip, Trigger, Verdict,
 };
-use scheduler_core::placement::explain;
+use scheduler_core::preemption::explain_wait;
 use scheduler_core::template::Template;
 use statemachine::Time;
 
@@ -56,13 +56,16 @@ pub(crate) fn detail(context: Context<'_>, job: &Job) -> types::Job {
     };
     types::Job {
         summary: summarize(job, |it| with_attempts(context, it)),
+        defined_at: timestamp(job.defined_at),
+        author: job.author.as_ref().map(ToString::to_string),
         template: Template::clone(&job.spec.task.template),
         definition: chronos::document(&job.name, &job.spec),
         next_runs: next_runs(&job.spec, job.next),
         satisfied_parents: job.satisfied.iter().map(ToString::to_string).collect(),
         children: context.state.children_of(&job.name).map(ToString::to_string).collect(),
         skips: job.skips.iter().map(skip).collect(),
-        reason: demand(context.view, job).map(|it| explain(context.view, &it).to_string()),
+        reason: demand(context.view, job)
+            .map(|it| explain_wait(context.state, context.view, &it).to_string()),
         framework_id: context.framework().map(|it| it.wire_id.to_string()),
     }
 }

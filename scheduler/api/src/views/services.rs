@@ -40,7 +40,7 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
     let reason = if status.demand.is_some() && *budget == 0 {
         Some("waiting for an agent".into())
     } else {
-        status.reason(context.view)
+        status.reason(context.state, context.view)
     };
     *budget = budget.saturating_sub(usize::from(status.demand.is_some()));
     let is_stopping = |it: &&Arc<Instance>| it.stopping.is_some() && !it.is_stopped();
@@ -96,6 +96,7 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service 
         service.versions.values().filter(|it| context.may_view(&it.spec)).collect();
     let versions = visible.iter().enumerate().rev().map(|(index, it)| types::Version {
         version: timestamp(it.at),
+        author: it.author.as_ref().map(ToString::to_string),
         stable: service.stable == Some(it.at),
         restarted: it.restarted_at == it.at,
         changes: index.checked_sub(1).map(|index| plans::between(&service.id, visible[index], it)),

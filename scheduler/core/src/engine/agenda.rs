@@ -169,6 +169,11 @@ impl Agenda {
                 self.workloads.extend(services(state));
                 self.workloads.extend(state.jobs.keys().cloned().map(Workload::Job));
             }
+            Event::AgentHealthChanged { agent, .. } if !state.is_unused() => {
+                self.agents.insert(*agent);
+                self.workloads.extend(self.per_agent.iter().cloned().map(Workload::Service));
+                self.search_all();
+            }
             Event::ClaimReleased { agent } => self.agents.extend([*agent]),
             Event::DeploymentStarted { deployment, .. }
             | Event::RolloutFinished { deployment, .. } => {

@@ -1,6 +1,6 @@
 //! Evicts tasks for blocked work, and hands the freed resources to that work.
 //!
-//! An eviction claims its agent. The master offers a claimed agent to no framework until the claim is released.
+//! An eviction claims its agent. The allocator offers a claimed agent to no framework until the claim is released.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,15 +35,6 @@ const SEARCH_PAUSE_MS: u64 = 1000;
 const FAILURE_PAUSE_MS: u64 = 5 * 60_000;
 
 impl Scheduler {
-    /// Removes the claimed agents from an allocation cycle.
-    pub fn exclude_claimed(&self, cluster: &statemachine::State, cycle: &mut Allocate) {
-        if !self.state.claims.is_empty() {
-            let agents =
-                cycle.agents.get_or_insert_with(|| cluster.agents.keys().copied().collect());
-            agents.retain(|it| !self.state.claims.contains_key(it));
-        }
-    }
-
     /// Returns the terminal update of a preempted task with its true reason. The agent knows only of a kill.
     pub fn annotate(&self, cluster: &statemachine::State, command: &Command) -> Option<Command> {
         let Command::Update(update) = command else { return None };
@@ -151,7 +142,8 @@ impl Step<'_> {
                 .cluster
                 .agents
                 .get(&claim.agent)
-                .filter(|it| it.is_reachable() && !it.deactivated);
+                .filter(|it| it.is_reachable() && !it.deactivated)
+                .filter(|it| !self.scheduler.state.faults.contains_key(&it.id));
             let is_expired = view.now > view.timeout(claim.at, CLAIM_MS)
                 || claim.at.since_ms(view.now) > CLAIM_MS;
             if let Some(agent) = agent.filter(|_| is_wanted && !is_expired) {

@@ -6,6 +6,7 @@ mod agenda;
 mod claims;
 mod contact;
 mod failures;
+mod health;
 mod jobs;
 mod launch;
 mod offers;
@@ -25,6 +26,7 @@ use statemachine::{Principal, Session, Time};
 
 use self::agenda::Agenda;
 use self::failures::Failures;
+pub use self::health::HEALTH_CAUSE;
 use crate::event::{Event, apply};
 use crate::host::Host;
 use crate::model::{Receipt, State, Workload};
@@ -255,6 +257,10 @@ impl Step<'_> {
 
     fn record(&mut self, event: &Event) {
         let now = self.now();
+        let stores_authors = self.host.view().has_workloads_level();
+        let authored =
+            self.host.author().filter(|_| stores_authors).and_then(|it| event.authored_by(it));
+        let event = authored.as_ref().unwrap_or(event);
         self.scheduler.agenda.note_event(&self.scheduler.state, event);
         self.scheduler.failures.note(&self.scheduler.state, now, event);
         apply(&mut self.scheduler.state, now, event);

@@ -51,7 +51,7 @@ impl Step<'_> {
         if std::mem::take(&mut self.scheduler.agenda.roles) || has_searched {
             self.update_suppression(&refreshed);
         }
-        candidates.retain(|it| !self.scheduler.state.claims.contains_key(it));
+        candidates.retain(|it| !self.scheduler.state.is_excluded(*it));
         if candidates.is_empty() {
             return;
         }
@@ -95,8 +95,7 @@ fn search(
     let agents = &view.cluster.agents;
     let mut found: Vec<(u32, AgentId)> = Vec::new();
     let is_suitable = |agent: &Agent| {
-        suits(view, demand, agent, &available_quantities(agent))
-            && !state.claims.contains_key(&agent.id)
+        suits(view, demand, agent, &available_quantities(agent)) && !state.is_excluded(agent.id)
     };
     let pinned = demand.pinned.iter().filter_map(|it| agents.get(&it.agent));
     found.extend(pinned.filter(|it| is_suitable(it)).map(|it| (0, it.id)));

@@ -178,7 +178,7 @@ impl Step<'_> {
         let unhealthy = tasks
             .filter(|it| it.health_failures() > 0)
             .find_map(|it| it.health.as_ref()?.cause.as_deref());
-        let detail = status.demand.as_ref().and_then(|_| status.reason(view));
+        let detail = status.demand.as_ref().and_then(|_| status.reason(state, view));
         if let Some(detail) = detail.as_deref().or(failure.map(|it| &*it.message)).or(unhealthy) {
             let _ = write!(cause, ": {detail}");
         }

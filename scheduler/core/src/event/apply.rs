@@ -50,8 +50,9 @@ impl State {
             Event::FailureRecorded { service, failure } => {
                 self.service_mut(service)?.last_failure = Some(failure.clone());
             }
-            Event::DeploymentStarted { deployment, version, steps, rollback_of } => {
+            Event::DeploymentStarted { deployment, version, steps, rollback_of, author } => {
                 self.start_deployment(*deployment, *version, steps, *rollback_of);
+                self.deployment_mut(*deployment)?.author.clone_from(author);
             }
             Event::DeploymentAdvanced { deployment } => self.advance(*deployment, at)?,
             Event::CanariesPromoted { service, .. } => {
@@ -122,7 +123,10 @@ impl State {
                 self.service_mut(service)?.owner = Some(owner.clone());
             }
             Event::RestoreDetected { at } => self.note_restore(*at),
-            Event::JobDefined { job, spec, next } => self.define_job(job, at, spec, *next),
+            Event::JobDefined { job, spec, next, author } => {
+                self.define_job(job, at, spec, *next);
+                self.job_mut(job)?.author.clone_from(author);
+            }
             Event::JobDeleted { job } => self.delete_job(job)?,
             Event::JobTerminated { job } => drop(self.jobs.remove(job)),
             Event::JobMarkedSuccessful { job } => self.count_success(job, at)?,
@@ -150,6 +154,10 @@ impl State {
             }
             Event::TasksPreempted { eviction } => self.claim(eviction)?,
             Event::ClaimReleased { agent } => drop(self.claims.remove(agent)),
+            Event::AgentHealthChanged { agent, fault } => {
+                self.faults.remove(agent);
+                self.faults.insert(*agent, fault.clone()?);
+            }
         }
         Some(())
     }
@@ -220,7 +228,8 @@ impl State {
         scale: Scale,
         restarted_at: Time,
     ) -> Option<()> {
-        let at = self.deployments.get(&deployment)?.version;
+        let (at, author) =
+            self.deployments.get(&deployment).map(|it| (it.version, it.author.clone()))?;
         let before = self.services.get(id).cloned();
         let previous = before.as_ref().map(|service| &service.current);
         let spec = spec.or(previous.map(|version| &version.spec))?.clone();
@@ -229,7 +238,8 @@ impl State {
         });
         let changed_at = kept.map_or(at, |it| it.changed_at);
         let scaled_at = kept.filter(|it| it.scale == scale).map_or(at, |it| it.scaled_at);
-        let current = Arc::new(Version { at, spec, scale, changed_at, scaled_at, restarted_at });
+        let current =
+            Arc::new(Version { at, spec, scale, changed_at, scaled_at, restarted_at, author });
         let mut service = match &before {
             Some(before) => {
                 self.count_ports(before, false);
@@ -276,6 +286,7 @@ impl State {
             pending: OrdSet::new(),
             rollback_of,
             outcome: None,
+            author: None,
         };
         self.deployments.insert(id, Arc::new(deployment));
     }

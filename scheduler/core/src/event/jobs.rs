@@ -32,6 +32,7 @@ impl State {
                 name: name.clone(),
                 spec: spec.clone(),
                 defined_at: at,
+                author: None,
                 is_removed: false,
                 next,
                 handled_until: Time(0),

@@ -11,9 +11,9 @@ use statemachine::{AgentId, FrameworkId, Principal, Role, TaskId, TaskState, Tim
 
 pub use self::apply::apply;
 use crate::model::{
-    Action, Attempt, AttemptEnd, Backoff, Eviction, FailedUpdate, Failure, Instance, JobName,
-    JobSpec, Outcome, Path, Receipt, Retained, RunCause, RunOutcome, Scale, Silence, Skip, Spec,
-    Stopping, Uuid, Workload,
+    Action, Attempt, AttemptEnd, Backoff, Eviction, FailedUpdate, Failure, Fault, Instance,
+    JobName, JobSpec, Outcome, Path, Receipt, Retained, RunCause, RunOutcome, Scale, Silence, Skip,
+    Spec, Stopping, Uuid, Workload,
 };
 
 macro_rules! events {
@@ -76,6 +76,9 @@ events! {
         version: Time,
         steps: Vec<Vec<Action>>,
         rollback_of: Option<Uuid>,
+        /// Filled in when the event is recorded.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        author: Option<Principal>,
     },
     /// A deployment started its next step.
     DeploymentAdvanced { deployment: Uuid },
@@ -126,7 +129,14 @@ events! {
     /// The journal resumed from a backup at this time.
     RestoreDetected { at: Time },
     /// A job was created or changed. `next` is its next slot.
-    JobDefined { job: JobName, spec: Arc<JobSpec>, next: Option<Time> },
+    JobDefined {
+        job: JobName,
+        spec: Arc<JobSpec>,
+        next: Option<Time>,
+        /// Filled in when the event is recorded.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        author: Option<Principal>,
+    },
     /// A job was deleted. Its runs were stopped just before.
     JobDeleted { job: JobName },
     /// The last run of a deleted job has ended.
@@ -161,6 +171,8 @@ events! {
     TasksPreempted { eviction: Arc<Eviction> },
     /// A claimed agent can be offered again.
     ClaimReleased { agent: AgentId },
+    /// An agent reported that it cannot run tasks. With `None`, it has recovered or was removed.
+    AgentHealthChanged { agent: AgentId, fault: Option<Arc<Fault>> },
 }
 
 impl Event {
@@ -209,6 +221,17 @@ impl Event {
             | Self::AttemptEnded { job, .. } => Some(job),
             _ => None,
         }
+    }
+
+    /// Returns a copy that names its author, if events of this kind have one.
+    pub(crate) fn authored_by(&self, principal: &Principal) -> Option<Self> {
+        let has_author = matches!(self, Self::DeploymentStarted { .. } | Self::JobDefined { .. });
+        let mut event = has_author.then(|| self.clone())?;
+        if let Self::DeploymentStarted { author, .. } | Self::JobDefined { author, .. } = &mut event
+        {
+            *author = Some(principal.clone());
+        }
+        Some(event)
     }
 
     /// Returns the service or job that the event is about.

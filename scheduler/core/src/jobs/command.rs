@@ -60,7 +60,12 @@ pub fn decide(state: &State, now: Time, command: &Command) -> Result<Vec<Event>,
                 if earlier.is_none_or(|it| it.is_removed || it.spec != *spec) {
                     let next = first_slot(earlier, spec, now)
                         .map_err(|it| invalid(name, "schedule", it))?;
-                    events.push(Event::JobDefined { job: name.clone(), spec: spec.clone(), next });
+                    events.push(Event::JobDefined {
+                        job: name.clone(),
+                        spec: spec.clone(),
+                        next,
+                        author: None,
+                    });
                 }
             }
             Ok(events)

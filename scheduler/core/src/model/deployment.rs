@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
-use statemachine::Time;
+use statemachine::{Principal, Time};
 
 use super::id::{Path, Uuid};
 use super::service::Version;
@@ -26,6 +26,9 @@ pub struct Deployment {
     pub rollback_of: Option<Uuid>,
     /// Set once it has ended.
     pub outcome: Option<(Time, Outcome)>,
+    /// The principal that requested it. An automatic rollback has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<Principal>,
 }
 
 /// What a deployment does to one service.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
-use statemachine::{AgentId, TaskId, TaskState, Time};
+use statemachine::{AgentId, Principal, TaskId, TaskState, Time};
 
 use super::spec::Spec;
 
@@ -24,6 +24,9 @@ pub struct Job {
     /// Runs that are under way use the latest definition for their further attempts.
     pub spec: Arc<JobSpec>,
     pub defined_at: Time,
+    /// The principal that changed the definition last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<Principal>,
     /// Whether the job was deleted, and remains only until its tasks have stopped.
     pub is_removed: bool,
     /// The next slot of its schedule.

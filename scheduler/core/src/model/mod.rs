@@ -5,6 +5,7 @@
 
 mod deployment;
 mod eviction;
+mod fault;
 mod id;
 mod job;
 mod needs;
@@ -16,6 +17,7 @@ mod state;
 
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
 pub use eviction::{EVICTIONS_MAX, Eviction, PREEMPTED, Victim, Workload};
+pub use fault::Fault;
 pub use id::{PATH_BYTES_MAX, Path, PathError, Uuid, children_prefix};
 pub use job::{
     Attempt, AttemptEnd, HISTORY_MAX, Job, JobName, JobSpec, Missed, Overlap, RESULTS_MAX,

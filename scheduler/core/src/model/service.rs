@@ -64,6 +64,9 @@ pub struct Version {
     pub scaled_at: Time,
     /// Instances of earlier versions are outdated, even if their definition is the same.
     pub restarted_at: Time,
+    /// The author of its deployment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<Principal>,
 }
 
 /// One replica: a task, or a task group. A stateful instance outlives its tasks.

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
+use statemachine::allocator::{Exclusion, Exclusions};
 use statemachine::task::Task;
 use statemachine::{AgentId, FrameworkId, Role, TaskId, TaskKey, Time};
 
 use super::deployment::{Deployment, Outcome};
 use super::eviction::{Eviction, Workload};
+use super::fault::Fault;
 use super::id::{Path, Uuid, children_prefix};
 use super::job::{Job, JobName, JobSpec};
 use super::receipt::Receipts;
@@ -50,6 +52,9 @@ pub struct State {
     pub evictions: Vector<Arc<Eviction>>,
     #[serde(skip_serializing_if = "Receipts::is_empty")]
     pub receipts: Receipts,
+    /// The agents that cannot run tasks. A fault outlasts a disconnection, until the agent reports again.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub faults: OrdMap<AgentId, Arc<Fault>>,
     /// The volumes that belong to no instance, by the instance that they belonged to.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub retained: OrdMap<Uuid, Arc<Retained>>,
@@ -112,7 +117,7 @@ pub struct Release {
 }
 
 impl State {
-    /// Returns whether the scheduler was never used.
+    /// Returns whether the scheduler was never used. It can still hold the faults of agents.
     pub fn is_unused(&self) -> bool {
         self.receipts.is_empty()
             && self.framework.is_none()
@@ -127,6 +132,19 @@ impl State {
         self.stateful.contains_key(&instance)
             || self.retained.contains_key(&instance)
             || self.releases.contains_key(&instance)
+    }
+
+    /// Returns whether an agent is withheld from allocation, because it has a fault or is claimed.
+    pub fn is_excluded(&self, agent: AgentId) -> bool {
+        self.faults.contains_key(&agent) || self.claims.contains_key(&agent)
+    }
+
+    /// Returns the allocator's input for those agents. A fault takes precedence over a claim.
+    pub fn exclusions(&self) -> Exclusions {
+        let claims = self.claims.iter();
+        let claims =
+            claims.map(|(id, it)| (*id, Exclusion::claimed(it.claimant.to_string().into())));
+        claims.chain(self.faults.iter().map(|(id, it)| (*id, it.exclusion()))).collect()
     }
 
     /// Returns a service unless it is removed.

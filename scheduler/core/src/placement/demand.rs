@@ -13,7 +13,7 @@ use super::avoidance::Avoidance;
 use super::fit::{Allocation, Shortage, Source};
 use super::spread::Spread;
 use crate::host::View;
-use crate::model::{Constraint, Field, Needs, Uuid};
+use crate::model::{Constraint, Field, Needs, Uuid, Workload};
 
 /// Instances leave an agent this long before its maintenance window starts.
 pub const MAINTENANCE_LEAD_MS: u64 = 10 * 60_000;
@@ -49,6 +49,10 @@ pub enum Obstacle {
     Disconnected,
     /// It is deactivated, draining, or not in `--whitelist`.
     Inactive,
+    /// It reports a fault with this cause.
+    Unhealthy(Arc<str>),
+    /// An eviction holds it for this workload.
+    Claimed(Workload),
     Maintenance,
     /// It is in another region than the masters, and no constraint names `@region`.
     RemoteRegion,

@@ -9,6 +9,7 @@ use statemachine::{AgentId, Role};
 use super::demand::{Demand, Obstacle, available};
 use super::fit::Shortage;
 use crate::host::View;
+use crate::model::State;
 
 /// Why the instances of a [`Demand`] are not placed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub struct Explanation {
     pub rejected: Vec<Rejected>,
     /// The quota limit that one more instance would exceed.
     pub limit: Option<Limit>,
+    /// Another role, for whose unmet quota guarantee the unused resources are held back.
+    pub guarantee: Option<Role>,
 }
 
 /// Agents with the same obstacle. A shortage has the largest amount that any of them has available.
@@ -44,14 +47,15 @@ pub struct Limit {
     pub needed: Scalar,
 }
 
-/// Evaluates every agent for the next instance of a demand.
-pub fn explain(view: View<'_>, demand: &Demand) -> Explanation {
+/// Evaluates every agent for the next instance of a demand. [`crate::preemption::explain_wait`] adds the guarantees.
+pub fn explain(state: &State, view: View<'_>, demand: &Demand) -> Explanation {
     let mut explanation =
         Explanation { limit: exceeded_limit(view, demand, 1), ..Explanation::default() };
     for agent in view.cluster.agents.values().filter(|agent| demand.concerns(agent.id)) {
         explanation.agents += 1;
-        match demand.fit(view, agent, &available(agent), 0) {
-            Ok(_) => {
+        let fit = demand.fit(view, agent, &available(agent), 0).map(drop);
+        match with_exclusion(state, agent.id, fit) {
+            Ok(()) => {
                 explanation.suitable += 1;
                 explanation.offered_elsewhere +=
                     usize::from(demand.fit(view, agent, &agent.free(), 0).is_err());
@@ -65,6 +69,22 @@ pub fn explain(view: View<'_>, demand: &Demand) -> Explanation {
     }
     explanation.rejected.sort_by_key(|it| std::cmp::Reverse(it.agents));
     explanation
+}
+
+/// Puts an agent's fault or claim before its other obstacles. A claim is short, so it precedes only a shortage.
+fn with_exclusion(
+    state: &State,
+    agent: AgentId,
+    fit: Result<(), Obstacle>,
+) -> Result<(), Obstacle> {
+    match (&fit, state.faults.get(&agent), state.claims.get(&agent)) {
+        (Err(Obstacle::Disconnected), ..) => fit,
+        (_, Some(fault), _) => Err(Obstacle::Unhealthy(fault.cause.clone())),
+        (Ok(()) | Err(Obstacle::Shortage(_)), _, Some(claim)) => {
+            Err(Obstacle::Claimed(claim.claimant.clone()))
+        }
+        _ => fit,
+    }
 }
 
 impl Explanation {
@@ -146,6 +166,12 @@ impl fmt::Display for Explanation {
                  instance needs {needed}"
             );
         }
+        if let Some(role) = self.guarantee.as_ref().filter(|_| self.suitable > 0) {
+            return write!(
+                f,
+                "the unused resources are held back for the quota guarantee of role '{role}'"
+            );
+        }
         match (self.agents, self.suitable) {
             (0, _) => return f.write_str("no agent is registered"),
             (agents, 0) => write!(f, "none of {agents} agents is suitable")?,
@@ -171,6 +197,8 @@ impl fmt::Display for Obstacle {
         match self {
             Self::Disconnected => f.write_str("disconnected"),
             Self::Inactive => f.write_str("deactivated or draining"),
+            Self::Unhealthy(cause) => write!(f, "unhealthy with {cause}"),
+            Self::Claimed(claimant) => write!(f, "claimed by a preemption for {claimant}"),
             Self::Maintenance => f.write_str("scheduled for maintenance"),
             Self::RemoteRegion => f.write_str("in a remote region"),
             Self::Constraint(constraint) => write!(f, "excluded by constraint {constraint}"),

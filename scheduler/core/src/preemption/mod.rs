@@ -13,7 +13,7 @@ use self::candidates::{Candidate, Candidates};
 use self::quota::Quotas;
 use crate::host::View;
 use crate::model::{Eviction, State, Victim, Workload};
-use crate::placement::Demand;
+use crate::placement::{Demand, Explanation, explain};
 
 /// The number of agents with a solution, beyond those needed, after which the search takes the best so far.
 const ALTERNATIVES_MAX: usize = 32;
@@ -24,6 +24,16 @@ const INSTANCES_MAX: usize = 64;
 /// Returns whether the free resources that a demand could use are kept for the guarantees of other roles.
 pub fn is_withheld(state: &State, view: View<'_>, demand: &Demand) -> bool {
     !state.preemptible.is_empty() && !Quotas::new(state, view, &demand.needs).leaves_headroom(&[])
+}
+
+/// Explains why the instances of a demand wait, including the guarantees of other roles.
+pub fn explain_wait(state: &State, view: View<'_>, demand: &Demand) -> Explanation {
+    // A stateful instance returns to its reservation, which no guarantee affects.
+    let quotas = (demand.count > 0).then(|| Quotas::new(state, view, &demand.needs));
+    Explanation {
+        guarantee: quotas.and_then(|it| it.withholding_role(&[])).cloned(),
+        ..explain(state, view, demand)
+    }
 }
 
 /// Returns the lowest priority that a preemptible task can have.
@@ -56,7 +66,7 @@ pub fn select(
         (0..claim.instances).for_each(|_| search.demand.place(view, claim.agent, None));
     }
     let mut ranked: BTreeMap<(i32, usize, AgentId), &Agent> = BTreeMap::new();
-    for agent in view.cluster.agents.values().filter(|it| !state.claims.contains_key(&it.id)) {
+    for agent in view.cluster.agents.values().filter(|it| !state.is_excluded(it.id)) {
         if let Some(victims) = search.victims_on(agent, None, |_| true) {
             let highest = victims.iter().map(|it| it.priority).max().unwrap_or_default();
             ranked.insert((highest, victims.len(), agent.id), agent);

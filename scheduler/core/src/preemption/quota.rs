@@ -91,18 +91,27 @@ impl<'a> Quotas<'a> {
 
     /// Returns whether the allocator would offer the freed resources, instead of keeping them for unmet guarantees.
     pub(super) fn leaves_headroom(&self, victims: &[Candidate<'_>]) -> bool {
-        self.needs.total().named().all(|(name, needed)| {
+        self.withholding_role(victims).is_none()
+    }
+
+    /// Returns a role for whose unmet guarantee the allocator would keep the unused and the freed resources.
+    pub(super) fn withholding_role(&self, victims: &[Candidate<'_>]) -> Option<&'a Role> {
+        self.needs.total().named().find_map(|(name, needed)| {
             let top = self
                 .consumed
                 .iter()
                 .filter(|(key, _)| *key.1 == name && key.0.ancestors().next().is_none());
-            let (mut own, mut others) = (0, 0);
+            let (mut own, mut others, mut role) = (0, 0, None);
             for (key, consumed) in top {
-                let sum = if self.needs.role.is_within(key.0) { &mut own } else { &mut others };
-                *sum += (self.guarantee(*key) - consumed).max(0);
+                let unmet = (self.guarantee(*key) - consumed).max(0);
+                if self.needs.role.is_within(key.0) {
+                    own += unmet;
+                } else if unmet > 0 {
+                    (others, role) = (others + unmet, role.or(Some(key.0)));
+                }
             }
             let free = self.free.get(&name).unwrap_or(&0) + freed(victims.iter(), &name);
-            others == 0 || needed.0 <= own || free - needed.0 >= others
+            role.filter(|_| needed.0 > own && free - needed.0 < others)
         })
     }
 

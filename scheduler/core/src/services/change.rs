@@ -198,8 +198,13 @@ impl<'a> Builder<'a> {
                 "the change is too large for one journal entry; split it into several requests";
             return Err(Rejection::Conflict(cause.into()));
         }
-        let started =
-            |steps| Event::DeploymentStarted { deployment: id, version, steps, rollback_of };
+        let started = |steps| Event::DeploymentStarted {
+            deployment: id,
+            version,
+            steps,
+            rollback_of,
+            author: None,
+        };
         let mut after = state.clone();
         [started(Vec::new())].iter().chain(&events).for_each(|event| apply(&mut after, now, event));
         if after.services.len() > SERVICES_MAX.max(state.services.len())

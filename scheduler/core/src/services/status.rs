@@ -9,8 +9,8 @@ use super::versions::current_failure;
 use crate::event::{Event, apply};
 use crate::host::View;
 use crate::model::{Eviction, FailedUpdate, Path, Service, State, Workload};
-use crate::placement::{Demand, Explanation, explain, simulate};
-use crate::preemption::{is_withheld, select};
+use crate::placement::{Demand, Explanation, simulate};
+use crate::preemption::{explain_wait, is_withheld, select};
 
 /// The maximum number of instances per service for which evictions are predicted.
 const FORECAST_EVICTIONS_MAX: usize = 100;
@@ -66,9 +66,9 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
 impl Status {
     /// Describes what the service waits for, unless it only waits for instances to become healthy, or else why its
     /// latest update failed. If instances wait for an agent, it evaluates every agent.
-    pub fn reason(&self, view: View<'_>) -> Option<String> {
+    pub fn reason(&self, state: &State, view: View<'_>) -> Option<String> {
         if let Some(demand) = &self.demand {
-            let explanation = explain(view, demand);
+            let explanation = explain_wait(state, view, demand);
             let is_stuck = self.is_at_minimum && explanation.suitable == 0;
             let remedy = if is_stuck { AT_MINIMUM } else { "" };
             return Some(format!("{explanation}{remedy}"));
@@ -155,7 +155,7 @@ pub fn forecast(state: &State, view: View<'_>, events: &[Event]) -> Vec<Forecast
             }
             if !demand.is_empty() {
                 let after = View { cluster: &cluster, ..view };
-                let explanation = explain(after, &demand);
+                let explanation = explain_wait(&state, after, &demand);
                 forecast.evictions = select(
                     &state,
                     after,

@@ -1,13 +1,16 @@
 //! Tests of the scheduler on a cluster's state machine.
 
+mod authors;
 mod contact;
 mod data;
 mod deployments;
 mod drains;
 mod golden;
+mod health;
 mod jobs;
 mod placement;
 mod preemption;
+mod reasons;
 mod releases;
 mod restore;
 mod retries;
@@ -41,5 +44,6 @@ fn fingerprints(harness: &Harness, id: &str) -> Vec<u64> {
 
 fn reason(harness: &Harness, id: &str) -> Option<String> {
     let (state, view) = (harness.state(), crate::Host::view(&harness.host));
-    crate::services::status(state, view, &state.services[&crate::testing::path(id)]).reason(view)
+    crate::services::status(state, view, &state.services[&crate::testing::path(id)])
+        .reason(state, view)
 }

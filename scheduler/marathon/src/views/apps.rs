@@ -152,8 +152,11 @@ pub(crate) fn queue_entry(
     } else {
         0
     };
-    let explanation =
-        status.demand.filter(|_| explains).map(|it| explain(context.view, &it)).unwrap_or_default();
+    let explanation = status
+        .demand
+        .filter(|_| explains)
+        .map(|it| explain(context.state, context.view, &it))
+        .unwrap_or_default();
     let rejection = |it: &scheduler_core::placement::Rejected| {
         let reason = rejection_name(&it.obstacle);
         json!({"reason": reason, "declined": it.agents, "processed": explanation.agents})
@@ -175,7 +178,11 @@ pub(crate) fn queue_entry(
 
 fn rejection_name(obstacle: &Obstacle) -> &'static str {
     match obstacle {
-        Obstacle::Disconnected | Obstacle::Inactive | Obstacle::Maintenance => "AgentMaintenance",
+        Obstacle::Disconnected
+        | Obstacle::Inactive
+        | Obstacle::Unhealthy(_)
+        | Obstacle::Claimed(_)
+        | Obstacle::Maintenance => "AgentMaintenance",
         Obstacle::RemoteRegion | Obstacle::Constraint(_) => "UnfulfilledConstraint",
         Obstacle::Shortage(Shortage::Port(_)) => "InsufficientPorts",
         Obstacle::Shortage(Shortage::Volume(_)) => "InsufficientDisk",

@@ -1,0 +1,17 @@
+//! Services and jobs in the history: their definitions, their state items, and the selection of their events.
+//!
+//! [`Kind`](crate::Kind), [`Change`](crate::Change) and [`Field`](crate::Field) are released and cannot grow, so the
+//! types here extend them.
+
+mod change;
+mod definition;
+mod items;
+mod selection;
+mod summary;
+
+pub use change::{ItemChange, ItemKind, changes};
+pub use definition::{DEFINITION, LogDefinitions, definition_of};
+pub use items::{SchedulerKind, rows};
+pub(crate) use selection::Scope;
+pub use selection::Selection;
+pub(crate) use summary::{resources, trigger};

@@ -1,0 +1,146 @@
+//! Selects the events and items of some services and jobs.
+
+use std::collections::BTreeSet;
+
+use scheduler_core::model::{Deployment, Workload};
+use scheduler_core::{Event, Record, State};
+
+use crate::facts::{Fact, Facts};
+use crate::filter::Field;
+use crate::suggest::{Unknown, near};
+
+/// Services, groups of services and jobs, of which any may match. The default selects everything.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Selection {
+    services: Vec<String>,
+    jobs: Vec<String>,
+}
+
+impl Selection {
+    /// Selects services or groups by id, with or without the leading slash, and jobs by name.
+    pub fn new<'a>(
+        services: impl IntoIterator<Item = &'a str>,
+        jobs: impl IntoIterator<Item = &'a str>,
+    ) -> Self {
+        Self {
+            services: services.into_iter().map(|it| format!("/{}", it.trim_matches('/'))).collect(),
+            jobs: jobs.into_iter().map(str::to_owned).collect(),
+        }
+    }
+
+    /// Returns whether it selects everything.
+    pub fn is_empty(&self) -> bool {
+        self.services.is_empty() && self.jobs.is_empty()
+    }
+
+    /// Returns its query parameters.
+    pub fn parameters(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let services = self.services.iter().map(|it| ("service", it.clone()));
+        services.chain(self.jobs.iter().map(|it| ("job", it.clone())))
+    }
+
+    /// Returns whether the facts of an event or an item name a selected workload.
+    pub fn takes(&self, facts: &Facts) -> bool {
+        let texts = |name| facts.get(name).map_or(&[][..], Fact::texts);
+        let mut services = ["service", "services", "group"].into_iter().flat_map(texts);
+        let is_claimant = |it: &String| match it.split_once(' ') {
+            Some(("service", id)) => self.has_service(id),
+            Some(("job", name)) => self.has_job(name),
+            _ => false,
+        };
+        self.is_empty()
+            || services.any(|it| self.has_service(it))
+            || texts("job").iter().any(|it| self.has_job(it))
+            || texts("claimant").iter().any(is_claimant)
+    }
+
+    /// Reports the first name that is not among the given services and jobs.
+    pub fn unknown(&self, services: &[String], jobs: &[String], place: &str) -> Option<Unknown> {
+        let service =
+            self.services.iter().find(|asked| !services.iter().any(|it| is_within(it, asked)));
+        let job =
+            || self.jobs.iter().find(|asked| !jobs.contains(asked)).map(|it| ("job", it, jobs));
+        let (what, name, known) = service.map(|it| ("service", it, services)).or_else(job)?;
+        let near = near(name, known.iter().map(String::as_str));
+        Some(Unknown { what, name: name.clone(), place: place.to_owned(), near })
+    }
+
+    fn has_service(&self, id: &str) -> bool {
+        self.services.iter().any(|asked| is_within(id, asked))
+    }
+
+    fn has_job(&self, name: &str) -> bool {
+        self.jobs.iter().any(|asked| asked == name)
+    }
+
+    fn has(&self, workload: &Workload) -> bool {
+        match workload {
+            Workload::Service(id) => self.has_service(id.as_str()),
+            Workload::Job(name) => self.has_job(name),
+        }
+    }
+}
+
+fn is_within(id: &str, group: &str) -> bool {
+    id.strip_prefix(group)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || group == "/")
+}
+
+/// A [`Selection`] with the tasks and deployments of its workloads, whose events do not name the workload.
+#[derive(Clone, Debug)]
+pub(crate) struct Scope {
+    selection: Selection,
+    tasks: BTreeSet<String>,
+    deployments: BTreeSet<String>,
+}
+
+impl Scope {
+    /// Creates the scope for the entries that follow `state`.
+    pub(crate) fn new(selection: Selection, state: &State) -> Self {
+        let tasks = state.owners.iter().filter(|(_, owner)| selection.has(&owner.workload()));
+        let is_selected =
+            |it: &Deployment| it.actions().any(|it| selection.has_service(it.service.as_str()));
+        let deployments = state.deployments.values().filter(|it| is_selected(it));
+        Self {
+            tasks: tasks.map(|(task, _)| task.to_string()).collect(),
+            deployments: deployments.map(|it| it.id.to_string()).collect(),
+            selection,
+        }
+    }
+
+    /// Adds the tasks and deployments that an entry starts. Call it before filtering the entry's lines.
+    pub(crate) fn learn(&mut self, records: &[Record]) {
+        for event in records.iter().flat_map(|record| &record.events) {
+            let is_selected = || event.workload().is_some_and(|it| self.selection.has(&it));
+            match event {
+                Event::InstanceLaunched { instance, .. }
+                | Event::InstanceAdopted { instance, .. }
+                    if is_selected() =>
+                {
+                    self.tasks.extend(instance.tasks.iter().map(|it| it.id.to_string()));
+                }
+                Event::AttemptLaunched { attempt, .. } if is_selected() => {
+                    self.tasks.insert(attempt.task.to_string());
+                }
+                Event::DeploymentStarted { deployment, steps, .. }
+                    if steps
+                        .iter()
+                        .flatten()
+                        .any(|it| self.selection.has_service(it.service.as_str())) =>
+                {
+                    self.deployments.insert(deployment.to_string());
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Returns whether an event with these facts belongs to a selected workload.
+    pub(crate) fn takes(&self, event: &str, facts: &Facts) -> bool {
+        let deployment = facts.get("deployment").filter(|_| event.starts_with("Deployment"));
+        self.selection.takes(facts)
+            || deployment
+                .is_some_and(|it| it.texts().iter().any(|it| self.deployments.contains(it)))
+            || Field::Task.named(facts).any(|it| self.tasks.contains(it))
+    }
+}
