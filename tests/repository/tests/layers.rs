@@ -21,7 +21,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("statemachine", "types model allocator events commands codec invariants api"),
     (
         "scheduler/core",
-        "template model event codec host placement volumes preemption services jobs engine",
+        "template model event codec host placement volumes preemption services jobs drain engine",
     ),
     ("scheduler/chronos", "schema definition describe views statistics api"),
     ("scheduler/marathon", "schema definition views events api"),
