@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
+use scheduler_api::types::{Undefined, UndefinedWorkloads};
 use serde::{Deserialize, Serialize};
 
 use super::{Masters, block_on, details, quorum};
@@ -49,6 +50,8 @@ struct Report {
     completed_tasks: Counts,
     resources: Vec<Usage>,
     unhealthy_agents: Vec<UnhealthyAgent>,
+    /// The built-in scheduler's tasks and volumes that no definition covers.
+    undefined: Vec<Undefined>,
 }
 
 #[derive(Deserialize)]
@@ -123,6 +126,8 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
             Leader::among(only).get_json("/unhealthy-agents").await?;
         unhealthy_agents = agents;
     }
+    // A master of an earlier release lacks the route.
+    let undefined = Leader::among(only).workloads::<UndefinedWorkloads>("undefined").await;
     Ok(Report {
         cluster,
         leader,
@@ -150,6 +155,7 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
             .filter(|it| it.total > 0.0)
             .collect(),
         unhealthy_agents,
+        undefined: undefined.unwrap_or_default().workloads,
     })
 }
 
@@ -189,6 +195,7 @@ impl fmt::Display for Report {
             ],
         )?;
         details::section(out, &self.resources)?;
+        details::section(out, &self.undefined)?;
         details::section(out, &self.unhealthy_agents)
     }
 }

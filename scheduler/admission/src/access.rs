@@ -3,6 +3,8 @@
 use protocol::access::{Action, runs_as};
 use scheduler_core::model::{JobName, Path, Spec, StopCause};
 use scheduler_core::{Event, jobs, services};
+use statemachine::Principal;
+use statemachine::cluster::FeatureLevel;
 use statemachine::framework::Framework;
 
 use crate::context::Context;
@@ -114,16 +116,16 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
         context.permissions.check(action, Some(object)).map_err(Error::Forbidden)
     };
     let may_run = |spec: &Spec| authorize_use(context, spec);
-    // Reservations and volumes have the framework's principal, which only an adopted framework has.
-    let framework = context.framework();
-    let owner = framework.and_then(|it| it.description.principal.as_deref()).unwrap_or_default();
-    let may_destroy = |id: &Path| {
-        if current(id).is_some_and(|it| it.needs.is_stateful()) {
-            check(Action::DestroyVolumes, owner)?;
-            check(Action::UnreserveResources, owner)?;
-        }
-        Ok::<_, Error>(())
+    let may_destroy_of = |owner: Option<&Principal>| {
+        let creator = context.creator(owner);
+        check(Action::DestroyVolumes, creator)?;
+        check(Action::UnreserveResources, creator)
     };
+    let may_destroy = |id: &Path| {
+        let service = state.services.get(id).filter(|it| it.current.spec.needs.is_stateful());
+        service.map_or(Ok(()), |it| may_destroy_of(it.owner.as_ref()))
+    };
+    let can_keep = context.view.cluster.cluster.feature_level >= FeatureLevel::WORKLOADS;
     let changes_groups = events
         .iter()
         .any(|it| matches!(it, Event::GroupDefined { .. } | Event::GroupDeleted { .. }));
@@ -142,7 +144,17 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
                 }
             }
             Event::PreemptibilitySet { role, .. } => check(Action::UpdateQuotas, role)?,
-            Event::ServiceDeleted { service, .. } => may_destroy(service)?,
+            Event::ServiceDeleted { service, keeps_volumes, .. }
+                if !(*keeps_volumes && can_keep) =>
+            {
+                may_destroy(service)?;
+            }
+            // Assigning volumes to another service or owner gives their data away.
+            Event::VolumesRetained { retained } => {
+                check(Action::RegisterFrameworks, &retained.role)?;
+                let earlier = state.retained.get(&retained.instance.id).unwrap_or(retained);
+                may_destroy_of(earlier.owner.as_ref())?;
+            }
             Event::InstanceWithdrawn { service, stopping, .. }
                 if stopping.cause == StopCause::Wiped =>
             {

@@ -6,9 +6,10 @@ use protocol::access::{Action, Rights};
 use protocol::v1;
 use scheduler_core::model::{Deployment, Instance, Job, Kind, Path, Service, Spec, Version};
 use scheduler_core::services::{Condition, condition};
+use scheduler_core::volumes::Listed;
 use scheduler_core::{State, View};
 use statemachine::framework::Framework;
-use statemachine::{AgentId, TaskState};
+use statemachine::{AgentId, Principal, TaskState};
 
 use crate::error::Error;
 use crate::json::parse_timestamp;
@@ -77,6 +78,39 @@ impl<'a> Context<'a> {
     pub fn may_view(&self, spec: &Spec) -> bool {
         self.permissions.may(Action::ViewFrameworks, Some(self.default_user()))
             && self.users(spec).all(|user| self.permissions.may(Action::ViewTasks, Some(user)))
+    }
+
+    /// Returns the principal that ACLs see as the creator of an owner's volumes. An adopted framework has its own.
+    pub(crate) fn creator<'s>(&self, owner: Option<&'s Principal>) -> &'s str
+    where
+        'a: 's,
+    {
+        let own = self.framework().and_then(|it| it.description.principal.as_deref());
+        own.or(owner.map(|it| &**it)).unwrap_or_default()
+    }
+
+    /// Returns whether the principal may view a volume. Without a definition, that takes the permission to view all
+    /// tasks or to destroy it.
+    pub fn may_view_volume(&self, volume: &Listed) -> bool {
+        match self.state.services.get(&volume.service).filter(|_| !volume.is_retained) {
+            Some(service) => self.may_view(&service.current.spec),
+            None => {
+                let creator = self.creator(volume.owner.as_ref());
+                self.permissions.may_all(Action::ViewTasks)
+                    || self.permissions.may(Action::DestroyVolumes, Some(creator))
+            }
+        }
+    }
+
+    /// Returns whether the principal may view the reservations of a role.
+    pub fn may_view_role(&self, role: &str) -> bool {
+        self.permissions.may(Action::ViewRoles, Some(role))
+    }
+
+    /// Returns whether the principal may view the tasks whose definition, and therefore whose user, is unknown.
+    pub fn may_view_strays(&self) -> bool {
+        self.permissions.may(Action::ViewFrameworks, Some(self.default_user()))
+            && self.permissions.may_all(Action::ViewTasks)
     }
 
     /// Returns whether the principal may view every service of a deployment.

@@ -37,6 +37,9 @@ pub(crate) fn add_service(
     let mut set = |name: &str, value: String| drop(variables.insert(name.to_owned(), value));
     set("MARATHON_APP_ID", launch.service.to_string());
     set("MARATHON_APP_VERSION", timestamp(launch.version.at));
+    if let Some(index) = launch.instance.index {
+        set("MESOLITH_INSTANCE_INDEX", index.to_string());
+    }
     if let Some(image) = &container.image {
         set("MARATHON_APP_DOCKER_IMAGE", image.name.clone());
     }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::Args;
 
 use super::deploy::DeployFlags;
@@ -20,7 +20,7 @@ pub(super) struct Apply {
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Confirm that the persistent volumes of the apps that a group omits are destroyed
+    /// Destroy the persistent volumes of the apps that a group omits, instead of retaining them
     #[arg(long)]
     destroy_volumes: bool,
 
@@ -31,19 +31,9 @@ pub(super) struct Apply {
 impl Apply {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let apply = async {
-            let submissions = submissions(read(&self.file)?)?;
-            let may_destroy = self.destroy_volumes || self.flags.dry_run;
-            for group in submissions
-                .iter()
-                .filter(|it| it.route.starts_with("marathon/groups") && !may_destroy)
-            {
-                let prediction = group.check(leader, self.flags.force).await?;
-                if let Some(it) = prediction.services.iter().find(|it| it.destroys_volumes) {
-                    bail!(
-                        "it omits {}, whose persistent volumes would be destroyed; pass --destroy-volumes",
-                        it.id
-                    );
-                }
+            let mut submissions = submissions(read(&self.file)?)?;
+            for it in submissions.iter_mut().filter(|_| self.destroy_volumes) {
+                it.route += "?destroyVolumes=true";
             }
             self.flags.deploy(leader, &submissions).await
         };

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use clap::Args;
 use http::Method;
 use scheduler_api::types::{RollBackService, ScaleService, ServiceState};
@@ -139,7 +139,7 @@ pub(super) struct Remove {
     #[arg(value_name = "SERVICE")]
     id: ServiceId,
 
-    /// Confirm that the service's persistent volumes are destroyed
+    /// Also destroy the service's persistent volumes, instead of retaining them
     #[arg(long)]
     destroy_volumes: bool,
 
@@ -149,19 +149,20 @@ pub(super) struct Remove {
 
 impl Remove {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let (route, has_volumes) = match self.id.resolve(leader).await? {
-            Target::Service(it) => {
-                (self.id.route(), it.summary.stateful && !it.instances.is_empty())
-            }
+        let (route, is_stateful) = match self.id.resolve(leader).await? {
+            Target::Service(it) => (self.id.route(), it.summary.stateful),
             Target::Group(members) => {
                 (format!("groups{}", self.id.0), members.iter().any(|it| it.stateful))
             }
         };
-        ensure!(
-            self.destroy_volumes || !has_volumes,
-            "its persistent volumes would be destroyed; pass --destroy-volumes, or scale it to 0 to keep them"
-        );
+        let route = format!("{route}?destroyVolumes={}", self.destroy_volumes);
         let flags = DeployFlags { dry_run: false, force: true, wait: self.wait };
-        flags.deploy(leader, &[Submission::new(Method::DELETE, route, &())]).await
+        let code = flags.deploy(leader, &[Submission::new(Method::DELETE, route, &())]).await?;
+        if is_stateful && !self.destroy_volumes {
+            say(
+                "the volumes are retained; `mesolith service wipe SERVICE --retained` destroys them",
+            );
+        }
+        Ok(code)
     }
 }

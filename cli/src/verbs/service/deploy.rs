@@ -48,7 +48,8 @@ impl Submission {
     }
 
     async fn send<R: DeserializeOwned>(&self, leader: &Leader, query: &str) -> anyhow::Result<R> {
-        let path = format!("{}?{query}", self.route);
+        let separator = if self.route.contains('?') { '&' } else { '?' };
+        let path = format!("{}{separator}{query}", self.route);
         let sent = leader.change_workloads(self.method.clone(), &path, &self.body).await;
         match &self.label {
             Some(label) => sent.context(label.clone()),
@@ -66,6 +67,9 @@ impl Submission {
         let plan = self.check(leader, force).await?;
         let label = self.label.as_ref().map(|it| format!("{it}: ")).unwrap_or_default();
         warn_of_ignored(&plan.ignored_fields, &label);
+        for service in &plan.services {
+            service.warnings.iter().for_each(|it| say(&format!("warning: {}: {it}", service.id)));
+        }
         Ok(plan)
     }
 }

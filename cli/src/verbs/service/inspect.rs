@@ -1,10 +1,13 @@
 //! `mesolith service list`, `show` and `history`.
 
 use std::fmt;
+use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::Args;
-use scheduler_api::types::{Deployment, Instance, Service, ServiceSummary, Services, Version};
+use scheduler_api::types::{
+    Deployment, Instance, Service, ServiceSummary, Services, UndefinedWorkloads, Version,
+};
 use serde::Serialize;
 
 use super::target::{ServiceId, Target, change};
@@ -54,8 +57,10 @@ impl Row for Instance {
     fn cells(&self) -> Vec<String> {
         let ports: Vec<String> = self.ports.iter().map(u16::to_string).collect();
         let causes = self.tasks.iter().filter_map(|it| it.cause.as_deref());
-        let first = self.stop_cause.as_deref().or(self.outdated.then_some("outdated"));
-        let detail: Vec<&str> = first.into_iter().chain(causes).collect();
+        let version = if self.adopted { "adopted, version unknown" } else { "outdated" };
+        let first = self.stop_cause.as_deref().or(self.outdated.then_some(version));
+        let index = self.index.map(|it| format!("index {it}"));
+        let detail: Vec<&str> = index.as_deref().into_iter().chain(first).chain(causes).collect();
         let (host, ports) = (or_dash(&self.host), or_dash(&ports.join(",")));
         vec![self.id.clone(), self.state.to_string(), host, ports, detail.join("; ")]
     }
@@ -135,6 +140,12 @@ impl fmt::Display for Report {
 impl List {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         table::print(&leader.workloads::<Services>("services").await?.services, self.json)?;
+        if !self.json {
+            let UndefinedWorkloads { workloads } = leader.workloads("undefined").await?;
+            if !workloads.is_empty() {
+                write!(io::stdout(), "\n{}", table::render(&workloads))?;
+            }
+        }
         Ok(ExitCode::SUCCESS)
     }
 }

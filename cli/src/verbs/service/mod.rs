@@ -12,6 +12,7 @@ mod logs;
 mod run;
 mod submissions;
 mod target;
+mod volumes;
 
 use std::process::ExitCode;
 
@@ -61,6 +62,9 @@ enum Verb {
     Exec(exec::Exec),
     #[command(visible_alias = "rm")]
     Remove(change::Remove),
+    Volumes(volumes::List),
+    Wipe(volumes::Wipe),
+    MoveVolumes(volumes::Move),
     Import(import::Import),
     Adopt(adopt::Adopt),
 }
@@ -89,6 +93,11 @@ impl Service {
                 Verb::Logs(verb) => verb.run(leader).await.context("cannot read the logs"),
                 Verb::Exec(verb) => verb.run(leader).await.context("cannot run the command"),
                 Verb::Remove(verb) => verb.run(leader).await.context("cannot remove the service"),
+                Verb::Volumes(verb) => verb.run(leader).await.context("cannot list volumes"),
+                Verb::Wipe(verb) => verb.run(leader).await.context("cannot destroy the volumes"),
+                Verb::MoveVolumes(verb) => {
+                    verb.run(leader).await.context("cannot move the volumes")
+                }
                 Verb::Import(verb) => verb.run(leader).await.context("cannot import from Marathon"),
                 Verb::Adopt(verb) => verb.run(leader).await.context("cannot adopt the framework"),
             }

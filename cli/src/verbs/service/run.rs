@@ -7,13 +7,14 @@ use clap::Args;
 use http::Method;
 use scheduler_api::definition::{ServiceDefinition, Update};
 use scheduler_api::template::{
-    Amount, Command, Container, Disk, HealthCheck, Labels, Network, Port, PortReference, Probe,
-    Resources, Seconds, Template, Vantage, Volume,
+    Amount, Command, Container, HealthCheck, Labels, Network, Port, PortReference, Probe,
+    Resources, Seconds, Template, Vantage,
 };
 use scheduler_api::types::DefineServices;
 
 use super::deploy::{DeployFlags, Submission};
 use super::target::ServiceId;
+use super::volumes::VolumeFlag;
 use crate::client::Leader;
 use crate::verbs::definitions::{amount, container, pair, placement, seconds};
 
@@ -74,9 +75,10 @@ pub(super) struct Run {
     #[arg(long, value_name = "FIELD:OPERATOR[:VALUE]")]
     constraint: Vec<String>,
 
-    /// Persistent volume in the sandbox, such as data=1024; repeatable
-    #[arg(long, value_name = "NAME=MB", value_parser = pair)]
-    volume: Vec<(String, String)>,
+    /// Persistent volume, such as /var/lib/db=1024 or data:/var/lib/db=1024; repeatable. With only a name, it is
+    /// in the sandbox, and in an image also at /NAME
+    #[arg(long, value_name = "[NAME][:/PATH]=MB")]
+    volume: Vec<VolumeFlag>,
 
     /// Health check: request this path from the first port every two seconds
     #[arg(long, value_name = "PATH", conflicts_with = "health_command")]
@@ -121,10 +123,6 @@ impl Run {
     }
 
     fn definition(&self) -> anyhow::Result<ServiceDefinition> {
-        let volume = |(name, size): &(String, String)| {
-            let size = size.parse().with_context(|| format!("invalid size of --volume {name}"))?;
-            Ok(Volume { name: name.clone(), size, max_size: None, disk: Disk::Root })
-        };
         let (network, ports) = self.network()?;
         let own = Container {
             user: self.user.clone().filter(|it| !it.is_empty()),
@@ -136,10 +134,11 @@ impl Run {
             },
             labels: self.label.iter().cloned().collect(),
             ports,
+            mounts: self.volume.iter().filter_map(|it| it.mount(self.image.is_some())).collect(),
             health_checks: self.health_check().into_iter().collect(),
             ..container(&self.command, self.image.as_deref(), &self.env)
         };
-        let volumes = self.volume.iter().map(volume).collect::<anyhow::Result<_>>()?;
+        let volumes = self.volume.iter().map(VolumeFlag::volume).collect();
         Ok(ServiceDefinition {
             id: self.id.0.clone(),
             instances: self.instances,

@@ -7,6 +7,7 @@ mod group;
 mod hosts;
 pub(crate) mod http_api;
 mod index;
+mod instances;
 mod ip_sources;
 mod labels;
 mod published;

@@ -14,6 +14,7 @@ use super::entry::{Protocol, TaskEntry};
 use super::group::{Group, Member, Scope, ServiceName, sample};
 use super::hosts::{Hosts, Resolved};
 use super::index::Index;
+use super::instances;
 use super::ip_sources::IpSources;
 use super::published::is_published;
 
@@ -34,6 +35,7 @@ struct Cache {
     /// `None` if none of the tasks with this name is published.
     groups: HashMap<(Scope, String), Option<Group>>,
     cluster: Option<HashMap<String, Answer>>,
+    instances: Option<HashMap<String, Vec<IpAddr>>>,
 }
 
 impl Zone {
@@ -111,6 +113,7 @@ impl Zone {
             .and_then(|name| self.lookup_tasks(Scope::Agent, name, kind, count))
             .or_else(|| self.lookup_tasks(Scope::Container, name, kind, count))
             .or_else(|| self.lookup_cluster(name, kind, count))
+            .or_else(|| self.lookup_instance(name, kind, count))
             .or_else(|| self.is_ancestor(on_agent.unwrap_or(name)).then(Answer::default))
     }
 
@@ -145,6 +148,13 @@ impl Zone {
         let all = self.cluster_records().get(name)?;
         let services = sample(&all.services, service_count(kind, count)).cloned().collect();
         Some(Answer { addresses: select(&all.addresses, kind, count), services })
+    }
+
+    fn lookup_instance(&mut self, name: &str, kind: RecordKind, count: usize) -> Option<Answer> {
+        let build = || instances::records((&self.state, &self.scheduler), &self.index, &self.hosts);
+        let addresses =
+            select(self.cache.instances.get_or_insert_with(build).get(name)?, kind, count);
+        Some(Answer { addresses, services: Vec::new() })
     }
 
     /// Returns whether a name may have tasks below it. Resolvers take NXDOMAIN to mean that it has none (RFC 8020).

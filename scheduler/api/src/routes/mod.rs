@@ -7,6 +7,7 @@ mod jobs;
 mod preemption;
 mod route;
 mod services;
+mod volumes;
 
 use std::sync::LazyLock;
 
@@ -17,6 +18,7 @@ pub(crate) use self::route::{Handler, Route};
 pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let all = [
         services::routes,
+        volumes::routes,
         deployments::routes,
         drains::routes,
         jobs::routes,

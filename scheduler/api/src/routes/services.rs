@@ -11,21 +11,29 @@ use super::Route;
 use crate::types::{self, DefineServices, Plan, RollBackService, ScaleService, Services, Started};
 use crate::views::services::{detail, summaries};
 
+/// The parameters of the routes that can delete services. Their volumes are retained by default.
+const DELETING: &[&str] = &["force", "destroyVolumes"];
+
 pub(super) fn routes() -> Vec<Route> {
     let deploys =
         |route: Route| route.responds::<Started>().responds::<Plan>().with_query(&["force"]);
-    let document =
-        |path, summary| deploys(Route::action(("PUT", path), summary, marathon)).takes::<Value>();
+    let document = |path, summary| {
+        deploys(Route::action(("PUT", path), summary, marathon))
+            .takes::<Value>()
+            .with_query(DELETING)
+    };
     vec![
         Route::get("services", "List the services", list),
         Route::get("services/{id}", "Show a service with its instances and versions", show),
         deploys(Route::change(("PUT", "services"), "Create or replace services", define)),
-        deploys(Route::action(("DELETE", "services/{id}"), "Stop and delete a service", delete)),
+        deploys(Route::action(("DELETE", "services/{id}"), "Stop and delete a service", delete))
+            .with_query(DELETING),
         deploys(Route::action(
             ("DELETE", "groups/{id}"),
             "Delete a group with its services",
             delete_group,
-        )),
+        ))
+        .with_query(DELETING),
         deploys(Route::change(
             ("POST", "services/{id}/scale"),
             "Change the number of instances",
@@ -89,13 +97,22 @@ fn marathon(reader: &mut Reader<'_>, request: &Request, _: &str) -> Result<Inten
     let mut translated = Request { path: request.segments()[1..].join("/"), ..request.clone() };
     translated.query.push(("partialUpdate".into(), "false".into()));
     reader.keeps_scale = true;
-    let intent = marathon::api::translate(reader, &translated)?;
+    let mut intent = marathon::api::translate(reader, &translated)?;
+    if let scheduler_admission::Command::Services(Command::Change(change)) = &mut intent.command {
+        change.keeps_volumes = !request.flag("destroyVolumes", false)?;
+    }
     Ok(Intent { status: 200, body: Body::Deployment, ..intent })
 }
 
 fn delete(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
     let deleted = vec![reader.context.any_service(&path(id)?)?.id.clone()];
-    Intent::deploy(request, Change { deleted, ..Change::default() }, 200, Body::Deployment)
+    let keeps_volumes = !request.flag("destroyVolumes", false)?;
+    Intent::deploy(
+        request,
+        Change { deleted, keeps_volumes, ..Change::default() },
+        200,
+        Body::Deployment,
+    )
 }
 
 fn delete_group(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
@@ -103,7 +120,8 @@ fn delete_group(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<
     if id.is_root() || !reader.context.state.groups.contains_key(&id) {
         return Err(Error::NotFound(format!("Group '{id}' does not exist")));
     }
-    let change = Change { deleted_groups: vec![id], ..Change::default() };
+    let keeps_volumes = !request.flag("destroyVolumes", false)?;
+    let change = Change { deleted_groups: vec![id], keeps_volumes, ..Change::default() };
     Intent::deploy(request, change, 200, Body::Deployment)
 }
 

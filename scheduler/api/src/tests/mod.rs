@@ -6,6 +6,7 @@ mod chronos;
 mod marathon;
 mod stored;
 mod typed;
+mod volumes;
 
 use protocol::access::Rights;
 use scheduler_admission::json::Fields;

@@ -76,6 +76,8 @@ body! {
         pub action: ActionKind,
         pub changes: Vec<FieldChange>,
         pub destroys_volumes: bool,
+        /// What is valid, but probably not intended.
+        pub warnings: Vec<String>,
         pub desired: usize,
         /// The instances that it stops at once.
         pub stops: usize,

@@ -41,12 +41,14 @@ mod drains;
 mod jobs;
 mod preemption;
 mod services;
+mod volumes;
 
 pub use deployments::*;
 pub use drains::*;
 pub use jobs::*;
 pub use preemption::*;
 pub use services::*;
+pub use volumes::*;
 
 body! {
     /// The body of every error.

@@ -132,6 +132,10 @@ body! {
 
     pub struct Instance {
         pub id: String,
+        /// Numbers the instances of a stateful service from 0. It stays with the volumes.
+        pub index: Option<u32>,
+        /// Whether it was launched after the backup that the masters were restored from. Its version is then unknown.
+        pub adopted: bool,
         pub state: InstanceState,
         pub stop_cause: Option<String>,
         pub agent_id: String,

@@ -5,3 +5,4 @@ pub(crate) mod jobs;
 pub(crate) mod plans;
 pub(crate) mod preemption;
 pub(crate) mod services;
+pub(crate) mod volumes;

@@ -9,6 +9,7 @@ use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Version, Workloa
 use scheduler_core::placement::{Demand, simulate};
 use scheduler_core::preemption::{is_withheld, select};
 use scheduler_core::services::forecast;
+use scheduler_core::volumes::list_of;
 use serde_json::Value;
 
 use super::deployments::kind;
@@ -74,13 +75,18 @@ pub(crate) fn of_services(
         let versions =
             before.zip(after.service(id)).filter(|(it, _)| context.may_view(&it.current.spec));
         let changes = versions.map(|(before, after)| between(id, &before.current, &after.current));
-        let has_volumes =
-            before.is_some_and(|it| it.instances.values().any(|it| it.reservation.is_some()));
+        let has_volumes = before.is_some_and(|it| it.current.spec.needs.is_stateful())
+            && after.services.get(id).is_some_and(|it| !it.keeps_volumes)
+            && !list_of(context.state, context.view.cluster, id).is_empty();
         let mut planned = PlannedService {
             id: id.to_string(),
             action: kind(action.kind),
             changes: changes.unwrap_or_default(),
             destroys_volumes: has_volumes && action.kind == ActionKind::Stop,
+            warnings: after
+                .service(id)
+                .map(|it| super::volumes::warnings(&it.current.spec.template))
+                .unwrap_or_default(),
             ..PlannedService::default()
         };
         if let Some(it) = forecasts.next_if(|it| it.service == *id) {

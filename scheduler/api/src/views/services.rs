@@ -142,6 +142,8 @@ fn instance(context: Context<'_>, service: &Service, instance: &Instance) -> typ
     });
     types::Instance {
         id: instance_name(&service.id, instance.id),
+        index: instance.index,
+        adopted: instance.is_adopted,
         state,
         stop_cause: instance.stopping.map(|it| format!("{:?}", it.cause)),
         agent_id: cluster.agent_text(instance.agent),

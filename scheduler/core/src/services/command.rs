@@ -25,7 +25,7 @@ pub enum Command {
     /// Destroys the volumes of instances, even of a removed service, or retained volumes. It also ends the wait for an
     /// instance that may still write to an exclusive volume.
     Wipe(Vec<(Path, Uuid)>),
-    /// Retains the volumes of `from` for the service `to`, and changes their owner.
+    /// Retains the volumes of `from` for the service `to`, with a new owner if one is named.
     AssignVolumes { from: Path, to: Path, owner: Option<Principal> },
     /// Ends a service's launch delay.
     ResetBackoff(Path),

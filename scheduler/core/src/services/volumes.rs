@@ -43,7 +43,7 @@ pub(super) fn discard_retained(state: &State, service: &Service) -> Vec<Event> {
     own.filter(|it| it.mismatch(needs, owner).is_none()).map(|it| discard(it)).collect()
 }
 
-/// Retains the volumes of one service for another, with a new owner.
+/// Retains the volumes of one service for another, and gives them to `owner` if there is one.
 pub(super) fn assign(
     state: &State,
     (from, to): (&Path, &Path),
@@ -61,8 +61,11 @@ pub(super) fn assign(
         }
     }
     let assigned = |it: &Arc<Retained>| {
-        let retained =
-            Retained { service: to.clone(), owner: owner.cloned(), ..Retained::clone(it) };
+        let retained = Retained {
+            service: to.clone(),
+            owner: owner.or(it.owner.as_ref()).cloned(),
+            ..Retained::clone(it)
+        };
         Event::VolumesRetained { retained: Arc::new(retained) }
     };
     let events: Vec<Event> =

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::units::is_default;
 
+const DERIVED_NAME_BYTES_MAX: usize = 63;
+
 /// A persistent volume on the agent. It appears in the sandbox under its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -19,6 +21,31 @@ pub struct Volume {
     pub max_size: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub disk: Disk,
+}
+
+impl Volume {
+    /// Derives the name of a volume from the absolute path that it is mounted at: `/var/lib/db` becomes `var-lib-db`.
+    pub fn name_for(path: &str) -> String {
+        let words = path.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+        let name = words.filter(|it| !it.is_empty()).collect::<Vec<_>>().join("-");
+        if (1..=DERIVED_NAME_BYTES_MAX).contains(&name.len()) {
+            return name;
+        }
+        let hash = blake3::hash(path.as_bytes()).to_hex();
+        format!("{}{}", &name[..name.len().min(DERIVED_NAME_BYTES_MAX - 8)], &hash[..8])
+    }
+}
+
+impl Mount {
+    /// Returns whether it shows a persistent volume, or a directory in it.
+    pub fn shows(&self, volume: &Volume) -> bool {
+        match &self.source {
+            MountSource::Host(path) | MountSource::Volume(path) => {
+                path.trim_start_matches("./").split('/').next() == Some(&*volume.name)
+            }
+            MountSource::Scratch(_) | MountSource::Secret(_) | MountSource::External(_) => false,
+        }
+    }
 }
 
 /// The kind of disk that a volume is created on.

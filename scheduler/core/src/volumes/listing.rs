@@ -8,7 +8,7 @@ use statemachine::{AgentId, Principal, Role};
 
 use super::holding::locate;
 use super::name::instance_of_task;
-use crate::model::{Instance, Path, Retained, Service, State, StopCause, Uuid, Workload};
+use crate::model::{Instance, Needs, Path, Retained, Service, State, StopCause, Uuid, Workload};
 use crate::placement::{match_volumes, size, volume_name};
 
 /// One persistent volume.
@@ -67,6 +67,16 @@ pub fn list(state: &State, cluster: &statemachine::State) -> Vec<Listed> {
 pub fn list_of(state: &State, cluster: &statemachine::State, service: &Path) -> Vec<Listed> {
     let retained = state.retained.values().filter(|it| it.service == *service);
     collect(cluster, state.services.get(service).into_iter(), retained)
+}
+
+/// Returns the persistence id of each volume in an instance's definition, unless it is lost.
+pub fn persistence_ids(
+    cluster: &statemachine::State,
+    needs: &Needs,
+    instance: &Instance,
+) -> Vec<Option<Arc<str>>> {
+    let held = locate(cluster, instance).into_iter().flat_map(super::Holding::volumes);
+    match_volumes(needs, held).into_iter().map(|it| Some(it?.volume_id()?.1.clone())).collect()
 }
 
 /// Lists the tasks that were launched after a backup, and that nothing has adopted or is killing.

@@ -11,7 +11,7 @@ mod resize;
 
 pub(crate) use adopt::{adoptions, found_on, retention, strays};
 pub(crate) use holding::{Holding, free_index, is_lost, locate};
-pub use listing::{Listed, Stray, VolumeState, list, list_of, stray_tasks};
+pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, stray_tasks};
 pub(crate) use name::{instance_of_task, persistence_id};
 pub use resize::Lack;
 pub(crate) use resize::{Resize, excess, host_ports};

@@ -1,7 +1,8 @@
 //! Fills in the defaults of an app that depend on its other fields or on the state.
 
 use scheduler_core::model::Path;
-use serde_json::Value;
+use scheduler_core::template::Volume;
+use serde_json::{Value, json};
 
 use super::legacy;
 use scheduler_admission::Reader;
@@ -60,6 +61,21 @@ fn complete_container(app: &mut Value) {
             volume.set("mode", "RW");
         }
     }
+    if let Some(volumes) = container.get_mut("volumes").and_then(Value::as_array_mut) {
+        let mounts: Vec<Value> = volumes.iter_mut().filter_map(split_absolute).collect();
+        volumes.extend(mounts);
+    }
+}
+
+/// Gives a persistent volume at an absolute path the form that Marathon requires: a name, and the returned mount.
+fn split_absolute(volume: &mut Value) -> Option<Value> {
+    let path = volume["containerPath"].text().to_owned();
+    (!volume["persistent"].is_null() && path.starts_with('/')).then_some(())?;
+    let name = Volume::name_for(&path);
+    let mount = json!({"containerPath": path, "hostPath": name, "mode": volume["mode"]});
+    volume.set("containerPath", name);
+    volume.set("mode", "RW");
+    Some(mount)
 }
 
 fn complete_health_checks(app: &mut Value) {

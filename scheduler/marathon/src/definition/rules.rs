@@ -56,8 +56,8 @@ fn check_volume(volume: &Value, field: String, error: Errors<'_>) {
     } else if !volume["persistent"].is_null()
         && (volume["containerPath"].text().contains('/') || volume["mode"] != "RW")
     {
-        let cause = "a persistent volume must be RW, and its containerPath a plain name such as \
-                     \"data\"; a second volume with that hostPath mounts it at an absolute path";
+        let cause = "a persistent volume must be RW, and its containerPath absolute or a \
+                     plain name such as \"data\"";
         error(field, cause);
     }
 }

@@ -69,11 +69,12 @@ pub(crate) fn task(context: Context<'_>, service: &Service, instance: &Instance)
         task.set("region", &*domain.region);
         task.set("zone", &*domain.zone);
     }
-    let volume = |it: &scheduler_core::model::Volume| {
-        let id = format!("{name}#{}", it.name);
+    let volume = |(it, id): (&scheduler_core::model::Volume, Option<std::sync::Arc<str>>)| {
+        let id = id.map_or_else(|| format!("{name}#{}", it.name), |it| it.to_string());
         json!({"runSpecId": service.id.as_str(), "containerPath": &*it.name, "persistenceId": id})
     };
-    task.set("localVolumes", spec.needs.volumes.iter().map(volume).collect::<Value>());
+    let ids = scheduler_core::volumes::persistence_ids(cluster, &spec.needs, instance);
+    task.set("localVolumes", spec.needs.volumes.iter().zip(ids).map(volume).collect::<Value>());
     task
 }
 

@@ -1,0 +1,76 @@
+//! Persistent volumes, and what exists without a definition.
+
+words! {
+    VolumeState {
+        InUse = "in-use",
+        Idle = "idle",
+        Retained = "retained",
+        Unreachable = "unreachable",
+        Lost = "lost",
+        Destroying = "destroying",
+    }
+
+    WorkloadKind { Service = "service", Job = "job" }
+}
+
+/// The data to give up.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct WipeVolumes {
+    /// The index or id of an instance. Without it, all retained volumes of the service are destroyed.
+    pub instance: Option<String>,
+}
+
+/// The new service and owner of retained volumes.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MoveVolumes {
+    /// The id of the service that takes them up.
+    pub to: String,
+    /// By default the owner stays.
+    pub owner: Option<String>,
+}
+
+body! {
+    pub struct Volumes {
+        pub volumes: Vec<Volume>,
+    }
+
+    /// A persistent volume of the built-in scheduler.
+    pub struct Volume {
+        /// The name in the definition.
+        pub name: String,
+        /// The principal that defined its service.
+        pub owner: Option<String>,
+        pub role: String,
+        /// The service that uses it, or that would take it up.
+        pub service: String,
+        pub index: Option<u32>,
+        /// The UUID of its instance.
+        pub instance: String,
+        /// The agent that has it, or that had it last.
+        pub agent_id: String,
+        pub host: String,
+        /// Unset if it is lost, or the principal may not view its role.
+        pub persistence_id: Option<String>,
+        /// In MB. Unset if it is lost.
+        pub size: Option<f64>,
+        pub state: VolumeState,
+        /// Whether it belongs to no instance.
+        pub retained: bool,
+    }
+
+    pub struct UndefinedWorkloads {
+        pub workloads: Vec<Undefined>,
+    }
+
+    /// The tasks and volumes with one name that no definition covers.
+    pub struct Undefined {
+        pub id: String,
+        pub kind: WorkloadKind,
+        /// The ids of its running tasks.
+        pub tasks: Vec<String>,
+        /// The number of its retained volumes.
+        pub volumes: usize,
+    }
+}
