@@ -65,3 +65,35 @@ fn only_an_explicit_request_destroys_volumes() {
     client.api = Api::Workloads;
     assert_eq!(column(&mut client, "state"), json!([]));
 }
+
+#[test]
+fn a_dry_run_reports_a_reservation_that_cannot_grow() {
+    let mut client = Client::new(Api::Workloads);
+    client.apply("PUT marathon/apps/db", database("/data"));
+    for (mem, fits) in [(512, true), (9000, false)] {
+        let mut changed = database("/data");
+        changed["mem"] = mem.into();
+        let (_, plan) = client.send("PUT marathon/apps/db?dryRun=true", changed);
+        assert_eq!(plan["fits"], fits, "{plan}");
+    }
+}
+
+#[test]
+fn two_services_never_share_an_exclusive_volume() {
+    let external = json!({"name": "disk", "provider": "dvdi", "options": {"dvdi/driver": "any"}});
+    let volumes = json!([{"containerPath": "d", "external": external}]);
+    let app =
+        |id| json!({"id": id, "instances": 1, "cmd": "serve", "container": {"volumes": volumes}});
+    let mut client = Client::new(Api::Workloads);
+    let serving = |it: &Client| ["a", "b", "c"].map(|id| it.harness.serving(id));
+    client.apply("PUT marathon/apps", json!([app("b"), app("c")]));
+    client.apply("PUT marathon/apps/a", app("a"));
+    assert_eq!(serving(&client), [0, 1, 0]);
+    assert_eq!(
+        client.get("services/a")["reason"],
+        "another service uses its exclusive external volume"
+    );
+    assert_eq!(client.send("DELETE services/b?force=true", Value::Null).0, 200);
+    client.harness.run(10, |it| assert!(it.cluster().tasks.len() <= 1));
+    assert_eq!(serving(&client), [1, 0, 0]);
+}

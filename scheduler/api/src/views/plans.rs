@@ -8,7 +8,7 @@ use scheduler_core::Event;
 use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Version, Workload};
 use scheduler_core::placement::{Demand, simulate};
 use scheduler_core::preemption::{is_withheld, select};
-use scheduler_core::services::forecast;
+use scheduler_core::services::{forecast, resize_obstacle};
 use scheduler_core::volumes::list_of;
 use serde_json::Value;
 
@@ -95,6 +95,8 @@ pub(crate) fn of_services(
             planned.evicts = victims(context, &it.evictions);
             planned.reason = it.explanation.map(|it| it.to_string());
         }
+        let obstacle = after.service(id).and_then(|it| resize_obstacle(context.view, it));
+        planned.reason = obstacle.map(|it| it.describe(context.view)).or(planned.reason);
         planned
     });
     let services: Vec<PlannedService> = services.collect();

@@ -154,6 +154,18 @@ impl Agenda {
         self.workloads.extend(event.workload());
         let services_of =
             |id: &Uuid| state.deployments.get(id).into_iter().flat_map(|it| it.steps.iter());
+        if let Event::ServiceDefined { service, spec, .. } = event
+            && spec
+                .as_ref()
+                .or(state.services.get(service).map(|it| &it.current.spec))
+                .is_some_and(|it| it.is_exclusive)
+        {
+            // The service may now have the first claim to an exclusive volume that another waits for.
+            let waiting =
+                self.waiting.iter().filter_map(|(id, it)| Some((id, it.version.as_ref()?)));
+            self.workloads
+                .extend(waiting.filter(|(_, it)| it.spec.is_exclusive).map(|(id, _)| id.clone()));
+        }
         match event {
             Event::ServiceDefined { .. } | Event::JobDefined { .. } => self.subscription = true,
             Event::RunEnded { job, .. } | Event::JobMarkedSuccessful { job } => {

@@ -27,7 +27,7 @@ pub use contact::{RECONNECT_GRACE_MS, is_serving};
 pub use decide::decide;
 pub use plan::Hold;
 pub(crate) use plan::{Plan, plan};
-pub use stateful::DataHold;
+pub use stateful::{DataHold, resize_obstacle};
 pub(crate) use stateful::{is_discarded, is_unfenced, return_order};
 pub use status::{Forecast, Status, forecast, status};
 pub(crate) use stop::withdrawal;

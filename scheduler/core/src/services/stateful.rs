@@ -8,7 +8,7 @@ use super::survey::{Condition, Member, Standing, Timer};
 use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
-use crate::volumes::{Lack, Resize, host_ports, is_lost, locate, strays};
+use crate::volumes::{Lack, Resize, host_ports, is_lost, is_taken, locate, strays};
 
 /// The time after a restore in which agents that the backup lacks can register.
 const RESTORE_GRACE_MS: u64 = 10_000;
@@ -26,6 +26,8 @@ pub enum DataHold {
     Restore(Option<AgentId>),
     /// The service cannot take up the volumes that are retained for it.
     Retained(Mismatch),
+    /// Another service uses the exclusive volume.
+    Taken,
     /// A task on this agent may still write to the exclusive volume.
     Writer { instance: Option<Uuid>, agent: AgentId },
 }
@@ -64,6 +66,7 @@ impl DataHold {
             Self::Retained(mismatch) => format!(
                 "cannot take up the retained volumes: {mismatch}; see `mesolith service volumes`"
             ),
+            Self::Taken => "another service uses its exclusive external volume".into(),
             Self::Writer { instance: Some(id), agent } => format!(
                 "an instance on {} may still write to the volume; once it cannot, mark the agent \
                  gone or run `mesolith service wipe SERVICE {id}`",
@@ -188,6 +191,9 @@ pub(super) fn launches(
     if !spec.needs.is_stateful() && !spec.is_exclusive {
         return launches;
     }
+    if spec.is_exclusive && is_taken(state, service, spec) {
+        return Launches { hold: Some(DataHold::Taken), ..Launches::default() };
+    }
     for instance in return_order(view, service).into_iter().take(missing) {
         launches.fresh -= 1;
         match pin(view, service, version, instance) {
@@ -237,6 +243,13 @@ pub(super) fn resize_hold(
     };
     let Instance { id, index, .. } = *instance;
     Some(DataHold::Resize { instance: id, index, agent: holding.agent.id, lack })
+}
+
+/// Returns why an agent cannot hold the current definition of one of a service's instances, for a dry run.
+pub fn resize_obstacle(view: View<'_>, service: &Service) -> Option<DataHold> {
+    let kept = service.instances.values().filter(|it| !it.is_stopped_for(StopCause::Surplus));
+    kept.filter_map(|it| resize_hold(view, service, &service.current, it))
+        .find(|it| !matches!(it, DataHold::Resize { lack: Lack::Reservation, .. }))
 }
 
 /// Returns why a new instance could take the place of one that has the data.

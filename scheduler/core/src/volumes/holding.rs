@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use statemachine::AgentId;
 use statemachine::agent::Agent;
 use statemachine::resources::{Resource, Resources};
 use statemachine::task::Task;
@@ -62,16 +63,17 @@ pub(crate) fn locate<'a>(
     if recorded.is_some_and(|it| it.agent.connection.is_connected()) {
         return recorded;
     }
+    let first = recorded.map_or(AgentId(0), |it| it.agent.id);
+    let later = cluster.agents.range(first..).rev().map(|(_, it)| it);
+    let later = later.filter(|it| recorded.is_none() || it.connection.is_connected());
     let succeeds = |it: &Holding<'_>| {
         recorded.is_none_or(|Holding { agent: former, .. }| {
-            let is_replaced = former.unreachable_since.is_some()
+            former.unreachable_since.is_some()
                 || former.description.hostname == it.agent.description.hostname
-                || it.is_used();
-            is_replaced && it.agent.id > former.id && it.agent.connection.is_connected()
+                || it.is_used()
         })
     };
-    let mut others = cluster.agents.values().rev().filter_map(|it| Holding::on(it, labels));
-    others.find(succeeds).or(recorded)
+    later.filter_map(|it| Holding::on(it, labels)).find(succeeds).or(recorded)
 }
 
 /// Returns whether no agent has all volumes that a stateful instance ran with.

@@ -4,12 +4,14 @@
 //! removed from the journal.
 
 mod adopt;
+mod external;
 mod holding;
 mod listing;
 mod name;
 mod resize;
 
 pub(crate) use adopt::{adoptions, found_on, retention, strays};
+pub(crate) use external::is_taken;
 pub(crate) use holding::{Holding, free_index, is_lost, locate};
 pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, stray_tasks};
 pub(crate) use name::{instance_of_task, persistence_id};
