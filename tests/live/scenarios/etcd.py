@@ -1,5 +1,6 @@
 """A three-member etcd forms itself from the stable names, and keeps its keys through an update, a new address and a restore."""
 
+import contextlib
 import json
 import os
 import random
@@ -9,9 +10,11 @@ from pathlib import Path
 from unittest import SkipTest
 
 from cluster import free_ports
-from daemons import TIMEOUT, cli, start, wait, workspace
+from daemons import TIMEOUT, cli, get, start, wait, workspace
 
 MEMBERS = range(3)
+# The agents add these addresses, which are reserved for documentation, to the loopback interface.
+RESOLVERS = [f"192.0.2.{53 + it}" for it in MEMBERS]
 
 
 class Site:
@@ -32,7 +35,7 @@ class Site:
 
     def start_agent(self, number: int) -> subprocess.Popen:
         flags = [f"--master={self.address}", f"--ip={self.addresses[number]}", f"--hostname=node-{number}"]
-        flags += [f"--cluster-dns=127.0.0.1:{self.dns}", f"--cluster-dns-address=127.0.53.{1 + number}"]
+        flags += [f"--cluster-dns=127.0.0.1:{self.dns}", f"--cluster-dns-address={RESOLVERS[number]}"]
         flags += [f"--resources=cpus:2;mem:1024;disk:1024;ports:[{self.client_port}-{self.peer_port}]"]
         return start(self.directory, self.port + 1 + number, self.mesolith, "agent", *flags)
 
@@ -56,7 +59,9 @@ class Site:
             "portDefinitions": [{"port": self.client_port}, {"port": self.peer_port}],
             "requirePorts": True,
             "container": {"volumes": [{"containerPath": "data", "persistent": {"size": size}}]},
-            "healthChecks": [{"protocol": "COMMAND", "command": check, "delaySeconds": 0, "intervalSeconds": 1, "maxConsecutiveFailures": 0}],
+            "healthChecks": [
+                {"protocol": "COMMAND", "command": check, "delaySeconds": 0, "intervalSeconds": 1, "maxConsecutiveFailures": 0}
+            ],
             "mesolith": {"withdrawalSeconds": 0},
         }
         self.run("service", "apply", "-", input=json.dumps(definition))
@@ -91,9 +96,11 @@ def run(mesolith: str, rng: random.Random) -> None:
         raise SkipTest("etcd is not installed")
     if os.geteuid() != 0:
         raise SkipTest("--cluster-dns requires root")
-    with workspace(mesolith) as directory:
+    with contextlib.ExitStack() as cleanup, workspace(mesolith) as directory:
+        for address in RESOLVERS:
+            cleanup.callback(subprocess.run, ["ip", "address", "delete", f"{address}/32", "dev", "lo"], capture_output=True, check=False)
         site = Site(mesolith, directory)
-        wait("the agents", lambda: len(json.loads(site.run("agent", "list", "--json"))) == len(MEMBERS))
+        wait("the agents", lambda: len(json.loads(get(site.port, "/slaves"))["slaves"]) == len(MEMBERS))
         site.apply(mem=256, size=200)
         volumes = site.volumes()
         site.check("formation", volumes)
@@ -121,6 +128,8 @@ def change_address(site: Site, number: int) -> None:
     """The master dismisses the agent, which kills its tasks and exits. It then registers under a new id."""
     site.agents[number].kill()
     site.agents[number].wait()
+    # Without a reboot, an agent accepts another address only once this file is removed.
+    (site.directory / f"{site.port + 1 + number}/meta/address").unlink()
     site.addresses[number] = "127.0.0.9"
     site.start_agent(number).wait(TIMEOUT)
     site.agents[number] = site.start_agent(number)
@@ -133,3 +142,4 @@ def restore(site: Site, backup: Path) -> None:
     shutil.rmtree(work_dir)
     cli(site.mesolith, "backup", "restore", backup, "--work-dir", work_dir, "--address", site.address)
     site.master = site.start_master()
+    wait("the restored master", lambda: get(site.port, "/slaves"))

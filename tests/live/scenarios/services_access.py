@@ -12,6 +12,7 @@ ACLS = {
     "run_tasks": [{"principals": {"values": ["dev"]}, "users": it} for it in ({"values": ["nobody"]}, {"type": "NONE"})],
     "register_frameworks": [{"principals": {"type": "NONE"}, "roles": {"values": ["secret"]}}],
     "update_quotas": [{"principals": {"values": ["dev"]}, "roles": {"type": "NONE"}}],
+    "destroy_volumes": [{"principals": {"values": ["dev"]}, "creator_principals": it} for it in ({"values": ["dev"]}, {"type": "NONE"})],
     "use_priorities": [{"principals": {"values": ["dev"]}, "priorities": {"type": "NONE"}}],
 }
 
@@ -38,3 +39,11 @@ def run(mesolith: str, rng: random.Random) -> None:
                 assert status("dev", "POST", path, body | denied) == 403, (path, denied)
             assert status("dev", "POST", path, body) in (201, 204), path
         assert status("dev", "DELETE", "/v2/apps/root") == status("dev", "PUT", "/v2/mesolith/preemption/roles/batch") == 403
+
+        # Volumes belong to the principal that defined their service.
+        stateful = app | {"container": {"volumes": [{"containerPath": "data", "persistent": {"size": 1}}]}}
+        for owner, expected in [("ops", 403), ("dev", 200)]:
+            assert status(owner, "POST", "/v2/apps", stateful | {"id": f"db-{owner}"}) == 201
+            assert status("dev", "DELETE", f"/v2/apps/db-{owner}") == expected, owner
+        assert status("dev", "DELETE", "/api/workloads/services/db-ops?force=true&destroyVolumes=true") == 403
+        assert status("dev", "DELETE", "/api/workloads/services/db-ops?force=true") == 200
