@@ -238,6 +238,7 @@ pub(super) fn resize_hold(
         Ok(it) if it.is_reserved() && (it.grow.is_empty() || !instance.is_stopped()) => {
             return None;
         }
+        Ok(it) if it.is_reserved() && holding.is_used() => Lack::InUse,
         Ok(_) => Lack::Reservation,
         Err(lack) => lack,
     };
@@ -249,7 +250,7 @@ pub(super) fn resize_hold(
 pub fn resize_obstacle(view: View<'_>, service: &Service) -> Option<DataHold> {
     let kept = service.instances.values().filter(|it| !it.is_stopped_for(StopCause::Surplus));
     kept.filter_map(|it| resize_hold(view, service, &service.current, it))
-        .find(|it| !matches!(it, DataHold::Resize { lack: Lack::Reservation, .. }))
+        .find(|it| !matches!(it, DataHold::Resize { lack: Lack::InUse | Lack::Reservation, .. }))
 }
 
 /// Returns why a new instance could take the place of one that has the data.

@@ -32,6 +32,8 @@ pub enum Lack {
     Port(u16),
     /// No disk has the space for a new or larger volume.
     Space,
+    /// A volume must grow, and the previous executor has not exited yet.
+    InUse,
     /// The resources are free, but the master has not reserved them.
     Reservation,
 }
@@ -151,6 +153,7 @@ impl fmt::Display for Lack {
             }
             Self::Port(port) => write!(f, "port {port} is not free"),
             Self::Space => f.write_str("no disk has the space for its volumes"),
+            Self::InUse => f.write_str("its volume grows once the previous task has released it"),
             Self::Reservation => {
                 f.write_str("the agent is disconnected, or the role's quota is exhausted")
             }
