@@ -15,6 +15,7 @@ use super::follow::WaitFlags;
 use super::target::change;
 use crate::client::Leader;
 use crate::plain::plain;
+use crate::say::say;
 use crate::verbs::definitions::{evictions, warn_of_ignored};
 
 /// The flags of every command that starts a deployment.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use statemachine::{AgentId, Event as ClusterEvent, TaskId, Time};
 
-use super::survey::Survey;
+use super::unsurveyed::Survey;
 use crate::event::Event;
 use crate::model::{Owner, Path, State, Uuid, Version, Workload};
 use crate::placement::Demand;

@@ -15,6 +15,7 @@ mod search;
 mod subscription;
 mod supervise;
 mod survey;
+mod unsurveyed;
 mod updates;
 mod volumes;
 

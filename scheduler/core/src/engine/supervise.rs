@@ -178,7 +178,8 @@ impl Step<'_> {
         let unhealthy = tasks
             .filter(|it| it.health_failures() > 0)
             .find_map(|it| it.health.as_ref()?.cause.as_deref());
-        let detail = status.demand.as_ref().and_then(|_| status.reason(state, view));
+        let is_explained = status.demand.is_some() || matches!(status.hold, Some(Hold::Data(_)));
+        let detail = is_explained.then(|| status.reason(state, view)).flatten();
         if let Some(detail) = detail.as_deref().or(failure.map(|it| &*it.message)).or(unhealthy) {
             let _ = write!(cause, ": {detail}");
         }
@@ -190,7 +191,7 @@ impl Step<'_> {
         let is_reversible = service.current.spec.update.rolls_back
             && deployment.rollback_of.is_none()
             && deployment.actions().any(|action| action.previous.is_some());
-        // An automatic rollback keeps new services, because deleting them would destroy their volumes.
+        // An automatic rollback keeps new services, because they have no earlier version.
         let reversed = is_reversible
             .then(|| reverse(state, view.now, seed, deployment, false, |it| failed(Some(it))));
         let mut events = match reversed {

@@ -1,78 +1,14 @@
 //! Notices a restore, and what agents hold that the scheduler's state lacks.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use statemachine::Time;
 use statemachine::agent::Agent;
-use statemachine::{AgentId, Event as ClusterEvent, Time};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Instance, Retained, State, Workload};
+use crate::model::{Instance, Retained, Workload};
 use crate::volumes::{found_on, instance_of_task, locate};
-
-/// The agents whose volumes and tasks must be compared with the state.
-#[derive(Debug, Default)]
-pub(super) struct Survey {
-    agents: BTreeSet<AgentId>,
-    /// Whether all agents must be surveyed.
-    is_complete: bool,
-    /// Whether an agent was removed, possibly without updates of its tasks.
-    has_removals: bool,
-    /// Whether this leader is the first after `backup restore` or `quorum recover`, and has not recorded that.
-    is_restored: bool,
-    /// Whether any agent was ever ahead of the journal. Only then can tasks be without an instance.
-    pub(super) has_adoptions: bool,
-}
-
-impl Survey {
-    pub(super) fn everything(state: &State) -> Self {
-        Self { is_complete: !state.is_unused(), ..Self::default() }
-    }
-
-    pub(super) fn is_due(&self) -> bool {
-        self.is_complete || self.has_removals || !self.agents.is_empty()
-    }
-
-    pub(super) fn note_restore(&mut self) {
-        (self.is_restored, self.is_complete) = (true, true);
-    }
-
-    /// Surveys all agents again, because the scheduler has a new framework.
-    pub(super) fn repeat(&mut self) {
-        self.is_complete = true;
-    }
-
-    /// Notes a cluster event, even while the scheduler is unused: the backup may be older than its first service.
-    pub(super) fn note(
-        &mut self,
-        state: &State,
-        cluster: &statemachine::State,
-        event: &ClusterEvent,
-    ) {
-        let id = match event {
-            ClusterEvent::AgentRegistered(it) => it.id,
-            ClusterEvent::AgentReregistered(it) => it.id,
-            ClusterEvent::AgentAdopted(it) => it.id,
-            ClusterEvent::AgentDisconnected(it) => it.id,
-            ClusterEvent::AgentUnreachable(it) => it.id,
-            ClusterEvent::ResourcesConverted(it) => it.agent,
-            ClusterEvent::AgentForgotten(_)
-            | ClusterEvent::AgentUnregistered(_)
-            | ClusterEvent::AgentGone(_) => return self.has_removals |= !state.is_unused(),
-            ClusterEvent::FeatureLevelRaised(_) => {
-                return self.is_complete |= self.is_restored || !state.is_unused();
-            }
-            _ => return,
-        };
-        let is_relevant = |agent: &Arc<Agent>| {
-            agent.adoption.is_some() || agent.total.iter().any(|it| it.volume_id().is_some())
-        };
-        if cluster.agents.get(&id).is_some_and(is_relevant) {
-            self.agents.insert(id);
-        }
-    }
-}
 
 impl Step<'_> {
     pub(super) fn survey_agents(&mut self) {

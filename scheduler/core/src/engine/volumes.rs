@@ -9,7 +9,7 @@ use statemachine::{AgentId, TaskId, TaskKey};
 use super::Step;
 use crate::event::Event;
 use crate::model::{Instance, Path, Scale, Service, StopCause, Version, Workload};
-use crate::services::{is_discarded, is_unfenced, return_order};
+use crate::services::{is_discarded, is_unfenced, launched_version, return_order};
 use crate::volumes::{
     Resize, adoptions, excess, instance_of_task, is_lost, locate, retention, strays,
 };
@@ -25,7 +25,7 @@ impl Step<'_> {
         if self.has_workloads_level() && self.adopt_instances(&service) {
             return true;
         }
-        if let Some(target) = service.target().filter(|_| !service.is_removed) {
+        if let Some(target) = &launched_version(&service).filter(|_| !service.is_removed) {
             if target.spec.needs.is_stateful() {
                 self.resize_reservations(&service, target);
             }

@@ -33,4 +33,5 @@ pub use status::{Forecast, Status, forecast, status};
 pub(crate) use stop::withdrawal;
 pub use survey::{Condition, condition, is_in_contact};
 pub(crate) use versions::current_failure;
+pub(crate) use versions::launched_version;
 pub use volumes::complete;

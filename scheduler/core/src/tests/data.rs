@@ -98,6 +98,23 @@ fn an_update_that_does_not_fit_stops_nothing() {
 }
 
 #[test]
+fn after_a_failed_resize_an_instance_restarts_with_its_former_resources() {
+    let mut harness = running(1);
+    let mut next = with_mem(database(2, 100), 9000);
+    next.update.deadline_ms = Some(2000);
+    let deployment = harness.deploy("db", next, Scale::Count(1));
+    harness.run(5, |_| ());
+    let failed = outcome(&harness, deployment);
+    assert!(
+        matches!(&failed, Some(Outcome::Failed { cause, .. }) if cause.contains("9000 mem")),
+        "{failed:?}"
+    );
+    harness.report(&harness.instances("db")[0].tasks[0].id, TaskState::Failed, None);
+    harness.run(5, |_| ());
+    assert_eq!((harness.serving("db"), fingerprints(&harness, "db")), (1, vec![1]));
+}
+
+#[test]
 fn a_volume_can_be_added_and_dropped_but_not_renamed() {
     let mut harness = running(1);
     let named = |fingerprint, names: &[&str]| {
