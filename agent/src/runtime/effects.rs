@@ -211,7 +211,8 @@ impl Effects {
             let input = match started.await {
                 Ok(process) => {
                     let networks = containerizer.networks(&container_id);
-                    Input::Started { executor, container_id, process, networks }
+                    let image_digest = containerizer.image_digest(&container_id);
+                    Input::Started { executor, container_id, process, networks, image_digest }
                 }
                 Err(error) => {
                     let error = attribute(error.into(), &health).await;

@@ -77,6 +77,10 @@ impl Wire for BuiltinWire {
         validate(cluster, (launch.framework, launch.attempt.agent), role, operation)
     }
 
+    fn image_digest(&self, status: &statemachine::Status) -> Option<std::sync::Arc<str>> {
+        scheduler_render::image_digest(status)
+    }
+
     fn is_ready(&self, spec: &Spec, task: &Task) -> bool {
         scheduler_render::is_ready(spec, task)
     }

@@ -62,6 +62,9 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::DeploymentEnded { deployment, outcome } => {
             with_outcome(it.text("deployment", deployment), outcome)
         }
+        Event::ImagesPinned { version, images, .. } => it
+            .text("version", moment::text(*version))
+            .list("images", images.0.iter().map(|(name, digest)| format!("{name}@{digest}"))),
         Event::InstanceIndexed { instance, index, .. } => {
             it.text("instance", instance).number("instance_index", *index)
         }

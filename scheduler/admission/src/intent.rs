@@ -77,14 +77,15 @@ impl Intent {
     pub fn restart(context: Context<'_>, request: &Request, id: &Path) -> Result<Self, Error> {
         let kind = context.state.service(id).map(|it| it.current.spec.kind);
         let service = context.service(id, kind.unwrap_or(scheduler_core::model::Kind::App))?;
-        let definition = Definition { restart: true, ..Self::version(id, &service.current) };
+        let definition =
+            Definition { restart: true, restores: None, ..Self::version(id, &service.current) };
         Self::deploy_one(request, definition)
     }
 
     /// Returns the definition that deploys a stored version.
     pub fn version(id: &Path, version: &Version) -> Definition {
         let (id, spec) = (id.clone(), version.spec.clone());
-        Definition { id, spec, scale: version.scale, restart: false }
+        Definition { id, spec, scale: version.scale, restart: false, restores: Some(version.at) }
     }
 
     /// Returns the command that starts a job with the request's `arguments` parameter.

@@ -1,6 +1,7 @@
 //! What the scheduler requires of the master.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use statemachine::agent::Agent;
@@ -9,7 +10,7 @@ use statemachine::offer::Operation;
 use statemachine::resources::Resources;
 use statemachine::task::Task;
 use statemachine::{
-    AgentId, Command, FrameworkId, Principal, Rejection, Reply, Role, Settings, Time,
+    AgentId, Command, FrameworkId, Principal, Rejection, Reply, Role, Settings, Status, Time,
 };
 
 use crate::event::Event;
@@ -100,6 +101,9 @@ pub trait Wire: Debug + Sync {
 
     /// Returns whether a task's latest status passes the readiness check of `spec`.
     fn is_ready(&self, spec: &Spec, task: &Task) -> bool;
+
+    /// Returns the digest that the tag of a task's image resolved to, if the update reports it.
+    fn image_digest(&self, status: &Status) -> Option<Arc<str>>;
 }
 
 /// A job's task that is about to be launched.

@@ -98,6 +98,10 @@ impl Wire for PlainWire {
         }]))
     }
 
+    fn image_digest(&self, status: &Status) -> Option<Arc<str>> {
+        status.message.as_deref().filter(|it| it.starts_with("sha256:")).map(Arc::from)
+    }
+
     fn is_ready(&self, _spec: &Spec, task: &Task) -> bool {
         task.statuses.last().is_some_and(|it| it.reason == Some(Reason::TASK_CHECK_STATUS_UPDATED))
     }
@@ -425,7 +429,7 @@ pub fn path(id: &str) -> Path {
 
 /// Builds a definition.
 pub fn definition(id: &str, spec: Spec, scale: Scale) -> Definition {
-    Definition { id: path(id), spec: Arc::new(spec), scale, restart: false }
+    Definition { id: path(id), spec: Arc::new(spec), scale, restart: false, restores: None }
 }
 
 /// Builds a manual job without retries, whose task is like that of [`spec`].

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use protocol::v1::{self, offer};
+use scheduler_core::model::Images;
 use scheduler_core::template::{Command, Container, Network, Pod, Template};
 use scheduler_core::{JobLaunch, Launch};
 use statemachine::resources::Resources;
@@ -34,7 +35,7 @@ pub fn instance(
             agent_id: cluster.agent_text(instance.agent).into(),
             resources: write(resources),
             discovery: Some(discovery(&shared, index, name.clone())),
-            ..task::render(&shared, container, &name, generated)
+            ..task::render(&shared, &pinned(container, &launch.version.images), &name, generated)
         }
     });
     let tasks = with_user(tasks.collect(), launch.substitute_user);
@@ -101,6 +102,18 @@ fn single(task_infos: Vec<v1::TaskInfo>) -> offer::Operation {
 
 fn hostname(cluster: &State, agent: AgentId) -> &str {
     cluster.agents.get(&agent).map_or("", |agent| &agent.description.hostname)
+}
+
+/// Adds the version's digest to the name of the image.
+fn pinned<'a>(container: &'a Container, images: &Images) -> Cow<'a, Container> {
+    let digest = container.image.as_ref().and_then(|it| images.digest(&it.name));
+    let mut container = Cow::Borrowed(container);
+    if let Some(digest) = digest
+        && let Some(image) = &mut container.to_mut().image
+    {
+        image.name = format!("{}@{digest}", image.name);
+    }
+    container
 }
 
 /// Appends the arguments of a manual run to the command.

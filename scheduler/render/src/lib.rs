@@ -21,4 +21,4 @@ pub use id::{instance_name, parse_instance, reservation_labels};
 pub use launch::{attempt, instance};
 pub use ports::{BoundPort, bind};
 pub use recover::{Recovered, recover};
-pub use status::{agent_status, is_ready};
+pub use status::{agent_status, image_digest, is_ready};

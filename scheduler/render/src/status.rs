@@ -17,3 +17,9 @@ pub fn is_ready(spec: &Spec, task: &Task) -> bool {
     let check = spec.template.containers.iter().find_map(|it| it.readiness_checks.first());
     code.zip(check).is_some_and(|(code, it)| it.statuses.iter().any(|it| u32::from(*it) == code))
 }
+
+/// Returns the digest that the tag of a task's image resolved to, if the update reports it.
+pub fn image_digest(status: &statemachine::Status) -> Option<std::sync::Arc<str>> {
+    let status = v1::TaskStatus::decode(&*status.payload).ok()?;
+    task_checks::image_digest(&status).map(Into::into)
+}

@@ -71,6 +71,8 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
     ) -> BoxFuture<'static, Vec<VolumeOutcome>>;
     /// Returns the container's networks with its addresses.
     fn networks(&self, container_id: &str) -> Vec<v1::NetworkInfo>;
+    /// Returns the digest that the tag of a started container's image resolved to, if it came from a registry.
+    fn image_digest(&self, container_id: &str) -> Option<String>;
     /// Returns the container's current resource usage.
     fn usage(&self, container_id: &str) -> v1::ResourceStatistics;
     /// Releases the resources of a terminated container for new launches, ahead of its removal. Does not block.

@@ -92,7 +92,7 @@ pub struct Image {
     pub runtime: Runtime,
     /// The digest that its name resolved to, if it came from a registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    manifest_digest: Option<String>,
+    pub(crate) manifest_digest: Option<String>,
 }
 
 /// A container's request for an image.

@@ -146,16 +146,15 @@ impl Images {
         trash: &mut Vec<StagingDirectory>,
     ) -> Result<(), ImageError> {
         let used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
-        let in_use: BTreeSet<String> = used.values().flatten().cloned().collect();
-        let mut needed = in_use.clone();
-        for (entry, image) in self.stored() {
-            match image {
-                Some(image) if kept.contains(&*entry.file_name().to_string_lossy()) => {
-                    needed.extend(image.layers);
-                }
-                // Keeps the name: all its layers stay, and removing it would only force another pull.
-                Some(image) if image.layers.iter().all(|layer| in_use.contains(layer)) => {}
-                _ => fs::remove_file(entry.path()).map_err(failed("remove", &entry.path()))?,
+        let stored = self.stored();
+        let listed =
+            stored.iter().filter(|(entry, _)| kept.contains(&*entry.file_name().to_string_lossy()));
+        let listed = listed.flat_map(|(_, image)| image).flat_map(|image| &image.layers);
+        let needed: BTreeSet<String> = used.values().flatten().chain(listed).cloned().collect();
+        for (entry, image) in stored {
+            // A name stays if all its layers do, because removing it would only force another pull.
+            if !image.is_some_and(|it| it.layers.iter().all(|layer| needed.contains(layer))) {
+                fs::remove_file(entry.path()).map_err(failed("remove", &entry.path()))?;
             }
         }
         for entry in fs::read_dir(self.layers()).into_iter().flatten().flatten() {

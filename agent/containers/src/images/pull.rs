@@ -42,14 +42,33 @@ impl Images {
         let reference = Reference::parse(request.name)
             .ok_or_else(|| ImageError::Name(request.name.to_owned()))?;
         let pull = Pull { request, reference: &reference, container_id };
-        match Box::pin(self.get_once(pull)).await {
+        let image = match Box::pin(self.get_once(pull)).await {
             Err(ImageError::Io { source, .. } | ImageError::Layer { source, .. })
                 if source.kind() == ErrorKind::StorageFull && self.reclaim(|| false).await =>
             {
                 Box::pin(self.get_once(pull)).await
             }
             result => result,
+        }?;
+        if let Err(error) = self.name_by_digest(&reference, &image) {
+            tracing::warn!(error = error_chain(&error), "cannot record the digest of an image");
         }
+        Ok(image)
+    }
+
+    /// Lets a later request for the image's digest be served without the registry, also after its tag has moved.
+    fn name_by_digest(&self, reference: &Reference, image: &Image) -> Result<(), ImageError> {
+        let Some(version) = image.manifest_digest.clone() else { return Ok(()) };
+        let name_file = self.name_file(&Reference { version, ..reference.clone() });
+        if name_file.exists() {
+            return Ok(());
+        }
+        let (partial, text) = (self.partial(), serde_json::to_vec(image)?);
+        let draft = partial.directory.join("name");
+        fs::create_dir_all(&partial.directory)
+            .and_then(|()| fs::write(&draft, text))
+            .and_then(|()| fs::rename(&draft, &name_file))
+            .map_err(failed("write", &name_file))
     }
 
     /// Returns whether a request can be served without a pull, and reserves the image if so.

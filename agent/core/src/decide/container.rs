@@ -179,12 +179,13 @@ impl Transition<'_> {
         container_id: &str,
         process: Process,
         networks: Vec<v1::NetworkInfo>,
+        image_digest: Option<String>,
     ) {
         let Some(executor) = self.current(key, container_id) else { return };
         let is_shut_down = executor.is_shut_down;
         let live = self.live.containers.entry(container_id.to_owned()).or_default();
         live.process = Some(process);
-        live.networks = networks;
+        (live.networks, live.image_digest) = (networks, image_digest);
         let kill = live.kill_at_start.take();
         if let Some(task) = self.state.task_in(key, container_id) {
             self.begin_checks(key, &task, container_id);

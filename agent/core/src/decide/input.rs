@@ -41,6 +41,8 @@ pub enum Input {
         process: Process,
         /// The networks that it has joined.
         networks: Vec<v1::NetworkInfo>,
+        /// The digest that the tag of its image resolved to.
+        image_digest: Option<String>,
     },
     /// A container could not be launched.
     NotLaunched {

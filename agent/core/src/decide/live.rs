@@ -92,6 +92,8 @@ pub struct LiveContainer {
     pub process: Option<Process>,
     /// The networks that it has joined. Empty for the host network.
     pub networks: Vec<v1::NetworkInfo>,
+    /// The digest that the tag of its image resolved to. It is not known after a restart.
+    pub image_digest: Option<String>,
     /// Grace period of a kill that arrived before the start.
     pub kill_at_start: Option<Duration>,
     /// The check results of its task.

@@ -136,8 +136,8 @@ impl<'a> Transition<'a> {
             Input::Welcomed { welcome, outbound, reply } => self.welcome(welcome, outbound, reply),
             Input::Disconnected => self.disconnect(),
             Input::Directive(message) => self.direct(*message),
-            Input::Started { executor, container_id, process, networks } => {
-                self.container_started(&executor, &container_id, process, networks);
+            Input::Started { executor, container_id, process, networks, image_digest } => {
+                self.container_started(&executor, &container_id, process, networks, image_digest);
             }
             Input::NotLaunched { executor, container_id, error } => {
                 self.container_not_launched(&executor, &container_id, &error);

@@ -73,6 +73,9 @@ impl Transition<'_> {
                 status.check_status.clone_from(&live.checked.check_status);
                 let planned = live.checked.planned.as_ref().filter(|_| !update.state.is_terminal());
                 status.labels = planned.map(|planned| planned.report.to_labels());
+                if let Some(digest) = &live.image_digest {
+                    task_checks::attach_image_digest(&mut status, digest);
+                }
             } else if let Some(last) = self.state.tasks.get(task).and_then(|it| it.statuses.last())
             {
                 // The task terminated while the agent was down.

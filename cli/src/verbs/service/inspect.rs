@@ -114,6 +114,7 @@ impl fmt::Display for Report {
         let failure = service.last_failure.as_ref();
         let failure = failure
             .map(|it| format!("{} on {} at {}: {}", it.state, it.host, it.timestamp, it.message));
+        let images = self.0.versions.first().map(|it| it.images.join(", ")).unwrap_or_default();
         fields(
             f,
             &[
@@ -121,7 +122,7 @@ impl fmt::Display for Report {
                 ("State", &service.state.to_string()),
                 ("Instances", &counts),
                 ("Command", &outline.command),
-                ("Image", &outline.image),
+                ("Image", if images.is_empty() { &outline.image } else { &images }),
                 ("Resources", &outline.resources),
                 ("Role", &service.role),
                 ("Version", &service.version),

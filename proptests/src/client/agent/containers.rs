@@ -114,7 +114,13 @@ impl Agent {
         let (executor, container_id) = (container.executor.clone(), id.to_owned());
         self.inputs.push_back(match (container.awaited, &container.process_state) {
             (Some(Awaited::Start), ProcessState::Running | ProcessState::Ended(_)) => {
-                Input::Started { executor, container_id, process: PROCESS, networks: Vec::new() }
+                Input::Started {
+                    executor,
+                    container_id,
+                    process: PROCESS,
+                    networks: Vec::new(),
+                    image_digest: None,
+                }
             }
             (Some(Awaited::Exit), ProcessState::Ended(exit)) => {
                 Input::Exited { executor, container_id, exit: exit.clone() }

@@ -64,7 +64,7 @@ impl Reader<'_> {
         let spec = Spec { dependencies, ..self.spec(given, source) };
         let spec = identify(spec, existing.map(AsRef::as_ref));
         let is_valid = self.report.errors.len() == errors && !self.is_exhausted();
-        is_valid.then_some(Definition { id, spec, scale, restart: false })
+        is_valid.then_some(Definition { id, spec, scale, restart: false, restores: None })
     }
 
     /// Gives each port on the host network a host port, and each port outside a pod a service port.

@@ -185,7 +185,9 @@ fn previous<'a>(context: Context<'_>, service: &'a Service) -> Option<&'a Arc<Ve
         let deployment = context.state.finished.iter().find(|it| it.version == version.at);
         deployment.is_some_and(|it| !matches!(it.outcome, Some((_, Outcome::Succeeded))))
     };
+    let current = &service.current;
+    let is_different =
+        |it: &Version| it.spec != current.spec || it.images.conflicts_with(&current.images);
     let mut versions = service.versions.values().rev();
-    versions
-        .find(|it| it.spec != service.current.spec && context.may_view(&it.spec) && !has_failed(it))
+    versions.find(|it| is_different(it) && context.may_view(&it.spec) && !has_failed(it))
 }

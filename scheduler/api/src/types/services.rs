@@ -164,6 +164,8 @@ body! {
         /// Whether it is the latest one that was deployed completely.
         pub stable: bool,
         pub restarted: bool,
+        /// The exact images, as `name@digest`.
+        pub images: Vec<String>,
         /// The differences from the previous version.
         pub changes: Option<Vec<FieldChange>>,
     }

@@ -99,6 +99,7 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service 
         author: it.author.as_ref().map(ToString::to_string),
         stable: service.stable == Some(it.at),
         restarted: it.restarted_at == it.at,
+        images: it.images.0.iter().map(|(name, digest)| format!("{name}@{digest}")).collect(),
         changes: index.checked_sub(1).map(|index| plans::between(&service.id, visible[index], it)),
     });
     let own = state.deployments.values().chain(state.finished.iter().rev()).filter(|it| {

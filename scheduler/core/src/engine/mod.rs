@@ -7,6 +7,7 @@ mod claims;
 mod contact;
 mod failures;
 mod health;
+mod images;
 mod jobs;
 mod launch;
 mod offers;

@@ -26,6 +26,7 @@ impl Step<'_> {
             (Some(_), Some(status)) if status.state.is_terminal() => self.end_task(id, status),
             (Some(_), _) => {
                 if let Some(status) = &pending {
+                    self.check_image(id, status);
                     self.record_health(id, status);
                 }
                 self.check_readiness(id);

@@ -8,9 +8,9 @@ use statemachine::{TaskId, Time};
 
 use super::Event;
 use crate::model::{
-    Action, Deployment, EVICTIONS_MAX, Eviction, FINISHED_DEPLOYMENTS_MAX, Instance, InstanceTask,
-    Outcome, Path, Phase, Release, Rollout, Scale, Service, Spec, State, Uuid, VERSIONS_MAX,
-    Version,
+    Action, Deployment, EVICTIONS_MAX, Eviction, FINISHED_DEPLOYMENTS_MAX, Images, Instance,
+    InstanceTask, Outcome, Path, Phase, Release, Rollout, Scale, Service, Spec, State, Uuid,
+    VERSIONS_MAX, Version,
 };
 
 /// Applies one event that was decided at `at`. Leaders, followers, restarts and replay all use this function.
@@ -32,6 +32,9 @@ impl State {
             Event::GroupDeleted { group, version } => self.delete_group(group, *version),
             Event::ServiceDefined { service, deployment, spec, scale, restarted_at } => {
                 self.define(service, *deployment, spec.as_ref(), *scale, *restarted_at)?;
+            }
+            Event::ImagesPinned { service, version, images } => {
+                super::images::pin(self.service_mut(service)?, *version, images);
             }
             Event::ServiceDeleted { service, version, keeps_volumes } => {
                 self.touch_groups(service.ancestors(), *version);
@@ -239,7 +242,7 @@ impl State {
         let changed_at = kept.map_or(at, |it| it.changed_at);
         let scaled_at = kept.filter(|it| it.scale == scale).map_or(at, |it| it.scaled_at);
         let current =
-            Arc::new(Version { at, spec, scale, changed_at, scaled_at, restarted_at, author });
+            Arc::new(Version { at, spec, scale, changed_at, scaled_at, restarted_at, author, images: Images::default() });
         let mut service = match &before {
             Some(before) => {
                 self.count_ports(before, false);

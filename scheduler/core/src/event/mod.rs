@@ -1,6 +1,7 @@
 //! The scheduler's events. The journal stores them by name, so a variant or field is never renamed.
 
 mod apply;
+mod images;
 mod jobs;
 mod restore;
 
@@ -11,7 +12,7 @@ use statemachine::{AgentId, FrameworkId, Principal, Role, TaskId, TaskState, Tim
 
 pub use self::apply::apply;
 use crate::model::{
-    Action, Attempt, AttemptEnd, Backoff, Eviction, FailedUpdate, Failure, Fault, Instance,
+    Action, Attempt, AttemptEnd, Backoff, Eviction, FailedUpdate, Failure, Fault, Images, Instance,
     JobName, JobSpec, Outcome, Path, Receipt, Retained, RunCause, RunOutcome, Scale, Silence, Skip,
     Spec, Stopping, Uuid, Workload,
 };
@@ -57,6 +58,8 @@ events! {
         scale: Scale,
         restarted_at: Time,
     },
+    /// Image names of a version, and of the later ones that replaced no instance, got their digests.
+    ImagesPinned { service: Path, version: Time, images: Images },
     /// A service was deleted. Its instances stop next.
     ServiceDeleted {
         service: Path,
@@ -180,6 +183,7 @@ impl Event {
     pub fn service(&self) -> Option<&Path> {
         match self {
             Self::ServiceDefined { service, .. }
+            | Self::ImagesPinned { service, .. }
             | Self::ServiceDeleted { service, .. }
             | Self::ServiceTerminated { service }
             | Self::BackoffChanged { service, .. }

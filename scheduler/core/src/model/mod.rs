@@ -7,6 +7,7 @@ mod deployment;
 mod eviction;
 mod fault;
 mod id;
+mod images;
 mod job;
 mod needs;
 mod receipt;
@@ -19,6 +20,7 @@ pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
 pub use eviction::{EVICTIONS_MAX, Eviction, PREEMPTED, Victim, Workload};
 pub use fault::Fault;
 pub use id::{PATH_BYTES_MAX, Path, PathError, Uuid, children_prefix};
+pub use images::Images;
 pub use job::{
     Attempt, AttemptEnd, HISTORY_MAX, Job, JobName, JobSpec, Missed, Overlap, RESULTS_MAX,
     Recurrence, RetryPolicy, Run, RunCause, RunOutcome, Schedule, Skip, Timetable, Totals, Trigger,

@@ -9,6 +9,7 @@ use statemachine::{AgentId, Principal, Reason, TaskId, TaskState, Time};
 
 use super::deployment::{Phase, Rollout};
 use super::id::{Path, Uuid};
+use super::images::Images;
 use super::spec::{Scale, Spec};
 
 /// The number of versions that a service retains, in addition to older ones that are in use.
@@ -67,6 +68,9 @@ pub struct Version {
     /// The author of its deployment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<Principal>,
+    /// The digests that its instances run.
+    #[serde(default, skip_serializing_if = "Images::is_empty")]
+    pub images: Images,
 }
 
 /// One replica: a task, or a task group. A stateful instance outlives its tasks.
@@ -199,11 +203,19 @@ impl Service {
         self.versions.get(&instance.version).unwrap_or(&self.current)
     }
 
+    /// Lists a version, and those that followed it without a restart or a change of the tasks.
+    pub fn equivalents(&self, version: Time) -> impl Iterator<Item = &Arc<Version>> {
+        let changed_at = self.versions.get(&version).map(|it| it.changed_at);
+        let later = self.versions.range(version..).map(|(_, it)| it);
+        later.take_while(move |it| Some(it.changed_at) == changed_at)
+    }
+
     /// Returns whether an instance must be replaced to run `version`.
     pub fn is_outdated(&self, instance: &Instance, version: &Version) -> bool {
         instance.is_adopted
             || instance.version < version.restarted_at
             || self.version_of(instance).spec.fingerprint != version.spec.fingerprint
+            || self.version_of(instance).images.conflicts_with(&version.images)
     }
 
     /// Returns the rollout if the deployment is working on this service now.

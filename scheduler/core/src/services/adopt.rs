@@ -29,7 +29,13 @@ pub(super) fn adopt(
         let current = &find(state, id)?.current;
         let running = instances.iter().filter(|it| !it.is_stopped()).count();
         let (spec, scale) = (current.spec.clone(), Scale::Count(running as u32));
-        change.services.push(Definition { id: id.clone(), spec, scale, restart: false });
+        change.services.push(Definition {
+            id: id.clone(),
+            spec,
+            scale,
+            restart: false,
+            restores: None,
+        });
         launched.extend(instances.iter().map(|it| Event::InstanceLaunched {
             service: id.clone(),
             instance: Arc::new(Instance { version: current.at, ..it.clone() }),

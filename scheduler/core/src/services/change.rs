@@ -6,6 +6,7 @@ use std::sync::Arc;
 use statemachine::Time;
 
 use super::command::{Change, Decision, Definition, Rejection, Reply};
+use super::images::inherited;
 use super::names::check_name;
 use super::order::depths;
 use super::stop::{find, stop};
@@ -57,7 +58,7 @@ pub(crate) fn reverse(
         match &action.previous {
             Some(it) => {
                 let scale = existing.map_or(it.scale, |service| restored_scale(service, it));
-                builder.define(&action.service, &it.spec, scale, it.restarted_at)?;
+                builder.define(&action.service, &it.spec, scale, it.restarted_at, Some(it.at))?;
             }
             None if deletes_new => builder.delete(&action.service, true),
             None => {}
@@ -128,7 +129,7 @@ impl<'a> Builder<'a> {
     /// Adds a definition, unless the service already runs it.
     fn redefine(
         &mut self,
-        Definition { id, spec, scale, restart }: &Definition,
+        Definition { id, spec, scale, restart, restores }: &Definition,
     ) -> Result<(), Rejection> {
         let existing = self.state.services.get(id);
         let is_deployed = |it: &Arc<Service>| {
@@ -136,13 +137,16 @@ impl<'a> Builder<'a> {
                 && it.stable == Some(it.current.at)
                 && it.current.spec == *spec
                 && it.current.scale == *scale
+                && restores
+                    .and_then(|at| it.versions.get(&at))
+                    .is_none_or(|restored| !restored.images.conflicts_with(&it.current.images))
                 && it.instances.values().all(|it| !it.is_adopted || it.is_stopped())
         };
         if !restart && existing.is_some_and(is_deployed) {
             return Ok(());
         }
         let earlier = existing.map_or(Time(0), |it| it.current.restarted_at);
-        self.define(id, spec, *scale, if *restart { self.version } else { earlier })
+        self.define(id, spec, *scale, if *restart { self.version } else { earlier }, *restores)
     }
 
     fn define(
@@ -151,13 +155,17 @@ impl<'a> Builder<'a> {
         spec: &Arc<Spec>,
         scale: Scale,
         restarted_at: Time,
+        restores: Option<Time>,
     ) -> Result<(), Rejection> {
         let existing = self.state.services.get(id);
+        let images =
+            existing.map(|it| inherited(it, spec, restarted_at, restores)).unwrap_or_default();
         check_definition(id, spec, scale, existing.map(AsRef::as_ref))?;
         let is_outdated = |service: &Service, it: &Instance| {
             it.is_adopted
                 || it.version < restarted_at
                 || service.version_of(it).spec.fingerprint != spec.fingerprint
+                || service.version_of(it).images.conflicts_with(&images)
         };
         let kind = match self.state.service(id) {
             None => ActionKind::Start,
@@ -173,6 +181,12 @@ impl<'a> Builder<'a> {
         self.bytes += spec.as_ref().map_or(0, |spec| spec.bytes());
         let (service, deployment) = (id.clone(), self.id);
         self.events.push(Event::ServiceDefined { service, deployment, spec, scale, restarted_at });
+        if !images.is_empty() {
+            self.bytes +=
+                images.0.iter().map(|(name, digest)| name.len() + digest.len()).sum::<usize>();
+            let (service, version) = (id.clone(), self.version);
+            self.events.push(Event::ImagesPinned { service, version, images });
+        }
         Ok(())
     }
 

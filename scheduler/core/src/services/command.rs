@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use statemachine::{FrameworkId, Principal, Role};
+use statemachine::{FrameworkId, Principal, Role, Time};
 
 use crate::event::Event;
 pub use crate::model::Reply;
@@ -69,6 +69,8 @@ pub struct Definition {
     pub scale: Scale,
     /// Whether to replace the instances even if the definition is unchanged.
     pub restart: bool,
+    /// The earlier version whose exact images it runs.
+    pub restores: Option<Time>,
 }
 
 /// Why a [`Command`] changed nothing.

@@ -7,6 +7,7 @@ mod command;
 mod contact;
 mod decide;
 mod names;
+mod images;
 mod order;
 mod plan;
 mod stateful;

@@ -7,6 +7,7 @@ mod deployments;
 mod drains;
 mod golden;
 mod health;
+mod images;
 mod jobs;
 mod placement;
 mod preemption;

@@ -86,6 +86,7 @@ struct Components {
 struct TrackedContainer {
     cancelled: CancellationToken,
     share: Allocation,
+    image_digest: Option<String>,
     /// Locked while a container that uses this container's networks is prepared.
     network_lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -269,6 +270,10 @@ impl Containerizer for MesosContainerizer {
     fn networks(&self, container_id: &str) -> Vec<v1::NetworkInfo> {
         let isolators = self.parts.isolation.isolators.iter();
         isolators.flat_map(|isolator| isolator.networks(container_id)).collect()
+    }
+
+    fn image_digest(&self, container_id: &str) -> Option<String> {
+        self.parts.containers().get(container_id)?.image_digest.clone()
     }
 
     fn usage(&self, container_id: &str) -> v1::ResourceStatistics {

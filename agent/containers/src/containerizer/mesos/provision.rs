@@ -68,6 +68,10 @@ impl Components {
                 .await;
         }
         let image = image?;
+        if let Some(tracked) = self.containers().get_mut(&container.id) {
+            let is_tag = !request.name.contains('@');
+            tracked.image_digest = image.manifest_digest.clone().filter(|_| is_tag);
+        }
         let image_user = match &container.command.user {
             _ if container.docker.has_root_authority => {
                 Some(block_in_place(|| self.docker_user(&container, &image))?)

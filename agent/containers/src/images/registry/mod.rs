@@ -43,7 +43,8 @@ pub(super) async fn fetch(
         let digests = old.layers();
         let blobs = layers(session, &digests, &[], partial).await?;
         let layers = digests.into_iter().map(Digest::Archive).zip(blobs).collect();
-        return Ok(PulledImage { runtime: old.runtime()?, layers, manifest_digest });
+        // Registries do not address a signed manifest by the digest of its text.
+        return Ok(PulledImage { runtime: old.runtime()?, layers, manifest_digest: None });
     };
     let config = config::parse(&document(session, "blobs", &descriptor.digest).await?)?;
     let digests: Vec<_> = manifest.layers.into_iter().map(|layer| layer.digest).collect();

@@ -90,6 +90,7 @@ impl Agent {
             container_id,
             process: process(),
             networks: Vec::new(),
+            image_digest: None,
         });
     }
 

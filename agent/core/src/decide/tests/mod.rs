@@ -144,6 +144,7 @@ impl World {
                         container_id,
                         process: process(),
                         networks: Vec::new(),
+                        image_digest: None,
                     });
                 }
             }

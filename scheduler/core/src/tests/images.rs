@@ -1,0 +1,111 @@
+//! A version runs one image, however its tag moves.
+
+use std::sync::Arc;
+
+use statemachine::task::Update;
+use statemachine::{Reason, Source, Status, TaskState, UpdateId};
+
+use super::AGENT;
+use crate::Host;
+use crate::model::{Scale, Spec};
+use crate::services::{Change, Command, Definition};
+use crate::template::{Container, Image, Template};
+use crate::testing::{Harness, definition, path, spec};
+
+const NAME: &str = "web:latest";
+
+fn with_image(fingerprint: u64, force_pull: bool) -> Spec {
+    let image = Some(Box::new(Image { name: NAME.into(), force_pull, ..Image::default() }));
+    let containers = vec![Container { image, ..Container::default() }];
+    Spec { template: Arc::new(Template { containers, ..Template::default() }), ..spec(fingerprint) }
+}
+
+/// Starts the next staging task as an agent whose tag resolves to `digest`.
+fn start(harness: &mut Harness, digest: &str) {
+    let due = harness.due_reports().into_iter().find(|(_, state)| *state == TaskState::Running);
+    let (task, state) = due.expect("a task is staging");
+    let known = harness.state().task(harness.cluster(), &task).expect("it exists").clone();
+    let status = Status {
+        source: Source::Executor,
+        reason: None,
+        update: Some(UpdateId(u128::from(harness.host.random()).to_le_bytes())),
+        ..Status::by_master(state, Reason(0), digest, harness.host.world.now)
+    };
+    harness.call(Update {
+        agent: known.agent,
+        session: harness.cluster().agents[&known.agent].session().unwrap_or_default(),
+        framework: harness.cluster().frameworks[&known.key.framework].wire_id.clone(),
+        task,
+        executor: None,
+        status: Arc::new(status),
+        latest: state,
+    });
+}
+
+/// Lists the digests of the instances' versions.
+fn digests(harness: &Harness) -> Vec<String> {
+    let service = &harness.state().services[&path("web")];
+    let digests = service.instances.values().map(|it| service.version_of(it).images.digest(NAME));
+    digests.map(|it| it.map(ToString::to_string).unwrap_or_default()).collect()
+}
+
+fn running(force_pull: bool) -> Harness {
+    let mut harness = Harness::new(&[AGENT; 2]);
+    harness.deploy("web", with_image(1, force_pull), Scale::Count(1));
+    start(&mut harness, "sha256:old");
+    harness.run(2, |_| ());
+    harness
+}
+
+fn request(harness: &mut Harness, change: impl FnOnce(&mut Definition)) {
+    let mut definition = definition("web", with_image(1, true), Scale::Count(1));
+    change(&mut definition);
+    let change = Change { services: vec![definition], ..Change::default() };
+    harness.request(&Command::Change(change)).expect("accepted");
+}
+
+#[test]
+fn an_instance_that_resolved_the_tag_differently_is_replaced_before_it_serves() {
+    let mut harness = Harness::new(&[AGENT; 2]);
+    harness.deploy("web", with_image(1, false), Scale::Count(2));
+    start(&mut harness, "sha256:old");
+    start(&mut harness, "sha256:new");
+    assert_eq!(harness.serving("web"), 1);
+    let odd = harness.instances("web").into_iter().find(|it| it.stopping.is_some());
+    harness.run(3, |_| ());
+    assert!(odd.is_some_and(|odd| harness.instances("web").iter().all(|it| it.id != odd.id)));
+    assert_eq!(digests(&harness), ["sha256:old"; 2]);
+}
+
+#[test]
+fn scaling_keeps_the_digest_and_only_a_forced_pull_drops_it_in_an_update() {
+    for (force_pull, updated) in [(false, "sha256:old"), (true, "")] {
+        let mut harness = running(force_pull);
+        harness.deploy("web", with_image(1, force_pull), Scale::Count(2));
+        harness.run(2, |_| ());
+        assert_eq!(digests(&harness), ["sha256:old"; 2]);
+        harness.deploy("web", with_image(2, force_pull), Scale::Count(2));
+        harness.run(5, |_| ());
+        assert_eq!(digests(&harness), [updated; 2]);
+    }
+}
+
+#[test]
+fn a_rollback_restores_the_image_that_ran() {
+    for is_finished in [false, true] {
+        let mut harness = running(true);
+        let first = harness.state().services[&path("web")].current.at;
+        request(&mut harness, |it| (it.restart, it.scale) = (true, Scale::Count(2)));
+        start(&mut harness, "sha256:new");
+        if is_finished {
+            harness.run(5, |_| ());
+            assert_eq!(digests(&harness), ["sha256:new"; 2]);
+            request(&mut harness, |it| it.restores = Some(first));
+        } else {
+            let rollout = harness.state().services[&path("web")].rollout.expect("it is deploying");
+            harness.request(&Command::Rollback(rollout.deployment)).expect("accepted");
+        }
+        harness.run(6, |_| ());
+        assert_eq!(digests(&harness), ["sha256:old"]);
+    }
+}
