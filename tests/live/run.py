@@ -73,6 +73,7 @@ from scenarios import (
     upgrade_workloads,
     vanished_scheduler,
     workload_history,
+    volume_archives,
     workload_requests,
     zk,
 )
@@ -122,6 +123,7 @@ SCENARIOS = {
     "services-access": services_access.run,
     "workload-history": workload_history.run,
     "image-versions": image_versions.run,
+    "volume-archives": volume_archives.run,
     "leave-marathon": leave_marathon.run,
     "postgres": services.run_postgres,
     "marathon-client": marathon_client.run,

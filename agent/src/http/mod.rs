@@ -16,6 +16,7 @@ mod request;
 mod v0;
 mod view_filter;
 mod views;
+mod volumes;
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -322,7 +323,7 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
     }
     let realm = match () {
         () if is("/api/v1/executor") => Realm::Executor,
-        () if is("/api/v1") || is("/logging/toggle") => Realm::ReadWrite,
+        () if is("/api/v1") || is("/logging/toggle") || is("/volumes/import") => Realm::ReadWrite,
         () if is("/health") => return reply::empty(),
         () if is("/version") => return reply::view(&classic::version(), &query),
         () => Realm::ReadOnly,
@@ -342,6 +343,10 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
             toggle_logging(&caller, request.uri()).unwrap_or_else(|error| *error)
         }
         () if is("/files/download") => return files::download(api, &caller, &query).await,
+        () if is("/volumes/export") => {
+            return volumes::export(api, &caller, &query).unwrap_or_else(|error| *error);
+        }
+        () if is("/volumes/import") => volumes::import(api, &caller, request),
         () if is("/files/browse") => files::browse(api, &caller, &query).await,
         () if is("/files/read") => files::read(api, &caller, &query).await,
         () => {

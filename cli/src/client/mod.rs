@@ -20,6 +20,7 @@ mod scheduler;
 mod services;
 mod source;
 mod trust;
+mod volumes;
 
 pub(crate) use address::Address;
 pub(crate) use audit_stream::AuditStreamError;
@@ -36,3 +37,4 @@ pub(crate) use source::MasterSource;
 pub(crate) use trust::{
     ClientSecurity, OtherCluster, credential, principal, set_credential, trust,
 };
+pub(crate) use volumes::AgentVolume;

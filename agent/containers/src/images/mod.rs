@@ -12,7 +12,7 @@ mod config;
 mod flat;
 mod implied;
 mod inspect;
-mod layer;
+pub(crate) mod layer;
 pub mod load;
 mod local;
 mod pax;

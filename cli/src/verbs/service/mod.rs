@@ -2,6 +2,7 @@
 
 mod adopt;
 mod apply;
+mod archive;
 mod change;
 mod deploy;
 mod exec;
@@ -65,6 +66,8 @@ enum Verb {
     Volumes(volumes::List),
     Wipe(volumes::Wipe),
     MoveVolumes(volumes::Move),
+    ExportVolume(archive::Export),
+    ImportVolume(archive::Import),
     Import(import::Import),
     Adopt(adopt::Adopt),
 }
@@ -97,6 +100,12 @@ impl Service {
                 Verb::Wipe(verb) => verb.run(leader).await.context("cannot destroy the volumes"),
                 Verb::MoveVolumes(verb) => {
                     verb.run(leader).await.context("cannot move the volumes")
+                }
+                Verb::ExportVolume(verb) => {
+                    verb.run(leader).await.context("cannot export the volume")
+                }
+                Verb::ImportVolume(verb) => {
+                    verb.run(leader).await.context("cannot import the volume")
                 }
                 Verb::Import(verb) => verb.run(leader).await.context("cannot import from Marathon"),
                 Verb::Adopt(verb) => verb.run(leader).await.context("cannot adopt the framework"),

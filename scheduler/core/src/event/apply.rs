@@ -241,8 +241,16 @@ impl State {
         });
         let changed_at = kept.map_or(at, |it| it.changed_at);
         let scaled_at = kept.filter(|it| it.scale == scale).map_or(at, |it| it.scaled_at);
-        let current =
-            Arc::new(Version { at, spec, scale, changed_at, scaled_at, restarted_at, author, images: Images::default() });
+        let current = Arc::new(Version {
+            at,
+            spec,
+            scale,
+            changed_at,
+            scaled_at,
+            restarted_at,
+            author,
+            images: Images::default(),
+        });
         let mut service = match &before {
             Some(before) => {
                 self.count_ports(before, false);

@@ -87,7 +87,7 @@ pub(super) fn digest_of(
 }
 
 /// Decompresses an archive according to its magic bytes.
-pub(super) fn decompress<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+pub(crate) fn decompress<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut first = Vec::new();
     archive.by_ref().take(7).read_to_end(&mut first)?;
     let kind = first.clone();
@@ -110,7 +110,11 @@ pub(super) fn decompress<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn 
 }
 
 /// Extracts the entries, except for devices that would give access to the host. Symlinks resolve within the layer.
-fn unpack_tar(content: &mut impl Read, directory: &Path, is_stacked: bool) -> io::Result<()> {
+pub(crate) fn unpack_tar(
+    content: &mut impl Read,
+    directory: &Path,
+    is_stacked: bool,
+) -> io::Result<()> {
     let root = Root::open(directory)?;
     let disk = File::open(directory)?;
     let (mut implied, mut directories, mut pending_bytes) = (0, Vec::new(), 0);

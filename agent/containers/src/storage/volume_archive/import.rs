@@ -1,0 +1,113 @@
+//! Extracts a tar stream into a volume. The volume's files change only once the whole stream is on disk.
+
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use agent_sys::disk_space;
+use agent_sys::file::proc_fd_path;
+use agent_sys::remove::remove;
+use nix::unistd::syncfs;
+
+use super::STAGING;
+use crate::images::layer;
+
+/// An extracted archive inside its volume. Dropping it removes whichever content is not the volume's.
+#[derive(Debug)]
+pub struct StagedImport {
+    volume: PathBuf,
+    new: File,
+    old: File,
+    /// Set while the volume has a part of each content, so that neither is deleted.
+    is_mixed: bool,
+}
+
+/// Returns whether a volume has no files.
+pub fn is_empty(volume: &Path) -> io::Result<bool> {
+    Ok(names(volume)?.is_empty())
+}
+
+impl StagedImport {
+    /// Extracts an archive, which may be compressed, of at most `bytes_max` uncompressed bytes.
+    pub fn extract(volume: &Path, archive: impl Read, bytes_max: u64) -> io::Result<Self> {
+        remove(&volume.join(STAGING))?;
+        let staging = create(&volume.join(STAGING))?;
+        let [new, old] = ["new", "old"].map(|name| create(&proc_fd_path(&staging).join(name)));
+        let staged = Self { volume: volume.to_owned(), new: new?, old: old?, is_mixed: false };
+        let content = layer::decompress(archive)?;
+        let mut content = Limited { content, disk: &staged.new, left: bytes_max, has_ended: false };
+        let unpacked = layer::unpack_tar(&mut content, &proc_fd_path(&staged.new), false);
+        // A complete archive has an end marker, at which the extraction stops.
+        if content.has_ended {
+            return Err(io::Error::other("the archive is truncated, or is not a tar archive"));
+        }
+        unpacked?;
+        // The checksum of a compressed archive is at its end.
+        io::copy(&mut content, &mut io::sink())?;
+        syncfs(&staged.new)?;
+        Ok(staged)
+    }
+
+    /// Replaces the volume's files with the archive's. It only renames the entries of the top directory.
+    pub fn replace(&mut self) -> io::Result<()> {
+        let (new, old) = (proc_fd_path(&self.new), proc_fd_path(&self.old));
+        self.is_mixed = true;
+        for (from, to) in [(&self.volume, &old), (&new, &self.volume)] {
+            for name in names(from)? {
+                fs::rename(from.join(&name), to.join(&name)).map_err(|error| {
+                    let cause = format!("cannot move {name:?}: {error}; the rest is in {STAGING}");
+                    io::Error::new(error.kind(), cause)
+                })?;
+            }
+        }
+        self.is_mixed = false;
+        Ok(())
+    }
+
+    /// Makes the replacement durable.
+    pub fn finish(self) -> io::Result<()> {
+        Ok(syncfs(&self.new)?)
+    }
+}
+
+impl Drop for StagedImport {
+    fn drop(&mut self) {
+        if !self.is_mixed
+            && let Err(error) = remove(&self.volume.join(STAGING))
+        {
+            tracing::warn!(%error, "cannot remove the files of an import");
+        }
+    }
+}
+
+fn create(path: &Path) -> io::Result<File> {
+    DirBuilder::new().mode(0o700).create(path)?;
+    File::options().read(true).custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW).open(path)
+}
+
+fn names(directory: &Path) -> io::Result<Vec<OsString>> {
+    let names = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name()));
+    names.filter(|name| !matches!(name, Ok(name) if name == STAGING)).collect()
+}
+
+/// Limits an archive to the size of its volume and to the free space of the disk.
+struct Limited<'a, R> {
+    content: R,
+    disk: &'a File,
+    left: u64,
+    has_ended: bool,
+}
+
+impl<R: Read> Read for Limited<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.content.read(buffer)?;
+        self.has_ended |= count == 0 && !buffer.is_empty();
+        self.left = self.left.checked_sub(count as u64).ok_or_else(|| {
+            io::Error::new(ErrorKind::FileTooLarge, "the archive is larger than the volume")
+        })?;
+        disk_space::check(count, self.disk)?;
+        Ok(count)
+    }
+}

@@ -1,0 +1,235 @@
+//! `/volumes/export` and `/volumes/import`: a persistent volume as a tar stream.
+
+use std::collections::BTreeSet;
+use std::fs::Metadata;
+use std::io::{self, BufWriter, Read, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use agent_containers::storage::volume_archive::{self, StagedImport};
+use agent_containers::storage::volume_paths::VolumePath;
+use agent_core::state::State;
+use agent_model::error_text::error_chain;
+use agent_model::volume::Volume;
+use agent_sys::file::{self, proc_fd_path};
+use bytes::Bytes;
+use http::{Method, Request, StatusCode};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Frame, Incoming};
+use nix::unistd::{Uid, User};
+use protocol::access::Action;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::{block_in_place, spawn_blocking};
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::Api;
+use super::access::Caller;
+use super::reply::{self, Reply};
+use super::request::{Query, pending_body};
+
+const CHUNK_BYTES: usize = 64 << 10;
+/// The maximum pause of a client that sends or receives an archive.
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// How long the rest of a rejected archive is read, so that its sender receives the response.
+const LINGER: Duration = Duration::from_secs(5);
+const IN_USE: &str = "A task uses the volume";
+
+/// The volumes that are being exported or imported.
+static TRANSFERS: Mutex<BTreeSet<Volume>> = Mutex::new(BTreeSet::new());
+
+/// The only export or import of a volume.
+struct Transfer {
+    volume: Volume,
+    megabytes: f64,
+}
+
+impl Transfer {
+    fn start(api: &Api, query: &Query) -> Result<Self, Box<Reply>> {
+        let (Some(role), Some(id)) = (query.get("role"), query.get("id")) else {
+            return Err(Box::new(reply::bad_request("Expected the parameters 'role' and 'id'")));
+        };
+        let data = api.data.read();
+        let mut volumes = data.state.total.iter().filter_map(|it| Some((Volume::of(it)?, it)));
+        let (volume, resource) = volumes
+            .find(|(it, _)| it.role == role && it.id == id)
+            .ok_or_else(|| reject(StatusCode::NOT_FOUND, "This agent has no such volume"))?;
+        if !TRANSFERS.lock().unwrap_or_else(PoisonError::into_inner).insert(volume.clone()) {
+            return Err(reject(StatusCode::CONFLICT, "The volume is being exported or imported"));
+        }
+        Ok(Self { volume, megabytes: resource.scalar.as_ref().map_or(0.0, |it| it.value) })
+    }
+
+    fn open(&self, api: &Api) -> Result<OwnedFd, Box<Reply>> {
+        let directory = self.volume.directory(&api.config.work_dir).canonicalize();
+        let opened = directory.and_then(|it| file::open(&it).map_err(io::Error::other));
+        opened.map_err(|error| failed(&error))
+    }
+
+    fn is_used(&self, state: &State) -> bool {
+        let tasks = state.tasks.values().filter(|it| !it.is_terminal());
+        let of_tasks = tasks.filter_map(|it| it.info.as_ref()).flat_map(|it| &it.resources);
+        let executors = state.executors.values().filter(|it| !it.has_ended);
+        let mut resources = of_tasks.chain(executors.flat_map(|it| &it.info.resources));
+        resources.any(|it| it.disk.is_some() && Volume::of(it).as_ref() == Some(&self.volume))
+    }
+}
+
+impl Drop for Transfer {
+    fn drop(&mut self) {
+        TRANSFERS.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.volume);
+    }
+}
+
+fn reject(status: StatusCode, text: &str) -> Box<Reply> {
+    Box::new(reply::text(status, text))
+}
+
+fn failed(error: &io::Error) -> Box<Reply> {
+    let text = format!("Cannot access the volume: {}", error_chain(error));
+    reject(StatusCode::INTERNAL_SERVER_ERROR, &text)
+}
+
+/// Streams a volume. The caller must be allowed to read the sandboxes of every user who owns a file in it.
+pub(super) fn export(api: &Api, caller: &Caller, query: &Query) -> Result<Reply, Box<Reply>> {
+    let transfer = Transfer::start(api, query)?;
+    let directory = block_in_place(|| transfer.open(api))?;
+    let path = proc_fd_path(&directory);
+    let check = |uid: u32| {
+        let user = User::from_uid(Uid::from_raw(uid)).ok().flatten();
+        caller.check(Action::AccessSandboxes, Some(&user.map_or(uid.to_string(), |it| it.name)))
+    };
+    let owners = block_in_place(|| {
+        let own = path.metadata().map_err(|error| failed(&error))?.uid();
+        check(own)?;
+        let mut owners = volume_archive::owners(&path).map_err(|error| failed(&error))?;
+        owners.insert(own);
+        owners.iter().try_for_each(|uid| check(*uid)).map(|()| owners)
+    })?;
+    let (data, is_live) = (api.data.clone(), query.get("live") == Some("true"));
+    if !is_live && transfer.is_used(&data.read().state) {
+        return Err(reject(StatusCode::CONFLICT, IN_USE));
+    }
+    let (sender, receiver) = mpsc::channel(2);
+    spawn_blocking(move || {
+        let is_known = |it: &Metadata| {
+            let is_known = owners.contains(&it.uid()) || it.is_dir() && it.uid() == 0;
+            is_known.then_some(()).ok_or_else(|| io::Error::other("its owner has changed"))
+        };
+        let writer = BufWriter::with_capacity(CHUNK_BYTES, BodyWriter(Some(sender)));
+        let mut archive = tar::Builder::new(writer);
+        let exported = volume_archive::export(&proc_fd_path(&directory), &mut archive, is_known)
+            .and_then(|()| {
+                if !is_live && transfer.is_used(&data.read().state) {
+                    return Err(io::Error::other("a task started to use the volume"));
+                }
+                archive.finish()?;
+                archive.get_mut().flush()
+            });
+        if let Err(error) = exported {
+            tracing::warn!(volume = ?transfer.volume, %error, "cannot export persistent volume");
+            // The client must not receive the end marker that the builder writes when it is dropped.
+            if let Some(sender) = archive.get_mut().get_mut().0.take() {
+                let _ = Handle::current().block_on(timeout(PAUSE_MAX, sender.send(Err(error))));
+            }
+        }
+        // The client's next request may follow the end of the response at once.
+        drop(transfer);
+    });
+    let body = UnsyncBoxBody::new(StreamBody::new(ReceiverStream::new(receiver)));
+    Ok(reply::stream("application/x-tar", body))
+}
+
+/// Replaces a volume's files. An archive chooses their owners and modes, so the caller must be allowed to run as root.
+pub(super) fn import(api: &Api, caller: &Caller, request: Request<Incoming>) -> Reply {
+    if request.method() != Method::POST {
+        return reply::only_post(request.method());
+    }
+    let (query, pending) = (Query::of(&request), pending_body(&request));
+    let mut reader = BodyReader { body: request.into_body(), chunk: Bytes::new() };
+    let imported = caller.check(Action::LaunchStandaloneContainers, Some("root")).and_then(|()| {
+        pending.received();
+        let transfer = Transfer::start(api, &query)?;
+        block_in_place(|| extract(api, &transfer, &query, &mut reader))
+    });
+    let Err(rejection) = imported else { return reply::empty() };
+    tokio::spawn(timeout(
+        LINGER,
+        async move { while let Some(Ok(_)) = reader.body.frame().await {} },
+    ));
+    *rejection
+}
+
+fn extract(
+    api: &Api,
+    transfer: &Transfer,
+    query: &Query,
+    archive: impl Read,
+) -> Result<(), Box<Reply>> {
+    let directory = transfer.open(api)?;
+    let path = proc_fd_path(&directory);
+    if transfer.is_used(&api.data.read().state) {
+        return Err(reject(StatusCode::CONFLICT, IN_USE));
+    }
+    let is_empty = volume_archive::is_empty(&path).map_err(|error| failed(&error))?;
+    if !is_empty && query.get("replace") != Some("true") {
+        return Err(reject(StatusCode::PRECONDITION_FAILED, "The volume is not empty"));
+    }
+    let bytes_max = ((transfer.megabytes + 1.0) * f64::from(1 << 20)) as u64;
+    let mut staged = StagedImport::extract(&path, archive, bytes_max).map_err(|error| {
+        let text = format!("The volume is unchanged: {}", error_chain(&error));
+        Box::new(reply::bad_request(text))
+    })?;
+    {
+        // No task is launched while the state is locked.
+        let data = api.data.read();
+        let was_filled =
+            is_empty && !volume_archive::is_empty(&path).map_err(|error| failed(&error))?;
+        if was_filled || transfer.is_used(&data.state) {
+            return Err(reject(StatusCode::CONFLICT, IN_USE));
+        }
+        staged.replace().map_err(|error| failed(&error))?;
+    }
+    staged.finish().map_err(|error| failed(&error))?;
+    tracing::info!(volume = ?transfer.volume, "imported persistent volume");
+    Ok(())
+}
+
+/// Writes a response body from a blocking thread.
+struct BodyWriter(Option<mpsc::Sender<io::Result<Frame<Bytes>>>>);
+
+impl Write for BodyWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sender = self.0.as_ref().ok_or(io::ErrorKind::BrokenPipe)?;
+        let frame = Ok(Frame::data(Bytes::copy_from_slice(bytes)));
+        let sent = Handle::current().block_on(timeout(PAUSE_MAX, sender.send(frame)))?;
+        sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Reads a request body from a blocking thread.
+struct BodyReader {
+    body: Incoming,
+    chunk: Bytes,
+}
+
+impl Read for BodyReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.chunk.is_empty() {
+            let frame = Handle::current().block_on(timeout(PAUSE_MAX, self.body.frame()))?;
+            let Some(frame) = frame else { return Ok(0) };
+            self.chunk = frame.map_err(io::Error::other)?.into_data().unwrap_or_default();
+        }
+        let bytes = self.chunk.split_to(buffer.len().min(self.chunk.len()));
+        buffer[..bytes.len()].copy_from_slice(&bytes);
+        Ok(bytes.len())
+    }
+}

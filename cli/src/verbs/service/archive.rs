@@ -1,0 +1,137 @@
+//! `mesolith service export-volume` and `import-volume`.
+
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use scheduler_api::types::{Volume, VolumeState, Volumes};
+use tokio::fs::File;
+
+use super::target::ServiceId;
+use crate::client::{AgentVolume, Leader};
+use crate::say::say;
+use crate::verbs::task_find;
+
+/// One volume of a service.
+#[derive(Debug, Args)]
+struct Target {
+    /// Service id
+    #[arg(value_name = "SERVICE")]
+    id: ServiceId,
+
+    /// Tar archive, or - for a pipe
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+
+    /// Index or id of the instance, from `service volumes`; required if there are several
+    #[arg(long)]
+    instance: Option<String>,
+
+    /// Name of the volume; required if the instance has several
+    #[arg(long, value_name = "NAME")]
+    volume: Option<String>,
+}
+
+impl Target {
+    fn is_pipe(&self) -> bool {
+        self.file == Path::new("-")
+    }
+
+    /// Finds the volume. `if_used` is the error for one that a task uses, unless that is allowed.
+    async fn find(&self, leader: &Leader, if_used: Option<&str>) -> anyhow::Result<AgentVolume> {
+        let Volumes { mut volumes } = leader.workloads("volumes").await?;
+        let is_instance = |it: &Volume, wanted: &String| {
+            it.instance == *wanted || it.index.is_some_and(|it| it.to_string() == *wanted)
+        };
+        volumes.retain(|it| {
+            it.service == self.id.0
+                && self.instance.as_ref().is_none_or(|wanted| is_instance(it, wanted))
+                && self.volume.as_ref().is_none_or(|wanted| it.name == *wanted)
+        });
+        let (count, id) = (volumes.len(), &self.id.0);
+        ensure!(
+            count <= 1,
+            "{id} has {count} such volumes; choose one with --instance and --volume"
+        );
+        let volume = volumes.pop().with_context(|| {
+            format!("{id} has no such volume; `mesolith service volumes` lists them")
+        })?;
+        match (volume.state, if_used) {
+            (VolumeState::InUse, Some(remedy)) => bail!("a task uses the volume; {remedy}"),
+            (VolumeState::InUse | VolumeState::Idle | VolumeState::Retained, _) => {}
+            (state, _) => bail!("the state of the volume is '{state}'"),
+        }
+        let persistence_id = volume.persistence_id.context("you may not view the volume's role")?;
+        let agent = task_find::address(leader, &volume.agent_id).await?;
+        Ok(AgentVolume { agent, role: volume.role, persistence_id })
+    }
+}
+
+/// Write a persistent volume to a tar archive
+#[derive(Debug, Args)]
+pub(super) struct Export {
+    #[command(flatten)]
+    target: Target,
+
+    /// Export it while a task uses it; files that change meanwhile can be inconsistent
+    #[arg(long)]
+    live: bool,
+}
+
+impl Export {
+    pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        let remedy =
+            "scale the service to 0 first, or pass --live for a copy that may be inconsistent";
+        let volume = self.target.find(leader, (!self.live).then_some(remedy)).await?;
+        if self.target.is_pipe() {
+            ensure!(!std::io::stdout().is_terminal(), "stdout is a terminal; name a file");
+            volume.export(self.live, tokio::io::stdout()).await?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        let path = &self.target.file;
+        let cannot = || format!("cannot write {}", path.display());
+        ensure!(
+            path.metadata().ok().is_none_or(|it| it.is_file()),
+            "{} is not a file",
+            path.display()
+        );
+        // A failed export must not replace an earlier archive.
+        let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
+        let draft = tempfile::NamedTempFile::new_in(parent.unwrap_or(Path::new(".")));
+        let draft = draft.with_context(cannot)?;
+        volume.export(self.live, File::from_std(draft.reopen().with_context(cannot)?)).await?;
+        draft.as_file().sync_all().with_context(cannot)?;
+        draft.persist(path).with_context(cannot)?;
+        say(&format!("exported the volume to {}", path.display()));
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Fill an unused persistent volume from a tar archive, which may be compressed
+#[derive(Debug, Args)]
+pub(super) struct Import {
+    #[command(flatten)]
+    target: Target,
+
+    /// Delete the files that the volume has, once the whole archive has arrived
+    #[arg(long)]
+    replace: bool,
+}
+
+impl Import {
+    pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        let volume = self.target.find(leader, Some("scale the service to 0 first")).await?;
+        if self.target.is_pipe() {
+            volume.import(self.replace, tokio::io::stdin()).await?;
+        } else {
+            let path = &self.target.file;
+            let file = File::open(path).await;
+            let file = file.with_context(|| format!("cannot read {}", path.display()))?;
+            volume.import(self.replace, file).await?;
+        }
+        say("imported the volume");
+        Ok(ExitCode::SUCCESS)
+    }
+}

@@ -1,0 +1,53 @@
+"""A volume is backed up as a tar archive, and restored into another service."""
+
+import io
+import random
+import subprocess
+import tarfile
+
+from builtin import User, user_of
+from daemons import wait
+
+
+def define(user: User, name: str) -> None:
+    command = f"test -e data/origin || echo {name} >data/origin; cat data/origin; exec sleep 1000"
+    user.run("service", "run", name, "--volume", "data=16", "--", command)
+
+
+def stop(user: User, name: str) -> None:
+    user.run("service", "scale", name, "0")
+    wait("an idle volume", lambda: "idle" in user.run("service", "volumes", name).stdout)
+
+
+def run(mesolith: str, rng: random.Random) -> None:
+    with user_of(mesolith, 1, 2) as user:
+        archive = user.directory / "first.tar"
+
+        def rejected(verb: str, name: str, *flags: str) -> str:
+            return user.run("service", verb, name, str(archive), *flags, status=1).stderr
+
+        define(user, "first")
+        define(user, "second")
+        assert "--live" in rejected("export-volume", "first")
+        assert not archive.exists()
+        user.run("service", "export-volume", "first", str(archive), "--live")
+        assert subprocess.check_output(["tar", "-xOf", archive, "origin"], text=True) == "first\n"
+        assert "scale the service to 0" in rejected("import-volume", "second", "--replace")
+        stop(user, "second")
+        assert "--replace" in rejected("import-volume", "second")
+
+        complete = archive.read_bytes()
+        archive.write_bytes(complete[:1024])
+        assert "truncated" in rejected("import-volume", "second", "--replace")
+        with tarfile.open(archive, "w") as tar:
+            entry = tarfile.TarInfo("large")
+            entry.size = 40 << 20
+            tar.addfile(entry, io.BytesIO(rng.randbytes(entry.size)))
+        assert "larger than the volume" in rejected("import-volume", "second", "--replace")
+        user.run("service", "export-volume", "second", str(archive))
+        assert subprocess.check_output(["tar", "-xOf", archive], text=True) == "second\n"
+
+        archive.write_bytes(subprocess.check_output(["gzip"], input=complete))
+        user.run("service", "import-volume", "second", str(archive), "--replace")
+        user.run("service", "scale", "second", "1")
+        wait("the imported data", lambda: "first" in user.run("service", "logs", "second").stdout)
