@@ -64,7 +64,10 @@ async fn report(sample: usize) -> Vec<String> {
     };
     let (sender, receiver) = tokio::sync::oneshot::channel();
     let batch = Batch { at: Time(1), records: Vec::new() };
-    journal.propose(term, batch.encode().into(), move |outcome| drop(sender.send(outcome)));
+    journal.propose(term, batch.encode().into(), move |outcome| {
+        // The receiver is gone if the test has already failed.
+        let _ = sender.send(outcome);
+    });
     assert!(matches!(receiver.await, Ok(Outcome::Committed { .. })));
     journal.take_snapshot().await.expect("a snapshot");
     journal.shutdown().await;
