@@ -16,7 +16,7 @@ const RESOLVER: &str = "169.254.53.53";
 /// The master's answer, and that of the host's name server.
 const ANSWERS: [[u8; 4]; 2] = [[192, 0, 2, 77], [192, 0, 2, 99]];
 /// Prints what the C library resolves each name to. The addresses do not respond.
-const LOOKUP: &str = "for name in web.marathon.mesos example.test; do busybox ping -c1 -w1 $name 2>&1 | busybox head -1; done";
+const LOOKUP: &str = "for name in web.marathon.mesos example.test; do busybox ping -c1 -W1 $name 2>&1 | busybox head -1; done";
 const EXPECTED: &str = "PING web.marathon.mesos (192.0.2.77): 56 data bytes\nPING example.test (192.0.2.99): 56 data bytes\n";
 /// Starts the agent with the file `$0` as its `/etc/resolv.conf`.
 const WITH_RESOLV_CONF: &str =

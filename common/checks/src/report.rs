@@ -123,7 +123,10 @@ mod tests {
     /// Checkpoints and journals contain this encoding.
     #[test]
     fn the_encoding_is_stable() {
-        let text = r#"{"health":[{"failures":1,"first_success_ms":2,"last_success_ms":3,"last_failure_ms":4,"cause":"a"}],"readiness":[null,{"is_ready":true,"response":{"status":200,"content_type":"b","body":"c"}}]}"#;
+        let text = concat!(
+            r#"{"health":[{"failures":1,"first_success_ms":2,"last_success_ms":3,"last_failure_ms":4,"cause":"a"}],"#,
+            r#""readiness":[null,{"is_ready":true,"response":{"status":200,"content_type":"b","body":"c"}}]}"#,
+        );
         let label = Label { key: "mesolith.checks".to_owned(), value: Some(text.to_owned()) };
         let labels = Labels { labels: vec![label] };
         let status = TaskStatus { labels: Some(labels.clone()), ..TaskStatus::default() };

@@ -84,6 +84,11 @@ impl Wire for BuiltinWire {
     fn is_ready(&self, spec: &Spec, task: &Task) -> bool {
         scheduler_render::is_ready(spec, task)
     }
+
+    fn health_failures(&self, task: &Task) -> Option<Vec<u32>> {
+        let report = scheduler_render::check_report(task)?;
+        Some(report.health.iter().map(|it| it.failures).collect())
+    }
 }
 
 fn validate(

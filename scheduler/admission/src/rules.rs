@@ -9,6 +9,7 @@ use scheduler_core::template::{
     Amount, Command, Container, Limit, Limits, MountSource, Network, PortReference, Probe, Runtime,
     Template, Variable,
 };
+use task_checks::CHECKS_MAX;
 
 use crate::schema::ITEMS_MAX;
 
@@ -172,9 +173,6 @@ fn check_command(template: &Template, container: &Container, error: Errors<'_>) 
         Runtime::Docker if template.pod.is_some() => error("image", "a pod requires type MESOS"),
         _ => {}
     }
-    if image.parameters.iter().any(|it| it.key == "name") {
-        error("image/parameters", "must not set the container's name");
-    }
 }
 
 fn check_resources(container: &Container, error: Errors<'_>) {
@@ -224,13 +222,15 @@ fn check_probes(template: &Template, container: &Container, error: Errors<'_>) {
         ("healthChecks", container.health_checks.len()),
         ("readinessChecks", container.readiness_checks.len()),
     ];
-    for (field, _) in lists.into_iter().filter(|(_, count)| *count > 1) {
-        let cause = "is not supported with more than one item: the agent runs one check of each kind per task";
-        error(field, cause);
+    for (field, _) in lists.into_iter().filter(|(_, count)| *count > CHECKS_MAX) {
+        error(field, &format!("must have at most {CHECKS_MAX} items"));
     }
     for (index, check) in container.health_checks.iter().enumerate() {
         let field = |name: &str| format!("healthChecks({index})/probe/{name}");
         match &check.probe {
+            Probe::Command(Command::Exec { argv0: Some(_), .. }) => {
+                error(&field("command"), "cannot set argv0");
+            }
             Probe::Command(Command::Shell(text) | Command::Exec { program: text, .. })
                 if !text.is_empty() => {}
             Probe::Command(_) => error(&field("command"), "is required"),
@@ -250,6 +250,9 @@ fn check_probes(template: &Template, container: &Container, error: Errors<'_>) {
         }
         if template.ports().all(|(_, it)| it.name.as_ref() != Some(&check.port)) {
             error(&format!("readinessChecks({index})/port"), "must be the name of a declared port");
+        }
+        if check.statuses.is_empty() {
+            error(&format!("readinessChecks({index})/statuses"), "must not be empty");
         }
         if !check.path.starts_with('/') {
             error(&format!("readinessChecks({index})/path"), "must start with '/'");

@@ -104,6 +104,9 @@ pub trait Wire: Debug + Sync {
 
     /// Returns the digest that the tag of a task's image resolved to, if the update reports it.
     fn image_digest(&self, status: &Status) -> Option<Arc<str>>;
+
+    /// Returns the consecutive failures of each of a task's health checks, if its agent reports them separately.
+    fn health_failures(&self, task: &Task) -> Option<Vec<u32>>;
 }
 
 /// A job's task that is about to be launched.

@@ -105,6 +105,12 @@ impl Wire for PlainWire {
     fn is_ready(&self, _spec: &Spec, task: &Task) -> bool {
         task.statuses.last().is_some_and(|it| it.reason == Some(Reason::TASK_CHECK_STATUS_UPDATED))
     }
+
+    /// Reads one count from each byte of the latest status's payload.
+    fn health_failures(&self, task: &Task) -> Option<Vec<u32>> {
+        let payload = task.statuses.last().map(|it| &it.payload).filter(|it| !it.is_empty())?;
+        Some(payload.iter().map(|it| u32::from(*it)).collect())
+    }
 }
 
 /// The cluster's side of a [`Harness`].
@@ -356,12 +362,24 @@ impl Harness {
 
     /// Like [`Self::report`], for a task of any framework.
     pub fn report_task(&mut self, known: &Task, state: TaskState, healthy: Option<bool>) {
+        self.report_payload(known, state, healthy, Bytes::new());
+    }
+
+    /// Like [`Self::report_task`], with the consecutive failures of each health check as `payload`.
+    pub fn report_payload(
+        &mut self,
+        known: &Task,
+        state: TaskState,
+        healthy: Option<bool>,
+        payload: Bytes,
+    ) {
         let (task, reason) =
             (&known.key.task, healthy.map(|_| Reason::TASK_HEALTH_CHECK_STATUS_UPDATED));
         let status = Status {
             source: Source::Executor,
             reason,
             healthy,
+            payload,
             update: Some(UpdateId(u128::from(self.host.random()).to_le_bytes())),
             ..Status::by_master(state, Reason(0), "reported", self.host.world.now)
         };

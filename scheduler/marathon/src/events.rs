@@ -206,15 +206,16 @@ impl<'a> Stream<'a> {
         }
         let app = apps::definition(service, version, false);
         let old =
-            before.map(|it| document(id, &it.spec)["healthChecks"][0].clone()).unwrap_or_default();
-        let new = app["healthChecks"][0].clone();
+            before.map(|it| document(id, &it.spec)["healthChecks"].clone()).unwrap_or_default();
+        let new = app["healthChecks"].clone();
         self.push(
             "api_post_event",
             json!({"clientIp": client, "uri": format!("/v2/apps{id}"), "appDefinition": app}),
         );
-        for (name, check) in [("remove_health_check_event", &old), ("add_health_check_event", &new)]
+        for (name, checks, others) in
+            [("remove_health_check_event", &old, &new), ("add_health_check_event", &new, &old)]
         {
-            if old != new && !check.is_null() {
+            for check in checks.items().iter().filter(|it| !others.items().contains(it)) {
                 self.push(name, json!({"appId": id.as_str(), "version": timestamp(version.at), "healthCheck": check}));
             }
         }
@@ -224,10 +225,12 @@ impl<'a> Stream<'a> {
     fn health(&mut self, service: &Service, instance: &Instance, task: &TaskId, is_healthy: bool) {
         let mut fields = subject(service, instance, task);
         if !is_healthy {
+            let known = self.context.state.task(self.context.view.cluster, task);
+            let index = crate::views::checks::last_failed(known.map(AsRef::as_ref));
             let mut failed = fields.clone();
             failed.set(
                 "healthCheck",
-                document(&service.id, &service.version_of(instance).spec)["healthChecks"][0]
+                document(&service.id, &service.version_of(instance).spec)["healthChecks"][index]
                     .clone(),
             );
             self.push("failed_health_check_event", failed);

@@ -1,14 +1,24 @@
-//! Renders health and readiness checks. The agent runs all of them.
+//! Renders a health check and a readiness check as Mesos's checks, for agents that run no check plan.
 
 use protocol::v1::{self, check_info, health_check};
-use scheduler_core::template::{HealthCheck, PortReference, Probe, ReadinessCheck, Vantage};
+use scheduler_core::template::{
+    HealthCheck, PortReference, Probe, ReadinessCheck, Seconds, Vantage,
+};
 
 use crate::container::invocation;
 use crate::ports::BoundPort;
 
 pub(crate) fn health(check: &HealthCheck, ports: &[BoundPort<'_>]) -> v1::HealthCheck {
     // The scheduler counts the failures, so that it can start the replacement before the kill.
-    let HealthCheck { probe, delay, interval, timeout, grace_period, max_failures: _ } = check;
+    let HealthCheck {
+        probe,
+        delay,
+        interval,
+        timeout,
+        grace_period,
+        max_failures: _,
+        ignores_informational: _,
+    } = check;
     let mut rendered = v1::HealthCheck {
         delay_seconds: Some((*delay).into()),
         interval_seconds: Some((*interval).into()),
@@ -43,7 +53,7 @@ pub(crate) fn health(check: &HealthCheck, ports: &[BoundPort<'_>]) -> v1::Health
 }
 
 /// Returns the port inside the container's network, where the check runs.
-fn number(port: PortReference, from: Vantage, ports: &[BoundPort<'_>]) -> u16 {
+pub(crate) fn number(port: PortReference, from: Vantage, ports: &[BoundPort<'_>]) -> u16 {
     match port {
         PortReference::Index(index) => ports.get(index).map_or(0, |it| it.container),
         PortReference::Number(number) => {
@@ -53,16 +63,38 @@ fn number(port: PortReference, from: Vantage, ports: &[BoundPort<'_>]) -> u16 {
     }
 }
 
+/// Returns the port inside the container's network that has this name.
+pub(crate) fn named(name: &str, ports: &[BoundPort<'_>]) -> u16 {
+    let port = ports.iter().find(|it| it.declared.name.as_deref() == Some(name));
+    port.map_or(0, |it| it.container)
+}
+
+/// Returns the time before the first attempt of a readiness check.
+pub(crate) fn readiness_delay(interval: Seconds) -> Seconds {
+    interval.min(Seconds { ms: 1000 })
+}
+
 pub(crate) fn readiness(check: &ReadinessCheck, ports: &[BoundPort<'_>]) -> v1::CheckInfo {
     // The scheduler compares the status code.
-    let ReadinessCheck { name: _, port, path, interval, timeout, statuses: _ } = check;
-    let port = ports.iter().find(|it| it.declared.name.as_ref() == Some(port));
-    let (port, interval) = (port.map_or(0, |it| it.container.into()), f64::from(*interval));
+    let ReadinessCheck {
+        name: _,
+        port,
+        path,
+        interval,
+        timeout,
+        statuses: _,
+        tls,
+        preserves_response: _,
+    } = check;
+    let port = named(port, ports).into();
+    // A general check cannot use TLS.
+    let kind = if *tls { check_info::Type::Tcp } else { check_info::Type::Http };
     v1::CheckInfo {
-        r#type: Some(check_info::Type::Http as i32),
-        http: Some(check_info::Http { port, path: Some(path.clone()) }),
-        delay_seconds: Some(interval.min(1.0)),
-        interval_seconds: Some(interval),
+        r#type: Some(kind as i32),
+        http: (!tls).then(|| check_info::Http { port, path: Some(path.clone()) }),
+        tcp: tls.then_some(check_info::Tcp { port }),
+        delay_seconds: Some(readiness_delay(*interval).into()),
+        interval_seconds: Some((*interval).into()),
         timeout_seconds: Some((*timeout).into()),
         ..v1::CheckInfo::default()
     }

@@ -12,7 +12,7 @@ use statemachine::{AgentId, State};
 use crate::container::{self, Shared, labels};
 use crate::id::instance_name;
 use crate::ports::bind;
-use crate::{environment, task};
+use crate::{check_plan, environment, task};
 
 /// Builds the operation that launches an instance. `write` converts resources to their wire form.
 pub fn instance(
@@ -34,6 +34,7 @@ pub fn instance(
             task_id: (*own.id).into(),
             agent_id: cluster.agent_text(instance.agent).into(),
             resources: write(resources),
+            data: check_plan::plan(&shared, container, host).map(|it| it.encode().into()),
             discovery: Some(discovery(&shared, index, name.clone())),
             ..task::render(&shared, &pinned(container, &launch.version.images), &name, generated)
         }

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod check_plan;
 mod checks;
 mod container;
 mod environment;
@@ -21,4 +22,4 @@ pub use id::{instance_name, parse_instance, reservation_labels};
 pub use launch::{attempt, instance};
 pub use ports::{BoundPort, bind};
 pub use recover::{Recovered, recover};
-pub use status::{agent_status, image_digest, is_ready};
+pub use status::{agent_status, check_report, image_digest, is_ready};

@@ -4,6 +4,7 @@ use prost::Message;
 use protocol::v1;
 use scheduler_core::model::Spec;
 use statemachine::task::Task;
+use task_checks::Report;
 
 /// Decodes the latest status that a task's agent sent.
 pub fn agent_status(task: &Task) -> v1::TaskStatus {
@@ -11,11 +12,25 @@ pub fn agent_status(task: &Task) -> v1::TaskStatus {
     payload.and_then(|it| v1::TaskStatus::decode(&**it).ok()).unwrap_or_default()
 }
 
-/// Returns whether a task's latest check result passes the readiness check of `spec`.
+/// Returns the result of each check of a task, if its agent runs a check plan.
+pub fn check_report(task: &Task) -> Option<Report> {
+    Report::of(&agent_status(task))
+}
+
+/// Returns whether a task has passed the readiness checks of `spec`. Without a check plan, only the first one runs.
 pub fn is_ready(spec: &Spec, task: &Task) -> bool {
-    let code = agent_status(task).check_status.and_then(|it| it.http?.status_code);
-    let check = spec.template.containers.iter().find_map(|it| it.readiness_checks.first());
-    code.zip(check).is_some_and(|(code, it)| it.statuses.iter().any(|it| u32::from(*it) == code))
+    let status = agent_status(task);
+    let Some(first) = spec.template.containers.iter().find_map(|it| it.readiness_checks.first())
+    else {
+        return false;
+    };
+    if let Some(report) = Report::of(&status) {
+        return report.is_ready();
+    }
+    let result = status.check_status.unwrap_or_default();
+    let code = result.http.and_then(|it| it.status_code);
+    code.is_some_and(|code| first.statuses.iter().any(|it| u32::from(*it) == code))
+        || result.tcp.is_some_and(|it| it.succeeded())
 }
 
 /// Returns the digest that the tag of a task's image resolved to, if the update reports it.

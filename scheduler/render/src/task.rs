@@ -28,6 +28,7 @@ pub(crate) fn render(
         labels: own_labels,
         mounts,
         artifacts,
+        // A service's task also gets a plan of all checks.
         health_checks,
         readiness_checks,
         kill_grace_period,

@@ -69,9 +69,19 @@ pub fn live_records(records: &[Record]) -> Vec<live::Record> {
 /// Returns a definition that masters of release 0.2.0 store and run alike, or `None` if that release lacks one of its
 /// settings.
 pub fn service_for_level_4(id: &Path, spec: &Arc<Spec>) -> Option<Arc<Spec>> {
+    if !spec.template.containers.iter().all(has_released_checks) {
+        return None;
+    }
     let documented = Documents.service(id, spec).map_or_else(|| spec.clone(), Arc::new);
     let stored = transcode(&transcode::<model::Spec>(&documented).ok()?).ok()?;
     (Templates.service(id, &stored)? == *documented).then_some(documented)
+}
+
+/// Returns whether release 0.2.0 runs all checks of a container: one of each kind, and readiness only over plain HTTP.
+fn has_released_checks(container: &live::template::Container) -> bool {
+    let (health, readiness) = (&container.health_checks, &container.readiness_checks);
+    health.len().max(readiness.len()) <= 1
+        && readiness.iter().all(|it| !it.tls && !it.preserves_response)
 }
 
 /// Like [`service_for_level_4`], for a job.

@@ -171,6 +171,7 @@ impl Run {
             timeout: Seconds::of(5.0),
             grace_period: Seconds::of(300.0),
             max_failures: 3,
+            ignores_informational: false,
         })
     }
 

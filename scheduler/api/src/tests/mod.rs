@@ -2,6 +2,7 @@
 
 mod availability;
 mod changes;
+mod checks;
 mod chronos;
 mod marathon;
 mod stored;
@@ -119,6 +120,10 @@ impl Client {
 
     /// Renders the first instance of a service.
     fn operation(&self, id: &str) -> Value {
+        serde_json::from_slice(&protocol::json::to_vec(&self.render(id))).expect("JSON")
+    }
+
+    fn render(&self, id: &str) -> protocol::v1::offer::Operation {
         let service = &self.harness.state().services[&path(id)];
         let instance = &self.harness.instances(id)[0];
         let none = vec![Resources::default(); instance.tasks.len()];
@@ -131,7 +136,6 @@ impl Client {
             tasks: &none,
             executor: service.current.spec.needs.executor.map(|_| &none[0]),
         };
-        let operation = scheduler_render::instance(self.harness.cluster(), &launch, |_| Vec::new());
-        serde_json::from_slice(&protocol::json::to_vec(&operation)).expect("JSON")
+        scheduler_render::instance(self.harness.cluster(), &launch, |_| Vec::new())
     }
 }

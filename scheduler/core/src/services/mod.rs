@@ -6,6 +6,7 @@ mod change;
 mod command;
 mod contact;
 mod decide;
+mod health;
 mod images;
 mod names;
 mod order;

@@ -2,6 +2,7 @@
 
 use statemachine::{TaskState, Time};
 
+use super::health::exceeds_health_failures;
 use crate::host::View;
 use crate::model::{Instance, Scale, Service, State, StopCause, Version};
 use crate::placement::maintenance_period;
@@ -150,7 +151,7 @@ pub(super) fn survey<'a>(
             Standing::Lost
         } else if instance.stopping.is_some() {
             Standing::Leaving
-        } else if exceeds_health_failures(service, instance) {
+        } else if exceeds_health_failures(state, view, service, instance) {
             Standing::Unhealthy
         } else if let Some(deadline) =
             evacuation(view, instance, in_place, timer).filter(|_| may_evacuate)
@@ -174,14 +175,6 @@ pub(super) fn survey<'a>(
         Member { instance, condition, standing, is_new, is_serving, is_healthy, is_unconfirmed }
     };
     service.instances.values().map(AsRef::as_ref).map(member).collect()
-}
-
-fn exceeds_health_failures(service: &Service, instance: &Instance) -> bool {
-    let policies = &service.version_of(instance).spec.tasks;
-    instance.tasks.iter().zip(policies).any(|(task, policy)| {
-        let maximum = policy.max_health_failures.filter(|it| *it > 0 && task.ended.is_none());
-        maximum.is_some_and(|maximum| task.health_failures() >= maximum)
-    })
 }
 
 /// Returns the deadline of an instance that must leave its agent.

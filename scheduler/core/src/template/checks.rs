@@ -20,6 +20,9 @@ pub struct HealthCheck {
     pub grace_period: Seconds,
     /// The number of consecutive failures after which the instance is replaced, where 0 is never.
     pub max_failures: u32,
+    /// Whether an HTTP status from 100 to 199 is neither a success nor a failure.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ignores_informational: bool,
 }
 
 /// What a health check tests.
@@ -62,10 +65,10 @@ pub enum PortReference {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Vantage {
-    /// From inside its network, as Mesos's checks do.
+    /// At its loopback address, following redirects, as Mesos's checks do.
     #[default]
     Container,
-    /// As a client does, so a port number is a host port.
+    /// At the address that clients reach, without following redirects. A port number is a host port.
     Client,
 }
 
@@ -81,4 +84,9 @@ pub struct ReadinessCheck {
     pub timeout: Seconds,
     /// The status codes that mean ready.
     pub statuses: Vec<u16>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tls: bool,
+    /// Whether the result includes the last response.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub preserves_response: bool,
 }

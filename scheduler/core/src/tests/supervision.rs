@@ -8,6 +8,7 @@ use statemachine::{AgentId, TaskId, TaskState};
 use super::{AGENT, with_needs};
 use crate::model::{Amounts, Kind, Scale, Spec};
 use crate::placement::MAINTENANCE_LEAD_MS;
+use crate::template::{Command, Container, HealthCheck, Probe, Seconds, Template};
 use crate::testing::{Harness, path, spec};
 
 fn running(spec: Spec, agents: usize) -> (Harness, TaskId, AgentId) {
@@ -124,5 +125,34 @@ fn other_schedulers_cannot_take_over_or_remove_the_framework() {
         [subscribe.into(), statemachine::framework::Teardown { framework: own.id }.into()]
     {
         assert!(harness.scheduler.protect(harness.cluster(), &command).is_err());
+    }
+}
+
+#[test]
+fn each_health_check_has_its_own_limit() {
+    let check = |max_failures| HealthCheck {
+        probe: Probe::Command(Command::Shell("true".into())),
+        delay: Seconds::default(),
+        interval: Seconds::default(),
+        timeout: Seconds::default(),
+        grace_period: Seconds::default(),
+        max_failures,
+        ignores_informational: false,
+    };
+    let mut checked = spec(1);
+    checked.tasks[0].max_health_failures = Some(2);
+    let container =
+        Container { health_checks: [2, 0, 3].map(check).into(), ..Container::default() };
+    checked.template = Template { containers: vec![container], ..Template::default() }.into();
+    let (mut harness, task, _) = running(checked, 1);
+    for (failures, instances) in [([1, 0, 0], 1), ([1, 9, 0], 1), ([0, 9, 2], 1), ([0, 9, 3], 2)] {
+        let known = harness.state().task(harness.cluster(), &task).expect("a task").clone();
+        harness.report_payload(
+            &known,
+            TaskState::Running,
+            Some(false),
+            Vec::<u8>::from(failures).into(),
+        );
+        assert_eq!(harness.instances("web").len(), instances, "{failures:?}");
     }
 }

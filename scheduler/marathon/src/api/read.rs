@@ -79,7 +79,7 @@ fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
             embed.extensions,
         ),
         Route::Deployments => {
-            return Ok(list(None, running(context).map(|it| deployments::running(it))));
+            return Ok(list(None, running(context).map(|it| deployments::running(context, it))));
         }
         Route::Queue => {
             let mut entries = 0;

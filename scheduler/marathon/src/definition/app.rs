@@ -25,7 +25,7 @@ pub(super) fn complete(reader: &mut Reader<'_>, id: &Path, app: &mut Value, path
         app.extract("args");
     }
     complete_container(app);
-    complete_health_checks(app);
+    complete_checks(app);
     let group = id.parent().unwrap_or_else(Path::root);
     // An invalid dependency is reported with the typed definition.
     for dependency in app["dependencies"].as_array_mut().into_iter().flatten() {
@@ -78,7 +78,12 @@ fn split_absolute(volume: &mut Value) -> Option<Value> {
     Some(mount)
 }
 
-fn complete_health_checks(app: &mut Value) {
+fn complete_checks(app: &mut Value) {
+    for check in app["readinessChecks"].as_array_mut().into_iter().flatten() {
+        if check["httpStatusCodesForReady"].items().is_empty() {
+            check.set("httpStatusCodesForReady", vec![200]);
+        }
+    }
     for check in app["healthChecks"].as_array_mut().into_iter().flatten() {
         if check["protocol"] == "COMMAND" {
             check.extract("portIndex");

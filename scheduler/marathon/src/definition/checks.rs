@@ -33,13 +33,17 @@ pub(super) fn health(check: &Value) -> HealthCheck {
         },
     };
     let (delay, interval) = (seconds("delaySeconds"), seconds("intervalSeconds"));
+    let limit = check["maxConsecutiveFailures"].number() as u32;
     HealthCheck {
         probe,
         delay: if is_client { delay.min(interval).min(CLIENT_DELAY_MAX) } else { delay },
         interval,
         timeout: seconds("timeoutSeconds"),
         grace_period: seconds("gracePeriodSeconds"),
-        max_failures: check["maxConsecutiveFailures"].number() as u32,
+        // Marathon compares the limit with the failures before the current one, and Mesos with all of them.
+        max_failures: limit.saturating_add(u32::from(is_client && limit > 0)),
+        // Marathon ignores the field for HTTPS.
+        ignores_informational: protocol == "HTTP" && check["ignoreHttp1xx"].flag(),
     }
 }
 
@@ -55,6 +59,8 @@ pub(super) fn readiness(check: &Value) -> ReadinessCheck {
             .iter()
             .filter_map(Fields::port)
             .collect(),
+        tls: check["protocol"] == "HTTPS",
+        preserves_response: check["preserveLastResponse"].flag(),
     }
 }
 
@@ -65,7 +71,15 @@ pub(super) fn whole(seconds: Seconds) -> u64 {
 
 /// Describes a health check as an app has it.
 pub(super) fn describe_health(check: &HealthCheck) -> Value {
-    let HealthCheck { probe, delay, interval, timeout, grace_period, max_failures } = check;
+    let HealthCheck {
+        probe,
+        delay,
+        interval,
+        timeout,
+        grace_period,
+        max_failures,
+        ignores_informational,
+    } = check;
     let mut described = json!({
         "delaySeconds": whole(*delay),
         "intervalSeconds": whole(*interval),
@@ -88,6 +102,10 @@ pub(super) fn describe_health(check: &HealthCheck) -> Value {
     let prefix = if *from == Vantage::Container { "MESOS_" } else { "" };
     described.set("protocol", format!("{prefix}{scheme}"));
     described.set("ipProtocol", ipv6.then_some("IPv6"));
+    described.set("ignoreHttp1xx", ignores_informational.then_some(true));
+    if *from == Vantage::Client && *max_failures > 1 {
+        described.set("maxConsecutiveFailures", max_failures - 1);
+    }
     match *port {
         PortReference::Index(index) => described.set("portIndex", index),
         PortReference::Number(number) => described.set("port", number),
@@ -96,9 +114,12 @@ pub(super) fn describe_health(check: &HealthCheck) -> Value {
 }
 
 pub(super) fn describe_readiness(check: &ReadinessCheck) -> Value {
-    let ReadinessCheck { name, port, path, interval, timeout, statuses } = check;
+    let ReadinessCheck { name, port, path, interval, timeout, statuses, tls, preserves_response } =
+        check;
     json!({
         "name": name,
+        "protocol": if *tls { "HTTPS" } else { "HTTP" },
+        "preserveLastResponse": preserves_response,
         "portName": port,
         "path": path,
         "intervalSeconds": whole(*interval),

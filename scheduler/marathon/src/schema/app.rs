@@ -157,13 +157,13 @@ const HEALTH_CHECK: Rule = Object(&[
 
 const READINESS_CHECK: Rule = Object(&[
     Field("name", Text, Or("\"readinessCheck\"")),
-    Field("protocol", OneOf(&["HTTP"]), Or("\"HTTP\"")),
+    Field("protocol", OneOf(&["HTTP", "HTTPS"]), Or("\"HTTP\"")),
     Field("path", Text, Or("\"/\"")),
     Field("portName", Text, Or("\"http-api\"")),
     Field("intervalSeconds", SECONDS, Or("30")),
     Field("timeoutSeconds", SECONDS, Or("10")),
     Field("httpStatusCodesForReady", List(&Integer(100, 599)), Or("[200]")),
-    Field("preserveLastResponse", Unsupported("agents report only the status code"), Optional),
+    Field("preserveLastResponse", Flag, Optional),
 ]);
 
 const IP_ADDRESS: Rule = Object(&[

@@ -21,6 +21,7 @@ pub(crate) struct Embed {
     pub(crate) tasks: bool,
     pub(crate) last_failure: bool,
     pub(crate) task_stats: bool,
+    pub(crate) readiness: bool,
     pub(crate) extensions: bool,
 }
 
@@ -33,6 +34,7 @@ impl Embed {
                 Some("tasks") => embed.tasks = true,
                 Some("lastTaskFailure") => embed.last_failure = true,
                 Some("failures") => (embed.tasks, embed.last_failure) = (true, true),
+                Some("readiness") => embed.readiness = true,
                 Some("taskStats") => embed.task_stats = true,
                 Some("mesolith") => embed.extensions = true,
                 _ => {}
@@ -103,6 +105,9 @@ pub(crate) fn app(context: Context<'_>, service: &Service, embed: Embed) -> Valu
             "tasks",
             instances().map(|it| tasks::task(context, service, it)).collect::<Value>(),
         );
+    }
+    if embed.readiness {
+        app.set("readinessCheckResults", super::checks::readiness_results(context, service));
     }
     if embed.last_failure {
         app.set(

@@ -1,5 +1,6 @@
 //! Renders deployments.
 
+use scheduler_admission::Context;
 use scheduler_core::model::{Action, ActionKind, Deployment, Kind};
 use serde_json::{Value, json};
 
@@ -32,7 +33,7 @@ pub(crate) fn plan(deployment: &Deployment) -> Value {
 }
 
 /// Renders a running deployment as Marathon does.
-pub(crate) fn running(deployment: &Deployment) -> Value {
+pub(crate) fn running(context: Context<'_>, deployment: &Deployment) -> Value {
     let affected = |kind| {
         deployment
             .actions()
@@ -43,7 +44,9 @@ pub(crate) fn running(deployment: &Deployment) -> Value {
     let current =
         deployment.actions().filter(|it| deployment.pending.contains(&it.service)).map(|it| {
             let mut action = action(it);
-            action.set("readinessCheckResults", json!([]));
+            let service = context.state.services.get(&it.service);
+            let results = service.map(|it| super::checks::readiness_results(context, it));
+            action.set("readinessCheckResults", results.unwrap_or_else(|| json!([])));
             action
         });
     let mut rendered = plan(deployment);

@@ -3,6 +3,7 @@
 //! marathon-python fails on any field that it does not know, so these routes add none.
 
 pub(crate) mod apps;
+pub(crate) mod checks;
 pub(crate) mod deployments;
 pub(crate) mod groups;
 pub(crate) mod pods;

@@ -1,6 +1,6 @@
 //! Renders the tasks of apps.
 
-use scheduler_core::model::{Instance, InstanceTask, Service};
+use scheduler_core::model::{Instance, Service};
 use serde_json::{Value, json};
 use statemachine::TaskState;
 use statemachine::task::Task;
@@ -59,7 +59,7 @@ pub(crate) fn task(context: Context<'_>, service: &Service, instance: &Instance)
         "stagedAt": timestamp(instance.launched_at),
         "version": timestamp(instance.version),
         "role": &*spec.needs.role,
-        "healthCheckResults": own.and_then(|it| health(instance, it, &name)).into_iter().collect::<Value>(),
+        "healthCheckResults": super::checks::health_results(context, service, instance),
     });
     let started = known.and_then(|it| it.statuses.iter().find(|it| it.state == TaskState::Running));
     task.set("startedAt", started.map(|it| timestamp(instance.ready_at.unwrap_or(it.at))));
@@ -76,19 +76,4 @@ pub(crate) fn task(context: Context<'_>, service: &Service, instance: &Instance)
     let ids = scheduler_core::volumes::persistence_ids(cluster, &spec.needs, instance);
     task.set("localVolumes", spec.needs.volumes.iter().zip(ids).map(volume).collect::<Value>());
     task
-}
-
-/// Renders a health check result. marathon-lb uses only `alive`, so an instance outside discovery is not alive.
-fn health(instance: &Instance, task: &InstanceTask, name: &str) -> Option<Value> {
-    let health = task.health.as_ref()?;
-    Some(json!({
-        "alive": health.failures == 0 && instance.stopping.is_none() && instance.silence.is_none_or(|it| it.is_published),
-        "consecutiveFailures": health.failures,
-        "firstSuccess": health.first_success.map(timestamp),
-        "lastSuccess": health.last_success.map(timestamp),
-        "lastFailure": health.last_failure.map(timestamp),
-        "lastFailureCause": health.cause.as_deref(),
-        "instanceId": name,
-        "taskId": &*task.id,
-    }))
 }
