@@ -27,6 +27,8 @@ def run(mesolith: str, rng: Random) -> None:
             return json.loads(text) if status == 200 else None
 
         user.apply(user.web("v1", portDefinitions=[{"name": "http"}]))
+        volumes = [{"containerPath": "data", "mode": "RW", "persistent": {"size": 1}}]
+        user.apply({"id": "db", "cmd": "exec sleep 600", "cpus": 0.1, "mem": 32, "container": {"type": "MESOS", "volumes": volumes}})
         address = [{"host": "web.marathon.mesos.", "ip": "127.0.0.1"}]
         wait("the name", lambda: get("hosts/web.marathon.mesos") == address)
         (service,) = get("services/_http._web._tcp.marathon.mesos")
@@ -49,5 +51,7 @@ def run(mesolith: str, rng: Random) -> None:
             assert "web" in json.dumps(get(path, "ops")), path
             visible = get(path, "dev")
             assert visible and "web" not in json.dumps(visible), (path, visible)
+        assert "0.db.marathon.mesos." in get("axfr", "ops")["Records"]["As"]
+        assert get("hosts/0.db.marathon.mesos", "dev") == NOTHING != get("hosts/0.db.marathon.mesos", "ops")
         assert get("hosts/leader.mesos", "dev")[0]["ip"] == "127.0.0.1"
         assert get("config", "ops")["IPSources"] == ["host"] and request("config", "dev")[0] == 403

@@ -111,7 +111,10 @@ impl Renderer<'_> {
     }
 
     fn by_type(&mut self) -> Value {
-        let cluster = self.zone.cluster_records().clone();
+        let mut cluster = self.zone.cluster_records().clone();
+        for (name, addresses) in self.zone.stable_names() {
+            cluster.entry(name).or_insert(Answer { addresses, services: Vec::new() });
+        }
         let tasks = self.zone.index.tasks.iter();
         let members = tasks.filter_map(|(key, entry)| self.zone.member(key, entry));
         let of_cluster = cluster.iter().flat_map(|(name, answer)| self.records(name, answer));

@@ -168,7 +168,8 @@ impl Names for Discovery {
             return Some((documents::render(&mut view.zone, &self.flags, query, index), index));
         }
         // DNS queries do not wait while the whole state is read.
-        let build = view.zone.detach(|state| permissions.redacted(state));
+        let build =
+            view.zone.detach(|state| permissions.redacted(state), !permissions.can_view_all());
         drop(view);
         Some((documents::render(&mut build(), &self.flags, query, index), index))
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use dns::{Answer, RecordKind};
 use protocol::address::split;
+use scheduler_core::model::{Path, Uuid};
 use statemachine::{State, TaskKey};
 
 use super::cluster::{self, Masters};
@@ -46,15 +47,29 @@ impl Zone {
     }
 
     /// Returns a function that builds a separate zone from a part of this zone's state. Only that function is costly.
+    /// If `is_partial`, a stateful service keeps its stable names only if the part has one of its tasks.
     pub(super) fn detach<F: FnOnce(&State) -> State>(
         &self,
         filter: F,
+        is_partial: bool,
     ) -> impl FnOnce() -> Self + use<F> {
         let mut zone = Self { hosts: self.hosts.clone(), ..Self::new(self.index.sources.clone()) };
-        let (state, scheduler, masters) =
+        let (state, mut scheduler, masters) =
             (self.state.clone(), self.scheduler.clone(), self.masters.clone());
         move || {
-            zone.update(filter(&state), scheduler, masters);
+            let state = filter(&state);
+            if is_partial {
+                let is_visible = |(instance, service): &(Uuid, Path)| {
+                    let instance =
+                        scheduler.services.get(service).and_then(|it| it.instances.get(instance));
+                    let mut tasks = instance.into_iter().flat_map(|it| &it.tasks);
+                    tasks.any(|it| scheduler.task(&state, &it.id).is_some())
+                };
+                let visible: Vec<_> =
+                    scheduler.stateful.clone().into_iter().filter(is_visible).collect();
+                scheduler.stateful = visible.into_iter().collect();
+            }
+            zone.update(state, scheduler, masters);
             zone
         }
     }
@@ -73,6 +88,11 @@ impl Zone {
         let build =
             || cluster::records(&self.state, builtin, &self.masters, &self.index, &self.hosts);
         self.cache.cluster.get_or_insert_with(build)
+    }
+
+    /// Returns the addresses of the stable names of stateful instances.
+    pub(super) fn stable_names(&self) -> HashMap<String, Vec<IpAddr>> {
+        instances::records((&self.state, &self.scheduler), &self.index, &self.hosts)
     }
 
     pub(super) fn update(
