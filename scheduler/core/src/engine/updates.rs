@@ -10,7 +10,7 @@ use super::failures::Incident;
 use crate::event::Event;
 use crate::model::{Backoff, Failure, Instance, Service, StopCause, Stopping, Workload};
 use crate::placement::reserved_by;
-use crate::services::{Condition, condition};
+use crate::services::{Condition, condition, health_failures};
 
 /// The minimum delay after the master rejected a launch. Without it, one step would retry forever.
 const REJECTION_DELAY_MS: u64 = 1000;
@@ -66,11 +66,14 @@ impl Step<'_> {
     /// Delays the replacement of an instance that has just failed its last allowed health check.
     fn check_health_limit(&mut self, task: &TaskId) {
         let Some((service, instance)) = self.instance_of(task) else { return };
-        let mut tasks = instance.tasks.iter().zip(&service.version_of(&instance).spec.tasks);
-        let is_exceeded = tasks.any(|(it, policy)| {
-            it.id == *task
-                && policy.max_health_failures.filter(|it| *it > 0) == Some(it.health_failures())
-        });
+        let Some(index) = instance.tasks.iter().position(|it| it.id == *task) else { return };
+        let counts = health_failures(
+            &self.scheduler.state,
+            self.host.view(),
+            (&*service, &*instance),
+            index,
+        );
+        let is_exceeded = counts.into_iter().any(|(failures, limit)| failures == limit);
         if is_exceeded && instance.stopping.is_none() {
             self.back_off(&service, &instance, false);
         }
