@@ -10,6 +10,7 @@ use super::agent::Agent;
 use super::quota::Amounts;
 use crate::types::id::Role;
 use crate::types::resources::{Name, Scalar};
+use crate::types::time::Time;
 
 /// The leader's flags that decisions depend on. Events store their results (such as a deadline) instead of the flags,
 /// so masters may have different values.
@@ -70,11 +71,14 @@ pub struct LeaderSettings {
     /// The total of an agent's ping timeouts. An agent whose stream closes is marked unreachable after this time, or
     /// after the re-registration timeout if that is shorter. With `None`, only the latter applies.
     pub agent_ping_timeout_ms: Option<u64>,
+    /// The latest time at which Apache Mesos agents and frameworks could not discover this leader. The timeouts of those
+    /// that were away then count from that time.
+    pub undiscoverable_at: Option<Time>,
 }
 
 impl From<Arc<Settings>> for LeaderSettings {
     fn from(base: Arc<Settings>) -> Self {
-        Self { base, agent_ping_timeout_ms: None }
+        Self { base, agent_ping_timeout_ms: None, undiscoverable_at: None }
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod epoch;
 pub(crate) mod feature_level;
 mod history;
 mod outage;
+pub(crate) mod suspension;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tick;

@@ -4,8 +4,7 @@ use super::history::prune_history;
 use crate::commands::agent::prune::prune_agent;
 use crate::commands::agent::removal_limits::Expiry;
 use crate::commands::draft::{Decide, Draft, Reply};
-use crate::commands::framework::disconnect::mark_absent;
-use crate::commands::framework::remove::remove;
+use crate::commands::framework::disconnect::{expire, mark_absent};
 use crate::events::offer::OffersRescinded;
 use crate::types::deadline::Deadline;
 use crate::types::rejection::Rejection;
@@ -40,7 +39,7 @@ impl Decide for Tick {
             }
             match deadline {
                 Deadline::FrameworkAbsent(id) => mark_absent(draft, id),
-                Deadline::FrameworkFailover(id) => remove(draft, id),
+                Deadline::FrameworkFailover(id) => expire(draft, id),
                 Deadline::AgentReregister(id) => agent_expiry.of(draft, id),
                 Deadline::AgentForgotten(id) => prune_agent(draft, id),
                 Deadline::OfferExpiry(id) => expired.push(id),

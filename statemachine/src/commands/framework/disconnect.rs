@@ -1,6 +1,7 @@
 //! Handles a scheduler that disconnects, or does not resubscribe after a leader change.
 
 use super::remove::remove;
+use crate::commands::cluster::suspension::framework_deadline;
 use crate::commands::draft::{Decide, Draft, Reply};
 use crate::events::framework::removal::FrameworkDisconnected;
 use crate::types::id::{FrameworkId, Session};
@@ -26,9 +27,17 @@ impl Decide for Disconnect {
         let until = draft.context().now.after_ms(timeout_ms);
         draft.record(FrameworkDisconnected { id: self.framework, until });
         if timeout_ms == 0 {
-            remove(draft, self.framework);
+            expire(draft, self.framework);
         }
         Ok(Reply::Done)
+    }
+}
+
+/// Removes a framework whose failover timeout has passed, unless that timeout is suspended.
+pub(crate) fn expire(draft: &mut Draft<'_>, id: FrameworkId) {
+    match framework_deadline(draft, id) {
+        Some(until) => draft.record(FrameworkDisconnected { id, until }),
+        None => remove(draft, id),
     }
 }
 

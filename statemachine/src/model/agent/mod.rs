@@ -190,6 +190,11 @@ impl Agent {
 }
 
 impl Description {
+    /// Returns whether the agent is one of Apache Mesos. The master appends build metadata to its version.
+    pub fn is_apache_mesos(&self) -> bool {
+        self.version.ends_with("+mesos")
+    }
+
     /// Returns the agent's machine.
     pub fn machine(&self) -> Machine {
         let address = &*self.address;

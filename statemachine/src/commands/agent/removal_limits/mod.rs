@@ -9,8 +9,9 @@ mod tests;
 
 use super::prune::{prune_agent, trim_unreachable};
 use super::unreachable::mark_unreachable;
+use crate::commands::cluster::suspension::agent_deadline;
 use crate::commands::draft::Draft;
-use crate::events::agent::removal::AgentsSpared;
+use crate::events::agent::removal::{AgentDisconnected, AgentsSpared};
 use crate::model::agent::lifecycle::Spared;
 use crate::model::settings::Settings;
 use crate::model::state::State;
@@ -41,6 +42,8 @@ impl Expiry {
                 .get_or_insert_with(|| exceeds_recovery_limit(state, &context.settings))
         {
             self.missing.push(id);
+        } else if let Some(until) = agent_deadline(draft, agent) {
+            draft.record(AgentDisconnected { id, until });
         } else if allowance(state, &context.settings, context.now) == 0 {
             self.rate_limited.push(id);
         } else {
