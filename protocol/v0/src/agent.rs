@@ -1,9 +1,9 @@
 //! Translates a Mesos agent's messages to those of the agent RPC.
 
 use protocol::agents::{self, from_agent};
-use protocol::pb::from_slice;
 use protocol::v1::{AgentInfo, TaskStatus};
 
+use crate::lossy::from_slice;
 use crate::messages::agent::{
     AcknowledgeOperationStatus, PongSlave, RegisterSlave, ReregisterSlave, StatusUpdate,
     UnregisterSlave, UpdateOperationStatus, UpdateSlave,

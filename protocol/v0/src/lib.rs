@@ -12,6 +12,7 @@ pub mod messages;
 pub mod scheduler;
 
 mod log;
+mod lossy;
 mod pid;
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,11 @@
 //! Translates a v0 scheduler's messages to v1 calls, and v1 events to v0 messages.
 
-use protocol::pb::from_slice;
 use protocol::v1::offer::{Operation, operation};
 use protocol::v1::scheduler::call::{self, Type};
 use protocol::v1::scheduler::{Call, Event, event};
 use protocol::v1::{AgentId, FrameworkId, FrameworkInfo, TaskStatus};
 
+use crate::lossy::from_slice;
 use crate::messages::{self as v0, Encoded, MessageError, Named};
 
 /// What a scheduler requests.

@@ -20,7 +20,7 @@ messages! {
         4 repeated message capabilities: Vec<Capability>,
         5 optional message resource_version: Option<Uuid>,
     }
-    /// Registers an agent that has an id. Its completed frameworks (field 5) are not decoded.
+    /// Registers an agent that has an id. Its completed frameworks (field 5) are dropped as they arrive.
     ReregisterSlave {
         2 required message info: AgentInfo,
         3 repeated message tasks: Vec<Task>,

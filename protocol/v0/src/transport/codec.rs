@@ -6,6 +6,7 @@ use bytes::{Buf, BytesMut};
 use httparse::Status;
 use percent_encoding::percent_decode_str;
 
+use super::omit::Omission;
 use crate::Pid;
 use crate::messages::Encoded;
 
@@ -60,12 +61,15 @@ enum Part {
 #[derive(Debug)]
 pub(super) struct Decoder {
     pub(super) body_bytes_max: usize,
+    /// The bytes that were dropped from registrations. The reader resets it.
+    pub(super) omitted_bytes: usize,
     current: Option<(Request, Part)>,
+    omission: Option<Omission>,
 }
 
 impl Decoder {
     pub(super) fn new(body_bytes_max: usize) -> Self {
-        Self { body_bytes_max, current: None }
+        Self { body_bytes_max, omitted_bytes: 0, current: None, omission: None }
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -76,17 +80,26 @@ impl Decoder {
     pub(super) fn decode(&mut self, input: &mut BytesMut) -> io::Result<Option<Request>> {
         if self.current.is_none() {
             self.current = parse_head(input)?;
+            let envelope = self.current.as_ref().and_then(|(request, _)| request.as_ref().ok());
+            self.omission = envelope.and_then(|it| Omission::of(&it.name));
         }
         while let Some((request, part)) = &mut self.current {
             if matches!(part, Part::End) {
+                if self.omission.take().is_some_and(|it| !it.is_complete()) {
+                    *request = Err("the registration is truncated or malformed");
+                }
                 return Ok(self.current.take().map(|(request, _)| request));
             }
-            let append = |data: &[u8]| {
+            let mut keep = |data: &[u8]| {
                 let Ok(envelope) = request else { return };
                 envelope.body.take_if(|body| body.len() + data.len() > self.body_bytes_max);
                 if let Some(body) = &mut envelope.body {
                     body.extend_from_slice(data);
                 }
+            };
+            let append = |data: &[u8]| match &mut self.omission {
+                Some(omission) => self.omitted_bytes += omission.filter(data, keep),
+                None => keep(data),
             };
             let Some(next) = advance(*part, input, append)? else { break };
             *part = next;

@@ -52,8 +52,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inbound<S> {
 
     /// Returns the next message, or `None` at the end of the connection. Logs invalid requests.
     pub async fn next(&mut self, log: &RejectionLog) -> Option<Envelope> {
+        self.next_with(log, &|_| ()).await
+    }
+
+    /// Like [`Self::next`], and passes `release` the number of bytes that were read and take no memory.
+    pub async fn next_with(
+        &mut self,
+        log: &RejectionLog,
+        release: &(dyn Fn(usize) + Sync),
+    ) -> Option<Envelope> {
         loop {
-            match self.read().await {
+            match self.read(release).await {
                 Ok(None) => return None,
                 Ok(Some(Ok(envelope))) if (self.is_receiver)(&envelope.to) => {
                     let fits = envelope.body.is_some();
@@ -78,11 +87,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Inbound<S> {
         }
     }
 
-    async fn read(&mut self) -> io::Result<Option<Request>> {
+    async fn read(&mut self, release: &(dyn Fn(usize) + Sync)) -> io::Result<Option<Request>> {
         let mut deadline = None;
         loop {
-            if let Some(request) = self.decoder.decode(&mut self.input)? {
-                return Ok(Some(request));
+            let request = self.decoder.decode(&mut self.input)?;
+            if self.decoder.omitted_bytes > 0 {
+                release(std::mem::take(&mut self.decoder.omitted_bytes));
+            }
+            if request.is_some() {
+                return Ok(request);
             }
             self.flush().await;
             let is_idle = self.input.is_empty() && self.decoder.is_idle();

@@ -4,6 +4,7 @@ mod codec;
 mod dialer;
 mod inbound;
 mod link;
+mod omit;
 mod sniff;
 #[cfg(test)]
 mod tests;
