@@ -60,6 +60,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Agent {{ $labels.hostname }} cannot run tasks and is not offered: {{ $labels.cause }}"
+      - alert: MesolithConflictingMasters
+        expr: mesolith_master_conflicting_masters > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} masters of Mesos or another cluster are published at the ZooKeeper path of {{ $labels.job }}"
+      - alert: MesolithZooKeeperUnavailable
+        expr: mesolith_master_zookeeper_unavailable == 1 and on (job, instance) mesolith_master_elected == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The leader of {{ $labels.job }} cannot publish itself in ZooKeeper"
       - alert: MesolithAgentNotRegistered
         expr: mesolith_agent_registered == 0
         for: 5m

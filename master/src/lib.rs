@@ -23,6 +23,7 @@ mod wire;
 
 pub use compat::*;
 pub use config::{Config, Flags, Options};
+pub use frontends::mesos_agents::trial::rejected_mesos_agents;
 pub use frontends::ui::offline::serve_journal;
 pub use quorum::replica::{CommittedState, Reader, Replica};
 pub use run::{Error, RunError};

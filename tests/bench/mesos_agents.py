@@ -73,7 +73,8 @@ async def run_agent(leader: int, message: bytes, servers: list[asyncio.Server]) 
             await receive(reader)
 
     async def receive(reader: asyncio.StreamReader) -> None:
-        while request := (await reader.readline()).decode():
+        # Closes the connection on the master's GET of the flags.
+        while (request := (await reader.readline()).decode()).startswith("POST"):
             headers = dict(line.split(": ") for line in (await reader.readuntil(b"\r\n\r\n")).decode().strip().splitlines())
             await reader.readexactly(int(headers["Content-Length"]))
             if "PingSlaveMessage" in request:

@@ -50,6 +50,6 @@ async fn request(address: &Address) -> Result<BTreeMap<String, String>, FlagsErr
     }
     let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
     let body = body.map_err(|_| FlagsError::Invalid)?.to_bytes();
-    let parsed = serde_json::from_slice::<FlagsResponse>(&body);
+    let parsed = serde_json::from_str::<FlagsResponse>(&String::from_utf8_lossy(&body));
     parsed.map(|it| it.flags).map_err(|_| FlagsError::Invalid)
 }

@@ -6,6 +6,7 @@ use anyhow::ensure;
 use bytes::Bytes;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::v1::Task;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::http::{self as wire, HttpResponse};
@@ -19,8 +20,21 @@ impl Leader {
         path: &str,
     ) -> anyhow::Result<(Address, T)> {
         let (address, response) = self.get(path).await?;
-        let value = serde_json::from_slice(&success(&address, response).await?)?;
-        Ok((address, value))
+        let body = success(&address, response).await?;
+        // Mesos passes on text that is not UTF-8.
+        Ok((address, serde_json::from_str(&String::from_utf8_lossy(&body))?))
+    }
+
+    /// Sends JSON to an endpoint whose effect can be repeated, and returns the body of the response.
+    pub(crate) async fn post_json(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> anyhow::Result<Bytes> {
+        let (headers, body) = ([("content-type", "application/json")], serde_json::to_vec(body)?);
+        let sent = self.post_once(path, &headers, (&new_key(), &body)).await;
+        let (address, response) = sent.map_err(OperatorError::from)?;
+        success(&address, response).await
     }
 
     /// Requests that a task be killed.

@@ -16,9 +16,11 @@ mod operator;
 mod query;
 mod resolve;
 mod sandbox;
+mod sandbox_location;
 mod scheduler;
 mod services;
 mod source;
+mod takeover;
 mod trust;
 mod volumes;
 
@@ -30,10 +32,12 @@ pub(crate) use events::{EventStream, StreamError};
 pub(crate) use leader::Leader;
 pub(crate) use operator::{OperatorError, Undecided, is_undecided};
 pub(crate) use resolve::{can_appear, sendable};
-pub(crate) use sandbox::{OutputError, Sandbox};
+pub(crate) use sandbox::Sandbox;
+pub(crate) use sandbox_location::OutputError;
 pub(crate) use scheduler::Subscription;
 pub(crate) use services::ServiceError;
 pub(crate) use source::MasterSource;
+pub(crate) use takeover::TakeoverStatus;
 pub(crate) use trust::{
     ClientSecurity, OtherCluster, credential, principal, set_credential, trust,
 };

@@ -142,7 +142,8 @@ impl Leader {
         let reply = self.post(path, &HEADERS, &json::to_vec(&request)).await?;
         let (headers, body) = success(&request, reply).await?;
         let call = kind.as_str_name();
-        let response = json::from_slice(&body);
+        // Mesos passes on text that is not UTF-8.
+        let response = json::from_slice(String::from_utf8_lossy(&body).as_bytes());
         Ok((headers, response.map_err(|source| OperatorError::Malformed { call, source })?))
     }
 

@@ -3,15 +3,11 @@
 
 use std::io::{self, IsTerminal};
 
-use http::StatusCode;
-use protocol::files::FILE;
-use protocol::pb::{self, ProtobufError};
 use protocol::v1::ContainerId;
-use protocol::v1::agent::{Call, Response, call};
 use tokio::io::{AsyncWrite, AsyncWriteExt, Stderr, Stdout};
 
 use super::address::Address;
-use super::http::{self as wire, HttpError};
+use super::sandbox_location::{Location, OutputError, read_file};
 use crate::plain;
 
 /// Bytes per read. Agents return at most 64 KiB, as in Mesos.
@@ -21,6 +17,9 @@ const CHUNK_BYTES: u64 = 64 << 10;
 #[derive(Debug)]
 pub(crate) struct Sandbox {
     files: Files,
+    /// Set until the directory is found.
+    location: Option<Location>,
+    is_required: bool,
     stdout: (CopyPosition, Stdout),
     stderr: (CopyPosition, Stderr),
 }
@@ -51,58 +50,39 @@ struct Chunk {
     data: Vec<u8>,
 }
 
-/// Why output could not be copied.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum OutputError {
-    /// The agent is unreachable; a later read may succeed.
-    #[error(transparent)]
-    Http(#[from] HttpError),
-    #[error("cannot read {path}: agent {agent} returned status {status}: {text}")]
-    Rejected { agent: Address, path: String, status: u16, text: String },
-    #[error("cannot decode the response from agent {agent}")]
-    Malformed { agent: Address, source: ProtobufError },
-    /// This process's stdout or stderr is closed or full.
-    #[error("cannot write the task's output")]
-    Write(#[source] io::Error),
-}
-
 impl Sandbox {
-    /// Locates a task's output: its executor's, unless the task has a nested container.
+    /// Refers to a task's output: its executor's, unless the task has a nested container. A command task's executor has
+    /// the task's id.
     pub(crate) fn of_task(
         agent: Address,
         ids: (&str, &str),
         container: Option<&ContainerId>,
     ) -> Self {
-        match container.and_then(|own| Some((own.parent.as_ref()?, own))) {
-            Some((parent, own)) => Self::nested(agent, ids, (&parent.value, &own.value)),
-            None => Self::new(agent, ids.0, ids.1),
-        }
-    }
-
-    /// Locates the sandbox of an executor's newest container. A command task's executor has the task's id.
-    fn new(agent: Address, framework_id: &str, executor_id: &str) -> Self {
-        let directory = format!("/framework/{framework_id}/executor/{executor_id}/latest");
-        Self::at(agent, directory)
-    }
-
-    /// Locates the sandbox of a task's nested container.
-    fn nested(
-        agent: Address,
-        (framework_id, executor_id): (&str, &str),
-        (parent, own): (&str, &str),
-    ) -> Self {
-        let executor = format!("/framework/{framework_id}/executor/{executor_id}");
-        let directory = format!("{executor}/{parent}/containers/{own}");
-        Self::at(agent, directory)
-    }
-
-    fn at(agent: Address, directory: String) -> Self {
-        let files = Files { agent, directory };
+        let location = Location::new(ids, container);
         Self {
-            files,
+            files: Files { agent, directory: location.own() },
+            location: Some(location),
+            is_required: false,
             stdout: (CopyPosition::default(), tokio::io::stdout()),
             stderr: (CopyPosition::default(), tokio::io::stderr()),
         }
+    }
+
+    /// Makes a missing sandbox an error. Otherwise it has no output yet.
+    pub(crate) fn require(&mut self) {
+        self.is_required = true;
+    }
+
+    /// Finds the directory on the agent, and returns whether it exists.
+    async fn locate(&mut self) -> Result<bool, OutputError> {
+        let Some(location) = &self.location else { return Ok(true) };
+        let agent = &self.files.agent;
+        match location.find(agent).await? {
+            Some(directory) => (self.files.directory, self.location) = (directory, None),
+            None if self.is_required => return Err(OutputError::Missing(agent.clone())),
+            None => {}
+        }
+        Ok(self.location.is_none())
     }
 
     /// Escapes control characters on streams that are terminals. `copy` is then not cancel safe.
@@ -113,12 +93,18 @@ impl Sandbox {
 
     /// Skips all but the last `lines` lines of each stream.
     pub(crate) async fn seek_tail(&mut self, lines: u64) -> Result<(), OutputError> {
+        if !self.locate().await? {
+            return Ok(());
+        }
         self.files.seek_tail("stdout", lines, &mut self.stdout.0).await?;
         self.files.seek_tail("stderr", lines, &mut self.stderr.0).await
     }
 
     /// Returns whether [`Self::copy`] has anything to copy.
-    pub(crate) async fn has_output(&self) -> Result<bool, OutputError> {
+    pub(crate) async fn has_output(&mut self) -> Result<bool, OutputError> {
+        if !self.locate().await? {
+            return Ok(false);
+        }
         for (name, copied) in [("stdout", &self.stdout.0), ("stderr", &self.stderr.0)] {
             let Some(chunk) = self.files.read(name, copied.bytes).await? else { continue };
             let was_rotated = copied.file.as_ref().is_some_and(|it| *it != chunk.file);
@@ -131,6 +117,9 @@ impl Sandbox {
 
     /// Copies new output. Cancel safe: the next call resumes at the same position.
     pub(crate) async fn copy(&mut self) -> Result<(), OutputError> {
+        if !self.locate().await? {
+            return Ok(());
+        }
         self.files.copy("stdout", &mut self.stdout).await?;
         self.files.copy("stderr", &mut self.stderr).await
     }
@@ -207,30 +196,11 @@ impl Files {
 
     /// Reads a chunk of a file, which is empty at its end. Returns `None` if the file does not exist.
     async fn read(&self, name: &str, offset: u64) -> Result<Option<Chunk>, OutputError> {
-        let path = format!("{}/{name}", self.directory);
-        let read_file = call::ReadFile { path: path.clone(), offset, length: Some(CHUNK_BYTES) };
-        let request = Call {
-            r#type: Some(call::Type::ReadFile.into()),
-            read_file: Some(read_file),
-            ..Call::default()
-        };
-        let media = "application/x-protobuf";
-        let headers = [("content-type", media), ("accept", media)];
-        let reply = wire::post(&self.agent, "/api/v1", &headers, pb::to_vec(&request)).await?;
-        let status = reply.status();
-        let file = reply.headers().get(FILE).and_then(|file| file.to_str().ok());
-        let file = file.unwrap_or_default().to_owned();
-        let body = wire::body(&self.agent, reply).await?;
-        if status == StatusCode::NOT_FOUND {
-            return Ok(None);
-        }
-        let agent = self.agent.clone();
-        if !status.is_success() {
-            let text = String::from_utf8_lossy(&body).trim().to_owned();
-            return Err(OutputError::Rejected { agent, path, status: status.as_u16(), text });
-        }
-        let response: Response =
-            pb::from_slice(&body).map_err(|source| OutputError::Malformed { agent, source })?;
-        Ok(response.read_file.map(|read| Chunk { file, size: read.size, data: read.data }))
+        let found =
+            read_file(&self.agent, format!("{}/{name}", self.directory), (offset, CHUNK_BYTES))
+                .await?;
+        Ok(found.and_then(|(file, response)| {
+            response.read_file.map(|read| Chunk { file, size: read.size, data: read.data })
+        }))
     }
 }

@@ -15,7 +15,7 @@ use super::settings::{Setting, Settings, Source};
 /// The first path segments of the endpoints of both daemons.
 const ENDPOINTS: &str = "api backup containerizer containers create-volumes destroy-volumes events explain files flags \
     frameworks health held-agents help kill-task logging machine maintenance metrics monitor outcome ping profiler quota \
-    ready redirect registrar(1) reserve roles slaves state state-summary system tasks teardown ui unhealthy-agents \
+    ready redirect registrar(1) reserve roles slaves state state-summary system takeover tasks teardown ui unhealthy-agents \
     unreserve v2 version weights";
 const FILE_ENDPOINTS: [&str; 4] = ["browse", "debug", "download", "read"];
 const DNS_KEYS: [&str; 4] = ["nameservers", "domain", "search", "options"];

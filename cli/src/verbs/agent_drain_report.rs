@@ -1,11 +1,15 @@
-//! Describes what a drain does to the services and jobs on an agent.
+//! Describes what a drain does to the services and jobs on an agent, and which updates it waits for.
 
 use std::collections::BTreeSet;
 
 use scheduler_api::types::{Drain, DrainedWorkload, Treatment};
 
+use super::agent_show::tasks_on;
 use crate::client::Leader;
 use crate::say::say;
+
+/// The number of polls between two reads of all tasks.
+const POLLS_PER_TASK_READ: u32 = 10;
 
 /// Returns one line for each service and job on an agent.
 pub(super) async fn lines(leader: &Leader, agent_id: &str) -> anyhow::Result<Vec<String>> {
@@ -15,16 +19,40 @@ pub(super) async fn lines(leader: &Leader, agent_id: &str) -> anyhow::Result<Vec
 
 /// The lines that a drain has printed and that still apply.
 #[derive(Debug, Default)]
-pub(super) struct Progress(BTreeSet<String>);
+pub(super) struct Progress {
+    printed: BTreeSet<String>,
+    /// The lines about unacknowledged updates.
+    updates: Vec<String>,
+    polls: u32,
+}
 
 impl Progress {
     /// Prints the lines that have changed. The drain does not depend on them: a principal may drain without
     /// permission to read services, and an older master lacks the route.
     pub(super) async fn print(&mut self, leader: &Leader, agent_id: &str) {
+        self.polls += 1;
+        if self.polls.is_multiple_of(POLLS_PER_TASK_READ) {
+            let updates = unacknowledged(leader, agent_id).await;
+            updates.iter().filter(|it| !self.updates.contains(it)).for_each(|it| say(it));
+            self.updates = updates;
+        }
         let Ok(lines) = lines(leader, agent_id).await else { return };
-        lines.iter().filter(|it| !self.0.contains(*it)).for_each(|it| say(it));
-        self.0 = lines.into_iter().collect();
+        lines.iter().filter(|it| !self.printed.contains(*it)).for_each(|it| say(it));
+        self.printed = lines.into_iter().collect();
     }
+}
+
+/// Returns one line for each terminal task whose framework has not acknowledged its update.
+async fn unacknowledged(leader: &Leader, agent_id: &str) -> Vec<String> {
+    let tasks = tasks_on(leader, agent_id).await.unwrap_or_default();
+    let lines = tasks.iter().filter(|it| it.state().is_terminal()).map(|task| {
+        let (framework, state) = (&task.framework_id.value, task.state().as_str_name());
+        format!(
+            "waits for framework {framework} to acknowledge {state} of task {}",
+            task.task_id.value
+        )
+    });
+    lines.collect()
 }
 
 fn describe(workload: &DrainedWorkload) -> String {

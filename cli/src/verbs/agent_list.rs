@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 use protocol::v1::master::call::Type;
+use protocol::v1::master::response::GetAgents;
 use protocol::v1::master::response::get_agents::Agent;
 use protocol::v1::{DrainInfo, DrainState, Resource};
 use serde::Serialize;
@@ -14,6 +15,7 @@ use crate::table::{self, Row, or_dash};
 
 const EXAMPLES: &str = "\
 Only ACTIVE agents are offered. The other states are DRAINING, DRAINED, DEACTIVATED and DISCONNECTED.
+An AWAITED agent has not registered with the new leader yet; launches on it wait for that.
 
 Examples:
   mesolith agent list
@@ -69,20 +71,29 @@ impl AgentList {
         let leader = self.listing.leader();
         let response = block_on(async { Ok(leader.operate(Type::GetAgents).await?) })
             .context("cannot list agents")?;
-        let agents = response.get_agents.unwrap_or_default().agents;
-        let rows: Vec<AgentRow> = agents.into_iter().map(row).collect();
+        let rows: Vec<AgentRow> =
+            with_states(response.get_agents.unwrap_or_default()).map(row).collect();
         table::print(&rows, self.listing.json).context("cannot print agents")?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
-fn row(agent: Agent) -> AgentRow {
+/// Lists the registered agents and then the awaited ones, of which only the `AgentInfo` is reported.
+pub(super) fn with_states(listed: GetAgents) -> impl Iterator<Item = (&'static str, Agent)> {
+    let awaited = listed.recovered_agents.into_iter().map(|agent_info| {
+        let total_resources = agent_info.resources.clone();
+        ("AWAITED", Agent { agent_info, total_resources, ..Agent::default() })
+    });
+    listed.agents.into_iter().map(|agent| (state(&agent), agent)).chain(awaited)
+}
+
+fn row((state, agent): (&'static str, Agent)) -> AgentRow {
     let usage = |name| Usage {
         total: amount(&agent.total_resources, name),
         used: amount(&agent.allocated_resources, name),
     };
     AgentRow {
-        state: state(&agent),
+        state,
         cpus: usage("cpus"),
         mem: usage("mem"),
         disk: usage("disk"),

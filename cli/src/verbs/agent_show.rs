@@ -62,12 +62,11 @@ impl AgentShow {
     async fn report(&self) -> anyhow::Result<Report> {
         let leader = self.masters.leader();
         let agent_id = leader.agent_id(&self.agent).await?;
-        let agents = leader.operate(Type::GetAgents).await?.get_agents.unwrap_or_default().agents;
-        let agent = agents
-            .iter()
-            .find(|it| it.agent_info.id.as_ref().is_some_and(|id| id.value == agent_id))
+        let agents = leader.operate(Type::GetAgents).await?.get_agents.unwrap_or_default();
+        let (state, agent) = agent_list::with_states(agents)
+            .find(|(_, it)| it.agent_info.id.as_ref().is_some_and(|id| id.value == agent_id))
             .context("no such agent is registered")?;
-        let (info, tasks) = (&agent.agent_info, active_tasks(&leader, &agent_id).await?);
+        let (info, tasks) = (&agent.agent_info, tasks_on(&leader, &agent_id).await?);
         let names = Names::fetch(&leader).await?;
         let mut reserved = BTreeMap::<_, Vec<_>>::new();
         for resource in &agent.total_resources {
@@ -86,7 +85,7 @@ impl AgentShow {
             agent_id,
             hostname: info.hostname.clone(),
             port: info.port(),
-            state: agent_list::state(agent),
+            state,
             version: agent.version.clone(),
             registered: agent.registered_time.map(|it| details::time(it.nanoseconds as f64 / 1e9)),
             domain: domain.map(|it| format!("{}/{}", it.region.name, it.zone.name)),
@@ -106,9 +105,16 @@ impl AgentShow {
 
 /// Returns the non-terminal tasks on an agent.
 pub(super) async fn active_tasks(leader: &Leader, agent_id: &str) -> anyhow::Result<Vec<Task>> {
+    let mut tasks = tasks_on(leader, agent_id).await?;
+    tasks.retain(|it| !it.state().is_terminal());
+    Ok(tasks)
+}
+
+/// Returns the tasks on an agent, including terminal ones whose update is not acknowledged.
+pub(super) async fn tasks_on(leader: &Leader, agent_id: &str) -> anyhow::Result<Vec<Task>> {
     let all = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
     let all = all.tasks.into_iter().chain(all.unreachable_tasks);
-    Ok(all.filter(|it| it.agent_id.value == agent_id && !it.state().is_terminal()).collect())
+    Ok(all.filter(|it| it.agent_id.value == agent_id).collect())
 }
 
 fn attribute(Attribute { name, scalar, ranges, set, text, .. }: Attribute) -> (String, String) {

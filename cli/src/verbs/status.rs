@@ -10,7 +10,7 @@ use scheduler_api::types::{Undefined, UndefinedWorkloads};
 use serde::{Deserialize, Serialize};
 
 use super::{Masters, block_on, details, quorum};
-use crate::client::{Address, Leader};
+use crate::client::{Address, Leader, TakeoverStatus};
 use crate::table::{self, Row};
 
 /// Summarize the cluster: leader, masters, agents, frameworks, tasks and resources
@@ -52,6 +52,8 @@ struct Report {
     unhealthy_agents: Vec<UnhealthyAgent>,
     /// The built-in scheduler's tasks and volumes that no definition covers.
     undefined: Vec<Undefined>,
+    /// Unset if the master does not report it.
+    takeover: Option<TakeoverStatus>,
 }
 
 #[derive(Deserialize)]
@@ -128,11 +130,16 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
     }
     // A master of an earlier release lacks the route.
     let undefined = Leader::among(only).workloads::<UndefinedWorkloads>("undefined").await;
+    let mut agents: Counts = counts("slaves", &["active", "awaited", "inactive", "unreachable"]);
+    // The metric counts an agent as active before it has registered with a new leader.
+    agents.insert("active", agents["active"].saturating_sub(agents["awaited"]));
+    let takeover = Leader::among(only).takeover().await.ok();
     Ok(Report {
+        takeover,
         cluster,
         leader,
         masters,
-        agents: counts("slaves", &["active", "inactive", "unreachable"]),
+        agents,
         frameworks: counts("frameworks", &["active", "inactive"]),
         tasks: counts("tasks", &["staging", "starting", "running", "killing", "unreachable"]),
         unhealthy_tasks,
@@ -182,6 +189,7 @@ impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let unhealthy = self.unhealthy_tasks.filter(|count| *count > 0);
         let unhealthy = unhealthy.map(|count| format!(" ({count} unhealthy)")).unwrap_or_default();
+        let takeover = self.takeover.as_ref();
         details::fields(
             out,
             &[
@@ -192,6 +200,8 @@ impl fmt::Display for Report {
                 ("Frameworks", &list(&self.frameworks)),
                 ("Tasks", &list(&self.tasks).replace("running", &format!("running{unhealthy}"))),
                 ("Completed", &list(&self.completed_tasks)),
+                ("Takeover", takeover.map_or("", TakeoverStatus::summary)),
+                ("Warning", &takeover.and_then(TakeoverStatus::warning).unwrap_or_default()),
             ],
         )?;
         details::section(out, &self.resources)?;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::Args;
-use protocol::v1::Task;
+use protocol::v1::{Task, TaskState};
 use tokio::time::sleep;
 
 use super::block_on;
@@ -52,8 +52,12 @@ pub(super) fn sandbox(agent: Address, task: &Task) -> Sandbox {
     let executor = task.executor_id.as_ref().map_or(&task.task_id.value, |id| &id.value);
     let names = (task.framework_id.value.as_str(), executor.as_str());
     let containers = task.statuses.iter().filter_map(|status| status.container_status.as_ref());
-    let mut ids = containers.filter_map(|status| status.container_id.as_ref());
-    Sandbox::of_task(agent, names, ids.find(|id| id.parent.is_some()))
+    let ids = containers.filter_map(|status| status.container_id.as_ref());
+    let mut sandbox = Sandbox::of_task(agent, names, ids.max_by_key(|id| id.parent.is_some()));
+    if !matches!(task.state(), TaskState::TaskStaging | TaskState::TaskStarting) {
+        sandbox.require();
+    }
+    sandbox
 }
 
 impl TaskLog {
@@ -82,6 +86,9 @@ impl TaskLog {
                 self.copy(&mut sandbox).await?;
             }
             ended = self.selector.find(&leader).await?.1;
+        }
+        if self.follow {
+            sandbox.require();
         }
         // Copy what was written between the last poll and the termination.
         Ok(self.copy(&mut sandbox).await?)

@@ -7,13 +7,15 @@ mod detect;
 mod ensemble;
 mod entry;
 mod members;
+mod publication;
 mod publish;
 mod url;
 
 pub use detect::{Detector, LookupError, lookup};
 pub use ensemble::{Auth, Ensemble};
 pub use members::{agree_on_members, members_path, record_members};
-pub use publish::publish;
+pub use publication::{Publication, Stance};
+pub use publish::{Candidate, publish, remove_persistent_entries};
 pub use url::{SCHEME, Url, UrlError};
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use super::allocator_module::AllocatorModule;
 use super::clock::Clock;
 use super::core::{Caller, Core, Input, Release, WINDOW_BATCHES, Work};
 use super::deferred::DeferredReconciliations;
+use super::discovery::Discovery;
 use super::inbox::{ReplyTo, Request};
 use super::pacing::Pacer;
 use super::unhealthy::AgentFaults;
@@ -56,6 +57,7 @@ pub(crate) struct Shell {
     pub(crate) accepts_mesos_agents: bool,
     pub(crate) whitelist: Option<Whitelist>,
     pub(crate) faults: AgentFaults,
+    pub(crate) discovery: Discovery,
     pub(crate) features: FeatureGate,
     pub(crate) leadership: LeadershipWatch,
     pub(crate) requests: mpsc::UnboundedReceiver<Request>,
@@ -202,6 +204,7 @@ impl Shell {
             core.scheduler.note_restore();
         }
         core.faults = self.faults.clone();
+        core.discovery = self.discovery.clone();
         core.delegation = self.allocator.as_ref().map(|_| Delegation::default());
         core.measured(self.meter.clone())
     }

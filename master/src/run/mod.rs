@@ -26,7 +26,7 @@ use crate::auth::rate_limit::Admission;
 use crate::config::clock;
 use crate::config::{Config, Flags, existing_journal};
 use crate::frontends::quorum_auth::QuorumAuth;
-use crate::leader::{AgentFaults, Shell, WINDOW_BATCHES, inbox, lead};
+use crate::leader::{AgentFaults, Discovery, Shell, WINDOW_BATCHES, inbox, lead};
 use crate::quorum::bootstrap;
 use crate::quorum::features::{FeatureGate, fence_directory};
 use crate::quorum::leadership::LeadershipWatch;
@@ -255,9 +255,10 @@ fn start(
         journal: journal.clone(),
         committed: committed.clone(),
         settings: config.leader_settings(),
-        accepts_mesos_agents: config.options.migration.accept_mesos_agents,
+        accepts_mesos_agents: config.options.migration.accepts_mesos_agents(),
         whitelist: config.allowlists.whitelist.clone(),
         faults: AgentFaults::default(),
+        discovery: Discovery::new(&config.options.migration),
         features: services.features.clone(),
         leadership: leadership.clone(),
         requests,
@@ -285,6 +286,7 @@ fn start(
         admission: Admission::new(config.rate_limits.as_ref()),
         confirmed: Confirmed::default(),
         agent_faults: shell.faults.clone(),
+        discovery: shell.discovery.clone(),
         rejected_agents: RejectionLog::default(),
         render_pool: RenderPool::for_host(),
         documents,

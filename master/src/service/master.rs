@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use crate::auth::Access;
 use crate::auth::rate_limit::Admission;
 use crate::config::{Flags, clock};
-use crate::leader::{AgentFaults, Caller, Inbox, SubmitError};
+use crate::leader::{AgentFaults, Caller, Discovery, Inbox, SubmitError};
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::Reader;
 use crate::service::builtin::Builtin;
@@ -50,6 +50,7 @@ pub(crate) struct Master {
     /// The directives that agents have confirmed.
     pub(crate) confirmed: Confirmed,
     pub(crate) agent_faults: AgentFaults,
+    pub(crate) discovery: Discovery,
     pub(crate) rejected_agents: RejectionLog,
     /// Renders small responses.
     pub(crate) render_pool: RenderPool<Rendered>,

@@ -14,3 +14,4 @@ pub(crate) mod probes;
 pub(crate) mod queries;
 pub(crate) mod render;
 pub(crate) mod scheduler;
+pub(crate) mod takeover;

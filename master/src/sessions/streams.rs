@@ -186,6 +186,11 @@ impl Streams {
         Some((session, unanswered))
     }
 
+    /// Returns the agent of an open, registered stream.
+    pub(crate) fn agent(&self, session: Session) -> Option<AgentId> {
+        self.lock().agents.get(&session)?.agent
+    }
+
     /// Checks whether an agent's stream is open.
     pub(crate) fn is_open(&self, session: Session) -> bool {
         self.lock().agents.contains_key(&session)

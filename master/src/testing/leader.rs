@@ -70,6 +70,7 @@ impl LeaderLoop {
             public: None,
             whitelist: None,
             faults: crate::leader::AgentFaults::default(),
+            discovery: crate::leader::Discovery::default(),
         }));
         runtime::spawn(async move {
             while let Some(next) = released.recv().await {

@@ -24,7 +24,7 @@ const ACCEPT: &str = "--accept-mesos-agents";
 const UUID: [u8; 16] = uuid::Builder::from_random_bytes([7; 16]).into_uuid().into_bytes();
 
 /// Returns a message of Mesos 1.11.0: the command task `writer` with the volume `table`, and `member` in a task group.
-fn recorded() -> ReregisterSlave {
+pub(super) fn recorded() -> ReregisterSlave {
     from_slice(include_bytes!("reregister-1.11.0.bin")).expect("a valid message")
 }
 
@@ -32,27 +32,27 @@ fn agent_id() -> Value {
     json!({"value": recorded().info.id.expect("an id").value})
 }
 
-async fn start(flags: &[&str]) -> (Cluster, String) {
+pub(super) async fn start(flags: &[&str]) -> (Cluster, String) {
     let cluster = Cluster::start_with(1, flags).await;
     let address = cluster.leader().await;
     (cluster, address)
 }
 
-async fn subscribe(address: &str) -> Scheduler {
+pub(super) async fn subscribe(address: &str) -> Scheduler {
     let mut info = scheduler::info("live");
     info["id"] = json!({"value": recorded().tasks[0].framework_id.value});
     (info["principal"], info["roles"]) = (json!("live"), json!(["db"]));
     Scheduler::subscribe(address, info).await
 }
 
-async fn agents(address: &str) -> Vec<Value> {
+pub(super) async fn agents(address: &str) -> Vec<Value> {
     get(address, "/slaves").await.json()["slaves"].as_array().expect("a list").clone()
 }
 
-struct MesosAgent(Driver);
+pub(super) struct MesosAgent(pub(super) Driver);
 
 impl MesosAgent {
-    async fn connect(address: &str) -> Self {
+    pub(super) async fn connect(address: &str) -> Self {
         Self(Driver::connect_as("slave(1)", address).await)
     }
 
@@ -68,14 +68,14 @@ impl MesosAgent {
         }
     }
 
-    async fn expect<M: Named + Checked + Default>(&mut self) -> M {
+    pub(super) async fn expect<M: Named + Checked + Default>(&mut self) -> M {
         let Envelope { name, body, .. } = self.next().await;
         assert_eq!(name, M::NAME);
         from_slice(&body.expect("no size limit")).expect("a valid message")
     }
 
     /// Retries the registration, as Mesos does, until it is confirmed.
-    async fn register(&mut self, registration: &ReregisterSlave) {
+    pub(super) async fn register(&mut self, registration: &ReregisterSlave) {
         let retries = async {
             loop {
                 self.0.send(registration.clone()).await;
@@ -121,7 +121,7 @@ impl MesosAgent {
     }
 }
 
-async fn adopt(address: &str) -> MesosAgent {
+pub(super) async fn adopt(address: &str) -> MesosAgent {
     let mut agent = MesosAgent::connect(address).await;
     agent.register(&recorded()).await;
     agent

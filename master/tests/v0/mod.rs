@@ -4,6 +4,7 @@
 mod agents;
 mod authentication;
 mod driver;
+mod switch;
 
 use libprocess::Pid;
 use libprocess::messages::{

@@ -147,6 +147,9 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .text("healthy", fault.is_none())
             .maybe("reason", fault.as_ref().map(|it| &it.cause))
             .maybe("message", fault.as_ref().map(|it| &it.message)),
+        Event::ClusterTakenOver { agents } => it.number("marks", agents.marks.len()),
+        Event::ClusterHandedBack {} => it,
+        Event::AgentMarkApplied { agent_id } => it.text("agent_id", agent_id),
     };
     it.0
 }

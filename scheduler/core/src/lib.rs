@@ -36,7 +36,7 @@ mod tests;
 pub mod volumes;
 
 pub use codec::{Entry, EntryWriter, Record};
-pub use engine::{HEALTH_CAUSE, Options, SESSION, Scheduler};
+pub use engine::{HEALTH_CAUSE, Options, SESSION, Scheduler, Switch};
 pub use event::{Event, apply};
 pub use host::{Host, JobLaunch, Launch, View, Wire};
 pub use model::State;

@@ -14,7 +14,7 @@ MASTER_FLAGS = ("--accept-mesos-agents", "--agent-ping-timeout=3secs")
 class Migration(ABC):
     def __init__(self, site: Site) -> None:
         self.site = site
-        self.masters = [site.mesos_master]
+        self.masters = site.mesos_masters
         wait("both agents", lambda: len(self.active_agents()) == 2)
         self.ids = self.active_agents()
 

@@ -19,21 +19,24 @@ from zookeeper import ZooKeeper
 
 RESOURCES = "cpus:4;mem:4096;disk:1024"
 CREDENTIAL = {"principal": "agent", "secret": "s3cret"}
+FRAMEWORK_CREDENTIAL = {"principal": "live", "secret": "l1ve"}
 
 
 class Site:
     """Every daemon is named by its port, logs to PORT.log and works in the directory PORT."""
 
-    def __init__(self, mesolith: str, mesos_home: Path, directory: Path, zk: str, hostname: str) -> None:
-        self.mesolith, self.mesos_home, self.directory, self.zk = mesolith, mesos_home, directory, zk
+    def __init__(self, mesolith: str, mesos_home: Path, directory: Path, zookeeper: ZooKeeper, hostname: str) -> None:
+        self.mesolith, self.mesos_home, self.directory, self.zk = mesolith, mesos_home, directory, zookeeper.url()
+        self.zookeeper = zookeeper
         # The --hostname of the daemons that start next, or empty for none.
         self.hostname = hostname
-        first = free_ports(8)
+        first = free_ports(10)
         self.mesos_master, self.spare_master, self.spare_agent = first, first + 1, first + 2
         self.masters, self.agents = [first + 3, first + 4, first + 5], [first + 6, first + 7]
+        self.mesos_masters = [self.mesos_master]
         self.processes: dict[int, subprocess.Popen] = {}
         (directory / "credential").write_text(json.dumps(CREDENTIAL))
-        (directory / "credentials").write_text(json.dumps({"credentials": [CREDENTIAL]}))
+        (directory / "credentials").write_text(json.dumps({"credentials": [CREDENTIAL, FRAMEWORK_CREDENTIAL]}))
 
     def start(self, port: int, *command: str | Path) -> None:
         flags = ["--ip=127.0.0.1", f"--port={port}", f"--work_dir={self.directory / str(port)}"]
@@ -71,8 +74,11 @@ class Site:
         flags = [f"--resources={RESOURCES};ports:[{first}-{first + 299}]", f"--attributes=rack:r{rack}"]
         return [*flags, f"--master={master or self.zk}", f"--credential={self.directory}/credential"]
 
+    def isolation_flags(self, port: int) -> list[str]:
+        return ["--launcher=posix", "--isolation=posix/cpu,posix/mem"]
+
     def start_mesos_agent(self, port: int, master: str = "") -> None:
-        flags = [f"--launcher_dir={self.mesos_home}/libexec", "--launcher=posix", "--isolation=posix/cpu,posix/mem"]
+        flags = [f"--launcher_dir={self.mesos_home}/libexec", *self.isolation_flags(port)]
         flags += [f"--{name}_dir={self.directory}/{port}.{name}" for name in ("runtime", "fetcher_cache", "docker_store", "appc_store")]
         flags += ["--no-systemd_enable_support", "--executor_reregistration_timeout=10secs"]
         self.start(port, self.mesos_home / "bin/mesos-agent", *flags, *self.agent_flags(port, master))
@@ -90,19 +96,40 @@ class Site:
         return wait("a leader", lambda: next(filter(leads, ports), None))
 
 
+class ProductionSite(Site):
+    """Has three Mesos masters, authenticates frameworks too, and isolates tasks in cgroups (version 1)."""
+
+    def __init__(self, *arguments: object) -> None:
+        super().__init__(*arguments)
+        self.mesos_masters += [self.mesos_master + 8, self.mesos_master + 9]
+
+    def master_flags(self) -> list[str]:
+        return [*super().master_flags(), "--authenticate_frameworks"]
+
+    def start_mesos_master(self) -> None:
+        """Starts those that are not running."""
+        flags = ["--quorum=2", "--authenticate_http_frameworks", "--http_framework_authenticators=basic", *self.master_flags()]
+        for port in self.mesos_masters:
+            if port not in self.processes or self.processes[port].poll() is not None:
+                self.start(port, self.mesos_home / "bin/mesos-master", *flags)
+
+    def isolation_flags(self, port: int) -> list[str]:
+        return ["--launcher=linux", "--isolation=cgroups/cpu,cgroups/mem", f"--cgroups_root={self.directory.name}/{port}"]
+
+
 @contextlib.contextmanager
-def mesos_site(mesolith: str, hostname: str = "127.0.0.1") -> Iterator[Site]:
+def mesos_site(mesolith: str, hostname: str = "127.0.0.1", kind: type[Site] = Site) -> Iterator[Site]:
     """Yields a site on which a Mesos master leads and two Mesos agents have started."""
     if not (mesos_home := os.environ.get("MESOS_HOME")):
         raise SkipTest("needs MESOS_HOME, an installation of Apache Mesos 1.11")
     if os.geteuid():
         raise SkipTest("needs root")
     with ZooKeeper() as zookeeper, workspace(mesolith) as directory:
-        site = Site(mesolith, Path(mesos_home), directory, zookeeper.url(), hostname)
+        site = kind(mesolith, Path(mesos_home), directory, zookeeper, hostname)
         site.start_mesos_master()
         for port in site.agents:
             site.start_mesos_agent(port)
-        site.leader([site.mesos_master])
+        site.leader(site.mesos_masters)
         yield site
 
 

@@ -29,8 +29,8 @@ def allocated(*resources: dict) -> list[dict]:
 
 
 class Framework(Client):
-    def __init__(self, masters: list[str], directory: Path) -> None:
-        super().__init__(masters, role=ROLE, capabilities=("MULTI_ROLE", "RESERVATION_REFINEMENT", "PARTITION_AWARE"))
+    def __init__(self, masters: list[str], directory: Path, secret: str | None = None) -> None:
+        super().__init__(masters, role=ROLE, capabilities=("MULTI_ROLE", "RESERVATION_REFINEMENT", "PARTITION_AWARE"), secret=secret)
         self.directory = directory
         # Each entry returns its operations for an offer that suits it.
         self.pending: list[Callable[[dict], list[dict] | None]] = []
@@ -58,16 +58,16 @@ class Framework(Client):
     def send(self, kind: str, body: dict) -> None:
         self.driver._send({"type": kind, "framework_id": {"value": self.framework_id}, kind.lower(): body})
 
-    def start(self, name: str, agent_id: str, command: str = "sleep 3600", kind: str = "command", new_volume: str = "") -> None:
+    def start(self, name: str, agent_id: str, command: str = "sleep 3600", kind: str = "command", new_volume: str = "", **fields: object) -> None:
         """Runs a task of the kind `command`, `group` or `executor`, and waits until its process has started."""
-        self.submit(name, agent_id, f"echo $$ >> {self.directory}/{name}.pid; exec {command}", kind, new_volume, create=True)
+        self.submit(name, agent_id, f"echo $$ >> {self.directory}/{name}.pid; exec {command}", kind, new_volume, create=True, **fields)
         self.wait_state(name, "TASK_RUNNING", TIMEOUT)
         wait(f"the process of {name}", lambda: self.pids(name))
         self.lasting.add(name)
 
-    def submit(self, name: str, agent_id: str, command: str, kind: str, volume_id: str, create: bool) -> None:
+    def submit(self, name: str, agent_id: str, command: str, kind: str, volume_id: str, create: bool, **fields: object) -> None:
         small = allocated(scalar("cpus", 0.1), scalar("mem", 64))
-        task = {"task_id": {"value": name}, "name": name, "agent_id": {"value": agent_id}, "command": {"value": command}}
+        task = {"task_id": {"value": name}, "name": name, "agent_id": {"value": agent_id}, "command": {"value": command}, **fields}
         task["resources"] = small + (allocated(volume(volume_id)) if volume_id else [])
         executor = {"executor_id": {"value": name}, "framework_id": {"value": self.framework_id}, "resources": small}
         operations = [{"type": "LAUNCH", "launch": {"task_infos": [task]}}]

@@ -47,7 +47,8 @@ impl Logs {
             match copied {
                 Ok(()) => {}
                 Err(Some(error @ OutputError::Write(_))) => return Err(error.into()),
-                Err(_) if self.follows => {}
+                Err(None) if self.follows => {}
+                Err(_) if self.follows && tasks.contains(&id.as_str()) => {}
                 Err(error) => {
                     let cause = error.map_or_else(
                         || "the master no longer lists the task".into(),

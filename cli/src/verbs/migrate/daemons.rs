@@ -34,26 +34,53 @@ pub(super) async fn masters(sources: &[MasterSource]) -> anyhow::Result<Vec<Vec<
     Ok(all)
 }
 
-/// Reads the flags of these masters and of all agents, and returns the findings.
-pub(super) async fn findings(masters: &[Vec<Address>], state: &GetState) -> Vec<Finding> {
-    let masters: Vec<DaemonFlags> = futures::stream::iter(masters)
+/// The flags of the masters, and of the agents with their ids.
+#[derive(Default)]
+pub(super) struct Daemons {
+    masters: Vec<DaemonFlags>,
+    agents: BTreeMap<String, DaemonFlags>,
+}
+
+/// Reads the flags of these masters and of all registered agents.
+pub(super) async fn read_all(masters: &[Vec<Address>], state: &GetState) -> Daemons {
+    let masters = futures::stream::iter(masters)
         .map(|addresses| read_master(addresses.as_slice()))
         .buffer_unordered(REQUESTS_MAX)
         .collect()
         .await;
     let registered = state.get_agents.iter().flat_map(|it| &it.agents);
-    let mut agents: Vec<DaemonFlags> = futures::stream::iter(registered)
+    let agents = futures::stream::iter(registered)
         .map(read_agent)
         .buffer_unordered(REQUESTS_MAX)
         .collect()
         .await;
-    for info in state.get_agents.iter().flat_map(|it| &it.recovered_agents) {
-        agents.push((host(info), Err("the agent has not reregistered".to_owned())));
+    Daemons { masters, agents }
+}
+
+impl Daemons {
+    pub(super) fn findings(&self) -> Vec<Finding> {
+        let checker = RemoteChecker::new(Arguments::command());
+        let mut found = group(&checker, "master", self.masters.iter());
+        found.extend(group(&checker, "agent", self.agents.values()));
+        found
     }
-    let checker = RemoteChecker::new(Arguments::command());
-    let mut found = group(&checker, "master", masters);
-    found.extend(group(&checker, "agent", agents));
-    found
+
+    /// Returns a flag of the first master that has it.
+    pub(super) fn master_flag(&self, name: &str) -> Option<&str> {
+        self.masters
+            .iter()
+            .find_map(|(_, flags)| flags.as_ref().ok()?.get(name))
+            .map(String::as_str)
+    }
+
+    pub(super) fn agent_flags(&self, id: &str) -> Option<&BTreeMap<String, String>> {
+        self.agents.get(id)?.1.as_ref().ok()
+    }
+
+    /// Checks whether an agent accepted no connection.
+    pub(super) fn is_down(&self, id: &str) -> bool {
+        matches!(self.agents.get(id), Some((_, Err(cause))) if cause.starts_with("cannot connect"))
+    }
 }
 
 /// Tries a master's addresses until one responds with its flags.
@@ -68,12 +95,12 @@ async fn read_master(addresses: &[Address]) -> DaemonFlags {
     last
 }
 
-async fn read_agent(agent: &Agent) -> DaemonFlags {
+async fn read_agent(agent: &Agent) -> (String, DaemonFlags) {
     let flags = match listen_address(agent) {
         Ok(address) => read(&address).await,
         Err(error) => Err(error.to_string()),
     };
-    (host(&agent.agent_info), flags)
+    (agent.agent_info.id.clone().unwrap_or_default().value, (host(&agent.agent_info), flags))
 }
 
 async fn read(address: &Address) -> Result<BTreeMap<String, String>, String> {
@@ -90,11 +117,15 @@ fn host(info: &AgentInfo) -> String {
 }
 
 /// Checks each daemon, and merges equal findings.
-fn group(checker: &RemoteChecker, daemon: &'static str, all: Vec<DaemonFlags>) -> Vec<Finding> {
+fn group<'a>(
+    checker: &RemoteChecker,
+    daemon: &'static str,
+    all: impl Iterator<Item = &'a DaemonFlags>,
+) -> Vec<Finding> {
     let mut groups: BTreeMap<FlagFinding, BTreeSet<String>> = BTreeMap::new();
     for (name, flags) in all {
         let found = match flags {
-            Ok(flags) => checker.check(daemon, &flags),
+            Ok(flags) => checker.check(daemon, flags),
             Err(cause) => {
                 let reason = format!("cannot read the flags: {cause}");
                 vec![FlagFinding::new(Verdict::Unchecked, "--*", &reason)]
@@ -148,7 +179,7 @@ mod tests {
 
     fn state(addresses: &[&Address]) -> GetState {
         let agents = addresses.iter().enumerate().map(|(number, address)| {
-            let info = json!({"hostname": format!("node{number}"), "port": 5051});
+            let info = json!({"hostname": format!("node{number}"), "port": 5051, "id": {"value": format!("S{number}")}});
             let pid = format!("slave(1)@{address}");
             json!({"agent_info": info, "active": true, "version": "1.11.0", "pid": pid})
         });
@@ -163,7 +194,7 @@ mod tests {
         let usual = serve("200 OK", json!({"isolation": "posix/cpu,posix/mem"})).await;
         let hooked = serve("200 OK", json!({"hooks": "a\u{1b}[2J"})).await;
         let state = state(&[&usual, &usual, &usual, &usual, &hooked]);
-        let found = findings(&[vec![master]], &state).await;
+        let found = read_all(&[vec![master]], &state).await.findings();
         let rows: Vec<_> =
             found.iter().map(|it| (it.daemon, it.id.as_str(), it.effect, it.hosts.len())).collect();
         let expected = [
@@ -185,7 +216,8 @@ mod tests {
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.bind("127.0.0.1:0".parse().expect("an address")).expect("a free port");
         let closed = Address::new("127.0.0.1", socket.local_addr().expect("a bound socket").port());
-        let found = findings(&[], &state(&[&protected, &protected, &invalid, &closed])).await;
+        let found =
+            read_all(&[], &state(&[&protected, &protected, &invalid, &closed])).await.findings();
         let expected = [("cannot connect", 1), ("401 Unauthorized", 2), ("invalid", 1)];
         assert_eq!(found.len(), expected.len(), "{found:?}");
         for (finding, (cause, count)) in found.iter().zip(expected) {

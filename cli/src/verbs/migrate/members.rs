@@ -20,6 +20,12 @@ pub(super) struct Member {
     name: String,
 }
 
+impl Member {
+    pub(super) fn agent_id(&self) -> Option<&str> {
+        (self.kind == "agent").then_some(self.id.as_str())
+    }
+}
+
 impl Row for Member {
     const HEADINGS: &'static [&'static str] = &["KIND", "ID", "NAME"];
 

@@ -1,52 +1,59 @@
-//! `mesolith migrate`: checks a Mesos cluster, imports its settings, follows the switch, or previews an agent's import.
+//! `mesolith migrate`: checks a Mesos cluster, imports its settings, switches it, or previews an agent's import.
 
 mod daemons;
+mod lockouts;
 mod members;
 mod plan;
 mod preflight;
+mod registry;
 mod settings;
+mod survey;
+mod switch;
 mod work_dir;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
-use clap::Args;
-use protocol::v1::master::call::Type;
+use clap::{ArgGroup, Args};
 
-use self::plan::Plan;
+use self::plan::{Plan, Step};
 use self::settings::Settings;
+use self::survey::Survey;
 use super::{Masters, block_on};
 use crate::client::{Leader, MasterSource, OtherCluster};
 use crate::say::say;
 use crate::table;
 
 const EXAMPLES: &str = "\
-Mesos is only read, and the command can be repeated. Masters with --accept-mesos-agents adopt the
+Every form can be repeated, and only --switch affects Mesos. Masters with --await-switch then adopt the
 running tasks of Mesos agents. A Mesolith agent imports its id, reservations and volumes when it
 starts on a drained Mesos work directory.
 
 Examples:
-  mesolith migrate --from old1:5050 --preflight --save members.json
-  mesolith migrate --from zk://zk1:2181/mesos --master new1:5050 --dry-run
-  mesolith migrate --from old1:5050 --master new1:5050
+  mesolith migrate --from zk://zk1:2181/mesos --preflight
+  mesolith migrate --from zk://zk1:2181/mesos --master new1:5050 --switch --save members.json
   mesolith migrate --status members.json --master new1:5050
+  mesolith migrate --master new1:5050 --switch-back
+  mesolith migrate --from old1:5050 --master new1:5050    # import only the settings
   mesolith migrate --work-dir /var/lib/mesos --dry-run";
 
 /// The path of the operator API that both Mesos and Mesolith serve.
 const OPERATOR_API: &str = "/master/api/v1";
 const UNREADABLE: &str = "cannot read from Mesos (see --from and --from-credential)";
 
-/// Check a running Mesos cluster, import its quotas, weights and maintenance schedules, and follow the switch
+/// Check a running Mesos cluster, import its quotas, weights and maintenance schedules, and switch it to Mesolith
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
+#[command(group(ArgGroup::new("direction").args(["switch", "switch_back"]).conflicts_with_all(["preflight", "status", "work_dir"])))]
+#[command(group(ArgGroup::new("survey").args(["preflight", "switch"])))]
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 pub(crate) struct Migrate {
     #[command(flatten)]
     masters: Masters,
 
     /// Comma-separated addresses of the Mesos masters, or their zk:// URL
-    #[arg(long, value_name = "HOST:PORT,...", required_unless_present_any = ["work_dir", "status"])]
+    #[arg(long, value_name = "HOST:PORT,...", required_unless_present_any = ["work_dir", "status", "switch", "switch_back"])]
     from: Vec<MasterSource>,
 
     /// Credential file for Mesos; its principal must be allowed to view all roles
@@ -80,8 +87,25 @@ pub(crate) struct Migrate {
     #[arg(long, conflicts_with_all = ["work_dir", "overwrite", "status"])]
     preflight: bool,
 
-    /// With --preflight, write the connected agents and frameworks to this file, for --status
-    #[arg(long, value_name = "PATH", requires = "preflight")]
+    /// Run the preflight, import the settings and the marks for gone, drained and deactivated agents, and move the
+    /// agents and frameworks to the masters in --master
+    #[arg(long)]
+    switch: bool,
+
+    /// Move the agents and frameworks back to Mesos, whose masters must be running
+    #[arg(long)]
+    switch_back: bool,
+
+    /// Switch despite the findings that block it. Without --from, --switch then imports nothing
+    #[arg(long, requires = "direction")]
+    force: bool,
+
+    /// With --switch-back, when the Mesolith masters are lost: only delete their entry at the zk:// URL in --from
+    #[arg(long, requires_all = ["switch_back", "from"], conflicts_with = "dry_run")]
+    offline: bool,
+
+    /// With --preflight or --switch, write the connected agents and frameworks to this file, for --status
+    #[arg(long, value_name = "PATH", requires = "survey")]
     save: Option<PathBuf>,
 
     /// List the agents and frameworks in this file of --save that have not connected to Mesolith. Exits with 1 if
@@ -109,6 +133,8 @@ impl Migrate {
                 .with_context(|| format!("cannot take over {}", directory.display()))?,
             (None, Some(saved)) => block_on(Box::pin(self.show_status(saved)))?,
             (None, None) if self.preflight => block_on(Box::pin(self.check()))?,
+            (None, None) if self.switch => block_on(Box::pin(self.take_over()))?,
+            (None, None) if self.switch_back => block_on(Box::pin(self.hand_back()))?,
             (None, None) => block_on(Box::pin(self.import()))?,
         }
         if self.dry_run {
@@ -127,20 +153,11 @@ impl Migrate {
     }
 
     async fn check(&self) -> anyhow::Result<()> {
-        let mesos = Leader::new(self.from.clone());
-        let read = async {
-            let state = mesos.operate_at(OPERATOR_API, Type::GetState).await?.get_state;
-            let state = state.unwrap_or_default();
-            let members = members::connected(&mesos).await?;
-            let masters = daemons::masters(&self.from).await?;
-            let mut findings = preflight::findings(&state);
-            findings.extend(Box::pin(daemons::findings(&masters, &state)).await);
-            anyhow::Ok((findings, members))
-        };
-        let read = Box::pin(self.mesos_access()?.scope(read)).await;
-        let (findings, members) = read.context(UNREADABLE)?;
+        let survey = Box::pin(self.mesos_access()?.scope(Survey::read(&self.from))).await;
+        let survey = survey.context(UNREADABLE)?;
+        let findings = survey.findings(None);
         if let Some(path) = &self.save {
-            members::save(&members, path)?;
+            members::save(&survey.members, path)?;
         }
         table::print(&findings, self.json)?;
         ensure!(
@@ -166,6 +183,18 @@ impl Migrate {
     }
 
     async fn import(&self) -> anyhow::Result<()> {
+        Box::pin(self.import_settings(Vec::new())).await?;
+        let status = self.masters.leader().takeover().await;
+        if status.is_ok_and(|it| matches!(it.state.as_str(), "automatic" | "standby")) {
+            say(
+                "warning: only --switch imports the marks for gone, drained and deactivated agents",
+            );
+        }
+        Ok(())
+    }
+
+    /// Prints the plan, followed by `further` steps of the caller, and applies it.
+    async fn import_settings(&self, further: Vec<Step>) -> anyhow::Result<()> {
         let access = self.mesos_access()?;
         let (mesos, leader) = (Leader::new(self.from.clone()), self.masters.leader());
         let source = Box::pin(access.scope(Settings::read(&mesos))).await;
@@ -177,7 +206,8 @@ impl Migrate {
         ensure!(response.status().is_success(), "--master {address} is not a Mesolith master");
 
         let agents = settings::machines_with_agents(&leader).await?;
-        let plan = Plan::new(&source, &target, &agents);
+        let mut plan = Plan::new(&source, &target, &agents);
+        plan.steps.extend(further);
         table::print(&plan.steps, self.json)?;
         warn_of_scheduled_machines(&source);
         ensure!(

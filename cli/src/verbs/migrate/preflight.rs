@@ -1,5 +1,7 @@
 //! `mesolith migrate --preflight`: lists what in a running Mesos cluster blocks the switch or will behave differently.
 
+use std::char::REPLACEMENT_CHARACTER;
+
 use protocol::v1::master::response::GetState;
 use protocol::v1::master::response::get_agents::Agent;
 use protocol::v1::{ContainerInfo, Resource, image};
@@ -25,7 +27,7 @@ pub(super) struct Finding {
 
 type Problem = (&'static str, &'static str);
 
-const BLOCKS: &str = "blocks";
+pub(super) const BLOCKS: &str = "blocks";
 pub(super) const FAILS: &str = "fails";
 pub(super) const DIFFERS: &str = "differs";
 pub(super) const UNCHECKED: &str = "unchecked";
@@ -52,6 +54,11 @@ impl Row for Finding {
 }
 
 impl Finding {
+    pub(super) fn new(kind: &'static str, id: &str, effect: &'static str, reason: &str) -> Self {
+        let (id, reason) = (id.to_owned(), reason.to_owned());
+        Self { kind, id, effect, reason, daemon: None, hosts: Vec::new() }
+    }
+
     pub(super) fn blocks(&self) -> bool {
         self.effect == BLOCKS
     }
@@ -61,14 +68,13 @@ impl Finding {
 pub(super) fn findings(state: &GetState) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut add = |kind, id: &str, problems: Vec<Problem>| {
-        let finding = |(effect, reason): Problem| Finding {
-            kind,
-            id: id.to_owned(),
-            effect,
-            reason: reason.to_owned(),
-            daemon: None,
-            hosts: Vec::new(),
-        };
+        let finding = |(effect, reason): Problem| Finding::new(kind, id, effect, reason);
+        if id.contains(REPLACEMENT_CHARACTER) {
+            found.push(finding((
+                DIFFERS,
+                "its id is not UTF-8, so Mesolith cannot kill it or acknowledge its updates",
+            )));
+        }
         found.extend(problems.into_iter().map(finding));
     };
     for agent in state.get_agents.iter().flat_map(|it| &it.agents) {
@@ -108,7 +114,14 @@ fn of_agent(agent: &Agent) -> Vec<Problem> {
             "it has a domain, so the masters need --domain",
         ),
         (!agent.resource_providers.is_empty(), DIFFERS, "its resource providers are not offered"),
-        (agent.deactivated(), DIFFERS, "it is drained or deactivated, and will be offered again"),
+        (agent.deactivated(), DIFFERS, "it is drained or deactivated, which only --switch imports"),
+        (
+            agent.total_resources.iter().any(|it| {
+                String::from_utf8_lossy(&protocol::json::to_vec(it)).contains(REPLACEMENT_CHARACTER)
+            }),
+            DIFFERS,
+            "a reservation or volume has text that is not UTF-8, so none of them can be changed",
+        ),
     ])
 }
 

@@ -7,4 +7,5 @@ pub(crate) mod held;
 pub(crate) mod kill_task;
 pub(crate) mod prometheus;
 pub(crate) mod ready;
+pub(crate) mod takeover;
 pub(crate) mod unhealthy;

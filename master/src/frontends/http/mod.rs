@@ -35,7 +35,7 @@ use crate::frontends::extensions::explain;
 use crate::frontends::extensions::kill_task;
 use crate::frontends::extensions::prometheus;
 use crate::frontends::extensions::{backup, ready};
-use crate::frontends::extensions::{held, unhealthy};
+use crate::frontends::extensions::{held, takeover, unhealthy};
 use crate::frontends::marathon;
 use crate::frontends::transport::Upload;
 use crate::frontends::ui;
@@ -128,6 +128,7 @@ async fn dispatch(
         Route::Operator => Box::pin(operator::handle(master, parts, body)).await,
         Route::Held => Box::pin(held::handle(master, parts, &body)).await,
         Route::Unhealthy => Box::pin(unhealthy::handle(master, parts)).await,
+        Route::Takeover => Box::pin(takeover::handle(master, parts, &body)).await,
         Route::KillTask => Box::pin(kill_task::handle(master, parts, &body)).await,
         Route::Explain => Box::pin(explain::handle(master, parts)).await,
         Route::Prometheus => Box::pin(prometheus::handle(master, parts)).await,

@@ -15,6 +15,7 @@ pub(crate) enum Route {
     Explain,
     Held,
     Unhealthy,
+    Takeover,
     KillTask,
     Events,
     Ready,
@@ -80,6 +81,7 @@ const ROUTES: &[(&str, Route)] = &[
     ("explain", Route::Explain),
     ("held-agents", Route::Held),
     ("unhealthy-agents", Route::Unhealthy),
+    ("takeover", Route::Takeover),
     ("kill-task", Route::KillTask),
     ("events", Route::Events),
     ("ready", Route::Ready),
@@ -160,9 +162,11 @@ impl Route {
             | Self::Events
             | Self::Dns
             | Self::Files(_) => Realm::ReadOnly,
-            Self::Held if method == Method::GET => Realm::ReadOnly,
+            Self::Held | Self::Takeover if method == Method::GET => Realm::ReadOnly,
             Self::Ui if method.is_safe() => Realm::ReadOnly,
-            Self::Operator | Self::Held | Self::KillTask | Self::Ui => Realm::ReadWrite,
+            Self::Operator | Self::Held | Self::Takeover | Self::KillTask | Self::Ui => {
+                Realm::ReadWrite
+            }
             Self::Classic(endpoint) => match endpoint {
                 Endpoint::Health | Endpoint::Version | Endpoint::Redirect => return None,
                 Endpoint::State

@@ -80,6 +80,14 @@ impl Translator {
                 return Err(format!("the journal lacks the agent's volume {id} of role {role}"));
             }
         }
+        let current =
+            CheckpointResources { resources: convert::resources::write(&self.checkpointed, None) };
+        if Encoded::from(current).body.windows(3).any(|it| it == "\u{fffd}".as_bytes()) {
+            // The agent would take the replaced text for another reservation or volume, and delete the data.
+            return Err(
+                "a reservation or volume of the agent has text that is not UTF-8".to_owned()
+            );
+        }
         let resources = convert::resources::write(&target, None);
         self.checkpointed = target;
         Ok(Some(CheckpointResources { resources }.into()))

@@ -8,14 +8,18 @@
 //! | `report` | converts a registration to a `Hello` with an inventory |
 //! | `admission` | compares that with the leader's state, and registers or adopts the agent |
 //! | `directives` | converts the master's directives to Mesos messages |
+//! | `probe` | asks the agent's HTTP API for its features, and whether it has exited |
 //! | `session` | the task that holds the link to one agent |
+//! | `trial` | adopts the agents of a running Mesos cluster into a scratch state |
 
 mod admission;
 mod directives;
+mod probe;
 mod report;
 mod session;
 #[cfg(test)]
 mod tests;
+pub(crate) mod trial;
 
 use std::sync::Arc;
 
@@ -27,9 +31,11 @@ use statemachine::Principal;
 
 use crate::auth::Realm;
 use crate::service::master::Master;
+use crate::service::takeover;
 use crate::sessions::budget::{Class, Lease};
 use session::{Endpoint, Handle, Received, Registered};
 
+pub(crate) use report::MESSAGE_BYTES_MAX;
 pub(crate) use session::OBSERVER_PREFIX;
 
 /// The reason that is logged without `--accept-mesos-agents`.
@@ -119,6 +125,9 @@ impl Peer {
     ) -> Result<(), String> {
         let Envelope { from, name, .. } = envelope;
         let master = self.frontend.master.clone();
+        if let Some(obstacle) = takeover::agent_obstacle(&master) {
+            return Err(obstacle.to_owned());
+        }
         if is_registration(name) && principal.is_none() && master.access.requires(Realm::Agents) {
             // An agent authenticates again only after a ping timeout, and a ping starts that timer.
             self.ping_once(from, true);
@@ -165,6 +174,6 @@ impl Peer {
 }
 
 fn read(name: &str, body: Option<&[u8]>) -> Result<Request, String> {
-    let body = body.ok_or("the message exceeds the size limit")?;
+    let body = body.ok_or_else(report::too_large)?;
     decode(name, body).map_err(|error| format!("invalid {name}: {error}"))
 }

@@ -17,8 +17,17 @@ use uuid::Uuid;
 use crate::wire::convert::agent::MESOS_VERSION_SUFFIX;
 use crate::wire::convert::status::update_id;
 
+/// Maximum size of a v0 message, the same as for a v1 request.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// The start of the versions whose messages and behavior this front end relies on.
 const SUPPORTED_VERSIONS: &str = "1.11.";
+
+pub(super) fn too_large() -> String {
+    format!(
+        "the message exceeds the limit of {MESSAGE_BYTES_MAX} bytes; if it is a registration, stop some of the agent's \
+         tasks that have large labels or containers"
+    )
+}
 
 /// Converts the registration of the agent at `pid`, or returns why it is rejected.
 pub(super) fn hello(message: ReregisterSlave, pid: &Pid, is_tls: bool) -> Result<Hello, String> {

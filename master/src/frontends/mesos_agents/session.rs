@@ -22,12 +22,13 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::directives::Translator;
-use super::{admission, report};
+use super::{admission, probe, report};
 use crate::frontends::agents::{caller, handle_message};
 use crate::frontends::transport::set_ack_timeout;
 use crate::leader::{Plan, ReplyTo, SubmitError};
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
+use crate::service::takeover;
 use crate::sessions::budget::Lease;
 use crate::sessions::liveness::aligned_interval;
 use crate::sessions::streams::Opened;
@@ -156,6 +157,7 @@ impl Endpoint {
         let mut relay =
             Relay { endpoint: &self, observer, link, opened, translator, phase, pings, missed: 0 };
         let cause = relay.run(&mut messages).await;
+        Box::pin(probe::report_lost_tasks(&self.master, &self.pid, (session, self.term))).await;
         self.master.streams.end_because(session, cause);
         let was_registered = self.registered.remove(&self.pid, session);
         // Until then, the connection starts no new session, whose report could predate the last directives.
@@ -195,7 +197,8 @@ impl Endpoint {
         Candidate { principal, registration, lease: _lease }: Candidate,
     ) -> Result<(Opened<Box<ToAgent>>, Translator), String> {
         let master = &self.master;
-        let hello = report::hello(*registration, &self.pid, self.origin.is_tls)?;
+        let mut hello = report::hello(*registration, &self.pid, self.origin.is_tls)?;
+        probe::add_missing_features(master, &self.pid, &mut hello).await;
         let names = ["messages_register_slave", "messages_reregister_slave"];
         master.counters.count_either(hello.agent_id.is_empty(), names);
         let (opened, state) = (master.streams.open_agent(self.term), master.committed.state());
@@ -225,7 +228,9 @@ impl Endpoint {
         let config = &self.master.config;
         for _ in 0..config.max_agent_ping_timeouts {
             let is_leading = matches!(self.master.leadership.now(), LeaderStatus::Leading(_));
-            if !is_leading || self.registered.contains(&self.pid) {
+            // After a switch back, the ping would disconnect the agent from Mesos.
+            let is_standby = takeover::framework_obstacle(&self.master).is_some();
+            if !is_leading || is_standby || self.registered.contains(&self.pid) {
                 return;
             }
             self.dialer.notify(

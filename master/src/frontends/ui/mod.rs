@@ -34,6 +34,7 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
         (&Method::GET, "unhealthy-agents") => {
             status::unhealthy_agents(master, parts, request).await
         }
+        (&Method::GET, "takeover") => status::takeover(master, parts).await,
         (&Method::GET, "quorum") => Ok(status::quorum(master).await),
         (&Method::GET, "files/browse" | "files/read" | "files/download" | "containers") => {
             sandbox::handle(master, parts, request).await

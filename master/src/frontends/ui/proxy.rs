@@ -1,5 +1,6 @@
 //! Sends one HTTP request to another master or to an agent.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,7 +8,7 @@ use http::header::{ACCEPT, AUTHORIZATION, HOST, VIA, WWW_AUTHENTICATE};
 use http::request::{Builder, Parts};
 use http::uri::PathAndQuery;
 use http::{Request, Response};
-use http_body_util::Full;
+use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use protocol::tls::Trust;
@@ -18,6 +19,7 @@ use crate::frontends::http::body::{ApiError, Body, boxed, buffered};
 use crate::service::master::Master;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
+const FLAGS_BYTES_MAX: usize = 1 << 20;
 pub(crate) const JSON: &str = "application/json";
 const FORWARDED: &str = "1.1 mesolith";
 /// Headers that describe the client's exchange with this master.
@@ -40,7 +42,7 @@ const NOT_FORWARDED: &[&str] = &[
     "via",
 ];
 
-pub(super) fn trust(master: &Master) -> Option<Trust> {
+pub(crate) fn trust(master: &Master) -> Option<Trust> {
     master.access.security.connect_options().tls.map(|it| it.trust())
 }
 
@@ -90,7 +92,7 @@ pub(crate) async fn forward(
 }
 
 /// Sends a request. The server's certificate must match the host of `address`, or `hostname`.
-pub(super) async fn send(
+pub(crate) async fn send(
     address: &str,
     hostname: Option<&str>,
     trust: Option<Trust>,
@@ -124,6 +126,23 @@ pub(super) async fn send(
     response.map_err(|error| ApiError::Unavailable(format!("no response from {address}: {error}")))
 }
 
+/// Reads a successful JSON response of at most `bytes_max`. Mesos passes on text that is not UTF-8.
+pub(crate) async fn json<T: serde::de::DeserializeOwned>(
+    response: Response<Incoming>,
+    bytes_max: usize,
+) -> Option<T> {
+    let body = response.status().is_success().then(|| response.into_body())?;
+    let body = tokio::time::timeout(TIMEOUT, Limited::new(body, bytes_max).collect()).await;
+    serde_json::from_str(&String::from_utf8_lossy(&body.ok()?.ok()?.to_bytes())).ok()
+}
+
+/// Reads an agent's response to `/flags`.
+pub(crate) async fn flags(response: Response<Incoming>) -> Option<BTreeMap<String, String>> {
+    json::<BTreeMap<String, BTreeMap<String, String>>>(response, FLAGS_BYTES_MAX)
+        .await?
+        .remove("flags")
+}
+
 /// Streams a response under a fixed media type, so that an agent cannot serve markup from this origin.
 pub(crate) fn relay(
     upstream: Response<Incoming>,
@@ -137,7 +156,7 @@ pub(crate) fn relay(
     );
     *response.status_mut() = parts.status;
     // `map_frame` hides the length. A body of known length would be buffered for compression.
-    *response.body_mut() = boxed(http_body_util::BodyExt::map_frame(body, |frame| frame));
+    *response.body_mut() = boxed(body.map_frame(|frame| frame));
     for (name, value) in &parts.headers {
         if name == WWW_AUTHENTICATE || headers.contains(&name.as_str()) {
             response.headers_mut().insert(name, value.clone());

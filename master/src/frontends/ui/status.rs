@@ -1,4 +1,5 @@
-//! The `status`, `quorum` and `unhealthy-agents` endpoints: this master's identity, and the health of masters and agents.
+//! The `status`, `quorum`, `takeover` and `unhealthy-agents` endpoints: this master's identity, and the health of
+//! masters and agents.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use http::{Request, Response};
 use serde_json::json;
 
 use super::{proxy, reads};
-use crate::frontends::extensions::unhealthy;
+use crate::frontends::extensions::{takeover, unhealthy};
 use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::{caller, leader};
 use crate::quorum::leadership::LeaderStatus;
@@ -69,5 +70,14 @@ pub(super) async fn unhealthy_agents(
         }
         LeaderStatus::Leading(_) if is_current => Ok(unhealthy::list(master)),
         _ => reads::handle(&master.queries, parts, request).await,
+    }
+}
+
+pub(super) async fn takeover(master: &Master, parts: &Parts) -> Result<Response<Body>, ApiError> {
+    match master.leadership.now() {
+        LeaderStatus::Following(leader) => {
+            proxy::to_leader(master, &leader, parts, Bytes::new()).await
+        }
+        _ => Ok(takeover::status(master)),
     }
 }

@@ -40,6 +40,10 @@ impl Connection {
         force: bool,
     ) -> Result<(), Reject> {
         let term = self.leader_term().await?;
+        if let Some(obstacle) = crate::service::takeover::framework_obstacle(&self.frontend.master)
+        {
+            return Err(Reject::Drop(obstacle.to_owned()));
+        }
         self.claim_authentication(pid);
         let (master, principal) = (&self.frontend.master, self.principal(pid));
         let existing = self.session(pid)?.filter(|session| session.term == term);

@@ -18,7 +18,7 @@ use libprocess::{Dialer, Inbound, Origin, Pid, RejectionLog};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::auth::Realm;
-use crate::frontends::mesos_agents;
+use crate::frontends::mesos_agents::{self, MESSAGE_BYTES_MAX};
 use crate::frontends::transport::{Socket, UNAUTHENTICATED_BYTES_MAX};
 use crate::service::master::Master;
 use crate::sessions::budget::Class;
@@ -28,8 +28,6 @@ use session::Session;
 
 /// The master's process id.
 const MASTER_ID: &str = "master";
-/// Maximum size of a message, the same as for a v1 request.
-const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
 /// The texts of Mesos, which frameworks match on.
 const DISCONNECTED: &str = "Framework disconnected";
@@ -78,7 +76,8 @@ impl Frontend {
         };
         let limit = self.read_bytes_max(false);
         let mut inbound = Inbound::new(stream, origin.peer.ip(), is_receiver, limit);
-        let Some(first) = inbound.next(&self.log).await else { return };
+        let release = |bytes: usize| socket.consume(bytes);
+        let Some(first) = inbound.next_with(&self.log, &release).await else { return };
         let Some(own_pid) = self.own_pid(&first.host, local) else { return };
         let mut connection = Connection::new(self.clone(), origin, own_pid);
         let (mut next, mut guard) = (Some(first), None);
@@ -95,14 +94,14 @@ impl Frontend {
             socket.consume(usize::MAX);
             socket.set_class(Class::of_client(!connection.grants.is_empty()));
             inbound.set_body_bytes_max(self.read_bytes_max(!connection.grants.is_empty()));
-            next = inbound.next(&self.log).await;
+            next = inbound.next_with(&self.log, &release).await;
         }
     }
 
     /// Returns the size of the largest message that any kind of client may send on a connection.
     fn read_bytes_max(&self, is_authenticated: bool) -> usize {
         let access = &self.master.access;
-        let is_open_to_agents = self.master.config.options.migration.accept_mesos_agents
+        let is_open_to_agents = self.master.config.options.migration.accepts_mesos_agents()
             && !access.requires(Realm::Agents);
         message_bytes_max(
             !is_authenticated && !is_open_to_agents && access.requires(Realm::Scheduler),

@@ -18,6 +18,7 @@ use crate::frontends::http::{caller, leader};
 use crate::frontends::transport::Socket;
 use crate::service::master::Master;
 use crate::service::scheduler::{self, CallError, Client, ValidCall, events};
+use crate::service::takeover;
 use crate::sessions::streams::Encoding;
 
 /// The header that ties calls to a subscription.
@@ -51,6 +52,9 @@ async fn subscribe(
     parts: &Parts,
     call: ValidCall,
 ) -> Result<Response<Body>, ApiError> {
+    if let Some(obstacle) = takeover::framework_obstacle(master) {
+        return Err(ApiError::Unavailable(format!("Cannot subscribe: {obstacle}")));
+    }
     let content_type = accepted(&parts.headers)?;
     if parts.headers.contains_key(STREAM_ID) {
         let text = "Subscribe calls should not include the 'Mesos-Stream-Id' header".to_owned();

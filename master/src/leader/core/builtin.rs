@@ -74,6 +74,13 @@ impl scheduler_api::Transaction for Transaction<'_> {
     }
 }
 
+impl Transaction<'_> {
+    pub(crate) fn switch(&mut self, switch: scheduler_core::Switch) -> Result<(), String> {
+        self.host.begin(switch.name(), self.caller.clone());
+        self.scheduler.switch(self.host, switch)
+    }
+}
+
 pub(super) trait RecordingHost: Host {
     /// Attributes the following scheduler events to a command and its sender.
     fn begin(&mut self, cause: &str, caller: Caller);

@@ -1,7 +1,7 @@
 //! Journals the faults that agents report, and passes faults and claims to the allocator.
 
 use scheduler_core::HEALTH_CAUSE;
-use statemachine::allocator::Exclusions;
+use statemachine::allocator::{Exclusion, Exclusions};
 use statemachine::{Command, Context, Decision, Time};
 
 use super::{Caller, Core, Iteration};
@@ -28,6 +28,11 @@ impl<T> Core<T> {
     pub(super) fn exclusions(&self) -> Exclusions {
         let mut exclusions = self.scheduler.state().exclusions();
         exclusions.extend(self.reported.iter().map(|(agent, fault)| (*agent, fault.exclusion())));
+        if self.is_undiscoverable {
+            let exclusion = Exclusion::unhealthy("it cannot discover the leader".into());
+            let agents = self.state.agents.values().filter(|it| it.description.is_apache_mesos());
+            exclusions.extend(agents.map(|it| (it.id, exclusion.clone())));
+        }
         exclusions
     }
 

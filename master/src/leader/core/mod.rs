@@ -26,6 +26,7 @@ use statemachine::{
 
 pub(crate) use self::builtin::{Transaction, TransactionBody, Work};
 use super::allocation::{Delegation, Demand};
+use super::discovery::Discovery;
 use super::notices;
 use super::unhealthy::AgentFaults;
 use crate::config::Whitelist;
@@ -112,6 +113,8 @@ pub struct Core<T> {
     pub(super) faults: AgentFaults,
     /// The faults of the connected agents when `faults` was read last.
     reported: BTreeMap<AgentId, Arc<Fault>>,
+    pub(super) discovery: Discovery,
+    is_undiscoverable: bool,
     next_allocation: Time,
     /// When operation status updates were last resent. `None` before this leader's first batch.
     last_resend: Option<Time>,
@@ -136,6 +139,8 @@ impl<T> Core<T> {
             delegation: None,
             faults: AgentFaults::default(),
             reported: BTreeMap::new(),
+            discovery: Discovery::default(),
+            is_undiscoverable: false,
             next_allocation: Time(0),
             last_resend: None,
             meter: Arc::default(),
@@ -152,6 +157,16 @@ impl<T> Core<T> {
         let hosts = whitelist.map(|whitelist| whitelist.hosts.get());
         if hosts != self.settings.whitelist {
             Arc::make_mut(&mut self.settings.base).whitelist = hosts;
+        }
+    }
+
+    /// Applies the end or the start of a standby or a ZooKeeper outage to later decisions.
+    fn follow_discovery(&mut self, now: Time) {
+        let is_undiscoverable = self.discovery.is_undiscoverable(self.scheduler.state());
+        // An agent that registers in the first iteration after the outage has returned after it.
+        if std::mem::replace(&mut self.is_undiscoverable, is_undiscoverable) || is_undiscoverable {
+            let at = Time(now.0.saturating_sub(u64::from(!is_undiscoverable)));
+            self.settings.undiscoverable_at = Some(at);
         }
     }
 
@@ -203,6 +218,7 @@ impl<T> Core<T> {
         inputs: impl IntoIterator<Item = Work<T>>,
     ) -> (Option<Proposal>, Option<Release<T>>) {
         let now = clock.max(self.state.cluster.now);
+        self.follow_discovery(now);
         let mut turn = Iteration::new(now, seed, self.state.clone());
         let mut inputs = inputs.into_iter();
         while !turn.is_full()

@@ -57,6 +57,8 @@ fn add_agents(metrics: &mut Metrics, state: &State) {
     };
     gauge("active", reachable().filter(|agent| agent.is_active()).count());
     gauge("inactive", reachable().filter(|agent| !agent.is_active()).count());
+    let awaited = reachable().filter(|agent| agent.is_active() && agent.session().is_none());
+    gauge("awaited", awaited.count());
     gauge("connected", connected);
     gauge("disconnected", reachable().count() - connected);
     gauge("unreachable", state.agents.len() - reachable().count());

@@ -33,6 +33,7 @@ pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
         frameworks::add(&mut metrics, state, &master.counters);
     }
     add_unhealthy_agents(&mut metrics, master, state);
+    add_takeover(&mut metrics, master);
     let builtin = Snapshot::latest(master);
     services::add(&mut metrics, &builtin);
     jobs::add(&mut metrics, &builtin.machines.scheduler);
@@ -75,6 +76,14 @@ fn add_unhealthy_agents(metrics: &mut Metrics, master: &Master, state: &statemac
             1.0,
         );
     }
+}
+
+fn add_takeover(metrics: &mut Metrics, master: &Master) {
+    let status = crate::service::takeover::status(master);
+    let conflicting = if status.has_conflict { status.other_masters.len() } else { 0 };
+    metrics.gauge("master/conflicting_masters", conflicting as f64);
+    metrics.gauge("master/zookeeper_unavailable", f64::from(status.zookeeper == "unavailable"));
+    metrics.gauge("master/standby", f64::from(status.state == "standby"));
 }
 
 fn add_journal(metrics: &mut Metrics, master: &Master) {

@@ -11,6 +11,7 @@ mod query;
 pub(crate) mod quota;
 pub(crate) mod resources;
 mod subscribe;
+pub(crate) mod switch;
 pub(crate) mod tasks;
 mod validate;
 pub(crate) mod weights;

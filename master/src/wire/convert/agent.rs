@@ -5,6 +5,7 @@ use protocol::agents::Hello;
 use protocol::resource::ResourceError;
 use protocol::rpc::VERSION;
 use protocol::v1::{self, AgentInfo, agent_info};
+use scheduler_core::model::Feature;
 use statemachine::adoption::AdmitAgent;
 use statemachine::agent::{
     Agent, Attribute, Description, Domain, Drain, DrainState, ExecutorReport, Register, TaskReport,
@@ -186,8 +187,8 @@ pub(crate) fn write(state: &State, agent: &Agent) -> AgentInfo {
 
 /// Returns the Mesos version that views show: an Apache Mesos agent's own, or that of the API.
 pub(crate) fn version(agent: &Agent) -> &str {
-    let version = &*agent.description.version;
-    if version.ends_with(MESOS_VERSION_SUFFIX) { version } else { protocol::API_VERSION }
+    let description = &agent.description;
+    if description.is_apache_mesos() { &description.version } else { protocol::API_VERSION }
 }
 
 /// Returns the drain state of an agent, if it is draining or drained.
@@ -226,6 +227,7 @@ pub(crate) fn pid(agent: &Agent) -> String {
 pub(crate) fn capabilities(agent: &Agent) -> Vec<agent_info::Capability> {
     (0..64)
         .filter(|number| agent.description.capabilities.has(*number))
+        .filter(|number| Feature::ALL.iter().all(|it| it.absence_bit() != *number))
         .map(|number| agent_info::Capability { r#type: Some(number) })
         .collect()
 }

@@ -5,6 +5,7 @@ import { StatusContext, useApi, useCluster } from "../api";
 import { Card, Header, Load, ResourceCards, Time } from "../components/basics";
 import { Chart } from "../components/chart";
 import { AGENT, type Column, FRAMEWORK, Rows, STATE } from "../components/table";
+import { TakeoverNotice } from "../components/takeover";
 import { UnhealthyAgents } from "../components/unhealthy";
 import { number, RESOURCES, title } from "../format";
 import { link, route } from "../router";
@@ -90,6 +91,7 @@ export function Overview({ samples, start, end }: { samples: Sample[]; start: nu
               <b>{number(it.offers)}</b> offers
             </a>
           </Header>
+          <TakeoverNotice />
           <UnhealthyAgents />
           <ResourceCards {...it} />
           <div class="split">

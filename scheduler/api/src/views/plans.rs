@@ -138,6 +138,7 @@ fn predict(context: Context<'_>, name: &JobName, spec: &JobSpec, change: &mut Jo
     let (state, view) = (context.state, context.view);
     let count = (spec.parallelism.min(spec.count) as usize).min(FORECASTS_MAX);
     let mut demand = Demand::new(spec.task.needs.clone(), spec.task.priority, count);
+    demand.requirements = scheduler_core::placement::Requirement::of(&spec.task.template);
     let is_withheld = is_withheld(state, view, &demand);
     let fitting = if is_withheld { 0 } else { simulate(view, &mut demand, &mut BTreeMap::new()) };
     let evictions = select(state, view, &Workload::Job(name.clone()), &demand, demand.count);

@@ -16,6 +16,7 @@ mod search;
 mod subscription;
 mod supervise;
 mod survey;
+mod takeover;
 mod unsurveyed;
 mod updates;
 mod volumes;
@@ -29,6 +30,7 @@ use statemachine::{Principal, Session, Time};
 use self::agenda::Agenda;
 use self::failures::Failures;
 pub use self::health::HEALTH_CAUSE;
+pub use self::takeover::Switch;
 use crate::event::{Event, apply};
 use crate::host::Host;
 use crate::model::{Receipt, State, Workload};
@@ -70,13 +72,23 @@ pub struct Scheduler {
     agenda: Agenda,
     contacts: Contacts,
     failures: Failures,
+    /// Whether a registered agent may have a mark from Mesos that is not applied yet.
+    has_marked_agents: bool,
 }
 
 impl Scheduler {
     /// Continues from a committed state.
     pub fn new(state: State, options: Options) -> Self {
+        let has_marked_agents = state.takeover.is_some();
         let (contacts, failures) = (Contacts::default(), Failures::of(&state));
-        Self { agenda: Agenda::everything(&state), contacts, failures, state, options }
+        Self {
+            agenda: Agenda::everything(&state),
+            contacts,
+            failures,
+            state,
+            options,
+            has_marked_agents,
+        }
     }
 
     /// Returns the working state.
@@ -143,13 +155,15 @@ impl Scheduler {
         }
     }
 
-    /// Rejects a client's command that would take over or remove the scheduler's framework while it is in use.
+    /// Rejects a client's command that would take over or remove the scheduler's framework while it is in use, or that
+    /// would admit an agent that Mesos marked gone.
     pub fn protect(
         &self,
         cluster: &statemachine::State,
         command: &statemachine::Command,
     ) -> Result<(), statemachine::Rejection> {
         use statemachine::{Command, Rejection};
+        self.reject_gone(command)?;
         let Some(own) = self.framework(cluster) else { return Ok(()) };
         match command {
             Command::Guarded(guarded) => self.protect(cluster, &guarded.command),
@@ -173,6 +187,7 @@ impl Scheduler {
             self.agenda.survey.note(&self.state, cluster, event);
         }
         if !self.state.is_unused() {
+            self.observe_arrivals(cluster, events);
             for event in events {
                 self.contacts.note(event, cluster.cluster.now);
                 self.agenda.note_cluster_event(&self.state, cluster, event);
@@ -183,6 +198,7 @@ impl Scheduler {
     /// Returns whether [`Self::step`] has work to do.
     pub fn is_due(&self, cluster: &statemachine::State, now: Time) -> bool {
         self.agenda.is_due(now)
+            || self.has_marked_agents
             || self.framework(cluster).is_some_and(|own| {
                 !own.offers.is_empty()
                     || cluster.maintenance.offers.values().any(|it| it.1 == own.id)
@@ -225,6 +241,9 @@ impl Step<'_> {
     fn round(&mut self) {
         let now = self.now();
         self.scheduler.agenda.fire_timers(now);
+        if self.scheduler.has_marked_agents {
+            self.apply_marks();
+        }
         self.survey_agents();
         self.subscribe();
         while !self.host.is_full() {

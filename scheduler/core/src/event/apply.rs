@@ -161,6 +161,11 @@ impl State {
                 self.faults.remove(agent);
                 self.faults.insert(*agent, fault.clone()?);
             }
+            Event::ClusterTakenOver { agents } => self.take_over(at, agents),
+            Event::ClusterHandedBack {} => self.hand_back(at),
+            Event::AgentMarkApplied { agent_id } => {
+                self.takeover.as_mut()?.agents.marks.remove(agent_id);
+            }
         }
         Some(())
     }

@@ -4,6 +4,7 @@ mod apply;
 mod images;
 mod jobs;
 mod restore;
+mod takeover;
 
 use std::sync::Arc;
 
@@ -176,6 +177,12 @@ events! {
     ClaimReleased { agent: AgentId },
     /// An agent reported that it cannot run tasks. With `None`, it has recovered or was removed.
     AgentHealthChanged { agent: AgentId, fault: Option<Arc<Fault>> },
+    /// An operator switched the cluster from the masters of Apache Mesos to these.
+    ClusterTakenOver { agents: crate::model::ImportedAgents },
+    /// An operator switched the cluster back to Apache Mesos.
+    ClusterHandedBack {},
+    /// The agent with this wire id has registered, and has received the mark that it had in Mesos.
+    AgentMarkApplied { agent_id: Arc<str> },
 }
 
 impl Event {

@@ -15,6 +15,7 @@ mod retained;
 mod service;
 mod spec;
 mod state;
+mod takeover;
 
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
 pub use eviction::{EVICTIONS_MAX, Eviction, PREEMPTED, Victim, Workload};
@@ -35,3 +36,4 @@ pub use service::{
 };
 pub use spec::{BackoffPolicy, Kind, Scale, Spec, TaskPolicy, UnreachablePolicy, UpdatePolicy};
 pub use state::{FINISHED_DEPLOYMENTS_MAX, Group, Owner, Release, State};
+pub use takeover::{Feature, ImportedAgents, Mark, Takeover};

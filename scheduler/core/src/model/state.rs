@@ -19,6 +19,7 @@ use super::receipt::Receipts;
 use super::retained::Retained;
 use super::service::{Instance, Service};
 use super::spec::Spec;
+use super::takeover::Takeover;
 
 /// The number of ended deployments whose outcome is retained.
 pub const FINISHED_DEPLOYMENTS_MAX: usize = 1000;
@@ -55,6 +56,9 @@ pub struct State {
     /// The agents that cannot run tasks. A fault outlasts a disconnection, until the agent reports again.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub faults: OrdMap<AgentId, Arc<Fault>>,
+    /// The latest switch from or to Apache Mesos.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub takeover: Option<Takeover>,
     /// The volumes that belong to no instance, by the instance that they belonged to.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub retained: OrdMap<Uuid, Arc<Retained>>,
@@ -123,6 +127,7 @@ impl State {
             && self.framework.is_none()
             && self.version == Time(0)
             && self.preemptible.is_empty()
+            && self.takeover.is_none()
             && self.retained.is_empty()
             && self.restored_at.is_none()
     }

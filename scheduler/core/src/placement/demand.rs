@@ -11,6 +11,7 @@ use statemachine::{AgentId, Time};
 
 use super::avoidance::Avoidance;
 use super::fit::{Allocation, Shortage, Source};
+use super::requirement::Requirement;
 use super::spread::Spread;
 use crate::host::View;
 use crate::model::{Constraint, Field, Needs, Uuid, Workload};
@@ -22,6 +23,7 @@ pub const MAINTENANCE_LEAD_MS: u64 = 10 * 60_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Demand {
     pub needs: Arc<Needs>,
+    pub requirements: Vec<Requirement>,
     pub priority: i32,
     /// The number of new instances.
     pub count: usize,
@@ -58,13 +60,24 @@ pub enum Obstacle {
     RemoteRegion,
     Constraint(Constraint),
     Shortage(Shortage),
+    /// It is an Apache Mesos agent that lacks this.
+    Lacks(Requirement),
 }
 
 impl Demand {
     /// Creates a demand for `count` instances on any agents.
     pub fn new(needs: Arc<Needs>, priority: i32, count: usize) -> Self {
         let (spread, avoidance) = (Spread::default(), Avoidance::default());
-        Self { needs, priority, count, agents: None, pinned: Vec::new(), spread, avoidance }
+        Self {
+            needs,
+            requirements: Vec::new(),
+            priority,
+            count,
+            agents: None,
+            pinned: Vec::new(),
+            spread,
+            avoidance,
+        }
     }
 
     /// Returns the number of waiting instances.
@@ -115,6 +128,9 @@ impl Demand {
             || self.avoidance.excluded.contains(&agent.id)
         {
             return Err(Obstacle::Inactive);
+        }
+        if let Some(lacking) = self.requirements.iter().find(|it| !it.is_met(agent)) {
+            return Err(Obstacle::Lacks(*lacking));
         }
         let mut obstacle = Obstacle::Inactive;
         for pinned in self.pinned.iter().filter(|it| it.agent == agent.id) {

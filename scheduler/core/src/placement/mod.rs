@@ -4,6 +4,7 @@ mod avoidance;
 mod demand;
 mod explain;
 mod fit;
+mod requirement;
 mod spread;
 
 pub use avoidance::Avoidance;
@@ -15,5 +16,6 @@ pub use fit::Shortage;
 pub(crate) use fit::{
     Allocation, Source, into_volume, match_volumes, reserved_by, size, volume_name,
 };
+pub use requirement::Requirement;
 pub use spread::Spread;
 pub(crate) use spread::{field_value, is_eligible};

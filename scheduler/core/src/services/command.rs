@@ -117,6 +117,8 @@ pub const CAUSES: &[&str] = &[
     "ResetBackoff",
     "SetPreemptible",
     "AdoptFramework",
+    "TakeOverCluster",
+    "HandBackCluster",
     STEP_CAUSE,
 ];
 

@@ -382,6 +382,7 @@ impl<'a> Planner<'a> {
         let needs = &version.spec.needs;
         let mut demand = Demand::new(needs.clone(), version.spec.priority, launches.fresh);
         (demand.pinned, demand.agents) = (launches.pinned, agents);
+        demand.requirements = crate::placement::Requirement::of(&version.spec.template);
         // As in Marathon, instances of other definitions do not constrain the placement.
         let peers = self.members.iter().filter(|it| {
             it.standing != Standing::Lost

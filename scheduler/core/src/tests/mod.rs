@@ -17,6 +17,7 @@ mod restore;
 mod retries;
 mod stateful;
 mod supervision;
+mod takeover;
 
 use std::sync::Arc;
 

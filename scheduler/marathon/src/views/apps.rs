@@ -188,7 +188,9 @@ fn rejection_name(obstacle: &Obstacle) -> &'static str {
         | Obstacle::Unhealthy(_)
         | Obstacle::Claimed(_)
         | Obstacle::Maintenance => "AgentMaintenance",
-        Obstacle::RemoteRegion | Obstacle::Constraint(_) => "UnfulfilledConstraint",
+        Obstacle::RemoteRegion | Obstacle::Constraint(_) | Obstacle::Lacks(_) => {
+            "UnfulfilledConstraint"
+        }
         Obstacle::Shortage(Shortage::Port(_)) => "InsufficientPorts",
         Obstacle::Shortage(Shortage::Volume(_)) => "InsufficientDisk",
         Obstacle::Shortage(Shortage::Amount { name, .. }) => match name {
