@@ -2,16 +2,15 @@
 
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule};
-use jiff::fmt::temporal::{DateTimeParser, Pieces, SpanParser};
-use jiff::tz::{Offset, TimeZone, TimeZoneDatabase};
-use jiff::{Span, SpanRelativeTo, Timestamp, Unit, ZonedDateTime};
+use jiff::fmt::temporal::DateTimeParser;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use jiff::{Span, Timestamp, ZonedDateTime};
 use statemachine::Time;
 
+use super::iso8601::parse_span;
 use crate::model::{Recurrence, Schedule};
 
-const PERIOD_MIN_MS: u64 = 1000;
-
-/// The abbreviations that Chronos accepts through Java, and that the database lacks.
+/// The abbreviations that the database lacks, and that cron schedules and stored intervals may have.
 const ZONE_ALIASES: [(&str, &str); 6] = [
     ("PST", "America/Los_Angeles"),
     ("CST", "America/Chicago"),
@@ -69,7 +68,7 @@ impl Calendar {
         Self::zone(name).map(drop)
     }
 
-    fn zone(name: &str) -> Result<TimeZone, String> {
+    pub(super) fn zone(name: &str) -> Result<TimeZone, String> {
         let alias = ZONE_ALIASES.iter().find(|(alias, _)| *alias == name);
         let offset = name.strip_prefix("GMT").filter(|it| it.starts_with(['+', '-']));
         let known = alias.map(|(_, it)| *it).or(offset).unwrap_or(name);
@@ -129,6 +128,24 @@ impl Calendar {
     }
 }
 
+/// Extends a finite schedule whose start is overdue, so that its repetitions count from the latest slot that is due
+/// and after `handled`. Chronos runs such a job at once, and counts down from there.
+pub fn count_from_latest_slot(schedule: &mut Schedule, now: Time, handled: Time) {
+    let Ok(Calendar { rule: Rule::Interval(mut interval), .. }) = Calendar::new(schedule) else {
+        return;
+    };
+    if let Recurrence::Interval { repetitions: Some(count @ 1..), .. } = &mut schedule.rule {
+        // A shorter period is valid only without repetition, and would not bound the number of slots.
+        interval.repetitions = 2;
+        if interval.slot(1) < interval.slot(0).map(|it| it.after_ms(1000)) {
+            return;
+        }
+        interval.repetitions = u64::MAX;
+        let passed = interval.count_until(now).saturating_sub(1).max(interval.count_until(handled));
+        *count = count.saturating_add(passed);
+    }
+}
+
 impl Interval {
     /// Every slot is computed from the start, so the 31st does not become the 28th for good after February.
     fn slot(&self, number: u64) -> Option<Time> {
@@ -156,65 +173,19 @@ impl Interval {
     }
 }
 
-/// Parses `R[n]/[start]/period`. As in Chronos, `zone` overrides the offset of the start, and no start means `now`.
-pub fn parse_interval(text: &str, zone: Option<&str>, now: Time) -> Result<Schedule, String> {
-    let syntax = || "expected R[n]/[start]/period, such as R/2026-01-01T03:00:00Z/P1D".to_owned();
-    let [count, start, period] = text.trim().split('/').collect::<Vec<_>>()[..] else {
-        return Err(syntax());
-    };
-    let count = count.strip_prefix('R').ok_or_else(syntax)?;
-    let repetitions =
-        (!count.is_empty()).then(|| count.parse()).transpose().map_err(|_| syntax())?;
-    if parse_duration_ms(period)? < PERIOD_MIN_MS && repetitions.is_none_or(|it| it > 1) {
-        return Err("the period must be at least one second".into());
-    }
-    let (start, zone) = match start {
-        "" => (now, zone.unwrap_or("UTC").to_owned()),
-        start => parse_start(start, zone)?,
-    };
-    let rule = Recurrence::Interval { start, period: period.into(), repetitions };
-    Ok(Schedule { zone: zone.into(), rule })
-}
-
-fn parse_start(text: &str, zone: Option<&str>) -> Result<(Time, String), String> {
-    let invalid = |error: jiff::Error| format!("invalid start time: {error}");
-    let pieces = Pieces::parse(text).map_err(invalid)?;
-    let offset = pieces.to_numeric_offset();
-    let own = offset.filter(|it| *it != Offset::UTC).map(|it| it.to_string());
-    let name = zone.map(str::to_owned).or(own).unwrap_or_else(|| "UTC".into());
-    let civil = pieces.date().to_datetime(pieces.time().unwrap_or_default());
-    let start =
-        Calendar::zone(&name)?.to_ambiguous_zoned_datetime(civil).compatible().map_err(invalid)?;
-    Ok((time_of(&start).ok_or("the start must not be before 1970")?, name))
-}
-
-/// Parses an ISO 8601 duration, with months of 30 days.
-pub fn parse_duration_ms(text: &str) -> Result<u64, String> {
-    let span = parse_span(text)?;
-    let days = i64::from(span.get_years()) * 365 + i64::from(span.get_months()) * 30;
-    let rest =
-        span.years(0).months(0).total((Unit::Millisecond, SpanRelativeTo::days_are_24_hours()));
-    let rest = rest.map_err(|error| format!("invalid duration: {error}"))?;
-    Ok(rest as u64 + days as u64 * 86_400_000)
-}
-
-fn parse_span(text: &str) -> Result<Span, String> {
-    let span = SpanParser::new().parse_span(text).ok().filter(|it| !it.is_negative());
-    span.ok_or_else(|| "expected an ISO 8601 duration such as PT30M or P1D".to_owned())
-}
-
 fn zoned(time: Time, zone: &TimeZone) -> Option<ZonedDateTime> {
     let timestamp = Timestamp::from_millisecond(time.0.try_into().ok()?).ok()?;
     Some(ZonedDateTime::new(timestamp, zone.clone()))
 }
 
-fn time_of(zoned: &ZonedDateTime) -> Option<Time> {
+pub(super) fn time_of(zoned: &ZonedDateTime) -> Option<Time> {
     zoned.timestamp().as_millisecond().try_into().ok().map(Time)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::jobs::parse_interval;
 
     fn time(text: &str) -> Time {
         Time(text.parse::<Timestamp>().expect("a time").as_millisecond() as u64)

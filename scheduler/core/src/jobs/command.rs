@@ -8,7 +8,9 @@ use statemachine::Time;
 use super::calendar::Calendar;
 use super::trigger::{ACTIVE_RUNS_MAX, stop_runs};
 use crate::event::Event;
-use crate::model::{Job, JobName, JobSpec, Recurrence, RunCause, RunOutcome, State, Trigger};
+use crate::model::{
+    Job, JobName, JobSpec, Missed, Recurrence, RunCause, RunOutcome, State, Trigger,
+};
 use crate::services::{CHANGE_BYTES_MAX, Rejection};
 
 /// The maximum number of jobs.
@@ -114,8 +116,14 @@ fn first_slot(earlier: Option<&Job>, spec: &JobSpec, now: Time) -> Result<Option
         Some(_) => return Ok(calendar.after(now.max(handled))),
         None => {}
     }
-    // Clients write the current time as the start, which is in the past when the request arrives.
     let from = match schedule.rule {
+        // Chronos's users write `R0` for a job that starts only manually.
+        Recurrence::Interval { repetitions: Some(0), .. } => return Ok(None),
+        // As in Chronos 3, one run stands for the slots before the job was defined.
+        Recurrence::Interval { .. } if spec.missed == Missed::Latest => {
+            calendar.until(now).map_or(now, |it| Time(it.0.saturating_sub(1)))
+        }
+        // Clients write the current time as the start, which is in the past when the request arrives.
         Recurrence::Interval { start, .. } if now.since_ms(start) <= spec.lateness_ms => {
             Time(start.min(now).0.saturating_sub(1))
         }

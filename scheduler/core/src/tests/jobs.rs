@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use statemachine::{TaskId, TaskState};
+use statemachine::{TaskId, TaskState, Time};
 
 use super::AGENT;
 use crate::Event;
-use crate::jobs::{Command, parse_interval};
+use crate::jobs::{Calendar, Command, count_from_latest_slot, parse_interval};
 use crate::model::{Job, JobSpec, Missed, Overlap, RetryPolicy, RunOutcome, Trigger};
 use crate::services::Rejection;
 use crate::testing::{Harness, job_spec};
@@ -57,6 +57,33 @@ fn each_slot_runs_once_across_failovers_and_redefinitions() {
     }
     assert_eq!(slots(&harness), [0, 10, 20, 30]);
     assert_eq!(outcomes(&harness, "a"), [RunOutcome::Succeeded; 4]);
+}
+
+#[test]
+fn an_overdue_start_runs_at_once_and_uses_one_repetition() {
+    let cases: [(_, _, &[u64]); 4] = [
+        ("R3", Missed::Latest, &[0, 100, 200]),
+        ("R", Missed::Latest, &[0, 100, 200, 300]),
+        ("R", Missed::Skip, &[0, 100, 200]),
+        ("R0", Missed::Latest, &[]),
+    ];
+    for (count, missed, expected) in cases {
+        let mut harness = Harness::new(&[AGENT]);
+        harness.pass_ms(2_000_000);
+        let now = harness.host.world.now;
+        let utc =
+            Calendar::new(&parse_interval("R//P1D", None, now).expect("valid")).expect("valid");
+        let text = format!("{count}/{}/PT100S", utc.format(Time(now.0 - 1_070_000)));
+        let mut schedule = parse_interval(&text, None, now).expect("valid");
+        count_from_latest_slot(&mut schedule, now, Time(0));
+        let spec = JobSpec { trigger: Trigger::Schedule(schedule), missed, ..job_spec() };
+        for _ in 0..30 {
+            harness.define_job("a", spec.clone());
+            end_all(&mut harness, "a", TaskState::Finished);
+            harness.pass_ms(10_000);
+        }
+        assert_eq!(slots(&harness), expected, "{count} {missed:?}");
+    }
 }
 
 #[test]
