@@ -7,6 +7,7 @@
 //! The modules are layers, lowest first:
 //!
 //! - [`template`]: what a task runs.
+//! - [`pattern`]: the regular expressions of constraints.
 //! - [`model`]: the replicated state.
 //! - `event`, `codec`: the facts that change it, and their stored form.
 //! - `host`: what the scheduler requires of the master.
@@ -25,6 +26,7 @@ mod event;
 mod host;
 pub mod jobs;
 pub mod model;
+pub mod pattern;
 pub mod placement;
 pub mod preemption;
 pub mod services;
