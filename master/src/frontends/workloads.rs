@@ -18,7 +18,13 @@ use crate::service::master::Master;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const NO_LEADER: &str = "No leader is available; retry later";
-const RELAYED_HEADERS: &[&str] = &["marathon-deployment-id", "mesolith-index", "mesolith-outcome"];
+const RELAYED_HEADERS: &[&str] = &[
+    "location",
+    marathon::LEADER_HEADER,
+    "marathon-deployment-id",
+    "mesolith-index",
+    "mesolith-outcome",
+];
 
 pub(crate) async fn handle(
     master: &Arc<Master>,
@@ -28,7 +34,13 @@ pub(crate) async fn handle(
 ) -> Response<Body> {
     let request = request_of(api, parts);
     let result = match master.leadership.now() {
-        LeaderStatus::Leading(term) => serve(master, term, (api, request), parts, body).await,
+        LeaderStatus::Leading(term) => {
+            let mut result = serve(master, term, (api, request), parts, body).await;
+            if let (Api::Marathon, Ok(response)) = (api, &mut result) {
+                marathon::name_leader(master, response);
+            }
+            result
+        }
         LeaderStatus::Following(address) => {
             let upstream = proxy::forward(master, &address, parts, body).await;
             upstream.map(|it| relay(master, api, &request, it))
@@ -61,7 +73,10 @@ fn request_of(api: Api, parts: &Parts) -> Request {
     let decoded = route::decode(parts.uri.path());
     let path = decoded.split_once(prefix).map_or("", |(_, path)| path).to_owned();
     let query = route::pairs(parts.uri.query().unwrap_or_default()).collect();
-    Request { method: parts.method.to_string(), path, query, ..Request::default() }
+    let header =
+        |name: &'static str| Some((name, parts.headers.get(name)?.to_str().ok()?.to_owned()));
+    let headers = ["user-agent", "content-type"].into_iter().filter_map(header).collect();
+    Request { method: parts.method.to_string(), path, query, headers, ..Request::default() }
 }
 
 fn relay(
@@ -106,8 +121,14 @@ async fn serve(
         return builtin::read(master, read).await.map(respond).ok_or_else(no_leader);
     }
     let key = change::workload_key(parts, &body);
-    let pending = PendingChange { api, request, body, key, permissions };
-    match builtin::change(master, term, caller::operator(parts), pending).await {
+    let pending = PendingChange { api, request: request.clone(), body, key, permissions };
+    let changed = builtin::change(master, term, caller::operator(parts), pending).await;
+    if let (Api::Marathon, Changed::Decided(response) | Changed::Nothing(response)) =
+        (api, &changed)
+    {
+        marathon::announce_conflict(master, &request, response);
+    }
+    match changed {
         Changed::Decided(response) => Ok(respond(response)),
         // The state that it read counts only if this master still leads.
         Changed::Nothing(response) => leader::confirm(master).await.map(|_| respond(response)),

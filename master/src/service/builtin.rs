@@ -23,6 +23,8 @@ const CONCURRENT_PREPARATIONS: usize = 2;
 const PREPARED_BYTES_MAX: usize = 64 << 20;
 /// How often a change is prepared before it is rejected. Each time, another change of the same objects has succeeded.
 const ATTEMPTS_MAX: usize = 100;
+/// The number of events about rejected changes that wait for a slow subscriber.
+const CONFLICTS_MAX: usize = 64;
 
 /// What reads of the scheduler's state need besides the state.
 #[derive(Debug)]
@@ -33,6 +35,8 @@ pub(crate) struct Builtin {
     preparers: Arc<Semaphore>,
     prepared_bytes: Semaphore,
     ports: HeldPorts,
+    /// Marathon's events about rejected changes, which the journal lacks.
+    pub(crate) conflicts: tokio::sync::broadcast::Sender<serde_json::Value>,
 }
 
 /// The committed states, and the flags to evaluate them with.
@@ -52,6 +56,7 @@ impl Builtin {
             preparers: Arc::new(Semaphore::new(CONCURRENT_PREPARATIONS)),
             prepared_bytes: Semaphore::new(PREPARED_BYTES_MAX),
             ports: HeldPorts::default(),
+            conflicts: tokio::sync::broadcast::Sender::new(CONFLICTS_MAX),
         }
     }
 }

@@ -47,14 +47,23 @@ impl Wire for BuiltinWire {
     }
 
     fn attribute(&self, agent: &Agent, name: &str) -> Option<String> {
-        let attribute =
+        let mut attribute =
             convert::agent::info(agent).attributes.into_iter().find(|it| it.name == name)?;
+        // Marathon sorts both before it compares them.
+        attribute.ranges.iter_mut().for_each(|it| it.range.sort_by_key(|it| it.begin));
+        attribute.set.iter_mut().for_each(|it| it.item.sort());
         let range = |it: &v1::value::Range| format!("{}-{}", it.begin, it.end);
         let ranges = attribute
             .ranges
             .map(|it| format!("[{}]", it.range.iter().map(range).collect::<Vec<_>>().join(",")));
         let set = attribute.set.map(|it| format!("{{{}}}", it.item.join(",")));
         attribute.scalar.map(|it| it.value.to_string()).or(ranges).or(set)
+    }
+
+    fn disk_root(&self, source: &statemachine::resources::DiskSource) -> Option<String> {
+        let source: v1::resource::disk_info::Source =
+            prost::Message::decode(&*source.payload).ok()?;
+        source.path.and_then(|it| it.root).or(source.mount.and_then(|it| it.root))
     }
 
     fn reservation_labels(&self, framework: &str, service: &Path, instance: Uuid) -> Bytes {

@@ -115,5 +115,11 @@ fn send(
     let Some(leader) = quorum.leader() else { return };
     env.note(format_args!("the deployer asks master {}: {method} {path}", leader.id));
     let query = vec![("force".to_owned(), force.to_string())];
-    leader.change_services(scheduler_api::Request { method: method.into(), path, query, body });
+    leader.change_services(scheduler_api::Request {
+        method: method.into(),
+        path,
+        query,
+        body,
+        headers: Vec::new(),
+    });
 }

@@ -79,5 +79,5 @@ fn definition(pick: u8) -> Value {
 }
 
 fn request(method: &str, path: String, body: Value) -> Request {
-    Request { method: method.into(), path, query: Vec::new(), body }
+    Request { method: method.into(), path, body, ..Request::default() }
 }

@@ -18,6 +18,8 @@ pub struct Request {
     pub path: String,
     /// The decoded query parameters.
     pub query: Vec<(String, String)>,
+    /// The headers that identify a client, with their names in lowercase.
+    pub headers: Vec<(&'static str, String)>,
     /// Null if the body is empty.
     pub body: Value,
 }
@@ -63,6 +65,11 @@ impl Request {
     /// Splits the path, ignoring empty segments: marathon-python sends `/v2/apps//id`.
     pub fn segments(&self) -> Vec<&str> {
         self.path.split('/').filter(|it| !it.is_empty()).collect()
+    }
+
+    /// Returns the value of a header, which is empty if it is absent.
+    pub fn header(&self, name: &str) -> &str {
+        self.headers.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
     }
 
     /// Iterates over the values of a query parameter.

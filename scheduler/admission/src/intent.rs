@@ -36,6 +36,8 @@ pub enum Body {
     Empty,
     /// The id and version of the deployment.
     Deployment,
+    /// The same, for a request that creates this app or group.
+    Created(Path),
     /// Marathon's app or pod after the change.
     Service(Path),
     /// The number of the new run.

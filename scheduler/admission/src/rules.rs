@@ -95,7 +95,7 @@ fn check_ports(template: &Template, error: Errors<'_>) {
             {
                 error(&field, "repeats an earlier port");
             }
-            if port.host.is_none() && port.container.is_none() {
+            if port.host.is_none() && port.container.is_none() && template.pod.is_some() {
                 error(&field, "must have a container port or a host port");
             } else if port.container.is_some() && template.network == Network::Host {
                 error(&field, "cannot have a container port on the host network");
@@ -103,8 +103,8 @@ fn check_ports(template: &Template, error: Errors<'_>) {
             if port.service.is_some() && template.pod.is_some() {
                 error(&field, "cannot have a service port in a pod");
             }
-            if port.protocols.iter().any(|it| !matches!(it.as_str(), "tcp" | "udp")) {
-                error(&format!("{field}/protocols"), "must be tcp or udp");
+            if port.protocols.iter().any(|it| !is_name(it) || it.len() > NAME_BYTES_MAX) {
+                error(&format!("{field}/protocols"), "must be names such as tcp, udp or http");
             }
         }
     }

@@ -12,12 +12,13 @@ pub const ITEMS_MAX: usize = 1000;
 /// The type and range of a value.
 #[derive(Clone, Copy, Debug)]
 pub enum Rule {
-    Text,
     /// Text, or a number or boolean that is converted to text, as YAML files have them.
-    Scalar,
+    Text,
     Flag,
     Number(f64, f64),
     Integer(i64, i64),
+    /// An integer from 0. A larger one than this maximum, which clients use for "never", becomes the maximum.
+    Clamped(i64),
     OneOf(&'static [&'static str]),
     List(&'static Rule),
     Map(&'static Rule),
@@ -44,15 +45,21 @@ pub enum Absent {
 
 /// Returns the normalized value. Problems are added to `report`, and read as absent.
 pub fn normalize(rule: Rule, value: &Value, path: &str, report: &mut Report) -> Value {
+    let takes_text = !matches!(
+        rule,
+        Rule::Flag | Rule::Number(..) | Rule::Integer(..) | Rule::Clamped(_) | Rule::Unsupported(_)
+    );
+    let parsed = if takes_text { None } else { parsed(value) };
+    let value = parsed.as_ref().unwrap_or(value);
     let expected = match (rule, value) {
-        (Rule::Text | Rule::Scalar, Value::String(text)) if text.contains('\0') => {
+        (Rule::Text, Value::String(text)) if text.contains('\0') => {
             "must not contain a NUL character".into()
         }
-        (Rule::Text | Rule::Scalar, Value::String(_)) | (Rule::Flag, Value::Bool(_)) => {
+        (Rule::Text, Value::String(_)) | (Rule::Flag, Value::Bool(_)) => {
             return value.clone();
         }
-        (Rule::Scalar, Value::Number(_) | Value::Bool(_)) => return value.to_string().into(),
-        (Rule::Text | Rule::Scalar, _) => "must be a string".into(),
+        (Rule::Text, Value::Number(_) | Value::Bool(_)) => return value.to_string().into(),
+        (Rule::Text, _) => "must be a string".into(),
         (Rule::Flag, _) => "must be true or false".into(),
         (Rule::Number(minimum, maximum), _) => match value.as_f64() {
             Some(number) if (minimum..=maximum).contains(&number) => return number.into(),
@@ -64,6 +71,10 @@ pub fn normalize(rule: Rule, value: &Value, path: &str, report: &mut Report) -> 
                 return (number as i64).into();
             }
             _ => format!("must be an integer from {minimum} to {maximum}"),
+        },
+        (Rule::Clamped(maximum), _) => match value.as_f64().filter(|it| it.fract() == 0.0) {
+            Some(number) if number >= 0.0 => return (number as i64).min(maximum).into(),
+            _ => "must be an integer of at least 0".into(),
         },
         (Rule::OneOf(choices), _) => {
             match choices
@@ -90,10 +101,10 @@ pub fn normalize(rule: Rule, value: &Value, path: &str, report: &mut Report) -> 
         (Rule::Object(fields), Value::Object(given)) => return object(fields, given, path, report),
         (Rule::Object(_), _) => "must be an object".into(),
         (Rule::Either(first, second), _) => {
-            let is_first = matches!(
-                (first, value),
-                (Rule::Object(_), Value::Object(_)) | (Rule::Number(..), Value::Number(_))
-            );
+            let is_first = match first {
+                Rule::Number(..) => number(value).is_some(),
+                _ => value.is_object(),
+            };
             return normalize(if is_first { *first } else { *second }, value, path, report);
         }
         (Rule::Unsupported(reason), _) if !is_empty(value) => format!("is not supported: {reason}"),
@@ -101,6 +112,32 @@ pub fn normalize(rule: Rule, value: &Value, path: &str, report: &mut Report) -> 
     };
     report.error(if path.is_empty() { "/" } else { path }, expected);
     Value::Null
+}
+
+/// Reads a string that stands for a number or boolean. The CLI sends those that are spelled like `0.50` or `True` as
+/// text, and so do some clients of Chronos.
+fn parsed(value: &Value) -> Option<Value> {
+    let text = value.as_str()?.to_ascii_lowercase();
+    let radix = |prefix: &str, radix| {
+        i64::from_str_radix(text.strip_prefix(prefix)?, radix).ok().map(Value::from)
+    };
+    let decimal = || text.parse().ok().filter(|it: &f64| it.is_finite()).map(Value::from);
+    let flag = text.parse::<bool>().ok().map(Value::from);
+    flag.or_else(|| radix("0x", 16)).or_else(|| radix("0o", 8)).or_else(decimal)
+}
+
+/// Reads a number as [`Rule::Number`] does.
+pub fn number(value: &Value) -> Option<f64> {
+    value.as_f64().or_else(|| parsed(value)?.as_f64())
+}
+
+/// Reads text as [`Rule::Text`] does.
+pub fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        _ => None,
+    }
 }
 
 fn object(fields: &[Field], given: &Map<String, Value>, path: &str, report: &mut Report) -> Value {

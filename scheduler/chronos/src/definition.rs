@@ -1,20 +1,19 @@
 //! Translates the document of a job to the typed definition.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use scheduler_admission::definition::{JobDefinition, Missed, Overlap};
 use scheduler_admission::json::Fields;
 use scheduler_admission::schema::normalize;
 use scheduler_admission::{Context, Reader, Source};
-use scheduler_core::jobs::{Calendar, parse_duration_ms};
+use scheduler_core::jobs::{Calendar, java_zone, parse_duration_ms};
 use scheduler_core::model::{Job, JobName, JobSpec, Recurrence, Timetable, Trigger};
-use scheduler_core::template::{
-    Amount, Artifact, Command, Container, Image, Labels, Mount, MountSource, NamedNetwork, Network,
-    Parameter, Placement, Resources, Rule, Runtime, Seconds, Template, Variable,
-};
+use scheduler_core::template::{Placement, Rule, Seconds, Template};
 use serde_json::{Value, json};
 
-use crate::schema::{JOB, coerce};
+use crate::schema::JOB;
+use crate::template::template;
 
 /// The starts of typed fields, and their names in a job.
 const FIELDS: [(&str, &str); 14] = [
@@ -44,7 +43,9 @@ pub(crate) fn read(
         return None;
     }
     let (errors, mut given) = (reader.report.errors.len(), given.clone());
-    coerce(JOB, &mut given);
+    if given["container"].as_object().is_some_and(serde_json::Map::is_empty) {
+        given.extract("container");
+    }
     let mut job = normalize(JOB, &given, path, &mut reader.report);
     if reader.report.errors.len() > errors {
         return None;
@@ -84,11 +85,24 @@ fn complete(job: &mut Value) {
             job.set(field, default);
         }
     }
-    let uris = job.extract("uris");
-    if job["fetch"].items().is_empty() {
-        let artifact =
-            |uri| json!({"uri": uri, "extract": true, "executable": false, "cache": false});
-        job.set("fetch", uris.items().iter().map(artifact).collect::<Value>());
+    let (uris, mut fetch) = (job.extract("uris"), job["fetch"].items().to_vec());
+    // A listing repeats the URIs of `fetch`.
+    let others =
+        uris.items().iter().filter(|uri| job["fetch"].items().iter().all(|it| it["uri"] != **uri));
+    fetch.extend(
+        others.map(|uri| json!({"uri": uri, "extract": true, "executable": false, "cache": false})),
+    );
+    for artifact in &mut fetch {
+        let file = artifact.extract("output_file");
+        if !file.text().is_empty() {
+            artifact.set("destPath", file);
+        }
+    }
+    job.set("fetch", fetch);
+    if let Some(container) =
+        job.get_mut("container").filter(|it| it["networkInfos"].items().is_empty())
+    {
+        container.extract("networkInfos");
     }
     job.sort_all_objects();
 }
@@ -123,7 +137,8 @@ fn timetable(job: &Value) -> Option<Timetable> {
 
 fn definition(job: &Value, error: &mut dyn FnMut(&str, String)) -> JobDefinition {
     let (extensions, schedule) = (&job["mesolith"], timetable(job));
-    if let Some(Err(cause)) = job["scheduleTimeZone"].as_str().map(Calendar::check_zone)
+    if let Some(Err(cause)) =
+        job["scheduleTimeZone"].as_str().map(|it| Calendar::check_zone(&java_zone(it)))
         && schedule.is_none()
     {
         error("scheduleTimeZone", cause);
@@ -138,6 +153,15 @@ fn definition(job: &Value, error: &mut dyn FnMut(&str, String)) -> JobDefinition
             }
             Ok(rule) => constraints.push(rule),
             Err(cause) => error(&format!("constraints({index})"), cause.into()),
+        }
+    }
+    constraints.extend(presence(&constraints));
+    for (index, volume) in job["container"]["volumes"].items().iter().enumerate() {
+        if volume["hostPath"].is_null() == volume["external"].is_null() {
+            error(
+                &format!("container/volumes({index})"),
+                "must have either hostPath or external".into(),
+            );
         }
     }
     let priority =
@@ -168,79 +192,16 @@ fn definition(job: &Value, error: &mut dyn FnMut(&str, String)) -> JobDefinition
     }
 }
 
-fn template(job: &Value) -> Template {
-    let (extensions, container) = (&job["mesolith"], &job["container"]);
-    let text =
-        |name: &str, value: &Value| (name.to_owned(), Variable::Text(value.text().to_owned()));
-    let owner = (!job["owner"].text().is_empty()).then(|| text("CHRONOS_JOB_OWNER", &job["owner"]));
-    let variables =
-        job["environmentVariables"].items().iter().map(|it| text(it["name"].text(), &it["value"]));
-    let secret = |(name, it): (&String, &Value)| {
-        (name.clone(), Variable::Secret { secret: it.text().into() })
+/// Requires the attributes of `UNLIKE`. In Chronos, unlike in Marathon, an agent without one does not satisfy it.
+fn presence(constraints: &[Rule]) -> Vec<Rule> {
+    let is_unlike =
+        |it: &&Rule| it.operator.eq_ignore_ascii_case("UNLIKE") && it.field != "hostname";
+    let fields: BTreeSet<&String> =
+        constraints.iter().filter(is_unlike).map(|it| &it.field).collect();
+    let rule = |field: &String| Rule {
+        field: field.clone(),
+        operator: "LIKE".into(),
+        value: Some(".*".into()),
     };
-    let secrets = extensions["secrets"].entries().map(secret);
-    let artifact = |it: &Value| Artifact {
-        uri: it["uri"].text().to_owned(),
-        extract: it["extract"].flag(),
-        executable: it["executable"].flag(),
-        cache: it["cache"].flag(),
-        destination: it["destPath"].owned(),
-    };
-    let mount = |it: &Value| Mount {
-        path: it["containerPath"].text().to_owned(),
-        source: MountSource::Host(it["hostPath"].text().to_owned()),
-        read_only: it["mode"] != "RW",
-    };
-    let (amount, gpus) =
-        (|name: &str| Amount::of(job[name].number()), extensions["gpus"].number() as u32);
-    let own = Container {
-        command: command(job),
-        user: job["runAsUser"].owned(),
-        image: container.is_object().then(|| Box::new(image(container))),
-        resources: Resources {
-            cpus: amount("cpus"),
-            mem: amount("mem"),
-            disk: amount("disk"),
-            gpus,
-        },
-        environment: owner.into_iter().chain(variables).chain(secrets).collect(),
-        mounts: container["volumes"].items().iter().map(mount).collect(),
-        artifacts: job["fetch"].items().iter().map(artifact).collect(),
-        kill_grace_period: extensions["killGracePeriodSeconds"].as_f64().map(Seconds::of),
-        ..Container::default()
-    };
-    let (name, labels) = (container["networkName"].text().to_owned(), Labels::new());
-    let network = match container["network"].text() {
-        "BRIDGE" => Network::Bridge { labels },
-        "USER" => Network::Named(vec![NamedNetwork { name, labels }]),
-        _ => Network::Host,
-    };
-    Template { containers: vec![own], network, ..Template::default() }
-}
-
-fn image(container: &Value) -> Image {
-    let parameter =
-        |it: &Value| Parameter { key: it["key"].text().into(), value: it["value"].text().into() };
-    Image {
-        name: container["image"].text().to_owned(),
-        runtime: if container["type"] == "DOCKER" { Runtime::Docker } else { Runtime::Mesos },
-        force_pull: container["forcePullImage"].flag(),
-        parameters: container["parameters"].items().iter().map(parameter).collect(),
-        ..Image::default()
-    }
-}
-
-/// `arguments` apply only without a shell.
-fn command(job: &Value) -> Command {
-    let (program, mut arguments) = (job["command"].text().to_owned(), job["arguments"].texts());
-    if program.trim().is_empty() {
-        return Command::Entrypoint(arguments);
-    }
-    if job["shell"].flag() {
-        return Command::Shell(program);
-    }
-    // Outside Docker, the first argument is the program's own name.
-    let has_name = !arguments.is_empty() && job["container"]["type"] != "DOCKER";
-    let argv0 = has_name.then(|| arguments.remove(0)).filter(|it| *it != program);
-    Command::Exec { program, arguments, argv0 }
+    fields.into_iter().map(rule).filter(|it| !constraints.contains(it)).collect()
 }

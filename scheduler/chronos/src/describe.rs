@@ -46,7 +46,7 @@ fn describe(name: &str, spec: &JobSpec) -> Value {
     });
     let given = json!({
         "name": name, "command": command, "arguments": arguments, "runAsUser": of.user,
-        "shell": !matches!(of.command, Command::Exec { .. }),
+        "shell": matches!(of.command, Command::Shell(_)),
         "schedule": timetable.map(|it| &it.expression),
         "scheduleTimeZone": timetable.and_then(|it| it.time_zone.as_ref()),
         "parents": Some(spec.parents()).filter(|it| !it.is_empty()),
@@ -62,7 +62,7 @@ fn describe(name: &str, spec: &JobSpec) -> Value {
 
 fn invocation(of: &Container) -> (&str, Vec<&String>) {
     match &of.command {
-        Command::Shell(text) => (text, Vec::new()),
+        Command::Shell(text) => (text, of.default_arguments.iter().collect()),
         Command::Entrypoint(arguments) => ("", arguments.iter().collect()),
         Command::Exec { program, arguments, argv0 } => {
             let name = (!of.is_docker()).then(|| argv0.as_ref().unwrap_or(program));

@@ -14,6 +14,7 @@ mod definition;
 mod describe;
 mod schema;
 mod statistics;
+mod template;
 mod views;
 
 pub use definition::stored_template;

@@ -2,10 +2,9 @@
 
 use scheduler_admission::schema::Absent::{Optional, Or, Required};
 use scheduler_admission::schema::Rule::{
-    Flag, Integer, List, Map, Number, Object, OneOf, ReadOnly, Scalar, Text, Unsupported,
+    Flag, Integer, List, Map, Number, Object, OneOf, ReadOnly, Text, Unsupported,
 };
 use scheduler_admission::schema::{Field, Rule};
-use serde_json::Value;
 
 /// The maximum number of indexes in a run.
 const COUNT_MAX: i64 = 1_000_000;
@@ -14,14 +13,14 @@ const SECONDS: Rule = Number(0.0, 31_536_000.0);
 const AMOUNT: Rule = Number(0.0, 1e12);
 
 pub(crate) const JOB: Rule = Object(&[
-    Field("name", Scalar, Required),
-    Field("command", Scalar, Or("\"\"")),
+    Field("name", Text, Required),
+    Field("command", Text, Or("\"\"")),
     Field("shell", Flag, Or("true")),
-    Field("arguments", List(&Scalar), Or("[]")),
+    Field("arguments", List(&Text), Or("[]")),
     Field("schedule", Text, Optional),
     Field("scheduleTimeZone", Text, Optional),
     Field("epsilon", Text, Optional),
-    Field("parents", List(&Scalar), Optional),
+    Field("parents", List(&Text), Optional),
     Field("description", Text, Or("\"\"")),
     Field("owner", Text, Or("\"\"")),
     Field("ownerName", Text, Or("\"\"")),
@@ -29,20 +28,20 @@ pub(crate) const JOB: Rule = Object(&[
     Field("cpus", AMOUNT, Or("0.1")),
     Field("mem", AMOUNT, Or("128")),
     Field("disk", AMOUNT, Or("256")),
-    Field("retries", Integer(0, 1000), Or("2")),
-    Field("maxCompletionTime", SECONDS, Optional),
+    Field("retries", Rule::Clamped(1000), Or("2")),
+    Field("maxCompletionTime", Number(0.0, i64::MAX as f64), Optional),
     Field("disabled", Flag, Or("false")),
     Field("concurrent", Flag, Or("false")),
     Field("softError", Flag, Or("false")),
     Field("highPriority", Flag, Or("false")),
     Field(
         "environmentVariables",
-        List(&Object(&[Field("name", Text, Required), Field("value", Scalar, Required)])),
+        List(&Object(&[Field("name", Text, Required), Field("value", Text, Required)])),
         Or("[]"),
     ),
     Field("uris", List(&Text), Optional),
     Field("fetch", List(&ARTIFACT), Or("[]")),
-    Field("constraints", List(&List(&Scalar)), Or("[]")),
+    Field("constraints", List(&List(&Text)), Or("[]")),
     Field("container", CONTAINER, Optional),
     Field("mesolith", EXTENSIONS, Or("{}")),
     Field("executor", Unsupported("jobs run without a custom executor"), Optional),
@@ -59,10 +58,11 @@ pub(crate) const JOB: Rule = Object(&[
 
 const ARTIFACT: Rule = Object(&[
     Field("uri", Text, Required),
-    Field("extract", Flag, Or("false")),
+    Field("extract", Flag, Or("true")),
     Field("executable", Flag, Or("false")),
     Field("cache", Flag, Or("false")),
     Field("destPath", Text, Optional),
+    Field("output_file", Text, Optional),
 ]);
 
 const CONTAINER: Rule = Object(&[
@@ -70,21 +70,35 @@ const CONTAINER: Rule = Object(&[
     Field("image", Text, Required),
     Field("network", OneOf(&["HOST", "BRIDGE", "USER"]), Or("\"HOST\"")),
     Field("networkName", Text, Optional),
-    Field("networkInfos", Unsupported("use network USER and networkName"), Optional),
+    Field("networkInfos", List(&NETWORK), Optional),
     Field("forcePullImage", Flag, Or("false")),
-    Field(
-        "parameters",
-        List(&Object(&[Field("key", Text, Required), Field("value", Scalar, Required)])),
-        Or("[]"),
-    ),
+    Field("parameters", PAIRS, Or("[]")),
     Field("volumes", List(&VOLUME), Or("[]")),
+]);
+
+const PAIRS: Rule = List(&Object(&[Field("key", Text, Required), Field("value", Text, Required)]));
+
+/// Chronos stores the last two fields, and does not use them.
+const NETWORK: Rule = Object(&[
+    Field("name", Text, Required),
+    Field("labels", PAIRS, Or("[]")),
+    Field("protocol", ReadOnly, Optional),
+    Field("portMappings", ReadOnly, Optional),
 ]);
 
 const VOLUME: Rule = Object(&[
     Field("containerPath", Text, Required),
-    Field("hostPath", Text, Required),
+    Field("hostPath", Text, Optional),
     Field("mode", OneOf(&["RW", "RO"]), Or("\"RW\"")),
-    Field("external", Unsupported("use a hostPath"), Optional),
+    Field(
+        "external",
+        Object(&[
+            Field("name", Text, Required),
+            Field("provider", Text, Required),
+            Field("options", PAIRS, Or("[]")),
+        ]),
+        Optional,
+    ),
 ]);
 
 const EXTENSIONS: Rule = Object(&[
@@ -101,23 +115,3 @@ const EXTENSIONS: Rule = Object(&[
     Field("killGracePeriodSeconds", Integer(0, 31_536_000), Optional),
     Field("secrets", Map(&Text), Optional),
 ]);
-
-/// Converts the strings that stand for numbers and booleans, as Chronos does.
-pub(crate) fn coerce(rule: Rule, value: &mut Value) {
-    match (rule, &mut *value) {
-        (Flag | Number(..) | Integer(..) | Unsupported(_), Value::String(text)) => {
-            if let Ok(parsed @ (Value::Bool(_) | Value::Number(_))) =
-                serde_json::from_str(&text.to_ascii_lowercase())
-            {
-                *value = parsed;
-            }
-        }
-        (List(rule), Value::Array(items)) => items.iter_mut().for_each(|it| coerce(*rule, it)),
-        (Object(fields), Value::Object(given)) => {
-            for Field(name, rule, _) in fields {
-                given.get_mut(*name).into_iter().for_each(|it| coerce(*rule, it));
-            }
-        }
-        _ => {}
-    }
-}

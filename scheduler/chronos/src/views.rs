@@ -15,6 +15,9 @@ pub(crate) fn chronos(job: &Job) -> Value {
     }
     let uris: Value = view["fetch"].items().iter().map(|it| it["uri"].clone()).collect();
     view.set("uris", uris);
+    for artifact in view["fetch"].as_array_mut().into_iter().flatten() {
+        artifact.set("output_file", artifact["destPath"].clone());
+    }
     view.set("disabled", is_disabled(job));
     view.set("successCount", totals.successes);
     view.set("errorCount", totals.errors);

@@ -82,6 +82,9 @@ pub trait Wire: Debug + Sync {
     /// Formats an attribute of an agent whose value is not text.
     fn attribute(&self, agent: &Agent, name: &str) -> Option<String>;
 
+    /// Returns the directory of a PATH or MOUNT disk.
+    fn disk_root(&self, source: &statemachine::resources::DiskSource) -> Option<String>;
+
     /// Encodes the labels that identify a stateful instance's reservation.
     fn reservation_labels(&self, framework: &str, service: &Path, instance: Uuid) -> Bytes;
 

@@ -58,6 +58,10 @@ impl Wire for PlainWire {
         None
     }
 
+    fn disk_root(&self, source: &statemachine::resources::DiskSource) -> Option<String> {
+        String::from_utf8(source.payload.to_vec()).ok()
+    }
+
     fn reservation_labels(&self, _framework: &str, _service: &Path, instance: Uuid) -> Bytes {
         instance.to_string().into()
     }

@@ -1,5 +1,6 @@
 //! Derives Marathon's event stream from committed journal entries.
 
+use scheduler_admission::{Request, Response};
 use scheduler_core::model::{Instance, Kind, Outcome, Path, Service, StopCause, Uuid};
 use scheduler_core::{Entry, Event, Record};
 use serde_json::{Value, json};
@@ -7,6 +8,7 @@ use statemachine::task::TaskUpdated;
 use statemachine::{TaskId, TaskState, Time};
 
 use crate::definition::document;
+use crate::views::visibility::Visibility;
 use crate::views::{apps, deployments, tasks};
 use scheduler_admission::json::{Fields, timestamp};
 use scheduler_admission::{Context, state_name};
@@ -41,6 +43,18 @@ pub fn event(name: &str, at: Time, mut fields: Value) -> Value {
     fields.set("eventType", name);
     fields.set("timestamp", timestamp(at));
     fields
+}
+
+/// Builds `group_change_failed` for a change that conflicts with the state. The journal has no entry for it.
+pub fn of_conflict(request: &Request, response: &Response, at: Time) -> Option<Value> {
+    if response.status != 409 || request.flag("dryRun", false).unwrap_or(true) {
+        return None;
+    }
+    let body: Value = serde_json::from_slice(&response.body).ok()?;
+    let group = enclosing_group(crate::api::target(request).iter());
+    let fields =
+        json!({"groupId": group.as_str(), "version": timestamp(at), "reason": body["message"]});
+    Some(event("group_change_failed", at, fields))
 }
 
 struct Stream<'a> {
@@ -204,7 +218,7 @@ impl<'a> Stream<'a> {
             self.push(name, json!({"clientIp": client, "uri": format!("/v2/pods{id}")}));
             return Some(());
         }
-        let app = apps::definition(service, version, false);
+        let app = apps::definition(service, version, Visibility::Basic);
         let old =
             before.map(|it| document(id, &it.spec)["healthChecks"].clone()).unwrap_or_default();
         let new = app["healthChecks"].clone();
@@ -285,11 +299,28 @@ impl<'a> Stream<'a> {
                 }
                 self.push("deployment_info", step(started)?);
             }
-            _ => self
-                .push("group_change_success", json!({"groupId": "/", "version": plan["version"]})),
+            _ => {
+                let group = enclosing_group(deployment.actions().map(|it| &it.service));
+                self.push(
+                    "group_change_success",
+                    json!({"groupId": group.as_str(), "version": plan["version"]}),
+                );
+            }
         }
         Some(())
     }
+}
+
+/// Returns the innermost group that contains all services.
+fn enclosing_group<'a>(services: impl Iterator<Item = &'a Path>) -> Path {
+    let groups = services.map(|it| it.parent().unwrap_or_else(Path::root));
+    let common = groups.reduce(|mut common, other| {
+        while common != other && other.ancestors().all(|it| it != common) {
+            common = common.parent().unwrap_or_else(Path::root);
+        }
+        common
+    });
+    common.unwrap_or_else(Path::root)
 }
 
 fn subject(service: &Service, instance: &Instance, task: &TaskId) -> Value {

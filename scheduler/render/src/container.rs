@@ -103,12 +103,12 @@ fn networks(shared: &Shared<'_>) -> Vec<v1::NetworkInfo> {
             let names = &port.declared.networks;
             let is_mapped = names.is_empty() || names.iter().any(|it| it == name);
             let Some(host) = port.host.filter(|_| is_mapped) else { continue };
-            let mapping = |protocol: &String| network_info::PortMapping {
+            let mapping = |protocol: &str| network_info::PortMapping {
                 host_port: host.into(),
                 container_port: port.container.into(),
-                protocol: Some(protocol.clone()),
+                protocol: Some(protocol.to_owned()),
             };
-            port_mappings.extend(port.declared.protocols.iter().map(mapping));
+            port_mappings.extend(port.declared.transports().map(mapping));
         }
         let (name, labels) = (Some(name.to_owned()), labels(own));
         v1::NetworkInfo { name, labels, port_mappings, ..v1::NetworkInfo::default() }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
-use scheduler_core::template::{Amount, Container, Resources};
+use scheduler_core::template::{Amount, Container, Network, Resources};
 use scheduler_core::{JobLaunch, Launch};
 use statemachine::Time;
 
@@ -11,6 +11,7 @@ use crate::container::Shared;
 
 /// Longer labels are not copied to the environment, as in Marathon.
 const LABEL_BYTES_MAX: usize = 512;
+const LABEL_PREFIX: &str = "MARATHON_APP_LABEL_";
 /// The last millisecond of the year 9999, the limit of RFC 3339.
 const LAST_MS: u64 = 253_402_300_799_999;
 
@@ -40,6 +41,7 @@ pub(crate) fn add_service(
     if let Some(index) = launch.instance.index {
         set("MESOLITH_INSTANCE_INDEX", index.to_string());
     }
+    set("MARATHON_APP_ENFORCE_GROUP_ROLE", "FALSE".into());
     if let Some(image) = &container.image {
         set("MARATHON_APP_DOCKER_IMAGE", image.name.clone());
     }
@@ -50,44 +52,57 @@ pub(crate) fn add_service(
     }
     set(&format!("{prefix}_RESOURCE_GPUS"), gpus.to_string());
     let labels = container.labels.iter();
-    let labels =
-        labels.filter(|(key, it)| key.len() < LABEL_BYTES_MAX && it.len() < LABEL_BYTES_MAX);
+    let labels = labels.filter(|(key, it)| {
+        LABEL_PREFIX.len() + key.len() < LABEL_BYTES_MAX && it.len() < LABEL_BYTES_MAX
+    });
     let labels: Vec<_> = labels.map(|(key, value)| (variable_name(key), value)).collect();
     let names: Vec<&str> = labels.iter().map(|(key, _)| key.as_str()).collect();
     set("MARATHON_APP_LABELS", names.join(" "));
     for (key, value) in labels {
-        set(&format!("MARATHON_APP_LABEL_{key}"), value.clone());
+        set(&format!("{LABEL_PREFIX}{key}"), value.clone());
     }
     if let Some(name) = &container.name {
         set("MARATHON_CONTAINER_ID", name.clone());
     }
-    add_ports(variables, shared);
+    if shared.is_pod() { add_endpoints(variables, shared) } else { add_ports(variables, shared) }
+}
+
+fn add_endpoints(variables: &mut Variables, shared: &Shared<'_>) {
+    for port in &shared.ports {
+        let Some(name) = port.declared.name.as_deref().map(variable_name) else { continue };
+        let numbers = [
+            ("ENDPOINT", Some(port.container)),
+            ("EP_CONTAINER", Some(port.container)),
+            ("EP_HOST", port.host),
+        ];
+        for (prefix, number) in numbers {
+            variables.extend(number.map(|it| (format!("{prefix}_{name}"), it.to_string())));
+        }
+    }
 }
 
 fn add_ports(variables: &mut Variables, shared: &Shared<'_>) {
-    let mut set = |name: String, value: u16| drop(variables.insert(name, value.to_string()));
     for (index, port) in shared.ports.iter().enumerate() {
-        match port.declared.name.as_deref().map(variable_name) {
-            Some(name) if shared.is_pod() => {
-                set(format!("ENDPOINT_{name}"), port.outer());
-                if let Some(host) = port.host {
-                    set(format!("EP_HOST_{name}"), host);
-                }
-                set(format!("EP_CONTAINER_{name}"), port.container);
-            }
-            name => {
-                let declared = port.declared.container.or(port.declared.service);
-                for suffix in name.into_iter().chain(declared.map(|it| it.to_string())) {
-                    set(format!("PORT_{suffix}"), port.outer());
-                }
-                set(format!("PORT{index}"), port.outer());
-            }
+        let (declared, number) = (port.declared, port.outer().to_string());
+        // Marathon keeps a hyphen in the name, which a shell cannot read.
+        let names =
+            declared.name.iter().flat_map(|it| [it.to_ascii_uppercase(), variable_name(it)]);
+        let is_mapped = shared.template.network != Network::Host;
+        let requested = is_mapped.then_some(port.container);
+        let service = declared.service.filter(|_| declared.container.is_none());
+        for suffix in names.chain(service.into_iter().chain(requested).map(|it| it.to_string())) {
+            variables.insert(format!("PORT_{suffix}"), number.clone());
         }
+        variables.insert(format!("PORT{index}"), number);
     }
-    if let Some(first) = shared.ports.first().filter(|_| !shared.is_pod()) {
-        set("PORT".into(), first.outer());
-        let numbers: Vec<String> = shared.ports.iter().map(|it| it.outer().to_string()).collect();
-        variables.insert("PORTS".into(), numbers.join(","));
+    // A container port counts only if it was chosen, and after all host ports.
+    let chosen = shared.ports.iter().filter(|it| it.host.or(it.declared.container).is_none());
+    let assigned =
+        shared.ports.iter().filter_map(|it| it.host).chain(chosen.map(|it| it.container));
+    let assigned: Vec<String> = assigned.map(|it| it.to_string()).collect();
+    variables.extend(assigned.first().map(|it| ("PORT".into(), it.clone())));
+    if !shared.ports.is_empty() {
+        variables.insert("PORTS".into(), assigned.join(","));
     }
 }
 
@@ -99,7 +114,7 @@ pub(crate) fn add_job(variables: &mut Variables, launch: &JobLaunch<'_>, contain
         ("CHRONOS_JOB_NAME", launch.job.name.to_string()),
         // The template of a job with an owner replaces this.
         ("CHRONOS_JOB_OWNER", String::new()),
-        ("CHRONOS_JOB_RUN_TIME", timestamp(run.due)),
+        ("CHRONOS_JOB_RUN_TIME", run.due.0.to_string()),
         ("CHRONOS_JOB_RUN_ATTEMPT", attempt.number.to_string()),
         ("CHRONOS_RESOURCE_CPU", decimal(resources.cpus)),
         ("CHRONOS_RESOURCE_MEM", decimal(resources.mem)),
@@ -116,7 +131,11 @@ fn decimal(amount: Amount) -> String {
     format!("{:?}", f64::from(amount))
 }
 
+/// Converts to uppercase, and replaces each run of other characters with one underscore.
 fn variable_name(text: &str) -> String {
-    let convert = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' };
-    text.chars().map(convert).collect()
+    let is_kept = |c: &char| c.is_ascii_alphanumeric() || *c == '_';
+    let mut characters: Vec<Option<char>> =
+        text.chars().map(|it| Some(it).filter(is_kept)).collect();
+    characters.dedup_by(|first, second| first.is_none() && second.is_none());
+    characters.into_iter().map(|it| it.unwrap_or('_').to_ascii_uppercase()).collect()
 }

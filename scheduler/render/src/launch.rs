@@ -30,13 +30,20 @@ pub fn instance(
     let tasks = tasks.map(|(index, ((own, resources), container))| {
         let mut generated = environment::common(host, &own.id);
         environment::add_service(&mut generated, launch, &shared, container);
+        let mut rendered =
+            task::render(&shared, &pinned(container, &launch.version.images), &name, generated);
+        // Monitoring agents find a Docker container's task by this label of Marathon.
+        if let Some(docker) = rendered.container.as_mut().and_then(|it| it.docker.as_mut()) {
+            let value = format!("MESOS_TASK_ID={}", own.id);
+            docker.parameters.push(v1::Parameter { key: "label".into(), value });
+        }
         v1::TaskInfo {
             task_id: (*own.id).into(),
             agent_id: cluster.agent_text(instance.agent).into(),
             resources: write(resources),
             data: check_plan::plan(&shared, container, host).map(|it| it.encode().into()),
             discovery: Some(discovery(&shared, index, name.clone())),
-            ..task::render(&shared, &pinned(container, &launch.version.images), &name, generated)
+            ..rendered
         }
     });
     let tasks = with_user(tasks.collect(), launch.substitute_user);
@@ -117,9 +124,11 @@ fn pinned<'a>(container: &'a Container, images: &Images) -> Cow<'a, Container> {
     container
 }
 
-/// Appends the arguments of a manual run to the command.
+/// Appends the arguments of a manual run, or else the default ones, to the command.
 fn with_arguments<'a>(container: &'a Container, appended: Option<&str>) -> Cow<'a, Container> {
-    let Some(appended) = appended else { return Cow::Borrowed(container) };
+    let Some(appended) = appended.or(container.default_arguments.as_deref()) else {
+        return Cow::Borrowed(container);
+    };
     let mut container = container.clone();
     match &mut container.command {
         Command::Shell(text) => *text = format!("{} {appended}", text.trim_end()),

@@ -2,6 +2,9 @@
 
 use scheduler_core::template::{Port, Template};
 
+/// A port without any number gets the first unused one from here. Its container has an address of its own.
+const FIRST_CHOSEN_PORT: u16 = 10_000;
+
 /// A declared port with the numbers that one instance has.
 #[derive(Clone, Copy, Debug)]
 pub struct BoundPort<'a> {
@@ -16,9 +19,14 @@ pub struct BoundPort<'a> {
 /// Distributes an instance's host ports over the ports that declare one.
 pub fn bind<'a>(template: &'a Template, host_ports: &[u16]) -> Vec<BoundPort<'a>> {
     let mut allocated = host_ports.iter().copied();
+    let taken = |number: &u16| {
+        host_ports.contains(number) || template.ports().any(|(_, it)| it.container == Some(*number))
+    };
+    let mut free = (FIRST_CHOSEN_PORT..=u16::MAX).filter(|it| !taken(it));
     let bind = |(task, declared): (usize, &'a Port)| {
         let host = declared.host.and_then(|_| allocated.next());
-        BoundPort { declared, task, host, container: declared.container.or(host).unwrap_or(0) }
+        let container = declared.container.or(host).or_else(|| free.next()).unwrap_or(0);
+        BoundPort { declared, task, host, container }
     };
     template.ports().map(bind).collect()
 }

@@ -23,6 +23,8 @@ pub(crate) fn render(
         // The scheduler allocates these two, and `shared` has the ports.
         resources: _,
         ports: _,
+        // The launch of a job has appended these.
+        default_arguments: _,
         limits,
         environment,
         labels: own_labels,

@@ -5,7 +5,6 @@ import json
 import os
 import random
 import sys
-from datetime import datetime
 from unittest import mock
 
 from builtin import User, http, user_of
@@ -60,7 +59,7 @@ def check_exactly_once(user: User) -> None:
         wait("the restarted master", lambda leader=leader: http(f"{user.cluster.masters[leader]['address']}/ready")[0] == 200)
     user.run("job", "suspend", "tick")
     wait("the last run", lambda: set(states(user, "tick")) == {"succeeded"})
-    slots = sorted(datetime.fromisoformat(it).timestamp() for it in log.read_text().split())
+    slots = sorted(int(it) / 1000 for it in log.read_text().split())
     assert [it - slots[0] for it in slots] == list(range(user.show("job", "tick")["successes"])), slots
 
 

@@ -38,7 +38,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         threading.Thread(target=listen, daemon=True).start()
         wait("the event stream", lambda: events or errors)
         wait("the feature level", create)
-        assert client.ping() == b"pong" and client.get_info().leader == client.get_leader()["leader"]
+        assert client.ping() == b'"pong"' and client.get_info().leader == client.get_leader()["leader"]
         user.apply(user.web("v1", mesolith={"withdrawalSeconds": 0}))
         first = client.get_app("/web").version
         client.scale_app("/web", delta=1)
@@ -54,6 +54,13 @@ def run(mesolith: str, rng: random.Random) -> None:
         assert len(client.list_versions("/web")) == 4
         assert task.health_check_results[0].alive and client.kill_task("/web", task.id).id == task.id
 
+        container = {"type": "MESOS", "volumes": [{"containerPath": "key", "secret": "key"}]}
+        user.apply({"id": "secret", "cmd": "true", "instances": 0, "secrets": {"key": {"source": "tls/key"}}, "container": container})
+        client.update_app("/secret", client.get_app("/secret"), minimal=False)
+        assert len(client.list_versions("/secret")) == 1, "sending an app back changed it"
+        with suppress(marathon.MarathonError):
+            client.create_app("/secret", marathon.MarathonApp(cmd="true"))
+
         apps = [marathon.MarathonApp(id="huge", cmd="true", cpus=4000)]
         deployment = client.create_group(models.MarathonGroup(id="/group", apps=apps))["deploymentId"]
         wait("the queue", lambda: "/group/huge" in [it.app.id for it in client.list_queue(embed_last_unused_offers=True)])
@@ -64,5 +71,6 @@ def run(mesolith: str, rng: random.Random) -> None:
             client.delete_app(app.id, force=True)
         settle()
         expected = {"api_post_event", "status_update_event", "health_status_changed_event", "deployment_success", "app_terminated_event"}
+        expected.add("group_change_failed")
         wait("all kinds of events", lambda: errors or expected <= {it.event_type for it in events})
         assert not errors and not client.list_apps(), errors

@@ -1,5 +1,6 @@
 //! What the `service` and `job` commands share: reading definitions, responses and task output.
 
+mod differences;
 mod file;
 mod logs;
 mod source;
@@ -10,6 +11,7 @@ use scheduler_api::template::{Amount, Seconds};
 use scheduler_api::types::Victim;
 use serde_json::Value;
 
+pub(super) use self::differences::{Difference, describe};
 pub(super) use self::file::read;
 pub(super) use self::logs::Logs;
 pub(super) use self::source::Source;

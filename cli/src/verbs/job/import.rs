@@ -18,7 +18,8 @@ use crate::verbs::definitions::{Source, items, text};
 const EXAMPLES: &str = "\
 Chronos is not changed, so its jobs run twice until you stop it; --suspended avoids that. Existing
 jobs are skipped unless --force is given. A definition that is rejected is reported, the others are
-imported, and the exit code is 1.
+imported, and the exit code is 1. Each behaviour that will differ from Chronos is printed, with the
+jobs that have it.
 
 Examples:
   mesolith job import http://chronos:4400 --dry-run
@@ -89,14 +90,16 @@ impl Import {
             code = exit::FAILED.into();
         }
         say(&format!("importing {} of {} jobs", accepted.len(), listed.len()));
+        for line in super::differences::of_import(&accepted) {
+            say(&line);
+        }
         print(&define(leader, &accepted.into(), self.dry_run).await?)?;
         Ok(code)
     }
 
     fn definition(&self, job: &Value) -> Value {
         let mut job = job.clone();
-        // `R0` never fires.
-        if self.suspended || text(&job["schedule"]).starts_with("R0/") {
+        if self.suspended {
             job["disabled"] = true.into();
         }
         job

@@ -2,6 +2,7 @@
 
 mod apply;
 mod control;
+mod differences;
 mod import;
 mod inspect;
 mod run;

@@ -4,9 +4,11 @@ use std::process::ExitCode;
 
 use clap::Args;
 use http::Method;
-use scheduler_api::types::{AdoptFramework, AdoptedService, Adoption};
+use scheduler_api::types::{AdoptFramework, AdoptedService, Adoption, Service};
 
+use super::differences;
 use crate::client::Leader;
+use crate::say::{chain, say};
 use crate::table::{self, Row};
 
 const EXAMPLES: &str = "\
@@ -48,6 +50,18 @@ impl Adopt {
         let request = AdoptFramework { framework_id: self.framework };
         let adoption: Adoption = leader.change_workloads(Method::POST, &path, &request).await?;
         table::print(&adoption.services, self.json)?;
+        let mut definitions = Vec::new();
+        for service in &adoption.services {
+            match leader.workloads::<Service>(&format!("services{}", service.id)).await {
+                Ok(it) => definitions.push(it.definition),
+                Err(error) => {
+                    say(&format!("warning: cannot compare {}: {}", service.id, chain(&error)));
+                }
+            }
+        }
+        for line in differences::of_adoption(&definitions) {
+            say(&line);
+        }
         Ok(ExitCode::SUCCESS)
     }
 }

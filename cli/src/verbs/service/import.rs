@@ -9,6 +9,7 @@ use scheduler_api::types::Services;
 use serde_json::{Value, json};
 
 use super::deploy::{DeployFlags, Submission};
+use super::differences;
 use super::submissions::{single, submissions};
 use crate::client::{Leader, ServiceError};
 use crate::exit;
@@ -19,7 +20,8 @@ const EXAMPLES: &str = "\
 Marathon is not changed, so its instances keep running until you stop them there, or take them over
 with `mesolith service adopt`. Stateful services are imported with 0 instances, because they would
 start on empty volumes. Existing services are skipped unless --force is given. A definition that is
-rejected is reported, the others are imported, and the exit code is 1.
+rejected is reported, the others are imported, and the exit code is 1. Each behaviour that will differ
+from Marathon is printed, with the services that have it.
 
 Examples:
   mesolith service import http://marathon:8080 --dry-run
@@ -44,7 +46,7 @@ pub(super) struct Import {
 #[derive(Default)]
 struct Inventory {
     services: Vec<Value>,
-    /// The groups that have dependencies, without their members.
+    /// The groups, without their members.
     groups: Vec<Value>,
 }
 
@@ -53,9 +55,8 @@ impl Inventory {
         // Marathon lists the status of each pod, with its definition in `spec`. Mesolith lists the definition.
         let pods = items(&group["pods"]).iter().map(|it| it.get("spec").unwrap_or(it));
         self.services.extend(items(&group["apps"]).iter().chain(pods).cloned());
-        if !items(&group["dependencies"]).is_empty() {
-            self.groups.push(json!({"id": group["id"], "dependencies": group["dependencies"]}));
-        }
+        let fields = ["id", "dependencies", "enforceRole"].map(|it| (it, group[it].clone()));
+        self.groups.push(Value::from_iter(fields));
         for nested in items(&group["groups"]) {
             self.add(nested);
         }
@@ -102,8 +103,19 @@ impl Import {
             }
         }
         say(&format!("importing {} of {total} services", accepted.len()));
-        let group = |it: Value| Submission::new(Method::PUT, "marathon/groups".into(), &it);
-        let mut all: Vec<Submission> = inventory.groups.into_iter().map(group).collect();
+        let info = self.source.get("/v2/info").await.unwrap_or_else(|error| {
+            say(&format!("warning: cannot compare Marathon's flags: {}", chain(&error)));
+            Value::Null
+        });
+        for line in differences::of_import(&accepted, &inventory.groups, &info) {
+            say(&line);
+        }
+        let group = |it: &Value| {
+            let body = json!({"id": it["id"], "dependencies": it["dependencies"]});
+            Submission::new(Method::PUT, "marathon/groups".into(), &body)
+        };
+        let dependent = inventory.groups.iter().filter(|it| !items(&it["dependencies"]).is_empty());
+        let mut all: Vec<Submission> = dependent.map(group).collect();
         if !accepted.is_empty() {
             all.extend(submissions(accepted)?);
         }

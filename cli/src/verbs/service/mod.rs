@@ -5,6 +5,7 @@ mod apply;
 mod archive;
 mod change;
 mod deploy;
+mod differences;
 mod exec;
 mod follow;
 mod import;

@@ -1,6 +1,6 @@
 //! Turns Marathon's definitions into requests.
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use http::Method;
 use serde_json::Value;
 
@@ -45,7 +45,11 @@ pub(super) fn submissions(documents: Vec<Value>) -> anyhow::Result<Vec<Submissio
 
 /// Builds the request that creates or replaces one app, pod or group.
 pub(super) fn single(collection: &str, document: Value) -> anyhow::Result<Submission> {
-    let name = document["id"].as_str().context("a definition has no id")?.to_owned();
+    let name = match &document["id"] {
+        Value::Null => bail!("a definition has no id"),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    };
     let id = if collection == "groups" && name == "/" {
         String::new()
     } else {

@@ -139,7 +139,7 @@ impl FromStr for VolumeFlag {
 impl VolumeFlag {
     pub(super) fn volume(&self) -> template::Volume {
         let (name, size) = (self.name.clone(), self.size);
-        template::Volume { name, size, max_size: None, disk: Disk::Root }
+        template::Volume { name, size, max_size: None, disk: Disk::Root, constraints: Vec::new() }
     }
 
     /// Returns the mount. An image does not start in the sandbox, so there a volume without a path is at `/NAME`.

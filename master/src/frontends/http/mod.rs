@@ -139,7 +139,7 @@ async fn dispatch(
             Ok(Box::pin(super::workloads::handle(master, api, parts, body)).await)
         }
         Route::Dns => Box::pin(super::dns::http_api::handle(master, parts)).await,
-        Route::Ping => Ok(marathon::ping()),
+        Route::Ping => Ok(marathon::ping(parts)),
         Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),
         Route::Files(endpoint) => Box::pin(files::handle(master, endpoint, parts)).await,
         Route::Classic(endpoint) => Box::pin(classic::handle(master, endpoint, parts, &body)).await,

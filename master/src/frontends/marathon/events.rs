@@ -10,6 +10,7 @@ use http::request::Parts;
 use http::{HeaderValue, Response, header};
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
+use protocol::access::Action;
 use scheduler::stored;
 use scheduler_api::Request;
 use serde_json::{Value, json};
@@ -32,6 +33,7 @@ struct Subscription {
     /// The requested event types; all if empty.
     types: Vec<String>,
     applied: broadcast::Receiver<Applied>,
+    conflicts: broadcast::Receiver<Value>,
     /// A state before the entries that are still to be sent, and its successor with its index.
     earlier: scheduler_core::State,
     later: (u64, scheduler_core::State),
@@ -55,6 +57,7 @@ pub(super) fn subscribe(
         principal: caller::authenticated(parts).cloned(),
         types: request.parameters("event_type").map(str::to_owned).collect(),
         applied,
+        conflicts: master.builtin.conflicts.subscribe(),
         earlier: machines.scheduler.clone(),
         later: (machines.cluster.index, machines.scheduler.clone()),
         _slot: slot,
@@ -90,8 +93,19 @@ impl Subscription {
     async fn next(&mut self) -> Option<Bytes> {
         let deadline = tokio::time::Instant::now() + KEEPALIVE;
         loop {
-            let Ok(applied) = tokio::time::timeout_at(deadline, self.applied.recv()).await else {
-                return Some(Bytes::from_static(b"\r\n"));
+            let applied = tokio::select! {
+                applied = self.applied.recv() => applied,
+                Ok(event) = self.conflicts.recv() => {
+                    // The reason can name any service.
+                    let permissions = self.master.access.permissions(self.principal.as_ref());
+                    let may_view = permissions.may_all(Action::ViewFrameworks)
+                        && permissions.may_all(Action::ViewTasks);
+                    match self.encode(&[event]).filter(|_| may_view) {
+                        Some(chunk) => return Some(chunk),
+                        None => continue,
+                    }
+                }
+                () = tokio::time::sleep_until(deadline) => return Some(Bytes::from_static(b"\r\n")),
             };
             let Applied::Entry(committed) = applied.ok()? else { return None };
             let snapshot = Snapshot::latest(&self.master);

@@ -15,9 +15,39 @@ use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::ui::proxy;
 use crate::service::master::Master;
 
-/// Responds to `/ping`, with which clients find a live server.
-pub(crate) fn ping() -> Response<Body> {
+pub(super) const LEADER_HEADER: &str = "x-marathon-leader";
+
+/// Responds to `/ping`, with which clients find a live server. A client that accepts JSON and no text gets JSON.
+pub(crate) fn ping(parts: &Parts) -> Response<Body> {
+    let accepts = |media_type: &str| {
+        let mut values = parts.headers.get_all(http::header::ACCEPT).iter();
+        values.any(|it| it.to_str().is_ok_and(|it| it.contains(media_type)))
+    };
+    if accepts(proxy::JSON) && !accepts("text/") {
+        return body::buffered(proxy::JSON, "\"pong\"");
+    }
     body::buffered("text/plain; charset=utf-8", "pong")
+}
+
+/// Adds the URL of this master to its response as the leader.
+pub(super) fn name_leader(master: &Master, response: &mut Response<Body>) {
+    let scheme =
+        if master.access.security.connect_options().tls.is_some() { "https" } else { "http" };
+    if let Ok(url) = format!("{scheme}://{}", master.config.public_address()).parse() {
+        response.headers_mut().insert(LEADER_HEADER, url);
+    }
+}
+
+/// Sends `group_change_failed` to the event streams if a change was rejected as a conflict.
+pub(super) fn announce_conflict(
+    master: &Master,
+    request: &Request,
+    response: &scheduler_api::Response,
+) {
+    if let Some(event) = marathon::events::of_conflict(request, response, master.now()) {
+        // Sending fails only without a subscriber.
+        drop(master.builtin.conflicts.send(event));
+    }
 }
 
 /// Serves a request on the leader, unless it is about services.

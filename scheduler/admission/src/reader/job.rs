@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use scheduler_core::jobs::{Calendar, parse_interval};
+use scheduler_core::jobs::{Calendar, count_from_latest_slot, java_zone, parse_interval};
 use scheduler_core::model::{
     JobName, JobSpec, Recurrence, RetryPolicy, Schedule, Spec, Timetable, Trigger,
 };
@@ -51,7 +51,7 @@ impl Reader<'_> {
         } = given;
         let (errors, locate) = (self.report.errors.len(), source.locate);
         let earlier = self.context.state.job(&name).map(|it| &it.spec);
-        let trigger = self.trigger(schedule.as_ref(), &parents, earlier.map(AsRef::as_ref));
+        let trigger = self.trigger(&name, (schedule.as_ref(), &parents), missed);
         let error = &mut |field: &str, cause: &str| self.report.error(locate(field), cause);
         check(&name, &template, error);
         let trigger = trigger.map_err(|(field, cause)| error(field, &cause)).ok();
@@ -100,10 +100,12 @@ impl Reader<'_> {
 
     fn trigger(
         &self,
-        schedule: Option<&Timetable>,
-        parents: &[String],
-        earlier: Option<&JobSpec>,
+        name: &str,
+        (schedule, parents): (Option<&Timetable>, &[String]),
+        missed: Option<Missed>,
     ) -> Result<Trigger, (&'static str, String)> {
+        let (state, now) = (self.context.state, self.context.view.now);
+        let earlier = state.job(name).map(|it| &it.spec);
         let timetable = match (schedule, parents) {
             (None, []) => return Ok(Trigger::Manual),
             (None, _) if parents.len() > DEPENDENCIES_MAX => {
@@ -122,16 +124,26 @@ impl Reader<'_> {
             return Ok(earlier.trigger.clone());
         }
         let (text, zone) = (timetable.expression.trim(), timetable.time_zone.as_deref());
-        zone.map_or(Ok(()), Calendar::check_zone).map_err(|cause| ("schedule/timeZone", cause))?;
+        let known =
+            zone.map(|it| if text.starts_with('R') { java_zone(it) } else { it.to_owned() });
+        known
+            .as_deref()
+            .map_or(Ok(()), Calendar::check_zone)
+            .map_err(|cause| ("schedule/timeZone", cause))?;
         let schedule = if text.len() > SCHEDULE_BYTES_MAX {
             Err(format!("must be at most {SCHEDULE_BYTES_MAX} bytes"))
         } else if text.starts_with('R') {
-            parse_interval(text, zone, self.context.view.now)
+            parse_interval(text, zone, now)
         } else {
             Ok(Schedule { zone: zone.unwrap_or("UTC").into(), rule: Recurrence::Cron(text.into()) })
         };
         let checked = schedule.and_then(|it| Calendar::new(&it).map(|_| it));
-        checked.map(Trigger::Schedule).map_err(|cause| ("schedule/expression", cause))
+        let mut schedule = checked.map_err(|cause| ("schedule/expression", cause))?;
+        if missed.is_none_or(|it| it == Missed::Latest) {
+            let handled = state.jobs.get(name).map(|it| it.handled_until);
+            count_from_latest_slot(&mut schedule, now, handled.unwrap_or_default());
+        }
+        Ok(Trigger::Schedule(schedule))
     }
 }
 

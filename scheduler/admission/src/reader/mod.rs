@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use scheduler_core::services::CHANGE_BYTES_MAX;
 use scheduler_core::template::Template;
+use statemachine::cluster::FeatureLevel;
 
 pub use self::ports::HeldPorts;
 use self::ports::ServicePorts;
@@ -67,6 +68,11 @@ impl<'a> Reader<'a> {
     /// work for another definition.
     pub fn is_exhausted(&self) -> bool {
         self.report.is_full() || self.bytes > CHANGE_BYTES_MAX
+    }
+
+    /// Returns whether the cluster may store what release 0.2.0 cannot run.
+    pub fn has_workloads(&self) -> bool {
+        self.context.view.cluster.cluster.feature_level >= FeatureLevel::WORKLOADS
     }
 
     /// Returns whether the request has defined a service or job with this name.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use prost::Message;
 use protocol::v1;
 use scheduler_core::model::{self, Amounts, Constraint, DiskType, Field, Needs, Operator};
+use scheduler_core::pattern::Pattern;
 use scheduler_core::template::{Disk, Placement, Port, Resources, Rule, Template, Volume};
 use statemachine::framework::ROLE_BYTES_MAX;
-use statemachine::offer::Pattern;
 use statemachine::resources::Scalar;
 
 use super::{Reader, Source};
@@ -41,6 +41,7 @@ impl Reader<'_> {
         let is_stateful = !template.volumes.is_empty();
         let role = self.role(role.as_deref(), is_stateful);
         let constraints = self.constraints(constraints, source);
+        let volumes = self.volumes(&template.volumes, source);
         let problem = self.check_role(&role);
         let mut error = |field: &str, cause: &str| self.report.error((source.locate)(field), cause);
         if let Some(cause) = problem {
@@ -63,9 +64,39 @@ impl Reader<'_> {
             tasks: template.containers.iter().map(|it| amounts(it.resources)).collect(),
             executor: template.pod.as_ref().map(|it| amounts(it.resources)),
             ports: template.ports().filter_map(port).collect(),
-            volumes: template.volumes.iter().map(volume).collect(),
+            volumes,
             constraints,
         }
+    }
+
+    fn volumes(&mut self, given: &[Volume], source: &Source<'_>) -> Vec<model::Volume> {
+        let mut volumes: Vec<model::Volume> = given.iter().map(volume).collect();
+        let rules = given.iter().enumerate().flat_map(|(index, it)| {
+            it.constraints.iter().enumerate().map(move |(position, rule)| (index, position, rule))
+        });
+        for (count, (index, position, rule)) in rules.enumerate().take(PATTERNS_MAX + 1) {
+            let operator = match self.constraint(rule).map(|it| it.operator) {
+                _ if count == PATTERNS_MAX => {
+                    Err(format!("the volumes can have at most {PATTERNS_MAX} constraints"))
+                }
+                _ if given[index].disk == Disk::Root => {
+                    Err("requires the type path or mount".into())
+                }
+                Ok(it @ (Operator::Like(_) | Operator::Unlike(_))) if rule.field == "path" => {
+                    Ok(it)
+                }
+                Ok(_) => Err("must be LIKE or UNLIKE on the field path".into()),
+                Err(cause) => Err(cause),
+            };
+            match operator {
+                Ok(operator) => volumes[index].roots.push(operator),
+                Err(cause) => {
+                    let field = format!("template/volumes({index})/constraints({position})");
+                    self.report.error((source.locate)(&field), cause);
+                }
+            }
+        }
+        volumes
     }
 
     fn check_role(&self, role: &str) -> Option<String> {
@@ -110,7 +141,7 @@ impl Reader<'_> {
         let operator = match (operator.to_ascii_uppercase().as_str(), value.as_deref()) {
             ("UNIQUE", None) => Operator::MaxPer(1),
             ("MAX_PER", Some(value)) => Operator::MaxPer(count(value)?),
-            ("GROUP_BY", None) => Operator::GroupBy(0),
+            ("GROUP_BY", None | Some("0")) => Operator::GroupBy(0),
             ("GROUP_BY", Some(value)) => Operator::GroupBy(count(value)?),
             ("CLUSTER", None) => Operator::Cluster,
             ("CLUSTER" | "IS", Some(value)) => Operator::Is(value.into()),
@@ -143,7 +174,11 @@ impl Reader<'_> {
                     "a request can have at most {REQUEST_PATTERNS_MAX} regular expressions; split it"
                 ));
             }
-            Pattern::new(text).map_err(|error| error.to_string())?;
+            if Pattern::new(text)?.backtracks() && !self.has_workloads() {
+                return Err(
+                    "this syntax requires feature level 5; finish upgrading the masters".into()
+                );
+            }
             self.patterns.insert(text.to_owned());
         }
         Ok(Arc::<str>::from(text).into())
@@ -154,7 +189,7 @@ fn amounts(Resources { cpus, mem, disk, gpus }: Resources) -> Amounts {
     Amounts { cpus: cpus.0, mem: mem.0, disk: disk.0, gpus: Scalar::from_f64(gpus.into()) }
 }
 
-fn volume(Volume { name, size, max_size, disk }: &Volume) -> model::Volume {
+fn volume(Volume { name, size, max_size, disk, constraints: _ }: &Volume) -> model::Volume {
     let (mode, container_path) = (v1::volume::Mode::Rw as i32, name.clone());
     model::Volume {
         name: name.as_str().into(),
@@ -165,6 +200,7 @@ fn volume(Volume { name, size, max_size, disk }: &Volume) -> model::Volume {
             Disk::Path => DiskType::Path,
             Disk::Mount => DiskType::Mount,
         },
+        roots: Vec::new(),
         mount: v1::Volume { mode, container_path, ..v1::Volume::default() }.encode_to_vec().into(),
     }
 }

@@ -51,6 +51,10 @@ impl Reader<'_> {
         let id = self.id(&given.id, &Path::root(), &(source.locate)("id"))?;
         self.complete_ports(&id, &mut given.template, &source);
         self.admit(id.as_str(), &given.template, &source, "id");
+        if given.template.containers.iter().any(|it| it.default_arguments.is_some()) {
+            let field = (source.locate)("template/containers(0)/defaultArguments");
+            self.report.error(field, "is allowed only in a job");
+        }
         let existing = self.context.state.services.get(&id);
         let current = existing.filter(|it| !it.is_removed).map(|it| it.current.scale);
         let scale = match (given.per_agent, given.instances, current) {

@@ -48,15 +48,22 @@ impl Success {
             Reply::Run(run) => (None, run),
             Reply::Done => (None, 0),
         };
+        let location = match (&self.body, request.segments().first()) {
+            (Body::Service(id) | Body::Created(id), Some(collection)) if self.status == 201 => {
+                Some(("location", format!("/v2/{collection}{id}")))
+            }
+            _ => None,
+        };
         let mut response = match self.body {
             Body::Empty | Body::Jobs => Response::new(self.status, Vec::new()),
-            Body::Deployment => Response::json(self.status, &started),
+            Body::Deployment | Body::Created(_) => Response::json(self.status, &started),
             Body::Run => Response::json(self.status, &StartedRun { run }),
             Body::Json(body) => Response::json(self.status, &body),
             Body::Service(id) => {
                 Response::json(self.status, &marathon::api::changed_service(context, request, &id))
             }
         };
+        response.headers.extend(location);
         response.headers.extend(started.map(|it| ("marathon-deployment-id", it.deployment_id)));
         response
     }

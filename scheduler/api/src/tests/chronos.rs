@@ -46,7 +46,7 @@ fn bad_input_names_its_field_and_changes_nothing() {
         (json!({"schedule": "R//1h"}), "schedule: expected an ISO 8601 duration"),
         (json!({"schedule": "61 * * * *"}), "schedule: invalid cron expression"),
         (json!({"schedule": "0 0 30 2 *"}), "never fire"),
-        (json!({"schedule": "R0//PT1H"}), "never fire"),
+        (json!({"schedule": "R1/1970-01-01/PT1H", "epsilon": "PT1S"}), "never fire"),
         (
             json!({"schedule": "@daily", "scheduleTimeZone": "Mars"}),
             "scheduleTimeZone: unknown time zone",

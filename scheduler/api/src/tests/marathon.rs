@@ -92,7 +92,7 @@ fn invalid_definition_names_each_field_and_changes_nothing() {
     let mut api = Client::new(Api::Marathon);
     let (status, body) = api.send(
         "POST /apps",
-        json!({"id": "Web", "cpus": "1", "check": {"tcp": {}}, "container": {"volumes": [{}]}}),
+        json!({"id": "Web", "cpus": "one", "check": {"tcp": {}}, "container": {"volumes": [{}]}}),
     );
     assert_eq!(
         (status, error_paths(&body)),
@@ -241,7 +241,7 @@ fn a_group_with_a_wrong_id_deletes_nothing_and_its_pods_are_deployed() {
         "PUT /groups/g",
         json!({"id": "g", "apps": [{"id": "a", "cmd": "a"}], "pods": [pod]}),
     );
-    for (route, id) in [("PUT /groups", json!(2024)), ("PUT /groups/g", json!("/other"))] {
+    for (route, id) in [("PUT /groups", json!([2024])), ("PUT /groups/g", json!("/other"))] {
         assert_eq!(api.send(route, json!({"id": id, "apps": [], "groups": []})).0, 422);
     }
     assert_eq!((api.harness.serving("g/a"), api.harness.serving("g/p")), (1, 1));

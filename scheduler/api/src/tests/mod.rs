@@ -4,7 +4,10 @@ mod availability;
 mod changes;
 mod checks;
 mod chronos;
+mod chronos_tasks;
 mod marathon;
+mod marathon_clients;
+mod marathon_tasks;
 mod stored;
 mod typed;
 mod volumes;
@@ -56,7 +59,7 @@ fn request(line: &str) -> Request {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let query = query.split('&').filter_map(|it| it.split_once('='));
     let query = query.map(|(key, value)| (key.into(), value.into())).collect();
-    Request { method: method.into(), path: path.into(), query, body: Value::Null }
+    Request { method: method.into(), path: path.into(), query, ..Request::default() }
 }
 
 fn error_paths(body: &Value) -> Vec<&str> {

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::unknown_route;
 use crate::definition::read;
 use crate::describe::document;
+use crate::template::without_semicolons;
 
 /// Translates a request that is not a GET. Invalid fields are added to the reader's report.
 pub fn translate(reader: &mut Reader<'_>, request: &Request) -> Result<Intent, Error> {
@@ -26,7 +27,13 @@ pub fn translate(reader: &mut Reader<'_>, request: &Request) -> Result<Intent, E
         ("DELETE", ["job", job]) => {
             define(reader, &heirs(context, context.job(job)?), false, vec![name(job)?])
         }
-        ("PUT", ["job", job]) => Intent::start(context, request, job)?,
+        ("PUT", ["job", job]) => {
+            let mut request = request.clone();
+            for (_, value) in &mut request.query {
+                *value = without_semicolons(value);
+            }
+            Intent::start(context, &request, job)?
+        }
         ("PUT", ["job", "success", job]) => {
             let body = Body::Json(format!("Marked job {job} as successful").into());
             return Ok(Intent::jobs(Command::MarkSuccessful(name(job)?), 200, body));

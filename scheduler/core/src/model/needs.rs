@@ -6,8 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use statemachine::Role;
-use statemachine::offer::Pattern;
+
 use statemachine::resources::{Name, Scalar};
+
+use crate::pattern::Pattern;
 
 /// The resources and constraints of one instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +92,9 @@ pub struct Volume {
     pub disk: DiskType,
     /// The encoded v1 `Volume`, which has the container path.
     pub mount: Bytes,
+    /// The conditions on the root of a PATH or MOUNT disk: `Like` and `Unlike`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roots: Vec<Operator>,
 }
 
 /// The kind of disk that a volume is created on.

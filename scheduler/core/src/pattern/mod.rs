@@ -1,7 +1,7 @@
 //! The regular expressions of constraints, in Java's syntax.
 //!
-//! Most patterns use the cluster's engine, which takes linear time. It lacks lookaround, backreferences and Java's
-//! character classes, so those patterns use a backtracking matcher with a fixed number of steps.
+//! Most patterns use the cluster's engine, which takes linear time. It lacks lookaround, backreferences, possessive
+//! repetition and Java's character classes, so those patterns use a backtracking matcher with a fixed number of steps.
 
 mod class;
 mod parse;
@@ -51,18 +51,24 @@ impl Pattern {
         }
     }
 
-    /// Returns whether it needs the backtracking matcher, which release 0.2.0 lacks.
+    /// Returns whether only the backtracking matcher accepts it, which release 0.2.0 lacks.
     pub fn backtracks(&self) -> bool {
         matches!(self.engine(), Ok(Engine::Backtracking(_)))
+            && offer::Pattern::new(&self.text).is_err()
     }
 
     fn engine(&self) -> Result<&Engine, &String> {
+        let backtracking = || {
+            parse::parse(&self.text).and_then(|it| Program::compile(&it)).map(Engine::Backtracking)
+        };
         let compile = || match offer::Pattern::new(&self.text) {
+            // The linear engine would read a possessive repetition as two.
+            Ok(pattern) if ["*+", "++", "?+", "}+"].iter().any(|it| self.text.contains(it)) => {
+                Ok(backtracking().unwrap_or(Engine::Linear(pattern)))
+            }
             Ok(pattern) => Ok(Engine::Linear(pattern)),
             Err(error @ PatternError::TooLong(_)) => Err(error.to_string()),
-            Err(PatternError::Invalid(text, _)) => parse::parse(&text)
-                .and_then(|it| Program::compile(&it))
-                .map(Engine::Backtracking)
+            Err(PatternError::Invalid(text, _)) => backtracking()
                 .map_err(|cause| PatternError::Invalid(text, cause.into()).to_string()),
         };
         self.engine.get_or_init(compile).as_ref()

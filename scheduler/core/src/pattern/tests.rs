@@ -20,6 +20,7 @@ fn java_syntax_has_its_meaning() {
         ("(?!b)a*+a?b", "aab", "aa"),
         (r"(?!x)\Q1.\E{2}\Z", "1..", "1.x"),
         ("(?!x)(a*)*é", "aaé", "aa"),
+        ("a?+", "a", "aa"),
         ("a|c", "c", "ac"),
     ] {
         let pattern = Pattern::new(text).expect(text);

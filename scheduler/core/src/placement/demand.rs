@@ -143,7 +143,7 @@ impl Demand {
             return Err(obstacle);
         }
         self.admits(view, agent)?;
-        let taken = Source::Common.take(&self.needs, pool, seed);
+        let taken = Source::Common(view.wire).take(&self.needs, pool, seed);
         taken.map(|(allocation, rest)| (allocation, rest, None)).map_err(Obstacle::Shortage)
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use statemachine::agent::Agent;
 use statemachine::resources::{Name, Quantities, Resources, Scalar};
 use statemachine::{AgentId, Role};
 
@@ -85,6 +86,19 @@ fn with_exclusion(
         }
         _ => fit,
     }
+}
+
+/// Iterates over the agents that a demand concerns, each with its first obstacle.
+pub fn obstacles<'a>(
+    state: &'a State,
+    view: View<'a>,
+    demand: &'a Demand,
+) -> impl Iterator<Item = (&'a Agent, Option<Obstacle>)> {
+    let agents = view.cluster.agents.values().filter(|agent| demand.concerns(agent.id));
+    agents.map(move |agent| {
+        let fit = demand.fit(view, agent, &available(agent), 0).map(drop);
+        (&**agent, with_exclusion(state, agent.id, fit).err())
+    })
 }
 
 impl Explanation {

@@ -1,5 +1,6 @@
 //! Selects the resources of one instance from those that are available on an agent.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,6 +10,8 @@ use statemachine::resources::{
     Scalar, Value, amount_of,
 };
 
+use super::spread::holds;
+use crate::host::Wire;
 use crate::model::{Amounts, DiskType, Needs, Volume};
 
 /// A resource that an agent lacks.
@@ -26,7 +29,7 @@ pub enum Shortage {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Source<'a> {
     /// Those that its role accepts. A stateful instance uses only unreserved ones, because it reserves them.
-    Common,
+    Common(&'a dyn Wire),
     /// The reservation with these labels, including these host ports. Port 0 is any.
     Reservation(&'a Bytes, &'a [u16]),
 }
@@ -39,6 +42,11 @@ pub(crate) struct Allocation {
     pub(crate) ports: Vec<u16>,
     /// The persistent volumes or, before they are created, their disk space.
     pub(crate) volumes: Vec<Resource>,
+}
+
+/// Returns whether an agent has any resource, used or not, of the roles that a new instance accepts.
+pub fn accepts_any(wire: &dyn Wire, needs: &Needs, agent: &statemachine::agent::Agent) -> bool {
+    agent.total.iter().any(|it| Source::Common(wire).includes(needs, it))
 }
 
 /// Returns whether the innermost reservation of a resource has these labels.
@@ -84,9 +92,9 @@ impl Source<'_> {
         }
         match (self, resource.reservations.last()) {
             (Self::Reservation(labels, _), _) => reserved_by(resource, labels),
-            (Self::Common, None) => needs.accepts_unreserved,
+            (Self::Common(_), None) => needs.accepts_unreserved,
             // A reservation with labels belongs to the instance or framework that made it.
-            (Self::Common, Some(reservation)) => {
+            (Self::Common(_), Some(reservation)) => {
                 needs.accepts_reserved
                     && !needs.is_stateful()
                     && reservation.labels.is_empty()
@@ -137,7 +145,7 @@ impl Source<'_> {
         allocation.executor = needs.executor.map(|it| taking.amounts(it)).transpose()?;
         let fixed = |index: usize| match self {
             Self::Reservation(_, ports) => ports.get(index).copied().filter(|it| *it != 0),
-            Self::Common => needs.ports[index].fixed,
+            Self::Common(_) => needs.ports[index].fixed,
         };
         // Fixed ports come first, so that a random one cannot take their place.
         let mut order: Vec<usize> = (0..needs.ports.len()).collect();
@@ -215,15 +223,19 @@ impl Taking<'_> {
     /// Takes space on the smallest disk that suits a volume.
     fn disk_for(&mut self, volume: &Volume) -> Result<Resource, Shortage> {
         let suits = |disk: &Resource| {
-            let kind = disk.disk.as_ref().and_then(|it| it.source.as_ref()).map(|it| it.kind);
+            let source = disk.disk.as_ref().and_then(|it| it.source.as_ref());
+            let root = || match self.source {
+                Source::Common(wire) => wire.disk_root(source?),
+                Source::Reservation(..) => None,
+            };
             size(disk) >= volume.size
-                && match volume.disk {
-                    DiskType::Root => kind.is_none(),
-                    DiskType::Path => kind == Some(DiskKind::Path),
-                    DiskType::Mount => {
-                        kind == Some(DiskKind::Mount)
-                            && volume.max_size.is_none_or(|maximum| size(disk) <= maximum)
+                && volume.roots.iter().all(|it| holds(it, root().as_deref(), &BTreeMap::new()))
+                && match (volume.disk, source.map(|it| it.kind)) {
+                    (DiskType::Root, None) | (DiskType::Path, Some(DiskKind::Path)) => true,
+                    (DiskType::Mount, Some(DiskKind::Mount)) => {
+                        volume.max_size.is_none_or(|maximum| size(disk) <= maximum)
                     }
+                    _ => false,
                 }
         };
         let disk = self.usable(&Name::Disk).into_iter().filter(suits).min_by_key(size);

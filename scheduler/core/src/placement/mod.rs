@@ -11,11 +11,11 @@ pub use avoidance::Avoidance;
 pub use demand::{Demand, MAINTENANCE_LEAD_MS, Obstacle, Pinned};
 pub(crate) use demand::{available, available_quantities, maintenance_period};
 pub(crate) use explain::exceeded_limit;
-pub use explain::{Explanation, Limit, Rejected, explain, simulate};
-pub use fit::Shortage;
+pub use explain::{Explanation, Limit, Rejected, explain, obstacles, simulate};
 pub(crate) use fit::{
     Allocation, Source, into_volume, match_volumes, reserved_by, size, volume_name,
 };
+pub use fit::{Shortage, accepts_any};
 pub use requirement::Requirement;
 pub use spread::Spread;
 pub(crate) use spread::{field_value, is_eligible};

@@ -67,7 +67,11 @@ pub(crate) fn is_eligible(view: View<'_>, constraints: &[Constraint], agent: &Ag
     Spread::default().violated(view, constraints, agent).is_none()
 }
 
-fn holds(operator: &Operator, value: Option<&str>, counts: &BTreeMap<String, u32>) -> bool {
+pub(super) fn holds(
+    operator: &Operator,
+    value: Option<&str>,
+    counts: &BTreeMap<String, u32>,
+) -> bool {
     let Some(value) = value else { return matches!(operator, Operator::Unlike(_)) };
     let count = counts.get(value).copied().unwrap_or(0);
     match operator {
@@ -76,10 +80,19 @@ fn holds(operator: &Operator, value: Option<&str>, counts: &BTreeMap<String, u32
         Operator::GroupBy(groups) => {
             count == 0 || counts.len() >= *groups as usize && counts.values().all(|it| *it >= count)
         }
-        Operator::Is(expected) => **expected == *value,
-        Operator::Like(pattern) => pattern.is_match(value),
-        Operator::Unlike(pattern) => !pattern.is_match(value),
+        Operator::Is(expected) => **expected == *value || is_same_number(expected, value),
+        Operator::Like(pattern) => pattern.matches(value) == Some(true),
+        Operator::Unlike(pattern) => pattern.matches(value) == Some(false),
     }
+}
+
+/// An agent reads the attribute `1.0` as a number, which is formatted as `1`.
+fn is_same_number(first: &str, second: &str) -> bool {
+    let number = |text: &str| {
+        let is_decimal = text.bytes().all(|it| it.is_ascii_digit() || it == b'.');
+        is_decimal.then(|| text.parse().ok().map(f64::to_bits))?
+    };
+    number(first).is_some_and(|it| number(second) == Some(it))
 }
 
 pub(crate) fn field_value<'a>(

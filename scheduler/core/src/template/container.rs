@@ -20,6 +20,9 @@ pub struct Container {
     pub name: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub command: Command,
+    /// Appended to a job's command, unless its run has arguments.
+    #[serde(skip_serializing_if = "is_default")]
+    pub default_arguments: Option<String>,
     /// The Unix user.
     #[serde(skip_serializing_if = "is_default")]
     pub user: Option<String>,

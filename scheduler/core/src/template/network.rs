@@ -36,12 +36,12 @@ pub struct NamedNetwork {
 pub struct Port {
     #[serde(skip_serializing_if = "is_default")]
     pub name: Option<String>,
-    /// `tcp` by default.
+    /// `tcp` by default. Any name other than `udp` is mapped as TCP, and published as it is.
     pub protocols: Vec<String>,
     /// The port on the agent, where 0 is any. On the host network, that is the default.
     #[serde(skip_serializing_if = "is_default")]
     pub host: Option<u16>,
-    /// The port on a container network, if it differs from the host port.
+    /// The port on a container network, if it differs from the host port. Without either, a free one is chosen.
     #[serde(skip_serializing_if = "is_default")]
     pub container: Option<u16>,
     /// The port for load balancers, where 0 is replaced with a free one. A pod has none.
@@ -52,6 +52,16 @@ pub struct Port {
     pub networks: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub labels: Labels,
+}
+
+impl Port {
+    /// Iterates over the transport protocols that carry its protocols.
+    pub fn transports(&self) -> impl Iterator<Item = &'static str> {
+        let is_udp = |it: &String| it.eq_ignore_ascii_case("udp");
+        let has_tcp = self.protocols.is_empty() || !self.protocols.iter().all(is_udp);
+        let has_udp = self.protocols.iter().any(is_udp);
+        has_tcp.then_some("tcp").into_iter().chain(has_udp.then_some("udp"))
+    }
 }
 
 impl Default for Port {

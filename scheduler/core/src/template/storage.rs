@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::placement::Rule;
 use super::units::is_default;
 
 const DERIVED_NAME_BYTES_MAX: usize = 63;
@@ -21,6 +22,9 @@ pub struct Volume {
     pub max_size: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub disk: Disk,
+    /// `LIKE` and `UNLIKE` on the field `path`, the root of a `path` or `mount` disk.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub constraints: Vec<Rule>,
 }
 
 impl Volume {

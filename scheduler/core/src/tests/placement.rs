@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::pattern::Pattern;
 use statemachine::AgentId;
-use statemachine::offer::Pattern;
 
 use super::{AGENT, fingerprints, reason, with_needs};
 use crate::model::{Constraint, Field, Operator, Port, Scale, Spec};

@@ -16,6 +16,7 @@ pub(super) fn database(fingerprint: u64, megabytes: i64) -> Spec {
     let mount = Bytes::from_static(b"data");
     with_needs(spec(fingerprint), |it| {
         it.volumes.push(Volume {
+            roots: Vec::new(),
             name: "data".into(),
             size,
             max_size: None,

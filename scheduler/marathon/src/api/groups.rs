@@ -7,9 +7,10 @@ use scheduler_core::services::Change;
 use serde_json::Value;
 
 use scheduler_admission::json::Fields;
-use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
+use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, schema};
 
-use crate::definition::read;
+use crate::definition::{dependency, read};
+use crate::views::visibility::with_hidden_fields;
 
 const FIELDS: [&str; 8] =
     ["id", "apps", "groups", "pods", "dependencies", "scaleBy", "version", "enforceRole"];
@@ -23,15 +24,17 @@ pub(super) fn define(
     let is_creation = request.method == "POST";
     let id = group_id(base, &body["id"], is_creation)?;
     let exists = id.is_root() || state.groups.contains_key(&id);
-    if is_creation && state.services_in(&id).next().is_some() {
+    if is_creation && state.service(&id).is_some() {
+        return Err(Error::Conflict(format!("An app with the path {id} already exists.")));
+    }
+    if is_creation && (state.services_in(&id).next().is_some() || exists && !id.is_root()) {
         return Err(Error::Conflict(format!(
             "Group {id} is already created. Use PUT to change this group."
         )));
     }
     let mut change = Change::default();
     if let Some(factor) = body.get("scaleBy").filter(|it| !it.is_null()) {
-        let factor = factor
-            .as_f64()
+        let factor = schema::number(factor)
             .filter(|it| *it >= 0.0)
             .ok_or_else(|| Error::invalid("/scaleBy", "must be a number of at least 0"))?;
         if !exists {
@@ -49,18 +52,32 @@ pub(super) fn define(
             "is not supported for groups: roll back the deployment or each app",
         ));
     } else {
-        replace(reader, &id, body, "", &mut change);
+        replace(reader, request, (&id, body), "", &mut change);
+        check_ids(state, &change)?;
     }
-    Intent::deploy(request, change, if is_creation { 201 } else { 200 }, Body::Deployment)
+    let (status, body) =
+        if is_creation { (201, Body::Created(id)) } else { (200, Body::Deployment) };
+    Intent::deploy(request, change, status, body)
+}
+
+/// Rejects a group that would have the id of a service.
+fn check_ids(state: &scheduler_core::State, change: &Change) -> Result<(), Error> {
+    let deleted: BTreeSet<&Path> = change.deleted.iter().collect();
+    let defined: BTreeSet<&Path> = change.services.iter().map(|it| &it.id).collect();
+    let is_service =
+        |id: &&Path| defined.contains(id) || state.service(id).is_some() && !deleted.contains(id);
+    match change.groups.iter().map(|(id, _)| id).find(is_service) {
+        Some(id) => Err(Error::invalid("/id", format!("{id} is the id of a service"))),
+        None => Ok(()),
+    }
 }
 
 /// Resolves the id of the document. A wrong one must not fall back to `base`, whose apps would be deleted.
 fn group_id(base: &Path, given: &Value, is_creation: bool) -> Result<Path, Error> {
-    let text = match given {
-        Value::Null => return Ok(base.clone()),
-        Value::String(text) => text,
-        _ => return Err(Error::invalid("/id", "must be a string")),
-    };
+    if given.is_null() {
+        return Ok(base.clone());
+    }
+    let text = &schema::text(given).ok_or_else(|| Error::invalid("/id", "must be a string"))?;
     if is_creation || base.is_root() {
         return base.join(text).map_err(|error| Error::invalid("/id", error.to_string()));
     }
@@ -73,7 +90,13 @@ fn group_id(base: &Path, given: &Value, is_creation: bool) -> Result<Path, Error
 }
 
 /// Replaces the apps, groups and dependencies that a document lists. The length of a path limits the recursion.
-fn replace(reader: &mut Reader<'_>, id: &Path, group: &Value, path: &str, change: &mut Change) {
+fn replace(
+    reader: &mut Reader<'_>,
+    request: &Request,
+    (id, group): (&Path, &Value),
+    path: &str,
+    change: &mut Change,
+) {
     let (state, report) = (reader.context.state, &mut reader.report);
     if report.is_full() {
         return;
@@ -90,7 +113,7 @@ fn replace(reader: &mut Reader<'_>, id: &Path, group: &Value, path: &str, change
     {
         report.error(format!("{path}/{field}"), "must be a list");
     }
-    if group["enforceRole"].flag() {
+    if schema::text(&group["enforceRole"]).is_some_and(|it| it.eq_ignore_ascii_case("true")) {
         report.error(
             format!("{path}/enforceRole"),
             "is not supported: set role in each service, and restrict roles with ACLs",
@@ -103,7 +126,7 @@ fn replace(reader: &mut Reader<'_>, id: &Path, group: &Value, path: &str, change
         .map(|it| it.dependencies.clone())
         .unwrap_or_default();
     for (index, text) in group["dependencies"].items().iter().enumerate() {
-        match text.as_str().map(|it| id.parent().unwrap_or_else(Path::root).join(it)) {
+        match schema::text(text).map(|it| dependency(id, &it)) {
             Some(Ok(dependency)) => dependencies.push(dependency),
             _ => report.error(
                 format!("{path}/dependencies({index})"),
@@ -116,6 +139,10 @@ fn replace(reader: &mut Reader<'_>, id: &Path, group: &Value, path: &str, change
     let mut listed = BTreeSet::new();
     for (kind, field) in [(Kind::App, "apps"), (Kind::Pod, "pods")] {
         for (index, it) in group[field].items().iter().enumerate() {
+            // Marathon lists the status of a pod, with its definition in `spec`.
+            let it = it.get("spec").filter(|_| kind == Kind::Pod).unwrap_or(it);
+            let own = id.join(it["id"].text()).unwrap_or_else(|_| id.clone());
+            let it = &*with_hidden_fields(reader.context, request, &own, it);
             let definition = read(reader, kind, it, (id, &format!("{path}/{field}({index})")));
             listed
                 .extend(definition.iter().flat_map(|it| it.id.ancestors().chain([it.id.clone()])));
@@ -124,9 +151,9 @@ fn replace(reader: &mut Reader<'_>, id: &Path, group: &Value, path: &str, change
     }
     for (index, child) in group["groups"].items().iter().enumerate() {
         let path = format!("{path}/groups({index})");
-        match child["id"].as_str().map(|it| id.join(it)) {
+        match schema::text(&child["id"]).map(|it| id.join(&it)) {
             Some(Ok(own)) if own.ancestors().any(|it| it == *id) => {
-                replace(reader, &own, child, &path, change);
+                replace(reader, request, (&own, child), &path, change);
                 listed.extend(own.ancestors().chain([own]));
             }
             _ => {

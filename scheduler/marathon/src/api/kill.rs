@@ -57,6 +57,9 @@ pub(super) fn listed(context: Context<'_>, request: &Request) -> Result<Intent, 
     let ids = request.body["ids"]
         .as_array()
         .ok_or_else(|| Error::invalid("/ids", "must be a list of task ids"))?;
+    if let Some(id) = ids.iter().find(|it| parse_instance(it.text()).is_none()) {
+        return Err(Error::BadRequest(format!("Invalid task id '{}'.", id.text())));
+    }
     kill_tasks(
         context,
         request,

@@ -9,4 +9,5 @@ mod services;
 mod write;
 
 pub use self::read::read;
+pub(crate) use self::route::target;
 pub use self::write::{changed_service, translate};

@@ -9,7 +9,7 @@ use super::route::Route;
 use super::selector::Selector;
 use crate::definition::document;
 use crate::views::apps::{self, Embed};
-use crate::views::{deployments, groups, pods, tasks};
+use crate::views::{deployments, groups, pods, queue, tasks};
 use scheduler_admission::json::{Fields, list, timestamp};
 use scheduler_admission::{Context, Error, Request, Response};
 
@@ -25,10 +25,23 @@ pub fn read(context: Context<'_>, request: &Request) -> Response {
 }
 
 fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
-    let (state, root) = (context.state, Path::root());
-    let embed = Embed::parse(request.parameters("embed"));
+    let root = Path::root();
+    let is_group = |id: &Path| id.is_root() || context.state.groups.contains_key(id);
+    let embed = Embed::of(request);
     let value = match Route::parse(&request.path)? {
-        Route::Apps(group) => return list_apps(context, request, &group, embed),
+        Route::Apps => return list_apps(context, request, (Some("apps"), &root), embed),
+        Route::AllApps(id) | Route::AllTasks(id) if !is_group(&id) => {
+            return Err(unknown_group(&id));
+        }
+        Route::AllApps(id) => {
+            let embed = Embed { tasks: true, last_failure: true, ..embed };
+            let apps = list_apps(context, request, (None, &id), embed)?;
+            // Marathon has the first key, and release 0.2.0 had the second.
+            return Ok([&b"{\"*\":"[..], &apps, b",\"apps\":", &apps, b"}"].concat());
+        }
+        Route::AllTasks(id) => {
+            return Ok(list_tasks(context, request, context.services(&id, Kind::App)));
+        }
         Route::App(id) => {
             let embed = Embed { tasks: true, last_failure: true, ..embed };
             json!({"app": apps::app(context, context.service(&id, Kind::App)?, embed)})
@@ -48,18 +61,25 @@ fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
         }
         Route::AppVersions(id, Some(text)) => {
             let service = context.service(&id, Kind::App)?;
-            apps::definition(service, context.version(service, &text)?, embed.extensions)
+            apps::definition(service, context.version(service, &text)?, embed.visibility)
         }
-        Route::Group(id) if id.is_root() || state.groups.contains_key(&id) => {
-            groups::group(context, &id, embed)
+        Route::Group(id) if is_group(&id) => groups::group(context, &id, embed),
+        Route::Group(id) => {
+            let group =
+                id.parent().filter(|it| id.segments().next_back() == Some("apps") && is_group(it));
+            return list_apps(
+                context,
+                request,
+                (None, &group.ok_or_else(|| unknown_group(&id))?),
+                embed,
+            );
         }
-        Route::Group(id) => return Err(Error::NotFound(format!("Group '{id}' does not exist"))),
         Route::Pods => {
             return Ok(list(
                 None,
                 context
                     .services(&root, Kind::Pod)
-                    .map(|it| pods::definition(&it.id, &it.current, embed.extensions)),
+                    .map(|it| pods::definition(&it.id, &it.current, embed.visibility)),
             ));
         }
         Route::PodStatuses => {
@@ -69,28 +89,35 @@ fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
             ));
         }
         Route::Pod(id) => {
-            pods::definition(&id, &context.service(&id, Kind::Pod)?.current, embed.extensions)
+            pods::definition(&id, &context.service(&id, Kind::Pod)?.current, embed.visibility)
         }
         Route::PodStatus(id) => pods::status(context, context.service(&id, Kind::Pod)?),
         Route::PodVersions(id, None) => versions(context.service(&id, Kind::Pod)?),
         Route::PodVersions(id, Some(text)) => pods::definition(
             &id,
             context.version(context.service(&id, Kind::Pod)?, &text)?,
-            embed.extensions,
+            embed.visibility,
         ),
         Route::Deployments => {
             return Ok(list(None, running(context).map(|it| deployments::running(context, it))));
         }
-        Route::Queue => {
-            let mut entries = 0;
-            let entry = |it: &Arc<Service>| {
-                apps::queue_entry(context, it, entries < EXPLANATIONS_MAX).inspect(|_| entries += 1)
-            };
-            return Ok(list(Some("queue"), context.services(&root, Kind::App).filter_map(entry)));
-        }
+        Route::Queue => return Ok(list_queue(context, embed)),
         _ => return Err(Error::MethodNotAllowed),
     };
     Ok(value.to_string().into_bytes())
+}
+
+fn unknown_group(id: &Path) -> Error {
+    Error::NotFound(format!("Group '{id}' does not exist"))
+}
+
+fn list_queue(context: Context<'_>, embed: Embed) -> Vec<u8> {
+    let (root, mut entries) = (Path::root(), 0);
+    let entry = |it: &Arc<Service>| {
+        queue::entry(context, it, embed, entries < EXPLANATIONS_MAX).inspect(|_| entries += 1)
+    };
+    let services = context.services(&root, Kind::App).chain(context.services(&root, Kind::Pod));
+    list(Some("queue"), services.filter_map(entry))
 }
 
 fn running(context: Context<'_>) -> impl Iterator<Item = &Arc<Deployment>> {
@@ -100,7 +127,7 @@ fn running(context: Context<'_>) -> impl Iterator<Item = &Arc<Deployment>> {
 fn list_apps(
     context: Context<'_>,
     request: &Request,
-    group: &Path,
+    (key, group): (Option<&str>, &Path),
     embed: Embed,
 ) -> Result<Vec<u8>, Error> {
     let selector = request.parameters("label").last().map(Selector::parse).transpose()?;
@@ -116,7 +143,7 @@ fn list_apps(
             && selector.as_ref().is_none_or(|it| it.matches(&app["labels"]))
     };
     Ok(list(
-        Some("apps"),
+        key,
         context
             .services(group, Kind::App)
             .filter(is_selected)

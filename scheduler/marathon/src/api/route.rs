@@ -8,8 +8,10 @@ use scheduler_render::parse_instance;
 /// A resource under `/v2`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Route {
-    /// The apps below a group.
-    Apps(Path),
+    Apps,
+    /// `GROUP/*`, which shows each app as its own route does.
+    AllApps(Path),
+    AllTasks(Path),
     App(Path),
     Restart(Path),
     AppTasks(Path, Option<String>),
@@ -35,8 +37,9 @@ impl Route {
         let segments: Vec<&str> = path.split('/').filter(|it| !it.is_empty()).collect();
         let owned = |text: &&str| Some((*text).to_owned());
         Ok(match &segments[..] {
-            ["apps"] => Self::Apps(Path::root()),
-            ["apps", group @ .., "*"] => Self::Apps(id(group)?),
+            ["apps"] => Self::Apps,
+            ["apps", group @ .., "*"] => Self::AllApps(id(group)?),
+            ["apps", group @ .., "*", "tasks"] => Self::AllTasks(id(group)?),
             ["apps", app @ .., "restart"] => Self::Restart(id(app)?),
             ["apps", app @ .., "tasks"] => Self::AppTasks(id(app)?, None),
             ["apps", app @ .., "tasks", task]
@@ -76,6 +79,18 @@ impl Route {
             ("instances", false) => Self::PodInstances(pod, item),
             _ => return Err(unknown()),
         })
+    }
+}
+
+/// Returns the service or group that the path of a request names.
+pub(crate) fn target(request: &scheduler_admission::Request) -> Option<Path> {
+    match Route::parse(&request.path).ok()? {
+        Route::App(id)
+        | Route::Restart(id)
+        | Route::AppTasks(id, _)
+        | Route::Group(id)
+        | Route::Pod(id) => Some(id),
+        _ => None,
     }
 }
 

@@ -1,12 +1,13 @@
 //! Creates, updates and deletes apps and pods.
 
 use scheduler_admission::json::Fields;
-use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
+use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, schema};
 use scheduler_core::model::{Kind, Path};
 use scheduler_core::services::{Change, Definition};
 use serde_json::Value;
 
 use crate::definition::{merge, read, with_instances};
+use crate::views::visibility::with_hidden_fields;
 
 /// Returns the error for a document that could not be read. The reader has the cause.
 fn unread() -> Error {
@@ -38,7 +39,11 @@ pub(super) fn update(
 ) -> Result<Intent, Error> {
     let status = if reader.context.state.service(id).is_some() { 200 } else { 201 };
     let definition = updated(reader, request, (id, kind), &request.body, "")?;
-    let body = if kind == Kind::App { Body::Deployment } else { Body::Service(id.clone()) };
+    let body = match (kind, status) {
+        (Kind::Pod, _) => Body::Service(id.clone()),
+        (Kind::App, 201) => Body::Created(id.clone()),
+        (Kind::App, _) => Body::Deployment,
+    };
     Intent::deploy(request, change(vec![definition]), status, body)
 }
 
@@ -51,7 +56,7 @@ pub(super) fn update_many(reader: &mut Reader<'_>, request: &Request) -> Result<
             break;
         }
         let path = format!("/({index})");
-        let cause = match update["id"].as_str().map(str::parse::<Path>) {
+        let cause = match schema::text(&update["id"]).map(|it| it.parse::<Path>()) {
             None => "is required".into(),
             Some(Err(error)) => error.to_string(),
             Some(Ok(id)) if reader.has_read(id.as_str()) => {
@@ -99,6 +104,7 @@ fn updated(
         }
         Err(_) => None,
     };
+    let update = &*with_hidden_fields(context, request, id, update);
     let mut document = match stored.filter(|_| is_partial) {
         Some(stored) => merge(with_instances(id, &stored.spec, stored.scale), update),
         None => update.clone(),

@@ -15,12 +15,8 @@ pub fn translate(reader: &mut Reader<'_>, request: &Request) -> Result<Intent, E
     let (context, simple) =
         (reader.context, |it, status, body| Ok(Intent::services(it, status, body)));
     match (request.method.as_str(), Route::parse(&request.path)?) {
-        ("POST", Route::Apps(group)) if group.is_root() => {
-            services::create(reader, request, Kind::App)
-        }
-        ("PUT" | "PATCH", Route::Apps(group)) if group.is_root() => {
-            services::update_many(reader, request)
-        }
+        ("POST", Route::Apps) => services::create(reader, request, Kind::App),
+        ("PUT" | "PATCH", Route::Apps) => services::update_many(reader, request),
         ("PUT" | "PATCH", Route::App(id)) => services::update(reader, request, &id, Kind::App),
         ("DELETE", Route::App(id)) => services::delete(context, request, &id, Kind::App),
         ("POST", Route::Restart(id)) => Intent::restart(context, request, &id),
@@ -47,9 +43,9 @@ pub fn translate(reader: &mut Reader<'_>, request: &Request) -> Result<Intent, E
 
 /// Renders the app or pod that a request has changed.
 pub fn changed_service(context: Context<'_>, request: &Request, id: &Path) -> Value {
-    let embed = Embed { tasks: true, ..Embed::parse(request.parameters("embed")) };
+    let embed = Embed { tasks: true, ..Embed::of(request) };
     context.state.service(id).map_or(Value::Null, |it| match it.current.spec.kind {
         Kind::App => apps::app(context, it, embed),
-        Kind::Pod => pods::definition(id, &it.current, false),
+        Kind::Pod => pods::definition(id, &it.current, embed.visibility),
     })
 }

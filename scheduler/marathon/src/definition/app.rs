@@ -4,12 +4,16 @@ use scheduler_core::model::Path;
 use scheduler_core::template::Volume;
 use serde_json::{Value, json};
 
-use super::legacy;
 use scheduler_admission::Reader;
 use scheduler_admission::json::Fields;
 
-pub(super) fn complete(reader: &mut Reader<'_>, id: &Path, app: &mut Value, path: &str) {
-    legacy::upgrade(app, path, &mut reader.report);
+/// `group` is the group that the request lists the app in, or else the root.
+pub(super) fn complete(
+    reader: &mut Reader<'_>,
+    (group, id): (&Path, &Path),
+    app: &mut Value,
+    path: &str,
+) {
     if !matches!(app.extract("executor").text(), "" | "//cmd") {
         reader.report.error(
             format!("{path}/executor"),
@@ -26,10 +30,9 @@ pub(super) fn complete(reader: &mut Reader<'_>, id: &Path, app: &mut Value, path
     }
     complete_container(app);
     complete_checks(app);
-    let group = id.parent().unwrap_or_else(Path::root);
     // An invalid dependency is reported with the typed definition.
     for dependency in app["dependencies"].as_array_mut().into_iter().flatten() {
-        if let Ok(resolved) = group.join(dependency.text()) {
+        if let Ok(resolved) = super::dependency(group, dependency.text()) {
             *dependency = resolved.as_str().into();
         }
     }
@@ -57,6 +60,7 @@ fn complete_container(app: &mut Value) {
         container.set("type", "MESOS");
     }
     for volume in container["volumes"].as_array_mut().into_iter().flatten() {
+        super::omit_empty_constraints(volume);
         if volume["secret"].is_null() && volume["mode"].is_null() {
             volume.set("mode", "RW");
         }

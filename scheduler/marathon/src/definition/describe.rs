@@ -299,7 +299,9 @@ fn mount(Mount { path, source, read_only }: &Mount, secrets: &mut Secrets) -> Va
 }
 
 fn persistent(volume: &Volume) -> Value {
-    json!({"type": volume.disk, "size": volume.size, "maxSize": volume.max_size})
+    let constraints: Vec<_> = volume.constraints.iter().map(|it| it.clone().into_parts()).collect();
+    let constraints = Some(constraints).filter(|it| !it.is_empty());
+    json!({"type": volume.disk, "size": volume.size, "maxSize": volume.max_size, "constraints": constraints})
 }
 
 fn artifacts(of: &Container) -> Value {

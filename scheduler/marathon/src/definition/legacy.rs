@@ -5,8 +5,12 @@ use serde_json::{Value, json};
 use scheduler_admission::Report;
 use scheduler_admission::json::Fields;
 
+use super::defaults::Defaults;
+
 const ARCHIVE_SUFFIXES: [&str; 7] =
     [".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip"];
+/// The default of Marathon's `--mesos_bridge_name`.
+const BRIDGE_NAME: &str = "mesos-bridge";
 
 /// Replaces the top-level fields of a stored document. A field in the legacy form also replaces its successor.
 pub(crate) fn merge(mut stored: Value, update: &Value) -> Value {
@@ -33,8 +37,8 @@ pub(crate) fn merge(mut stored: Value, update: &Value) -> Value {
     stored
 }
 
-pub(super) fn upgrade(app: &mut Value, path: &str, report: &mut Report) {
-    upgrade_uris(app, path, report);
+pub(super) fn upgrade(app: &mut Value, defaults: Defaults, path: &str, report: &mut Report) {
+    upgrade_uris(app, defaults, path, report);
     let docker = app.pointer_mut("/container/docker");
     let (network, mappings) =
         docker.map(|it| (it.extract("network"), it.extract("portMappings"))).unwrap_or_default();
@@ -47,12 +51,17 @@ pub(super) fn upgrade(app: &mut Value, path: &str, report: &mut Report) {
         let mode = match network.text() {
             "BRIDGE" => "container/bridge",
             "USER" => "container",
+            "" if address["networkName"] == BRIDGE_NAME && defaults == Defaults::Marathon => {
+                "container/bridge"
+            }
             "" if !address.is_null() => "container",
             _ => "host",
         };
         let mut network = json!({"mode": mode});
         if mode == "container" {
             network.set("name", address["networkName"].clone());
+        }
+        if mode == "container" || mode != "host" && defaults == Defaults::Marathon {
             network.set("labels", address["labels"].clone());
         }
         app.set("networks", json!([network]));
@@ -79,13 +88,20 @@ pub(super) fn upgrade(app: &mut Value, path: &str, report: &mut Report) {
     } else {
         let mappings =
             if current.items().is_empty() && !mappings.is_null() { mappings } else { current };
-        map_ports(app, &mappings, &address["discovery"]["ports"]);
+        map_ports(app, defaults, &mappings, &address["discovery"]["ports"]);
     }
 }
 
 /// Sets the port mappings of an app on a container network.
-fn map_ports(app: &mut Value, mappings: &Value, discovery: &Value) {
-    let blank = || json!({"containerPort": 0, "hostPort": 0, "servicePort": 0, "protocol": "tcp", "labels": {}});
+fn map_ports(app: &mut Value, defaults: Defaults, mappings: &Value, discovery: &Value) {
+    let is_released = defaults == Defaults::Released;
+    let host = is_released.then_some(0);
+    let blank = || {
+        let mut mapping =
+            json!({"containerPort": 0, "servicePort": 0, "protocol": "tcp", "labels": {}});
+        mapping.set("hostPort", host);
+        mapping
+    };
     let declared = app.extract("portDefinitions");
     let mut all = mappings.items().to_vec();
     for port in discovery.items() {
@@ -96,7 +112,8 @@ fn map_ports(app: &mut Value, mappings: &Value, discovery: &Value) {
         all.push(mapping);
     }
     let is_bridged = app["networks"][0]["mode"] == "container/bridge";
-    if mappings.is_null() && declared.is_null() && is_bridged {
+    let has_default = if is_released { declared.is_null() && is_bridged } else { all.is_empty() };
+    if mappings.is_null() && has_default {
         all.push(blank());
         all[0].set("name", "default");
     }
@@ -110,12 +127,20 @@ fn map_ports(app: &mut Value, mappings: &Value, discovery: &Value) {
     app["container"].set("portMappings", all);
 }
 
-fn upgrade_uris(app: &mut Value, path: &str, report: &mut Report) {
+fn is_archive(uri: &str, defaults: Defaults) -> bool {
+    let (path, others) = match defaults {
+        Defaults::Marathon => (uri.split(['?', '#']).next().unwrap_or(uri), &[".tar", ".gz"][..]),
+        Defaults::Released => (uri, &[][..]),
+    };
+    ARCHIVE_SUFFIXES.iter().chain(others).any(|suffix| path.ends_with(suffix))
+}
+
+fn upgrade_uris(app: &mut Value, defaults: Defaults, path: &str, report: &mut Report) {
     let uris = app.extract("uris");
     let fetched: Value = app["fetch"].items().iter().map(|it| it["uri"].clone()).collect();
     if app["fetch"].items().is_empty() {
         let artifact = |uri: &Value| {
-            let extract = ARCHIVE_SUFFIXES.iter().any(|suffix| uri.text().ends_with(suffix));
+            let extract = is_archive(uri.text(), defaults);
             json!({"uri": uri, "extract": extract, "executable": false, "cache": false})
         };
         app.set("fetch", uris.items().iter().map(artifact).collect::<Value>());

@@ -37,6 +37,7 @@ pub(super) fn path(shape: &Shape<'_>, field: &str) -> String {
         let list = if shape.kind == Kind::App { "container/volumes" } else { "volumes" };
         let volumes = shape.document.pointer(&format!("/{list}")).map_or(&[][..], Fields::items);
         let mut persistent = (0..volumes.len()).filter(|it| !volumes[*it]["persistent"].is_null());
+        let rest = rest.replace("/constraints", "/persistent/constraints");
         return format!("/{list}({}){rest}", persistent.nth(index).unwrap_or(index));
     }
     match renamed(field, &POLICY_FIELDS) {

@@ -2,6 +2,7 @@
 
 mod app;
 mod checks;
+mod defaults;
 mod describe;
 mod legacy;
 mod locate;
@@ -39,9 +40,10 @@ pub(crate) fn read(
     // The remaining rules assume the types, and would repeat these errors.
     let id = id.filter(|_| reader.report.errors.len() == errors)?;
     document.set("id", id.as_str());
+    defaults::apply(reader, kind, &id, &mut document, path);
     let instances = match kind {
         Kind::App => {
-            app::complete(reader, &id, &mut document, path);
+            app::complete(reader, (group, &id), &mut document, path);
             document.extract("instances")
         }
         Kind::Pod => {
@@ -64,6 +66,27 @@ pub(crate) fn read(
     let read =
         reader.service(definition, source).filter(|_| reader.report.errors.len() == errors)?;
     keep_settings(reader, read, &document, path)
+}
+
+/// Resolves a dependency. As in Marathon, `..` at the root stays there.
+pub(crate) fn dependency(
+    base: &Path,
+    text: &str,
+) -> Result<Path, scheduler_core::model::PathError> {
+    let mut path = if text.starts_with('/') { Path::root() } else { base.clone() };
+    for segment in text.split('/').filter(|it| !it.is_empty()) {
+        path = if segment == ".." { path.parent().unwrap_or(path) } else { path.join(segment)? };
+    }
+    Ok(path)
+}
+
+/// Removes the empty list of a persistent volume, which Marathon returns and release 0.2.0 did not store.
+fn omit_empty_constraints(volume: &mut Value) {
+    if let Some(persistent) =
+        volume.get_mut("persistent").filter(|it| it["constraints"].items().is_empty())
+    {
+        persistent.extract("constraints");
+    }
 }
 
 /// Protects a service of another API from a client that reads it here, changes it and sends it back.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use scheduler_core::model::Path;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use scheduler_admission::Report;
 use scheduler_admission::json::Fields;
@@ -12,9 +12,7 @@ use scheduler_admission::json::Fields;
 const NAME_BYTES_MAX: usize = 63;
 
 pub(super) fn complete(pod: &mut Value, path: &str, report: &mut Report) {
-    if pod["networks"].items().is_empty() {
-        pod.set("networks", json!([{"mode": "host"}]));
-    }
+    pod["volumes"].as_array_mut().into_iter().flatten().for_each(super::omit_empty_constraints);
     let scaling = &pod["scaling"];
     if scaling["maxInstances"].as_f64().is_some_and(|it| it < scaling["instances"].number()) {
         report.error(format!("{path}/scaling/instances"), "must not exceed maxInstances");

@@ -5,12 +5,15 @@ use scheduler_core::model::Kind;
 use scheduler_core::template::{
     Amount, Artifact, Command, Container, Disk, ExternalVolume, Image, Ipc, IpcMode, Labels, Limit,
     Limits, Linux, Mount, MountSource, NamedNetwork, Network, Parameter, Pod, Port, Resources,
-    Runtime, Seccomp, Seconds, Template, Variable, Volume,
+    Rule, Runtime, Seccomp, Seconds, Template, Variable, Volume,
 };
 use serde_json::Value;
 
 use super::checks;
 use super::shape::Shape;
+
+const POD_VARIABLES: [&str; 5] =
+    ["HOST", "MESOS_TASK_ID", "MARATHON_APP_ID", "MARATHON_APP_VERSION", "MARATHON_CONTAINER_ID"];
 
 pub(super) fn of(shape: &Shape<'_>) -> Template {
     let (document, network) = (shape.document, network(shape.document["networks"].items()));
@@ -47,12 +50,17 @@ fn container(shape: &Shape<'_>, task: &Value, network: &Network) -> Container {
     Container {
         name: task["name"].owned(),
         command: command(task),
+        default_arguments: None,
         user: task["user"].owned(),
         image: image(shape, &task["container"]).map(Box::new),
         resources: resources(task),
         limits: limits
             .map(|it| Limits { cpus: it.get("cpus").map(limit), mem: it.get("mem").map(limit) }),
-        environment: task["env"].entries().map(variable).collect(),
+        environment: task["env"]
+            .entries()
+            .filter(|(name, _)| !is_reserved(shape, name))
+            .map(variable)
+            .collect(),
         labels: labels(&task["labels"]),
         ports: ports(task, network),
         mounts: mounts.filter_map(|it| mount(shape, it)).collect(),
@@ -63,6 +71,20 @@ fn container(shape: &Shape<'_>, task: &Value, network: &Network) -> Container {
         tty: task["tty"].flag(),
         linux: linux(&task["container"]["linuxInfo"]),
     }
+}
+
+/// Marathon lets an app replace its variables, but not a pod.
+fn is_reserved(shape: &Shape<'_>, variable: &str) -> bool {
+    let is_endpoint = |prefix: &&str| {
+        let mut endpoints = shape.tasks.iter().flat_map(|it| it["endpoints"].items());
+        let suffix = variable.strip_prefix(*prefix);
+        suffix.is_some_and(|suffix| {
+            endpoints.any(|it| it["name"].text().to_uppercase().replace('-', "_") == suffix)
+        })
+    };
+    shape.kind == Kind::Pod
+        && (POD_VARIABLES.contains(&variable)
+            || ["ENDPOINT_", "EP_CONTAINER_"].iter().any(is_endpoint))
 }
 
 fn command(task: &Value) -> Command {
@@ -124,7 +146,7 @@ fn ports(task: &Value, network: &Network) -> Vec<Port> {
         name: port["name"].owned(),
         protocols: match &port["protocol"] {
             Value::String(text) => text.split(',').map(str::to_owned).collect(),
-            list => list.texts(),
+            list => list.texts().iter().map(|it| it.to_ascii_lowercase()).collect(),
         },
         host: port["hostPort"].port(),
         container: port["containerPort"].port().filter(|port| *port != 0),
@@ -183,6 +205,15 @@ fn volume((name, persistent): (&str, &Value)) -> Volume {
         name: name.to_owned(),
         size: persistent["size"].as_u64().unwrap_or_default(),
         max_size: persistent["maxSize"].as_u64(),
+        constraints: persistent["constraints"]
+            .items()
+            .iter()
+            .map(|it| Rule {
+                field: it[0].text().to_owned(),
+                operator: it[1].text().to_owned(),
+                value: it[2].owned(),
+            })
+            .collect(),
         disk: match persistent["type"].text() {
             "path" => Disk::Path,
             "mount" => Disk::Mount,

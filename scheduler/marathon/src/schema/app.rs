@@ -1,7 +1,7 @@
 //! The fields of an app, in both networking forms.
 
 use super::Absent::{Optional, Or, Required};
-use super::Rule::{Flag, Integer, List, Map, Object, OneOf, ReadOnly, Scalar, Text, Unsupported};
+use super::Rule::{Flag, Integer, List, Map, Object, OneOf, ReadOnly, Text, Unsupported};
 use super::common::{
     AMOUNT, CHECK, ENVIRONMENT, EXTENSIONS, FACTOR, FAILURES, FRACTIONAL_SECONDS, GPUS, INSTANCES,
     KILL_SELECTION, LABELS, LIMITS, LINUX_INFO, NETWORKS, PERSISTENT, PORT, SECONDS,
@@ -12,7 +12,7 @@ use super::{Field, Rule};
 pub(crate) const APP: Rule = Object(&[
     Field("id", Text, Required),
     Field("cmd", Text, Optional),
-    Field("args", List(&Scalar), Optional),
+    Field("args", List(&Text), Optional),
     Field("user", Text, Optional),
     Field("env", ENVIRONMENT, Or("{}")),
     Field("labels", LABELS, Or("{}")),
@@ -24,7 +24,7 @@ pub(crate) const APP: Rule = Object(&[
     Field("resourceLimits", LIMITS, Optional),
     Field("role", Text, Optional),
     Field("acceptedResourceRoles", List(&Text), Optional),
-    Field("constraints", List(&List(&Scalar)), Or("[]")),
+    Field("constraints", List(&List(&Text)), Or("[]")),
     Field("dependencies", List(&Text), Or("[]")),
     Field("container", CONTAINER, Optional),
     Field("networks", NETWORKS, Optional),
@@ -99,7 +99,7 @@ const DOCKER: Rule = Object(&[
     Field("privileged", Flag, Or("false")),
     Field(
         "parameters",
-        List(&Object(&[Field("key", Text, Required), Field("value", Scalar, Required)])),
+        List(&Object(&[Field("key", Text, Required), Field("value", Text, Required)])),
         Or("[]"),
     ),
     Field("pullConfig", SECRET_REFERENCE, Optional),
@@ -120,7 +120,7 @@ const VOLUME: Rule = Object(&[
             Field("name", Text, Required),
             Field("provider", OneOf(&["dvdi"]), Required),
             Field("size", Integer(0, 1 << 40), Optional),
-            Field("options", Map(&Scalar), Or("{}")),
+            Field("options", Map(&Text), Or("{}")),
             Field("shared", Flag, Optional),
         ]),
         Optional,

@@ -3,9 +3,7 @@
 use scheduler_core::services::INSTANCES_MAX;
 
 use super::Absent::{Optional, Or, Required};
-use super::Rule::{
-    Either, Flag, Integer, List, Map, Number, Object, OneOf, Scalar, Text, Unsupported,
-};
+use super::Rule::{Either, Flag, Integer, List, Map, Number, Object, OneOf, Text, Unsupported};
 use super::{Field, Rule};
 
 /// One year.
@@ -15,14 +13,14 @@ pub(super) const INSTANCES: Rule = Integer(0, INSTANCES_MAX as i64);
 pub(super) const AMOUNT: Rule = Number(0.0, 1e12);
 pub(super) const GPUS: Rule = Integer(0, 1024);
 pub(super) const PORT: Rule = Integer(0, 65535);
-pub(super) const SECONDS: Rule = Integer(0, SECONDS_MAX);
-pub(super) const FRACTIONAL_SECONDS: Rule = Number(0.0, SECONDS_MAX as f64);
-pub(super) const FAILURES: Rule = Integer(0, i32::MAX as i64);
+pub(super) const SECONDS: Rule = Rule::Clamped(SECONDS_MAX);
+pub(super) const FRACTIONAL_SECONDS: Rule = Number(0.0, i64::MAX as f64);
+pub(super) const FAILURES: Rule = Rule::Clamped(i32::MAX as i64);
 pub(super) const FACTOR: Rule = Number(1.0, 1000.0);
-pub(super) const LABELS: Rule = Map(&Scalar);
+pub(super) const LABELS: Rule = Map(&Text);
 pub(super) const KILL_SELECTION: Rule = OneOf(&["YOUNGEST_FIRST", "OLDEST_FIRST"]);
 pub(super) const SECRET_REFERENCE: Rule = Object(&[Field("secret", Text, Required)]);
-pub(super) const ENVIRONMENT: Rule = Map(&Either(&SECRET_REFERENCE, &Scalar));
+pub(super) const ENVIRONMENT: Rule = Map(&Either(&SECRET_REFERENCE, &Text));
 pub(super) const SECRETS: Rule = Map(&Object(&[Field("source", Text, Required)]));
 pub(super) const CHECK: Rule = Unsupported("use a health check or a readiness check");
 
@@ -53,7 +51,7 @@ pub(super) const PERSISTENT: Rule = Object(&[
     Field("type", OneOf(&["root", "path", "mount"]), Or("\"root\"")),
     Field("size", Integer(1, 1 << 40), Required),
     Field("maxSize", Integer(1, 1 << 40), Optional),
-    Field("constraints", Unsupported("select the agent with the service's constraints"), Optional),
+    Field("constraints", List(&List(&Text)), Optional),
     Field("profileName", Unsupported("there is no CSI storage"), Optional),
 ]);
 

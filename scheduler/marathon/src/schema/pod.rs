@@ -1,7 +1,7 @@
 //! The fields of a pod.
 
 use super::Absent::{Optional, Or, Required};
-use super::Rule::{Flag, List, Number, Object, OneOf, ReadOnly, Scalar, Text, Unsupported};
+use super::Rule::{Flag, List, Number, Object, OneOf, ReadOnly, Text, Unsupported};
 use super::common::{
     AMOUNT, CHECK, ENVIRONMENT, EXTENSIONS, FACTOR, FAILURES, FRACTIONAL_SECONDS, GPUS, INSTANCES,
     KILL_SELECTION, LABELS, LIMITS, LINUX_INFO, NETWORKS, PERSISTENT, PORT, SECONDS,
@@ -53,7 +53,7 @@ const SCHEDULING: Rule = Object(&[
                 List(&Object(&[
                     Field("fieldName", Text, Required),
                     Field("operator", Text, Required),
-                    Field("value", Scalar, Optional),
+                    Field("value", Text, Optional),
                 ])),
                 Or("[]"),
             ),
@@ -81,7 +81,7 @@ const VOLUME: Rule = Object(&[
 
 const COMMAND: Field = Field(
     "command",
-    Object(&[Field("shell", Text, Optional), Field("argv", List(&Scalar), Optional)]),
+    Object(&[Field("shell", Text, Optional), Field("argv", List(&Text), Optional)]),
     Required,
 );
 
@@ -105,7 +105,7 @@ const CONTAINER: Rule = Object(&[
             Field("name", Text, Required),
             Field("containerPort", PORT, Optional),
             Field("hostPort", PORT, Optional),
-            Field("protocol", List(&OneOf(&["tcp", "udp"])), Or("[\"tcp\"]")),
+            Field("protocol", List(&Text), Or("[\"tcp\"]")),
             Field("labels", LABELS, Or("{}")),
             Field("networkNames", List(&Text), Optional),
         ])),

@@ -6,17 +6,16 @@ use serde_json::{Value, json};
 use statemachine::TaskState;
 
 use super::tasks;
+use super::visibility::Visibility;
 use crate::definition::{document, with_instances};
 use scheduler_admission::json::{Fields, timestamp};
 use scheduler_admission::{Context, state_name};
 use scheduler_render::{bind, instance_name};
 
-pub(crate) fn definition(id: &Path, version: &Version, extensions: bool) -> Value {
+pub(crate) fn definition(id: &Path, version: &Version, visibility: Visibility) -> Value {
     let mut pod = with_instances(id, &version.spec, version.scale);
     pod.set("version", timestamp(version.at));
-    if !extensions {
-        pod.extract("mesolith");
-    }
+    visibility.filter_pod(&mut pod);
     pod
 }
 
@@ -26,14 +25,29 @@ pub(crate) fn status(context: Context<'_>, service: &Service) -> Value {
     let version = timestamp(service.current.at);
     json!({
         "id": service.id.as_str(),
-        "spec": definition(&service.id, &service.current, false),
+        "spec": definition(&service.id, &service.current, Visibility::Usual),
         "status": if is_stable { "STABLE" } else { "DEGRADED" },
         "statusSince": version,
         "instances": service.instances.values().map(|it| instance(context, service, it)).collect::<Value>(),
-        "terminationHistory": [],
+        "terminationHistory": Value::from_iter(termination(context, service)),
         "lastUpdated": timestamp(context.view.now),
         "lastChanged": version,
     })
+}
+
+/// Renders the latest failure. Marathon retains no more either.
+fn termination(context: Context<'_>, service: &Service) -> Option<Value> {
+    let failure = service.last_failure.as_ref()?;
+    let (_, instance) = scheduler_render::parse_instance(&failure.task)?;
+    let statuses = context.state.task(context.view.cluster, &failure.task).map(|it| &it.statuses);
+    let started_at = statuses.and_then(|it| it.iter().next()).map_or(failure.at, |it| it.at);
+    Some(json!({
+        "instanceID": instance_name(&service.id, instance),
+        "startedAt": timestamp(started_at),
+        "terminatedAt": timestamp(failure.at),
+        "message": &*failure.message,
+        "containers": [{"containerId": &*failure.task, "lastKnownState": state_name(failure.state)}],
+    }))
 }
 
 pub(crate) fn instance(context: Context<'_>, service: &Service, instance: &Instance) -> Value {
