@@ -53,7 +53,9 @@ pub(crate) fn rewrite_state(mut state: State, rewrite: &dyn Rewrite) -> State {
         for Action { service, previous, .. } in
             Arc::make_mut(&mut deployment.steps).iter_mut().flatten()
         {
-            previous.iter_mut().for_each(|it| rewrite_version(service, it, rewrite));
+            if let Some(previous) = previous {
+                rewrite_version(service, previous, rewrite);
+            }
         }
     }
     for name in state.jobs.keys().cloned().collect::<Vec<_>>() {

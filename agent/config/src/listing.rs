@@ -11,7 +11,7 @@ macro_rules! listed_as {
         impl serde::Serialize for $type {
             fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
                 let $value = self;
-                to.serialize_str(&$text)
+                to.serialize_str(AsRef::<str>::as_ref(&$text))
             }
         }
     )+};

@@ -147,7 +147,7 @@ impl ControllerKind {
     }
 }
 
-listed_as!(EstimatorKind, ControllerKind => |kind| kind.name().to_owned());
+listed_as!(EstimatorKind, ControllerKind => |kind| kind.name());
 
 /// Returns a parser that accepts module names, which the parser of a [`ValueEnum`] would reject.
 fn any_name<T>() -> impl TypedValueParser<Value = T>

@@ -85,10 +85,12 @@ impl Drop for Transfer {
     }
 }
 
+#[expect(clippy::unnecessary_box_returns, reason = "handlers return their rejections boxed")]
 fn reject(status: StatusCode, text: &str) -> Box<Reply> {
     Box::new(reply::text(status, text))
 }
 
+#[expect(clippy::unnecessary_box_returns, reason = "handlers return their rejections boxed")]
 fn failed(error: &io::Error) -> Box<Reply> {
     let text = format!("Cannot access the volume: {}", error_chain(error));
     reject(StatusCode::INTERNAL_SERVER_ERROR, &text)

@@ -52,6 +52,7 @@ impl<'a> Launch<'a> {
 
 impl<'a> Class<'a> {
     /// Classifies an event.
+    #[expect(clippy::too_many_lines, reason = "one short arm per event")]
     pub fn of(event: &'a Event) -> Self {
         match event {
             Event::OffersMade(it) => {

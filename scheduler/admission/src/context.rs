@@ -92,14 +92,14 @@ impl<'a> Context<'a> {
     /// Returns whether the principal may view a volume. Without a definition, that takes the permission to view all
     /// tasks or to destroy it.
     pub fn may_view_volume(&self, volume: &Listed) -> bool {
-        match self.state.services.get(&volume.service).filter(|_| !volume.is_retained) {
-            Some(service) => self.may_view(&service.current.spec),
-            None => {
-                let creator = self.creator(volume.owner.as_ref());
-                self.permissions.may_all(Action::ViewTasks)
-                    || self.permissions.may(Action::DestroyVolumes, Some(creator))
-            }
+        if let Some(service) =
+            self.state.services.get(&volume.service).filter(|_| !volume.is_retained)
+        {
+            return self.may_view(&service.current.spec);
         }
+        let creator = self.creator(volume.owner.as_ref());
+        self.permissions.may_all(Action::ViewTasks)
+            || self.permissions.may(Action::DestroyVolumes, Some(creator))
     }
 
     /// Returns whether the principal may view the reservations of a role.

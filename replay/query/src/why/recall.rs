@@ -105,7 +105,7 @@ fn reconstruct_from(
         if follower.is_complete() {
             break;
         }
-        let (Decoded { place, batch, .. }, scheduled) = match entry {
+        let (Decoded { place, batch, .. }, records) = match entry {
             Ok(entry) => entry,
             Err(error) => {
                 now = now.max(cross(journal, error, &mut follower, &mut names)?);
@@ -113,7 +113,7 @@ fn reconstruct_from(
             }
         };
         batch.records.iter().flat_map(|it| &it.events).for_each(|event| names.learn(event));
-        follower.follow(place.index, &batch, &scheduled, &names);
+        follower.follow(place.index, &batch, &records, &names);
         now = now.max(batch.at);
     }
     Ok(Some(TaskHistory { ending: follower.ending(now), steps: follower.steps, ..history }))

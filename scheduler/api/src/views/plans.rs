@@ -50,7 +50,11 @@ fn diff(path: &str, before: &Value, after: &Value, changes: &mut Vec<FieldChange
             }
         }
         _ => {
-            changes.push(FieldChange { path: path.into(), from: before.clone(), to: after.clone() })
+            changes.push(FieldChange {
+                path: path.into(),
+                from: before.clone(),
+                to: after.clone(),
+            });
         }
     }
 }

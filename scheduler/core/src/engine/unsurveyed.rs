@@ -10,6 +10,7 @@ use crate::model::State;
 
 /// The agents whose volumes and tasks must be compared with the state.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent reason to survey")]
 pub(super) struct Survey {
     pub(super) agents: BTreeSet<AgentId>,
     /// Whether all agents must be surveyed.

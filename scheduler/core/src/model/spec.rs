@@ -11,6 +11,7 @@ use crate::template::{Template, is_default};
 
 /// A service's definition without its instance count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent stored setting")]
 pub struct Spec {
     pub kind: Kind,
     pub needs: Arc<Needs>,

@@ -15,13 +15,13 @@ pub(super) fn inherited(
     restores: Option<Time>,
 ) -> Images {
     let current = &service.current;
-    let restored = restores.and_then(|it| service.versions.get(&it));
+    let earlier = restores.and_then(|it| service.versions.get(&it));
     let is_replaced =
         current.spec.fingerprint != spec.fingerprint || current.restarted_at != restarted_at;
     let images = spec.template.containers.iter().filter_map(|it| it.image.as_deref());
     let digests = images.filter_map(|image| {
         let is_kept = !(service.is_removed || image.force_pull && is_replaced);
-        let mut sources = restored.into_iter().chain(is_kept.then_some(current));
+        let mut sources = earlier.into_iter().chain(is_kept.then_some(current));
         let digest = sources.find_map(|it| it.images.digest(&image.name))?;
         Some((image.name.as_str().into(), digest.clone()))
     });

@@ -129,8 +129,8 @@ pub fn complete(
         let spec = spec.as_ref().or(existing.map(|it| &it.current.spec));
         let Some(needs) = spec.map(|it| &it.needs).filter(|it| it.is_stateful()) else { continue };
         let known = existing.and_then(|it| it.owner.as_ref());
-        let retained = state.retained.values().filter(|it| it.is_for(id));
-        let mismatch = retained.filter_map(|it| it.mismatch(needs, known.or(caller))).next();
+        let mut retained = state.retained.values().filter(|it| it.is_for(id));
+        let mismatch = retained.find_map(|it| it.mismatch(needs, known.or(caller)));
         if let Some(mismatch) = mismatch.filter(|_| existing.is_none()) {
             let cause = format!(
                 "cannot take up the retained volumes: {mismatch}; see `mesolith service volumes`"

@@ -166,7 +166,7 @@ fn take_up(
                 let agent = locate(cluster, candidate).map_or(candidate.agent, |it| it.agent.id);
                 let (version, is_adopted, stopping) = (target.at, true, None);
                 let instance =
-                    Instance { agent, version, is_adopted, stopping, ..candidate.clone() };
+                    Instance { version, agent, stopping, is_adopted, ..candidate.clone() };
                 return vec![adopted(service, instance)];
             }
             // An operator replaced the instance after the backup.

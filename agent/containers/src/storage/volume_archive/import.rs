@@ -57,7 +57,10 @@ impl StagedImport {
         for (from, to) in [(&self.volume, &old), (&new, &self.volume)] {
             for name in names(from)? {
                 fs::rename(from.join(&name), to.join(&name)).map_err(|error| {
-                    let cause = format!("cannot move {name:?}: {error}; the rest is in {STAGING}");
+                    let cause = format!(
+                        "cannot move '{}': {error}; the rest is in {STAGING}",
+                        name.display()
+                    );
                     io::Error::new(error.kind(), cause)
                 })?;
             }
