@@ -13,13 +13,16 @@ use statemachine::cluster::FeatureLevel;
 use statemachine::task::Update;
 use statemachine::{AgentId, Reason, Session, State, Status, TaskState, Time};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::frontends::ui::proxy;
 use crate::leader::{Caller, ReplyTo};
 use crate::service::master::Master;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// An exiting process may close its connections before its listening socket.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Records the features that the agent lacks among its capabilities. If its flags need authentication, those that the
 /// switch imported apply.
@@ -54,8 +57,7 @@ pub(super) async fn report_lost_tasks(master: &Master, pid: &Pid, (session, term
         return;
     }
     // A closed connection alone does not show an exit: the agent also closes it to follow another master.
-    let connected = timeout(TIMEOUT, TcpStream::connect(pid.address())).await;
-    if !matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused) {
+    if timeout(EXIT_TIMEOUT, wait_until_refused(pid)).await.is_err() {
         return;
     }
     for update in updates {
@@ -64,6 +66,16 @@ pub(super) async fn report_lost_tasks(master: &Master, pid: &Pid, (session, term
             .inbox
             .submit(term, (update.into(), 0), Caller::default(), ReplyTo::Discard)
             .await;
+    }
+}
+
+async fn wait_until_refused(pid: &Pid) {
+    loop {
+        let error = TcpStream::connect(pid.address()).await.err();
+        if error.is_some_and(|it| it.kind() == ErrorKind::ConnectionRefused) {
+            return;
+        }
+        sleep(EXIT_POLL_INTERVAL).await;
     }
 }
 
