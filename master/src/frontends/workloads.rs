@@ -131,7 +131,7 @@ async fn serve(
     match changed {
         Changed::Decided(response) => Ok(respond(response)),
         // The state that it read counts only if this master still leads.
-        Changed::Nothing(response) => leader::confirm(master).await.map(|_| respond(response)),
+        Changed::Nothing(response) => leader::confirm(master).await.map(|()| respond(response)),
         Changed::ShuttingDown => Err(no_leader()),
         Changed::Unknown => Err(ApiError::OutcomeUnknown),
     }

@@ -62,6 +62,7 @@ struct Scheduler {
 
 /// An agent's stream.
 #[derive(Debug)]
+#[expect(clippy::struct_field_names, reason = "the id is named as in the other streams")]
 struct Agent {
     /// Boxed, because the channel allocates 32 slots at a time.
     outbox: Outbox<Box<ToAgent>>,

@@ -29,11 +29,11 @@ pub(crate) fn placement(
     priority: i32,
     constraints: &[String],
 ) -> anyhow::Result<Placement> {
-    let rule = |text: &String| {
+    let parse = |text: &String| {
         Rule::of_parts(&text.splitn(3, ':').collect::<Vec<_>>())
             .map_err(|_| anyhow!("invalid --constraint {text}: expected FIELD:OPERATOR[:VALUE]"))
     };
-    let constraints = constraints.iter().map(rule).collect::<anyhow::Result<_>>()?;
+    let constraints = constraints.iter().map(parse).collect::<anyhow::Result<_>>()?;
     Ok(Placement { role: role.map(Into::into), priority, constraints, ..Placement::default() })
 }
 

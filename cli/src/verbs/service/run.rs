@@ -75,7 +75,7 @@ pub(super) struct Run {
     #[arg(long, value_name = "FIELD:OPERATOR[:VALUE]")]
     constraint: Vec<String>,
 
-    /// Persistent volume, such as /var/lib/db=1024 or data:/var/lib/db=1024; repeatable. With only a name, it is
+    /// Persistent volume, such as /var/lib/db=1024 or `data:/var/lib/db=1024`; repeatable. With only a name, it is
     /// in the sandbox, and in an image also at /NAME
     #[arg(long, value_name = "[NAME][:/PATH]=MB")]
     volume: Vec<VolumeFlag>,

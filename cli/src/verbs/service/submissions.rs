@@ -23,12 +23,12 @@ pub(super) fn submissions(documents: Vec<Value>) -> anyhow::Result<Vec<Submissio
                 pending.extend(fields.remove(key));
             }
             (Value::Object(fields), _) if fields.contains_key("containers") => {
-                others.push(single("pods", document)?);
+                others.push(single("pods", &document)?);
             }
             (Value::Object(fields), _)
                 if fields.contains_key("apps") || fields.contains_key("groups") =>
             {
-                others.push(single("groups", document)?);
+                others.push(single("groups", &document)?);
             }
             (Value::Object(_), _) => apps.push(document),
             _ => bail!("expected an app, a pod or a group"),
@@ -37,14 +37,14 @@ pub(super) fn submissions(documents: Vec<Value>) -> anyhow::Result<Vec<Submissio
     if apps.len() > 1 {
         others.insert(0, Submission::new(Method::PUT, "marathon/apps".into(), &apps));
     } else if let Some(app) = apps.pop() {
-        others.insert(0, single("apps", app)?);
+        others.insert(0, single("apps", &app)?);
     }
     ensure!(!others.is_empty(), "there is no definition");
     Ok(others)
 }
 
 /// Builds the request that creates or replaces one app, pod or group.
-pub(super) fn single(collection: &str, document: Value) -> anyhow::Result<Submission> {
+pub(super) fn single(collection: &str, document: &Value) -> anyhow::Result<Submission> {
     let name = match &document["id"] {
         Value::Null => bail!("a definition has no id"),
         Value::String(text) => text.clone(),
@@ -56,7 +56,7 @@ pub(super) fn single(collection: &str, document: Value) -> anyhow::Result<Submis
         name.parse::<ServiceId>().map_err(anyhow::Error::msg)?.0
     };
     let route = format!("marathon/{collection}{id}");
-    Ok(Submission { label: Some(name), ..Submission::new(Method::PUT, route, &document) })
+    Ok(Submission { label: Some(name), ..Submission::new(Method::PUT, route, document) })
 }
 
 #[cfg(test)]

@@ -51,12 +51,12 @@ pub(super) async fn handle_annotated(
         principal: None,
         settings: queries.settings.clone(),
     };
-    let render = move |engine: &Engine, request: &Request| match request.endpoint.as_str() {
-        "get-state" => Ok(json(to_vec(&crate::get_state(&engine.state(request)?)))),
-        _ => {
-            let inputs = AllocatorInputs { context, needs, reported, annotate: &annotate };
-            engine.answer(request, &inputs).map(json)
+    let render = move |engine: &Engine, request: &Request| {
+        if request.endpoint == "get-state" {
+            return Ok(json(to_vec(&crate::get_state(&engine.state(request)?))));
         }
+        let inputs = AllocatorInputs { context, needs, reported, annotate: &annotate };
+        engine.answer(request, &inputs).map(json)
     };
     Ok(queries.run(request, render).await.ok_or_else(busy)??)
 }

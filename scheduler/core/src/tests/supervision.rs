@@ -153,6 +153,8 @@ fn each_health_check_has_its_own_limit() {
             Some(false),
             Vec::<u8>::from(failures).into(),
         );
+        // A replacement waits for the launch delay.
+        harness.pass_ms(1500);
         assert_eq!(harness.instances("web").len(), instances, "{failures:?}");
     }
 }
