@@ -93,7 +93,7 @@ impl Import {
                 set_instances(&mut service, kept.unwrap_or(0));
             }
             let collection = if service.get("containers").is_some() { "pods" } else { "apps" };
-            match single(collection, service)?.check(leader, self.flags.force).await {
+            match single(collection, &service)?.check(leader, self.flags.force).await {
                 Ok(_) => accepted.push(service),
                 Err(error) if error.downcast_ref::<ServiceError>().is_some() => {
                     say(&format!("skipping {}", chain(&error)));
