@@ -31,7 +31,8 @@ fn launched(fields: Value) -> (Client, TaskInfo) {
 fn one_mesos_check_needs_no_plan() {
     let (_, task) = launched(json!({"healthChecks": [{"protocol": "MESOS_HTTP"}]}));
     assert_eq!((task.data, task.health_check.is_some()), (None, true));
-    assert_eq!(task.container.and_then(|it| it.docker).expect("Docker").parameters.len(), 2);
+    // The third is the label with the task id.
+    assert_eq!(task.container.and_then(|it| it.docker).expect("Docker").parameters.len(), 3);
 }
 
 #[test]
