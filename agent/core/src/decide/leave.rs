@@ -29,8 +29,31 @@ impl Transition<'_> {
         let is_registered = self.state.identity.is_some();
         let unregistration =
             if is_registered { Unregistration::Pending } else { Unregistration::NotNeeded };
-        self.live.timers.set(self.now + UNREGISTRATION_TIMEOUT, Timer::UnregistrationTimeout);
         self.leave(StopReason::Left, unregistration);
+    }
+
+    /// Sends the first unregistration, unless an external volume is still in use. The masters then report the tasks as
+    /// lost, and their successors would become second writers.
+    fn announce_departure(&mut self) {
+        if self.live.leaving.as_ref().is_none_or(|it| it.is_announced) {
+            return;
+        }
+        let has_external = |container: &v1::ContainerInfo| {
+            container
+                .volumes
+                .iter()
+                .filter_map(|it| it.source.as_ref())
+                .any(|it| it.docker_volume.is_some())
+        };
+        let tasks = self.state.tasks.values().filter(|it| !it.is_terminal());
+        let mut containers = tasks.filter_map(|it| it.info.as_ref()?.container.as_ref());
+        if !containers.any(has_external)
+            && let Some(leaving) = &mut self.live.leaving
+        {
+            leaving.is_announced = true;
+            self.live.timers.set(self.now + UNREGISTRATION_TIMEOUT, Timer::UnregistrationTimeout);
+            self.send_unregistration();
+        }
     }
 
     /// Handles a rejection by the master. If the agent is unregistering, it means that an earlier leader already
@@ -55,8 +78,8 @@ impl Transition<'_> {
 
     fn leave(&mut self, end: StopReason, unregistration: Unregistration) {
         tracing::warn!(?end, "agent is shutting down; killing its tasks");
-        self.live.leaving = Some(Departure { end, unregistration });
-        self.send_unregistration();
+        self.live.leaving = Some(Departure { end, unregistration, is_announced: false });
+        self.announce_departure();
         let executors: Vec<ExecutorKey> = self.state.executors.keys().cloned().collect();
         // Without a confirmation the agent keeps its id, and delivers the updates after its next start.
         if unregistration == Unregistration::Pending && !crate::planted("LeavingDiscardsUpdates") {
@@ -97,7 +120,7 @@ impl Transition<'_> {
 
     /// Sends a pending unregistration. It is resent to each new leader until one confirms it.
     pub(super) fn send_unregistration(&mut self) {
-        let leaving = self.live.leaving.as_ref();
+        let leaving = self.live.leaving.as_ref().filter(|it| it.is_announced);
         if leaving.is_none_or(|leaving| leaving.unregistration != Unregistration::Pending) {
             return;
         }
@@ -124,6 +147,7 @@ impl Transition<'_> {
 
     /// Stops a departing agent once only the sandboxes of its containers remain.
     pub(super) fn leave_when_empty(&mut self) {
+        self.announce_departure();
         let Some(leaving) = self.live.leaving.clone() else { return };
         let have_ended = self.state.executors.values().all(|executor| executor.has_ended);
         if !have_ended || leaving.unregistration == Unregistration::Pending {

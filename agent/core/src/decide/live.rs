@@ -154,6 +154,8 @@ impl LiveExecutor {
 pub struct Departure {
     pub end: StopReason,
     pub unregistration: Unregistration,
+    /// Whether a pending unregistration may be sent.
+    pub is_announced: bool,
 }
 
 /// The state of a departing agent's unregistration.
