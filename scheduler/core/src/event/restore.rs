@@ -21,7 +21,7 @@ impl State {
         }
     }
 
-    /// A task from before the restore that is gone may have finished, and its successors too.
+    /// A task from before the restore that is gone, or whose agent is, may have finished, and its successors too.
     pub(super) fn note_lost_end(
         &mut self,
         job: &JobName,
@@ -29,7 +29,11 @@ impl State {
         end: &AttemptEnd,
     ) -> Option<()> {
         let attempt = self.jobs.get(job)?.active.get(&run)?.running.get(&index)?;
-        (end.state == TaskState::Gone && attempt.launched_at < self.restored_at?).then_some(())?;
+        let is_unknown = matches!(
+            end.state,
+            TaskState::Gone | TaskState::GoneByOperator | TaskState::Lost | TaskState::Unreachable
+        );
+        (is_unknown && attempt.launched_at < self.restored_at?).then_some(())?;
         self.interrupt(job, run)
     }
 
