@@ -1,10 +1,12 @@
 //! Applies a plan's actions, choosing their targets among the running processes.
 
+use std::sync::Arc;
+
 use statemachine::cluster::FeatureLevel;
 
-use crate::client::{Behavior, QuorumOperator, deployer, job_owner};
+use crate::client::{Behavior, QuorumOperator, job_owner};
 use crate::cluster::Node;
-use crate::plan::Action;
+use crate::plan::{Action, Flag};
 use crate::sim_event::{Endpoint, SimEvent};
 use crate::world::World;
 
@@ -58,11 +60,12 @@ fn act(world: &mut World, action: Action) {
         | Action::FlipBits { .. } => to_master(world, action),
         Action::StepClock { pick, offset_s, for_ms } => step_clock(world, pick, offset_s, for_ms),
         Action::ChangeService { pick, change } => {
-            deployer::change(pick, change, &world.quorum, &mut world.env);
+            world.deployer.change(pick, change, &world.quorum, &mut world.env);
         }
         Action::ChangeJob { pick, change } => {
             job_owner::change(pick, change, &world.quorum, &mut world.env);
         }
+        Action::SetFlag { flag } => set_flag(world, flag),
         Action::Latency { round_trip_ms } => world.quorum.set_round_trip(round_trip_ms.into()),
         Action::Restore { after_ms } => {
             world.quorum.back_up(&world.env);
@@ -71,10 +74,14 @@ fn act(world: &mut World, action: Action) {
         Action::IsolateLeader { .. }
         | Action::CutOneWay { .. }
         | Action::Isolate { .. }
+        | Action::IsolateAgents { .. }
         | Action::Flap { .. }
         | Action::BreakStream { .. } => to_network(world, action),
         Action::CrashAgent { .. }
         | Action::RebootAgent { .. }
+        | Action::MoveAgent { .. }
+        | Action::LoseAgentDisk { .. }
+        | Action::FillAgentDisk { .. }
         | Action::RetireAgent { .. }
         | Action::CrashExecutor { .. } => to_agent(world, action),
         Action::CrashScheduler { pick, down_ms } => {
@@ -158,6 +165,19 @@ fn to_master(world: &mut World, action: Action) {
     }
 }
 
+/// Restarts all masters with another flag.
+fn set_flag(world: &mut World, flag: Flag) {
+    let settings = Arc::make_mut(&mut world.env.settings);
+    match flag {
+        Flag::ForbidRoot => {
+            settings.root_submissions = false;
+            world.env.oracle.workloads.root.forbid_after(world.quorum.highest_term());
+        }
+        Flag::ForgetAgentsSoon => settings.agent_memory_ms = 5_000,
+    }
+    to_leading(world, Action::CrashMasters { down_ms: 500 });
+}
+
 /// Makes one clock wrong, at a moment when the masters can detect that.
 fn step_clock(world: &mut World, pick: u8, offset_s: i32, for_ms: u64) {
     let (env, voters) = (&mut world.env, &world.quorum.voters);
@@ -213,6 +233,10 @@ fn to_network(world: &mut World, action: Action) {
             let others = all.into_iter().filter(|other| *other != endpoint).collect();
             cut(world, (vec![endpoint], others), true, for_ms);
         }
+        Action::IsolateAgents { for_ms } => {
+            let sides = all.into_iter().partition(|it| matches!(it, Endpoint::Agent(_)));
+            cut(world, sides, true, for_ms);
+        }
         Action::Flap { pick, for_ms } => {
             let endpoint = all[usize::from(pick) % all.len()];
             flap(world, endpoint, world.env.now + for_ms);
@@ -242,6 +266,9 @@ pub fn flap(world: &mut World, endpoint: Endpoint, until: u64) {
 fn to_agent(world: &mut World, action: Action) {
     let (Action::CrashAgent { pick, .. }
     | Action::RebootAgent { pick, .. }
+    | Action::MoveAgent { pick, .. }
+    | Action::LoseAgentDisk { pick, .. }
+    | Action::FillAgentDisk { pick, .. }
     | Action::RetireAgent { pick }
     | Action::CrashExecutor { pick }) = action
     else {
@@ -261,6 +288,20 @@ fn to_agent(world: &mut World, action: Action) {
         Action::RebootAgent { down_ms, .. } => {
             agent.reboot(env);
             down_ms
+        }
+        Action::MoveAgent { down_ms, .. } => {
+            agent.reboot(env);
+            agent.subnet = agent.subnet.wrapping_add(1);
+            down_ms
+        }
+        Action::LoseAgentDisk { down_ms, .. } => {
+            agent.reboot(env);
+            agent.replace_disk(env);
+            down_ms
+        }
+        Action::FillAgentDisk { for_ms, .. } => {
+            agent.full_until = env.now + for_ms;
+            return;
         }
         Action::RetireAgent { .. } => return agent.retire(env),
         _ => return agent.crash_executor(env),

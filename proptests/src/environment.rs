@@ -48,6 +48,8 @@ pub struct Environment {
     pub short_filters: bool,
     /// The existing masters, in order. All clients know them.
     pub masters: Vec<Node>,
+    /// The number of agents.
+    pub agents: u8,
     generations: std::collections::BTreeMap<Node, (Generation, bool)>,
 }
 
@@ -69,6 +71,7 @@ impl Environment {
             healed: false,
             short_filters: plan.seed & SHORT_FILTER_SEEDS == SHORT_FILTER_SEEDS,
             masters: Vec::new(),
+            agents: plan.shape.agents,
             generations: std::collections::BTreeMap::new(),
         }
     }

@@ -23,6 +23,9 @@ pub mod world;
 
 pub use bug::Bug;
 pub use invariants::Violation;
-pub use plan::{Action, JobChange, Plan, PlanError, STEPS_MAX, ServiceChange, Shape, Step};
+pub use plan::{
+    Action, Definition, JobChange, Kind, Plan, PlanError, Release, STEPS_MAX, ServiceChange, Shape,
+    Step,
+};
 pub use rng::Rng;
-pub use run::{Outcome, run};
+pub use run::{Outcome, run, violations};

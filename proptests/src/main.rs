@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use mimalloc::MiMalloc;
 use proptests::bug::{Bug, Hunt};
-use proptests::{Outcome, Plan, PlanError, Shape, run, shrink::shrink};
+use proptests::{Outcome, Plan, PlanError, Shape, run, shrink::shrink, violations};
 
 /// The same allocator as in `mesolith`.
 #[global_allocator]
@@ -57,6 +57,9 @@ struct Options {
     /// Maximum number of runs to spend on shrinking a failing plan.
     #[arg(long, default_value_t = 100)]
     shrink: usize,
+    /// Continue each run after a violation, and print the first of every invariant.
+    #[arg(long, conflicts_with_all = ["bugs", "bug", "plan", "trace"])]
+    keep_going: bool,
     /// Print every line of the trace.
     #[arg(long)]
     trace: bool,
@@ -170,6 +173,13 @@ fn run_seeds(options: &Options) -> Result<u64, PlanError> {
     while !enough(&totals) {
         let seed = first.wrapping_add(totals.runs);
         let plan = generate(seed);
+        if options.keep_going {
+            let found = violations(&plan);
+            found.iter().for_each(|it| print_line(format_args!("seed {seed}: {it}")));
+            totals.runs += 1;
+            totals.violations += found.len() as u64;
+            continue;
+        }
         let outcome = run(&plan, options.bug, options.trace);
         outcome.trace.iter().for_each(|line| print_line(format_args!("{line}")));
         report(&plan, &outcome);

@@ -8,7 +8,7 @@ use statemachine::task::Task;
 use statemachine::{AgentId, State};
 
 use crate::bug::Bug;
-use crate::client::{deployer, job_owner};
+use crate::client::{definition, job_owner};
 use crate::plan::{Plan, Shape};
 use crate::trace::Trace;
 use crate::world::World;
@@ -49,10 +49,25 @@ pub fn run(plan: &Plan, bug: Option<Bug>, keep: bool) -> Outcome {
 
 /// Like [`run`], but stops without a violation at virtual time `end_ms`.
 pub(crate) fn run_until(plan: &Plan, bug: Option<Bug>, keep: bool, end_ms: u64) -> Outcome {
+    let mut world = World::new(plan, bug, Trace::new(keep));
+    execute(&mut world, end_ms);
+    outcome(world)
+}
+
+/// Runs `plan` to its end despite violations, and returns the first of each invariant.
+pub fn violations(plan: &Plan) -> Vec<Violation> {
+    let mut world = World::new(plan, None, Trace::new(false));
+    world.env.oracle.tolerated = Some(Vec::new());
+    execute(&mut world, u64::MAX);
+    world.env.oracle.tolerated.unwrap_or_default()
+}
+
+fn execute(world: &mut World, end_ms: u64) {
+    let bug = world.env.bug;
     statemachine::mutation::plant(bug.and_then(Bug::mutation));
     agent_core::testing::plant(bug.map(Bug::name));
-    let mut world = World::new(plan, bug, Trace::new(keep));
-    let result = panic::catch_unwind(AssertUnwindSafe(|| simulate(&mut world, end_ms)));
+    scheduler_core::PLANTED.set(bug.map(Bug::name));
+    let result = panic::catch_unwind(AssertUnwindSafe(|| simulate(world, end_ms)));
     if result.is_err() {
         // Report the panic as a violation, so that its seed is named. Its message is already printed.
         world.env.oracle.fail("nothing panics", format!("after {} ms", world.env.now));
@@ -61,7 +76,6 @@ pub(crate) fn run_until(plan: &Plan, bug: Option<Bug>, keep: bool, end_ms: u64) 
         master.crash(&mut world.env);
     }
     journal::runtime::install(None);
-    outcome(world)
 }
 
 fn simulate(world: &mut World, end_ms: u64) -> Option<()> {
@@ -144,11 +158,15 @@ fn reservations(state: &State) -> impl Iterator<Item = &Resource> {
 
 fn unfinished_workload(world: &World) -> Option<String> {
     let (scheduler, cluster) = (world.env.oracle.services.state(), world.env.oracle.state());
-    deployer::unfinished(scheduler, cluster).or_else(|| job_owner::unfinished(scheduler, cluster))
+    let absent = world.agents.iter().find(|it| it.session().is_none());
+    absent
+        .map(|it| format!("agent {} is not registered", it.number))
+        .or_else(|| world.deployer.unfinished(&world.env.oracle))
+        .or_else(|| job_owner::unfinished(scheduler, cluster))
 }
 
 fn is_of_service(resource: &Resource) -> bool {
-    resource.dynamic_reservation().is_some_and(|it| &*it.role == deployer::ROLE)
+    resource.dynamic_reservation().is_some_and(|it| &*it.role == definition::ROLE)
 }
 
 fn is_reachable(state: &State, agent: AgentId) -> bool {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol::agents::{from_agent, to_agent};
 use statemachine::{Command, FrameworkId, FrameworkMessage, Session, TaskId};
 
-use crate::client::ContainerEvent;
+use crate::client::{ContainerEvent, UserRequest};
 use crate::cluster::Node;
 
 /// A process or host that can be partitioned.
@@ -93,6 +93,8 @@ pub enum SimEvent {
     Container(u8, String, ContainerEvent),
     /// A scheduler revives offers.
     Revive(u8),
+    /// A user sends or repeats a request, unless the faults have ended.
+    User(Box<UserRequest>),
     /// The operator checks the cluster.
     Operate,
 }

@@ -5,7 +5,7 @@ use statemachine::cluster::FeatureLevel;
 
 use crate::act;
 use crate::bug::Bug;
-use crate::client::{Agent, Operator, QuorumOperator, Scheduler, deployer, job_owner};
+use crate::client::{Agent, Deployer, Operator, QuorumOperator, Scheduler, job_owner, remedies};
 use crate::cluster::{AGENT_TIMEOUT_MS, OFFER_TIMEOUT_MS, Quorum, RECONNECT_TIMEOUT_MS};
 use crate::environment::Environment;
 use crate::plan::Plan;
@@ -27,6 +27,8 @@ pub struct World {
     pub operator: Operator,
     /// The operator of the quorum.
     pub quorum_operator: QuorumOperator,
+    /// The user of the services.
+    pub deployer: Deployer,
     pub(crate) plan: Plan,
 }
 
@@ -51,6 +53,7 @@ impl World {
             schedulers,
             operator: Operator::default(),
             quorum_operator: QuorumOperator::default(),
+            deployer: Deployer::default(),
             plan: plan.clone(),
         };
         world.start_all();
@@ -103,19 +106,11 @@ impl World {
             SimEvent::HealPartition(cut) => self.env.network.heal(cut),
             SimEvent::Flap(endpoint, until) => act::flap(self, endpoint, until),
             SimEvent::Tick(endpoint, generation) => self.tick(endpoint, generation),
-            SimEvent::Operate => {
-                let leader = self.quorum.leader().map(|leader| leader.id);
-                self.operator.tick(leader, &mut self.env);
-                self.quorum_operator.tick(&mut self.quorum, &mut self.env);
-                if self.schedulers.iter().all(|it| it.leaving) {
-                    deployer::remove_all(&self.quorum, &mut self.env);
-                    job_owner::remove_all(&self.quorum, &self.env);
-                }
-                self.quorum.check_level(&mut self.env);
-                if self.quorum.is_settled(&self.env) {
-                    self.check_liveness();
-                }
+            SimEvent::Operate => self.operate(),
+            SimEvent::User(request) if !self.env.healed => {
+                request.send(&self.quorum, &mut self.env)
             }
+            SimEvent::User(_) => {}
             SimEvent::Revive(number) => {
                 let scheduler = &mut self.schedulers[usize::from(number)];
                 scheduler.revive(&mut self.env);
@@ -144,6 +139,37 @@ impl World {
             }
             SimEvent::CorrectClock(master) => self.env.executor.faults(master).step_ms = 0,
             SimEvent::Restore => act::restore(self),
+        }
+    }
+
+    /// Runs the periodic work of the operators and users, and the periodic checks.
+    fn operate(&mut self) {
+        let (env, leader) = (&mut self.env, self.quorum.leader());
+        self.operator.tick(leader.map(|it| it.id), env);
+        for agent in &self.agents {
+            if let Some((leader, session)) = leader.zip(agent.session()) {
+                leader.report_disk(session, agent.is_full(env));
+            }
+        }
+        let settled_since =
+            leader.filter(|_| self.quorum.is_settled(env)).map(|it| it.settled_since);
+        env.oracle.workloads.outages.sample(leader.is_some(), env.now);
+        env.oracle.discover(settled_since, env.now);
+        self.quorum_operator.tick(&mut self.quorum, env);
+        if env.healed {
+            let is_leaving = self.schedulers.iter().all(|it| it.leaving);
+            self.deployer.tick(is_leaving, &self.quorum, env);
+            if self.agents.iter().all(|it| it.session().is_some()) {
+                remedies::release_held_instances(&self.agents, &self.quorum, env);
+            }
+            if is_leaving {
+                job_owner::remove_all(&self.quorum, env);
+                remedies::wipe_retained(&self.quorum, env);
+            }
+        }
+        self.quorum.check_level(env);
+        if self.quorum.is_settled(env) {
+            self.check_liveness();
         }
     }
 

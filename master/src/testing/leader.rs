@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use journal::{Journal, runtime};
 use protocol::access::Rights;
+use protocol::agents::HealthFault;
 use protocol::rpc::ConnectOptions;
 use scheduler_api::{Api, Call, Context, HeldPorts, Request};
 use scheduler_core::View;
@@ -13,7 +14,8 @@ use statemachine::{Command, Session, Settings};
 use tokio::sync::mpsc;
 
 use crate::leader::{
-    Caller, Decided, Inbox, Outgoing, Release, ReplyTo, Shell, WINDOW_BATCHES, inbox, lead,
+    AgentFaults, Caller, Decided, Inbox, Outgoing, Release, ReplyTo, Shell, WINDOW_BATCHES, inbox,
+    lead,
 };
 use crate::quorum::features::FeatureGate;
 pub use crate::quorum::features::SimulatedPeers;
@@ -26,6 +28,7 @@ use crate::wire::builtin::BuiltinWire;
 pub struct LeaderLoop {
     inbox: Inbox,
     status: LeadershipWatch,
+    faults: AgentFaults,
     committed: Reader,
     settings: Arc<Settings>,
     ports: HeldPorts,
@@ -53,6 +56,7 @@ impl LeaderLoop {
             committed: committed.clone(),
             settings: settings.clone(),
             ports: HeldPorts::default(),
+            faults: AgentFaults::default(),
         };
         runtime::spawn(lead(Shell {
             journal,
@@ -69,8 +73,8 @@ impl LeaderLoop {
             led: None,
             public: None,
             whitelist: None,
-            faults: crate::leader::AgentFaults::default(),
             discovery: crate::leader::Discovery::default(),
+            faults: handle.faults.clone(),
         }));
         runtime::spawn(async move {
             while let Some(next) = released.recv().await {
@@ -105,14 +109,11 @@ impl LeaderLoop {
         let _ = self.inbox.submit(term, (command, 0), Caller::default(), ticket).now_or_never();
     }
 
-    /// Sends a change through Marathon's API. The response is discarded.
-    pub fn change_services(&self, term: u64, request: Request) {
-        self.change(term, Api::Marathon, request, None);
-    }
-
-    /// Like [`Self::change_services`], for Chronos's API.
-    pub fn change_jobs(&self, term: u64, request: Request) {
-        self.change(term, Api::Chronos, request, None);
+    /// Records an agent's report of whether its disk is full.
+    pub fn report_disk(&self, session: Session, is_full: bool) {
+        let fault =
+            || HealthFault { cause: "disk_full".into(), message: "the disk is full".into() };
+        self.faults.set(session, is_full.then(fault), |_| true);
     }
 
     /// Prepares a change on the committed state and decides it, as the front end does. The response is discarded.

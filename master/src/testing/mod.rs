@@ -1,6 +1,8 @@
 //! Runs journals over the masters' gRPC transport without a master, for benchmarks.
 
 #[cfg(feature = "simulation")]
+pub mod discovery;
+#[cfg(feature = "simulation")]
 pub mod leader;
 #[cfg(feature = "simulation")]
 pub mod wire;

@@ -140,6 +140,57 @@ bugs! {
     ContainersForgotten: "no agent runs more than it has";
     /// An agent reports a framework as stopped before its processes have exited.
     StoppedTooEarly: "no agent runs more than it has";
+    // the built-in scheduler: services
+    /// An update stops all old instances at once.
+    MinimumCapacityIgnored: "a serving instance is stopped only";
+    /// An update launches one instance more than its surge allows.
+    SurgeExceeded: "an update stays within";
+    /// An instance is ready before its health check has passed.
+    HealthIgnored: "a serving instance is stopped only";
+    /// A failed instance is replaced without its delay.
+    BackoffSkipped: "every retry backs off";
+    /// A deployment fails after half its deadline.
+    DeadlineHalved: "only time with a leader";
+    /// A withdrawn instance is never killed.
+    KillNotSent: "everything finishes";
+    /// A new leader neither subscribes nor reconsiders the services.
+    AgendaLostAtFailover: "everything finishes" | "nothing is left";
+    /// Status updates are not acknowledged.
+    UpdateNotAcknowledged: "everything finishes";
+    /// An update of a task that the masters have pruned is not acknowledged.
+    UntrackedUpdateIgnored: "nothing is left";
+    /// An unreachable instance is killed when it returns, although it has no replacement.
+    ReturningInstanceKilled: "a serving instance is stopped only";
+    /// An instance stays in discovery while its agent is absent.
+    DeadHostPublished: "a dead host leaves discovery";
+    /// The instances on absent agents leave discovery, although no other serves.
+    LastInstanceWithheld: "lost contact does not empty";
+    // the built-in scheduler: data
+    /// A stateful instance is replaced while its agent is unreachable.
+    UnreachableDataReplaced: "no empty volume" | "data is destroyed only";
+    /// A service does not take up the volumes that are newer than the backup.
+    FoundVolumesIgnored: "no empty volume";
+    /// A stateful instance is removed when its task ends.
+    StoppedInstanceRemoved: "data is destroyed only" | "no empty volume";
+    /// Killing an instance destroys its volumes.
+    KillWipes: "data is destroyed only" | "no empty volume";
+    /// An update starts the successor of an instance with an exclusive volume before it stops that instance.
+    ExclusiveVolumeSurges: "a volume has at most one writer";
+    /// The reservation of a removed instance is not released.
+    ReservationKept: "nothing is left";
+    // the built-in scheduler: jobs
+    /// A failed index is retried without its delay.
+    JobRetriedAtOnce: "every retry backs off";
+    /// A finished index is retried like a failed one.
+    FinishedIndexRetried: "a finished run is not repeated";
+    /// The slots between a backup and its restore run again.
+    SlotsRepeatedAfterRestore: "a finished run is not repeated";
+    /// Every other slot of a schedule vanishes.
+    SlotDropped: "no slot runs twice";
+    /// A repeated request with the same key is applied again.
+    ReceiptForgotten: "one request starts one run";
+    /// Waiting work evicts tasks regardless of their priority.
+    HigherPriorityEvicted: "only lower priorities" | "evictions do not loop";
 }
 
 impl std::str::FromStr for Bug {

@@ -8,6 +8,9 @@ use crate::plan::{Action, Plan, Shape, Step};
 const REPEATS: usize = 6;
 
 pub(super) fn plan(seed: u64, bug: Bug) -> Plan {
+    if let Some(plan) = super::workload_plans::plan(seed, bug) {
+        return plan;
+    }
     let pick = seed as u8;
     let (shape, faults) = match quorum_faults(bug, pick) {
         // Replication also confirms a leader, so only an idle cluster depends on heartbeats.

@@ -7,6 +7,8 @@ use agent_model::keys::ExecutorKey;
 use protocol::v1;
 use protocol::v1::executor::call::Subscribe;
 
+use crate::sim_event::Generation;
+
 /// Ends the name of a task that runs until it is killed.
 pub(crate) const SERVICE: &str = "service";
 /// The default executor of all task groups.
@@ -30,6 +32,8 @@ pub enum ContainerEvent {
     Start,
     /// The process exits.
     Exit(Exit),
+    /// The agent process with this generation runs the health check.
+    Probe(Generation),
     /// The custom executor connects to the agent.
     Subscribe,
     /// A task of the custom executor terminates.
@@ -49,7 +53,10 @@ pub struct Container {
     pub(super) executor: ExecutorKey,
     /// Its only task; none for a custom executor.
     pub(super) command: Option<v1::TaskInfo>,
+    pub(super) user: String,
     pub(super) process_state: ProcessState,
+    /// From when its health check passes; never once it has become unhealthy.
+    pub(super) healthy_at: Option<u64>,
     pub(super) awaited: Option<Awaited>,
     /// Thousandths of non-revocable CPUs, by running task.
     pub(super) cpus: BTreeMap<String, i64>,

@@ -1,125 +1,150 @@
 //! A simulated user of the built-in scheduler, who changes services through Marathon's API.
 
-use scheduler_core::model::{Scale, Service};
-use serde_json::{Value, json};
-use statemachine::{AgentId, State, TaskState};
+use std::collections::{BTreeMap, BTreeSet};
 
+use scheduler_core::model::{Scale, Service};
+use serde_json::json;
+use statemachine::AgentId;
+
+use super::definition::document;
+use super::{Program, UserRequest};
 use crate::cluster::Quorum;
 use crate::environment::Environment;
-use crate::plan::ServiceChange;
+use crate::invariants::Oracle;
+use crate::plan::{Definition, Kind, ServiceChange};
 
-/// The role of all services.
-pub const ROLE: &str = "services";
-/// The tasks of the services in this group run until they are killed.
-const GROUP: &str = "/service";
-
-/// Sends one change to the leader. Without a leader it is lost.
-pub fn change(pick: u8, change: ServiceChange, quorum: &Quorum, env: &mut Environment) {
-    let mut app = definition(pick);
-    let id = app["id"].as_str().unwrap_or_default().to_owned();
-    let scheduler = env.oracle.services.state();
-    let (method, path, body) = match change {
-        ServiceChange::Update { instances } => {
-            app["cmd"] = format!("serve {}", env.now).into();
-            if app["mesolith"]["perAgent"].is_null() {
-                app["instances"] = instances.into();
-            }
-            ("PUT", format!("/apps{id}"), app)
-        }
-        ServiceChange::Scale { instances } => {
-            ("PATCH", format!("/apps{id}"), json!({"instances": instances}))
-        }
-        ServiceChange::Restart => ("POST", format!("/apps{id}/restart"), Value::Null),
-        ServiceChange::KillTasks => ("DELETE", format!("/apps{id}/tasks"), Value::Null),
-        ServiceChange::Remove => ("DELETE", format!("/apps{id}"), Value::Null),
-        ServiceChange::RollBack => {
-            let Some(deployment) = scheduler.deployments.keys().next() else { return };
-            ("DELETE", format!("/deployments/{deployment}"), Value::Null)
-        }
-    };
-    // Forcing a rollback would cancel the deployment instead.
-    send((method, path, body), change != ServiceChange::RollBack, quorum, env);
+/// The user, with the definitions that it last deployed.
+#[derive(Debug, Default)]
+pub struct Deployer {
+    definitions: BTreeMap<String, Definition>,
+    /// The services that have existed since the faults ended.
+    present: BTreeSet<String>,
 }
 
-/// Removes all services.
-pub fn remove_all(quorum: &Quorum, env: &mut Environment) {
-    let services = env.oracle.services.state().services.values().filter(|it| !it.is_removed);
-    let ids: Vec<_> = services.map(|it| it.id.clone()).collect();
-    for id in ids {
-        send(("DELETE", format!("/apps{id}"), Value::Null), true, quorum, env);
+impl Deployer {
+    /// Sends one change to the leader.
+    pub fn change(
+        &mut self,
+        pick: u8,
+        change: ServiceChange,
+        quorum: &Quorum,
+        env: &mut Environment,
+    ) {
+        let id = format!("/service/s{pick}");
+        if let ServiceChange::Deploy(definition) = change {
+            self.definitions.insert(id.clone(), definition);
+        }
+        if let Some(request) = self.request(&id, change, env) {
+            request.send(quorum, env);
+        }
     }
-}
 
-/// Describes a service that could run as defined, but does not yet.
-pub fn unfinished(scheduler: &scheduler_core::State, cluster: &State) -> Option<String> {
-    let active = |agent: &AgentId| cluster.agents.get(agent).is_some_and(|it| it.is_active());
-    let agents = cluster.agents.keys().filter(|it| active(it)).count();
-    // A stateful instance waits for its agent, however long that takes.
-    let is_satisfiable = |service: &&std::sync::Arc<Service>| {
-        agents > 0
-            && service.instances.values().all(|it| it.reservation.is_none() || active(&it.agent))
-    };
-    scheduler.services.values().filter(is_satisfiable).find_map(|service| {
-        let desired = match service.current.scale {
-            Scale::Count(count) => count as usize,
-            Scale::PerAgent => agents,
+    fn request(
+        &self,
+        id: &str,
+        change: ServiceChange,
+        env: &mut Environment,
+    ) -> Option<UserRequest> {
+        let kind = self.definitions.get(id)?.kind;
+        let path = format!("/{}{id}", if kind == Kind::Pod { "pods" } else { "apps" });
+        let rollout = service(&env.oracle, id).and_then(|it| it.rollout);
+        let forced = |method, path, env: &mut _| {
+            UserRequest::new(id, method, path, env).with("force", &true)
         };
-        let running = service.instances.values().filter(|instance| {
-            let task = instance.tasks.first().and_then(|it| scheduler.task(cluster, &it.id));
-            instance.accepts_traffic() && task.is_some_and(|it| it.state == TaskState::Running)
-        });
-        let (running, is_deploying) = (running.count(), service.rollout.is_some());
-        (is_deploying || service.is_removed || running != desired).then(|| {
-            format!("{} runs {running} of {desired}; deploying: {is_deploying}", service.id)
+        Some(match change {
+            ServiceChange::Deploy(definition) => {
+                let (workload, release) = (id.to_owned(), definition.release);
+                let program = Program { workload, written_at: env.now, release, request: None };
+                let agents = if kind == Kind::PerAgent { env.agents } else { 0 };
+                env.oracle.workloads.scaled(id, definition.instances.max(agents));
+                forced("PUT", path, env).body(document(definition, &program))
+            }
+            ServiceChange::Scale { instances } => {
+                env.oracle.workloads.scaled(id, instances);
+                forced("PATCH", path, env).body(json!({"instances": instances}))
+            }
+            ServiceChange::Restart => {
+                forced("POST", format!("/mesolith/services{id}/restart"), env)
+            }
+            ServiceChange::KillTasks { wipe } => {
+                forced("DELETE", format!("{path}/tasks"), env).with("wipe", &wipe).destroying(wipe)
+            }
+            ServiceChange::Remove => forced("DELETE", path, env).destroying(true),
+            ServiceChange::Promote => {
+                let path = format!("/mesolith/deployments/{}/promote", rollout?.deployment);
+                UserRequest::new(id, "POST", path, env)
+            }
+            ServiceChange::RollBack => {
+                let id_of_deployment = rollout?.deployment;
+                let deployment = env.oracle.services.state().deployments.get(&id_of_deployment)?;
+                // Rolling back the creation of a service deletes it.
+                let deletes = deployment.actions().any(|it| it.previous.is_none());
+                UserRequest::new(id, "DELETE", format!("/deployments/{id_of_deployment}"), env)
+                    .destroying(deletes)
+            }
         })
-    })
-}
-
-fn definition(pick: u8) -> Value {
-    let (name, mut app) = match pick % 5 {
-        0 => (
-            "surging",
-            json!({"upgradeStrategy": {"minimumHealthCapacity": 1, "maximumOverCapacity": 0.5}}),
-        ),
-        1 => (
-            "tight",
-            json!({"upgradeStrategy": {"minimumHealthCapacity": 0.5, "maximumOverCapacity": 0}}),
-        ),
-        2 => {
-            let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 10}});
-            ("stateful", json!({"container": {"type": "MESOS", "volumes": [volume]}}))
-        }
-        3 => ("daemon", json!({"mesolith": {"perAgent": true}})),
-        _ => (
-            "impatient",
-            json!({"unreachableStrategy": {"inactiveAfterSeconds": 1, "expungeAfterSeconds": 10}}),
-        ),
-    };
-    let common = json!({
-        "id": format!("{GROUP}/{name}"), "role": ROLE, "cpus": 0.1, "mem": 16,
-        "maxLaunchDelaySeconds": 5,
-    });
-    for (key, value) in common.as_object().into_iter().flatten() {
-        app[key] = value.clone();
     }
-    app["mesolith"]["withdrawalSeconds"] = 1.into();
-    app
+
+    /// Does what only a user can, once the faults have ended: promotes canaries, and defines the services again that a
+    /// restore has lost. If `is_leaving`, it removes all services instead.
+    pub fn tick(&mut self, is_leaving: bool, quorum: &Quorum, env: &mut Environment) {
+        for (id, definition) in self.definitions.clone() {
+            let existing = service(&env.oracle, &id);
+            let change = match existing {
+                None if self.is_lost(&id, &env.oracle) => ServiceChange::Deploy(definition),
+                Some(it) if !it.is_removed => {
+                    self.present.insert(id.clone());
+                    let has_canaries = it.current.spec.update.canaries > 0;
+                    // Instances with data that are newer than the backup run until their service changes.
+                    let is_stale = definition.kind == Kind::Stateful
+                        && env.oracle.services.state().restored_at > Some(it.current.at);
+                    match it.active_rollout() {
+                        _ if is_leaving => ServiceChange::Remove,
+                        _ if is_stale => ServiceChange::Restart,
+                        Some(it) if has_canaries && !it.is_promoted => ServiceChange::Promote,
+                        _ => continue,
+                    }
+                }
+                _ => continue,
+            };
+            if let Some(request) = self.request(&id, change, env) {
+                request.send(quorum, env);
+            }
+        }
+    }
+
+    fn is_lost(&self, id: &str, oracle: &Oracle) -> bool {
+        oracle.workloads.restores > 0 && !self.present.contains(id)
+    }
+
+    /// Describes a service whose containers do not yet match its definition.
+    pub fn unfinished(&self, oracle: &Oracle) -> Option<String> {
+        let cluster = oracle.state();
+        let active = |agent: &AgentId| cluster.agents.get(agent).is_some_and(|it| it.is_active());
+        let agents = cluster.agents.keys().filter(|it| active(it)).count();
+        self.definitions.iter().find_map(|(id, definition)| {
+            let (running, healthy) = oracle.workloads.count(id);
+            let Some(service) = service(oracle, id) else {
+                let is_lost = self.is_lost(id, oracle);
+                return (is_lost || running > 0).then(|| format!("{id} has no definition"));
+            };
+            let desired = match service.current.scale {
+                Scale::Count(count) => count as usize,
+                Scale::PerAgent => agents,
+            };
+            let is_satisfiable = definition.kind != Kind::Unique || desired <= agents;
+            let is_deploying = service.rollout.is_some();
+            let is_done = !is_deploying && (running, healthy) == (desired, desired);
+            (service.is_removed || is_satisfiable && !is_done).then(|| {
+                format!(
+                    "{id} runs {running} of {desired}, {healthy} healthy; deploying: {is_deploying}"
+                )
+            })
+        })
+    }
 }
 
-fn send(
-    (method, path, body): (&str, String, Value),
-    force: bool,
-    quorum: &Quorum,
-    env: &mut Environment,
-) {
-    let Some(leader) = quorum.leader() else { return };
-    env.note(format_args!("the deployer asks master {}: {method} {path}", leader.id));
-    let query = vec![("force".to_owned(), force.to_string())];
-    leader.change_services(scheduler_api::Request {
-        method: method.into(),
-        path,
-        query,
-        body,
-        headers: Vec::new(),
-    });
+fn service<'a>(oracle: &'a Oracle, id: &str) -> Option<&'a Service> {
+    let mut services = oracle.services.state().services.values();
+    services.find(|it| it.id.as_str() == id).map(AsRef::as_ref)
 }

@@ -1,48 +1,52 @@
 //! A simulated user of the built-in scheduler, who changes jobs through Chronos's API.
 
-use scheduler_api::Request;
 use serde_json::{Value, json};
 use statemachine::State;
 
+use super::{Program, UserRequest};
 use crate::cluster::Quorum;
 use crate::environment::Environment;
-use crate::plan::JobChange;
+use crate::plan::{JobChange, Release};
+use crate::sim_event::SimEvent;
 
 /// The roles whose tasks are evicted: that of the jobs, and one of the simulated frameworks'.
 const PREEMPTIBLE: [&str; 2] = ["jobs", "eng"];
 /// How far the next slot may be behind the journal's time.
 const LATE_MS: u64 = 2_000;
+/// The delay before a failed task is retried.
+pub const RETRY_DELAY_MS: u64 = 1_000;
 
-/// Sends one change to the leader. Without a leader it is lost.
+/// Sends one change to the leader.
 pub fn change(pick: u8, change: JobChange, quorum: &Quorum, env: &mut Environment) {
-    let Some(leader) = quorum.leader() else { return };
     let job = definition(pick);
-    let route = format!("/mesolith/jobs/{}", job["name"].as_str().unwrap_or_default());
-    env.note(format_args!("the job owner asks master {}: {change:?} {route}", leader.id));
-    let post = |action: &str| request("POST", format!("{route}/{action}"), Value::Null);
-    match change {
+    let name = job["name"].as_str().unwrap_or_default().to_owned();
+    let route = format!("/mesolith/jobs/{name}");
+    let post =
+        |action, env: &mut _| UserRequest::new(&name, "POST", format!("{route}/{action}"), env);
+    let request = match change {
         JobChange::Run => {
             for role in PREEMPTIBLE {
-                leader.change_services(request(
-                    "PUT",
-                    format!("/mesolith/preemption/roles/{role}"),
-                    Value::Null,
-                ));
+                let path = format!("/mesolith/preemption/roles/{role}");
+                UserRequest::new("/", "PUT", path, env).send(quorum, env);
             }
-            leader.change_jobs(request("POST", "/iso8601".into(), job));
-            leader.change_jobs(post("start"));
+            UserRequest::new(&name, "POST", "/iso8601".into(), env).body(job).send(quorum, env);
+            let start = post("start", env);
+            let key = start.key;
+            // The definition must be committed first.
+            return env.after(400, SimEvent::User(Box::new(start.with("arguments", &key))));
         }
-        JobChange::Stop => leader.change_jobs(post("stop")),
-        JobChange::Suspend => leader.change_jobs(post("suspend")),
-        JobChange::Remove => leader.change_jobs(request("DELETE", route, Value::Null)),
-    }
+        JobChange::Stop => post("stop", env),
+        JobChange::Suspend => post("suspend", env),
+        JobChange::Remove => UserRequest::new(&name, "DELETE", route.clone(), env),
+    };
+    request.send(quorum, env);
 }
 
 /// Removes all jobs.
-pub fn remove_all(quorum: &Quorum, env: &Environment) {
-    let Some(leader) = quorum.leader() else { return };
-    for job in env.oracle.services.state().jobs.values().filter(|it| !it.is_removed) {
-        leader.change_jobs(request("DELETE", format!("/job/{}", job.name), Value::Null));
+pub fn remove_all(quorum: &Quorum, env: &mut Environment) {
+    for job in env.oracle.services.state().jobs.clone().values().filter(|it| !it.is_removed) {
+        let name = job.name.to_string();
+        UserRequest::new(&name, "DELETE", format!("/job/{name}"), env).send(quorum, env);
     }
 }
 
@@ -62,22 +66,22 @@ pub fn unfinished(scheduler: &scheduler_core::State, cluster: &State) -> Option<
 }
 
 fn definition(pick: u8) -> Value {
-    let mut job = match pick % 5 {
+    let mut job = match pick % 6 {
         0 => {
             json!({"name": "every", "schedule": "R//PT5S", "mesolith": {"missed": "all", "overlap": "allow"}})
         }
         1 => json!({"name": "punctual", "schedule": "R//PT3S", "epsilon": "PT1S", "mesolith": {}}),
         2 => json!({"name": "child", "parents": ["every"], "mesolith": {"overlap": "replace"}}),
         3 => json!({"name": "array", "cpus": 1, "mesolith": {"count": 20}}),
-        _ => json!({"name": "urgent", "cpus": 1, "mesolith": {"count": 3, "priority": 5}}),
+        4 => json!({"name": "urgent", "cpus": 1, "mesolith": {"count": 3, "priority": 5}}),
+        _ => json!({"name": "picky", "retries": 8, "mesolith": {"count": 2}}),
     };
-    (job["command"], job["mem"], job["disk"]) = ("work".into(), 16.into(), 0.into());
+    let workload = job["name"].as_str().unwrap_or_default().to_owned();
+    let release = if workload == "picky" { Release::FailsOn(0) } else { Release::Good };
+    let command = Program { workload, written_at: 0, release, request: None }.to_string();
+    (job["command"], job["mem"], job["disk"]) = (command.into(), 16.into(), 0.into());
     let extensions = &mut job["mesolith"];
     (extensions["role"], extensions["retryDelaySeconds"], extensions["unreachableSeconds"]) =
-        (PREEMPTIBLE[0].into(), 1.into(), 20.into());
+        (PREEMPTIBLE[0].into(), (RETRY_DELAY_MS / 1000).into(), 20.into());
     job
-}
-
-fn request(method: &str, path: String, body: Value) -> Request {
-    Request { method: method.into(), path, body, ..Request::default() }
 }

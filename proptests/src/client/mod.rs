@@ -3,15 +3,22 @@
 mod agent;
 mod connection;
 pub(crate) mod container;
-pub mod deployer;
+pub mod definition;
+mod deployer;
 pub mod job_owner;
 mod operator;
+mod program;
 mod quorum_operator;
+pub mod remedies;
 mod scheduler;
+mod user;
 
 pub use agent::Agent;
 pub use connection::Connection;
 pub use container::{Container, ContainerEvent, Containers, ProcessState};
+pub use deployer::Deployer;
 pub use operator::Operator;
+pub use program::Program;
 pub use quorum_operator::QuorumOperator;
 pub use scheduler::{Behavior, Scheduler};
+pub use user::UserRequest;

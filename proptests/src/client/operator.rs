@@ -103,10 +103,10 @@ impl Operator {
                 commands.push(Reactivate { agent: agent.id }.into());
             }
         }
-        // An agent that unregistered while no master led still has tasks. Its successor at the same address shows that
+        // An agent that unregistered while no master led still has tasks. Its successor on the same host shows that
         // it is gone.
         let is_succeeded = |agent: &&Arc<Agent>| {
-            let is_at = |it: &Arc<Agent>| it.description.address == agent.description.address;
+            let is_at = |it: &Arc<Agent>| it.description.hostname == agent.description.hostname;
             state.agents.values().any(|it| it.unreachable_since.is_none() && is_at(it))
         };
         let unreachable = state.agents.values().filter(|agent| agent.unreachable_since.is_some());
@@ -154,6 +154,7 @@ fn schedule(state: &State, added: Option<Machine>, removed: Option<&Machine>) ->
 fn submit(command: Command, leader: Option<Node>, env: &mut Environment) {
     let Some(master) = leader else { return };
     env.note(format_args!("the operator asks master {master}: {}", command.name()));
+    env.oracle.operated(&command);
     if env.healed || !env.rng.chance(100) {
         let delay_ms = env.delay_ms();
         let request = Request { session: OPERATOR, command, call: None };

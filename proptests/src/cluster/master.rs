@@ -12,6 +12,7 @@ use super::frontend::{Frontend, Output};
 use super::process::{Process, Report, Services};
 use super::{EPOCH_MS, Node};
 use crate::bug::Bug;
+use crate::client::UserRequest;
 use crate::environment::Environment;
 use crate::executor::lock;
 use crate::invariants::reads;
@@ -207,17 +208,19 @@ impl Master {
         }
     }
 
-    /// Queues a write request of Marathon's API, if this master leads.
-    pub fn change_services(&self, request: scheduler_api::Request) {
-        if let Some((term, services)) = self.term().zip(self.services.as_ref()) {
-            services.leader.change_services(term, request);
-        }
+    /// Queues a user's request, if this master leads.
+    pub fn change_workloads(&self, user: &UserRequest, env: &Environment) {
+        let Some((term, services)) = self.term().zip(self.services.clone()) else { return };
+        let (api, request, key) = (user.api, user.request.clone(), user.key.to_string().into());
+        env.executor.spawn_in(self.id, async move {
+            services.leader.change(term, api, request, Some(key));
+        });
     }
 
-    /// Queues a write request of Chronos's API, if this master leads.
-    pub fn change_jobs(&self, request: scheduler_api::Request) {
-        if let Some((term, services)) = self.term().zip(self.services.as_ref()) {
-            services.leader.change_jobs(term, request);
+    /// Passes on an agent's report of whether its disk is full.
+    pub fn report_disk(&self, session: Session, is_full: bool) {
+        if let Some(services) = &self.services {
+            services.leader.report_disk(session, is_full);
         }
     }
 
@@ -243,6 +246,7 @@ impl Master {
                     let events = env.oracle.newest.join(" ");
                     env.note(format_args!("entry {} is committed: {events}", entry.index));
                     check_time(after.state.cluster.now, env);
+                    env.oracle.observe(env.now);
                 }
             }
             Report::Restored(snapshot, services) => {

@@ -137,6 +137,12 @@ impl Quorum {
         self.masters.iter().filter(|it| it.term().is_some()).max_by_key(|it| it.term())
     }
 
+    /// Returns the highest term of any running master.
+    pub fn highest_term(&self) -> u64 {
+        let running = self.masters.iter().filter_map(|it| it.services.as_ref());
+        running.map(|it| it.journal.status().term).max().unwrap_or_default()
+    }
+
     /// Returns whether the leader has been undisturbed for some time.
     pub fn is_settled(&self, env: &Environment) -> bool {
         self.leader().is_some_and(|leader| {

@@ -21,7 +21,9 @@ pub mod streams;
 pub mod suppression;
 pub mod time;
 pub mod updates;
+mod view;
 pub mod volumes;
+pub mod workloads;
 
 use journal::Committed;
 use statemachine::{Event, State, TaskKey, Time, UpdateId};
@@ -37,6 +39,8 @@ pub use check::{Transition, Violation};
 pub struct Oracle {
     /// The first violation, which ends the run.
     pub violation: Option<Violation>,
+    /// If set, it collects the first violation of each invariant, and the run continues.
+    pub tolerated: Option<Vec<Violation>>,
     /// How many events were checked.
     pub events: u64,
     /// The names of the events in the newest entry.
@@ -61,6 +65,11 @@ pub struct Oracle {
     pub volumes: volumes::Volumes,
     /// The built-in scheduler.
     pub services: services::Services,
+    /// The processes and data of services and jobs.
+    pub workloads: workloads::Workloads,
+    /// The time of the newest entry, and the scheduler's events in it.
+    scheduled: (Time, Vec<scheduler_core::Event>),
+    view: view::ReleasedView,
     removals: removals::Removals,
     fairness: fairness::Fairness,
     agreement: agreement::Agreement,
@@ -79,10 +88,23 @@ impl Oracle {
             time,
             volumes,
             agreement,
+            tolerated,
+            mut workloads,
             ..
         } = std::mem::take(self);
         updates.acknowledged.clear();
-        *self = Self { violation, launches, streams, updates, time, volumes, ..Self::default() };
+        workloads.restored();
+        *self = Self {
+            violation,
+            tolerated,
+            launches,
+            streams,
+            updates,
+            time,
+            volumes,
+            workloads,
+            ..Self::default()
+        };
         for (index, entry) in agreement.entries.range(..=last) {
             let after = self.check(entry, *index as usize);
             self.agreement.extend(entry, after);
@@ -102,13 +124,16 @@ impl Oracle {
 
     /// Records a violation, unless there is an earlier one.
     pub fn fail(&mut self, invariant: &'static str, text: String) {
-        self.violation.get_or_insert(Violation { invariant, text });
+        self.record(Err(Violation { invariant, text }));
     }
 
     /// Records the result of a check.
     pub fn record(&mut self, finding: Result<(), Violation>) {
-        if let Err(violation) = finding {
-            self.violation.get_or_insert(violation);
+        let Err(violation) = finding else { return };
+        match &mut self.tolerated {
+            Some(all) if all.iter().any(|it| it.invariant == violation.invariant) => {}
+            Some(all) => all.push(violation),
+            None => self.violation = self.violation.take().or(Some(violation)),
         }
     }
 
@@ -205,6 +230,12 @@ impl Oracle {
             let finding = self.services.event((entry.index, batch.at), event, [&initial, &after]);
             self.record(finding);
         }
+        let level = after.cluster.feature_level;
+        let finding =
+            self.view.entry(index, (batch.at, level), &decoded.scheduler, self.services.state());
+        self.record(finding);
+        self.scheduled =
+            (batch.at, decoded.scheduler.into_iter().flat_map(|it| it.events).collect());
         let broken = statemachine::invariants::check(&after).into_iter().next();
         self.record(broken.map_or(Ok(()), Err));
         after

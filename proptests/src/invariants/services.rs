@@ -1,7 +1,7 @@
 //! The built-in scheduler keeps an update's capacity limits, never moves a stateful instance, and has the same state on
 //! every master.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use scheduler_core::model::{Instance, Scale, Service, StopCause, Uuid};
 use scheduler_core::{Event, State};
@@ -16,8 +16,6 @@ pub struct Services {
     state: State,
     /// The state after each entry that changed it.
     history: BTreeMap<u64, State>,
-    /// The stateful instances whose data may be deleted.
-    discarded: BTreeSet<Uuid>,
     evictions: Evictions,
 }
 
@@ -28,11 +26,6 @@ impl Services {
     /// Returns the newest committed state.
     pub fn state(&self) -> &State {
         &self.state
-    }
-
-    /// Returns whether a volume belongs to an instance of a removed service.
-    pub fn may_delete(&self, volume: &str) -> bool {
-        self.discarded.iter().any(|it| volume.contains(&it.to_string()))
     }
 
     /// Checks a replica's state after an entry.
@@ -62,10 +55,6 @@ impl Services {
             {
                 self.replaced(&service, *instance, clusters)
             }
-            (Event::InstanceRemoved { instance, .. }, Some(service)) if service.is_removed => {
-                self.discarded.insert(*instance);
-                Ok(())
-            }
             _ => super::jobs::event(&self.state, clusters[1], at, event),
         };
         let finding = finding.and(self.evictions.event(&self.state, event));
@@ -76,6 +65,12 @@ impl Services {
 
     fn launched(&self, service: &Service, clusters: Clusters<'_>) -> Result<(), Violation> {
         let Some((_, ceiling)) = limits(service) else { return Ok(()) };
+        // Canaries run beside all old instances, even if the update also scales down.
+        let is_paused = service.active_rollout().is_some_and(|it| !it.is_promoted);
+        let canaries = service.current.spec.update.canaries as usize;
+        let old = service.instances.values().filter(|it| service.is_outdated(it, &service.current));
+        let ceiling =
+            if is_paused && canaries > 0 { ceiling.max(old.count() + canaries) } else { ceiling };
         let is_reachable =
             |it: &&_| self.is_always(it, clusters, |it| it != TaskState::Unreachable);
         let existing = service.instances.values().map(|it| &**it).filter(is_reachable).count();
@@ -120,7 +115,9 @@ impl Services {
 fn limits(service: &Service) -> Option<(usize, usize)> {
     let target = service.active_rollout().and(service.target())?;
     let Scale::Count(count) = target.scale else { return None };
-    Some(target.spec.update.limits(count as usize, target.spec.needs.is_stateful()))
+    let (update, is_stateful) = (target.spec.update, target.spec.needs.is_stateful());
+    let (floor, _) = update.limits(count as usize, is_stateful || target.spec.is_exclusive);
+    Some((floor, update.limits(count as usize, is_stateful).1))
 }
 
 fn stays(

@@ -2,15 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Definition;
+
 /// A request of Marathon's API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum ServiceChange {
     /// Creates the service, or deploys a new command.
-    Update {
-        /// The instance count.
-        instances: u8,
-    },
+    Deploy(Definition),
     /// Changes only the instance count.
     Scale {
         /// The instance count.
@@ -19,7 +18,12 @@ pub enum ServiceChange {
     /// Replaces all instances.
     Restart,
     /// Kills all tasks at once.
-    KillTasks,
+    KillTasks {
+        /// Whether their volumes are destroyed.
+        wipe: bool,
+    },
+    /// Promotes the canaries.
+    Promote,
     /// Reverses a running deployment.
     RollBack,
     /// Deletes the service.
@@ -39,6 +43,15 @@ pub enum JobChange {
     Remove,
 }
 
+/// A change of the masters' flags.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Flag {
+    /// `--root-submissions=false`.
+    ForbidRoot,
+    /// A short `--registry-max-agent-age`.
+    ForgetAgentsSoon,
+}
+
 /// A fault or operator action. `pick` chooses among the targets that exist at the time, and every fault heals by
 /// itself, so any subset of a plan is a valid plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +66,7 @@ pub enum Action {
     },
     /// A user changes a service of the built-in scheduler.
     ChangeService {
-        /// Selects the service, and with it the kind of definition.
+        /// Names the service.
         pick: u8,
         /// The request.
         change: ServiceChange,
@@ -192,6 +205,37 @@ pub enum Action {
         /// The time until it restarts.
         down_ms: u64,
     },
+    /// An agent's host reboots with another IP address.
+    MoveAgent {
+        /// Selects the agent.
+        pick: u8,
+        /// The time until it restarts.
+        down_ms: u64,
+    },
+    /// An agent's host reboots with an empty work directory.
+    LoseAgentDisk {
+        /// Selects the agent.
+        pick: u8,
+        /// The time until it restarts.
+        down_ms: u64,
+    },
+    /// An agent's disk is full.
+    FillAgentDisk {
+        /// Selects the agent.
+        pick: u8,
+        /// The duration.
+        for_ms: u64,
+    },
+    /// All agents are partitioned from the masters.
+    IsolateAgents {
+        /// The duration.
+        for_ms: u64,
+    },
+    /// All masters restart with another flag, which they keep.
+    SetFlag {
+        /// The change.
+        flag: Flag,
+    },
     /// An agent unregisters, and registers again with a new ID.
     RetireAgent {
         /// Selects the agent.
@@ -327,6 +371,8 @@ impl Action {
             | Self::FlipBits { down_ms, .. }
             | Self::CrashAgent { down_ms, .. }
             | Self::RebootAgent { down_ms, .. }
+            | Self::MoveAgent { down_ms, .. }
+            | Self::LoseAgentDisk { down_ms, .. }
             | Self::CrashScheduler { down_ms, .. } => down_ms,
             Self::PauseMaster { for_ms, .. }
             | Self::StepClock { for_ms, .. }
@@ -336,6 +382,8 @@ impl Action {
             | Self::CutOneWay { for_ms, .. }
             | Self::Isolate { for_ms, .. }
             | Self::Flap { for_ms, .. }
+            | Self::FillAgentDisk { for_ms, .. }
+            | Self::IsolateAgents { for_ms }
             | Self::DrainAgent { for_ms, .. }
             | Self::DeactivateAgent { for_ms, .. }
             | Self::SetQuota { for_ms, .. }
@@ -347,6 +395,7 @@ impl Action {
             Self::RetireAgent { .. }
             | Self::ChangeService { .. }
             | Self::ChangeJob { .. }
+            | Self::SetFlag { .. }
             | Self::CrashExecutor { .. }
             | Self::BreakStream { .. }
             | Self::TakeOver { .. }

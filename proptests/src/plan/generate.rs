@@ -1,6 +1,6 @@
 //! Generates the plan for a seed.
 
-use super::{Action, JobChange, Plan, ServiceChange, Shape, Step};
+use super::{Action, Plan, Shape, Step};
 use crate::rng::Rng;
 
 impl Plan {
@@ -39,34 +39,6 @@ impl Plan {
         }
         Self { seed, shape, steps }
     }
-
-    /// Adds changes of services and jobs. Restores are dropped, because they roll definitions back under running instances.
-    #[must_use]
-    pub fn with_services(mut self) -> Self {
-        let mut rng = Rng::new(self.seed ^ 0x5e2f_1ce5);
-        self.steps.retain(|step| !matches!(step.action, Action::Restore { .. }));
-        let first = self.steps.iter().take_while(|step| step.after_ms == 0).count();
-        for _ in 0..rng.between(5, 30) {
-            let at = rng.between(first as u64, self.steps.len() as u64) as usize;
-            let (pick, change) = (rng.next_u64() as u8, service_change(&mut rng));
-            let action = Action::ChangeService { pick, change };
-            self.steps.insert(at, Step { after_ms: rng.below(2_000), action });
-        }
-        for _ in 0..rng.below(16) {
-            let at = rng.between(first as u64, self.steps.len() as u64) as usize;
-            let rare = [JobChange::Stop, JobChange::Suspend, JobChange::Remove];
-            let change = rare.get(rng.below(12) as usize).copied().unwrap_or(JobChange::Run);
-            let action = Action::ChangeJob { pick: rng.next_u64() as u8, change };
-            self.steps.insert(at, Step { after_ms: rng.below(2_000), action });
-        }
-        for pick in 0..5 {
-            let change = ServiceChange::Update { instances: 3 };
-            let after_ms = if pick == 4 { 4_000 } else { 0 };
-            self.steps
-                .insert(first, Step { after_ms, action: Action::ChangeService { pick, change } });
-        }
-        self
-    }
 }
 
 fn step(rng: &mut Rng) -> Step {
@@ -75,7 +47,7 @@ fn step(rng: &mut Rng) -> Step {
 }
 
 /// Draws a duration: usually short, sometimes beyond every timeout.
-fn duration_ms(rng: &mut Rng) -> u64 {
+pub(super) fn duration_ms(rng: &mut Rng) -> u64 {
     match rng.below(10) {
         0..6 => rng.between(50, 3_000),
         6..9 => rng.between(3_000, 20_000),
@@ -139,17 +111,6 @@ fn operator_action(pick: u8, rng: &mut Rng) -> Action {
             for_ms: duration_ms(rng),
         },
         _ => Action::WeighRole { pick, weight: rng.between(1, 5) as u8 },
-    }
-}
-
-fn service_change(rng: &mut Rng) -> ServiceChange {
-    match rng.below(12) {
-        0..5 => ServiceChange::Update { instances: rng.between(1, 4) as u8 },
-        5 | 6 => ServiceChange::Scale { instances: rng.below(5) as u8 },
-        7 => ServiceChange::Restart,
-        8 => ServiceChange::KillTasks,
-        9 | 10 => ServiceChange::RollBack,
-        _ => ServiceChange::Remove,
     }
 }
 

@@ -1,12 +1,15 @@
 //! The plan of one run: a seed, the cluster's size and a list of actions.
 
 mod action;
+mod definition;
 mod file;
 mod generate;
+mod services;
 
 use serde::{Deserialize, Serialize};
 
-pub use action::{Action, JobChange, ServiceChange};
+pub use action::{Action, Flag, JobChange, ServiceChange};
+pub use definition::{Definition, Kind, Release};
 pub use file::{PlanError, STEPS_MAX};
 
 /// One run.

@@ -1,6 +1,6 @@
 //! The built-in scheduler deploys services and runs jobs under faults.
 
-use proptests::{Action, JobChange, Plan, ServiceChange, Shape, Step, run};
+use proptests::{Action, Definition, JobChange, Kind, Plan, ServiceChange, Shape, Step, run};
 
 const SHAPE: Shape = Shape { masters: 3, agents: 3, schedulers: 1, tasks: 2 };
 
@@ -16,8 +16,12 @@ fn generated_plans_keep_the_invariants() {
 
 #[test]
 fn updates_of_every_kind_continue_after_a_failover() {
-    let update =
-        |pick| Action::ChangeService { pick, change: ServiceChange::Update { instances: 3 } };
+    let kinds = [Kind::Stateless, Kind::Unique, Kind::Stateful, Kind::PerAgent, Kind::Pod];
+    let update = move |pick: u8| {
+        let definition =
+            Definition { health_failures: 0, ..Definition::of(kinds[usize::from(pick)], 3) };
+        Action::ChangeService { pick, change: ServiceChange::Deploy(definition) }
+    };
     let updates = |after_ms| {
         (0..5).map(move |pick| Step {
             after_ms: if pick == 0 { after_ms } else { 0 },

@@ -10,7 +10,7 @@ mod index;
 mod instances;
 mod ip_sources;
 mod labels;
-mod published;
+pub(crate) mod published;
 #[cfg(test)]
 mod tests;
 mod zone;

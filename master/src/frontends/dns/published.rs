@@ -8,7 +8,7 @@ use statemachine::{ExecutorKey, State, TaskState};
 ///
 /// This runs again after every change of the state, so a condition may depend on any part of it. The caller supplies
 /// `has_health_check` because it is costly to decode.
-pub(super) fn is_published(
+pub(crate) fn is_published(
     state: &State,
     scheduler: &scheduler_core::State,
     task: &Task,

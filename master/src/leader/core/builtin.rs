@@ -147,7 +147,9 @@ pub(super) fn absorb(state: &State, command: &Command, effects: &mut Vec<Effect>
 fn acknowledge_untracked(state: &State, update: &Update) -> Option<Effect> {
     let (framework, task) = (update.framework.clone(), update.task.clone());
     let key = TaskKey { framework: state.framework_by_wire_id(&framework)?.id, task: task.clone() };
-    if state.tasks.get(&key).is_some_and(|it| it.agent == update.agent) {
+    if state.tasks.get(&key).is_some_and(|it| it.agent == update.agent)
+        || journal::runtime::planted("UntrackedUpdateIgnored")
+    {
         return None;
     }
     let directive = Directive::Acknowledge { framework, task, update: update.status.update? };

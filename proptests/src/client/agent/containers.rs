@@ -7,7 +7,7 @@ use std::time::Duration;
 use agent_core::decide::{ExecutorCall, ExecutorRequest, Input};
 use agent_model::exit::{Exit, KillReason};
 use agent_model::keys::ExecutorKey;
-use agent_model::launch::Process;
+use agent_model::launch::{ContainerLaunch, Process};
 use futures::channel::oneshot;
 use protocol::v1::executor::{Event, call, event};
 use protocol::v1::{self, TaskState};
@@ -16,13 +16,14 @@ use statemachine::resources::Scalar;
 use super::Agent;
 use super::settings::NullOutlet;
 use crate::client::container::{Awaited, SERVICE};
-use crate::client::{Container, ContainerEvent, ProcessState};
+use crate::client::{Container, ContainerEvent, ProcessState, Program};
 use crate::environment::Environment;
 use crate::invariants::launches;
 use crate::sim_event::SimEvent;
 
 pub(super) const PROCESS: Process = Process { pid: 2, start_time_ticks: 1 };
 const TASK_MS_MAX: u64 = 8_000;
+const CRASH_MS_MAX: u64 = 300;
 
 impl Agent {
     /// Kills one of its custom executors.
@@ -51,9 +52,13 @@ impl Agent {
                 }
             }
             ContainerEvent::Exit(exit) => {
+                if let Some(task) = &container.command {
+                    env.oracle.workloads.exited(&task.task_id.value, exit.status == Some(0));
+                }
                 container.process_state = ProcessState::Ended(exit);
                 container.cpus.clear();
             }
+            ContainerEvent::Probe(generation) => self.probe(id, generation, env),
             ContainerEvent::Subscribe if container.command.is_some() => {}
             ContainerEvent::Subscribe => {
                 let request = ExecutorRequest::Subscribe(
@@ -83,22 +88,33 @@ impl Agent {
         env.after(delay_ms, SimEvent::Container(self.number, id.to_owned(), event));
     }
 
-    pub(super) fn launch(&mut self, executor: ExecutorKey, id: &str, env: &mut Environment) {
+    pub(super) fn launch(
+        &mut self,
+        executor: ExecutorKey,
+        launch: &ContainerLaunch,
+        env: &mut Environment,
+    ) {
+        let id = &launch.id;
         let task = self.state.task_in(&executor, id);
         let command = task.and_then(|key| self.state.tasks.get(&key)?.info.as_deref().cloned());
         let container = Container {
             executor,
             command,
+            user: launch.user.clone(),
             process_state: ProcessState::Starting,
+            healthy_at: None,
             awaited: Some(Awaited::Start),
             cpus: BTreeMap::new(),
             unacknowledged: call::Subscribe::default(),
         };
-        self.containers.all.insert(id.to_owned(), container);
+        self.containers.all.insert(id.clone(), container);
         self.schedule(id, 50, ContainerEvent::Start, env);
     }
 
     pub(super) fn kill(&self, id: &str, grace: Duration, env: &mut Environment) {
+        if let Some(task) = self.containers.all.get(id).and_then(|it| it.command.as_ref()) {
+            env.oracle.signalled(&task.task_id.value);
+        }
         self.schedule(id, grace.as_millis() as u64, exit(9, Some(KillReason::Ordered)), env);
     }
 
@@ -138,7 +154,11 @@ impl Agent {
             (container.executor.framework_id.as_str(), task.task_id.value.as_str());
         env.note(format_args!("agent {} launches {task_id} of {framework}", self.number));
         let finding = env.oracle.launches.started(self.number, &(framework.into(), task_id.into()));
-        env.oracle.record(finding);
+        // A restored scheduler cannot know the ids of the tasks that started and ended after the backup.
+        let program = Program::of(task);
+        if program.is_none() || env.oracle.workloads.restores == 0 {
+            env.oracle.record(finding);
+        }
         container.cpus.insert(task_id.to_owned(), cpus(&task.resources));
         let (status, state) = if env.rng.chance(850) {
             (0, TaskState::TaskFinished)
@@ -149,8 +169,13 @@ impl Agent {
             Some(_) => exit(status, None),
             None => ContainerEvent::Finish(task_id.to_owned(), state),
         };
-        if !task.name.ends_with(SERVICE) {
+        if program.as_ref().is_some_and(|it| it.crashes(self.number, env.healed)) {
+            self.schedule(id, CRASH_MS_MAX, exit(1 << 8, None), env);
+        } else if !program.as_ref().map_or(task.name.ends_with(SERVICE), Program::is_service) {
             self.schedule(id, TASK_MS_MAX, end, env);
+        }
+        if let Some(program) = program {
+            self.run_program(id, task, program, env);
         }
         let used = self.containers.all.values().flat_map(|it| it.cpus.values()).sum();
         env.oracle.record(launches::fits(

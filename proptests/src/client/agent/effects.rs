@@ -7,8 +7,8 @@ use protocol::agents::from_agent;
 use statemachine::UpdateId;
 
 use super::Agent;
-use crate::client::ProcessState;
 use crate::client::container::Awaited;
+use crate::client::{ContainerEvent, ProcessState};
 use crate::environment::Environment;
 use crate::sim_event::{Endpoint, SimEvent};
 
@@ -50,9 +50,13 @@ impl Agent {
             Effect::Attach(_) => {
                 self.connection.welcomed(env.now);
                 self.sends_inventory = false;
+                env.oracle.workloads.data.registered(self.number, self.state.agent_id());
             }
             Effect::ConfirmWelcome(_, false) => self.connection.close_stream(env),
-            Effect::Launch(executor, container) => self.launch(executor, &container.id, env),
+            Effect::Launch(executor, container) => self.launch(executor, &container, env),
+            Effect::Check(_, container, _) => {
+                self.schedule(&container.id, 100, ContainerEvent::Probe(self.generation), env);
+            }
             Effect::AwaitStart(_, id) => self.wait_for(&id, Awaited::Start),
             Effect::Await(_, id) => self.wait_for(&id, Awaited::Exit),
             Effect::Kill { container_id, grace } => self.kill(&container_id, grace, env),
@@ -69,10 +73,8 @@ impl Agent {
             }
             Effect::Volumes(volumes) => {
                 for (volume, generation) in std::mem::replace(&mut self.volumes, volumes) {
-                    if self.volumes.get(&volume) != Some(&generation)
-                        && !env.oracle.services.may_delete(&volume.id)
-                    {
-                        env.oracle.record(env.oracle.volumes.deleted(self.number, &volume.id));
+                    if self.volumes.get(&volume) != Some(&generation) {
+                        env.oracle.deleted(self.number, &volume.role, &volume.id);
                     }
                 }
             }
@@ -81,7 +83,7 @@ impl Agent {
                 self.crash(env);
                 env.after(1_000, SimEvent::Start(Endpoint::Agent(self.number)));
             }
-            // Isolation, checks and client containers are not simulated.
+            // Isolation and client containers are not simulated.
             _ => {}
         }
     }

@@ -3,12 +3,13 @@
 mod containers;
 mod effects;
 mod settings;
+mod workloads;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use agent_core::decide::live::LiveState;
-use agent_core::decide::{Input, Settings, Transition};
+use agent_core::decide::{Input, Settings, Shortage, Transition};
 use agent_core::state::State;
 use agent_core::state::apply::apply;
 use agent_model::exit::{Exit, KillReason};
@@ -41,6 +42,10 @@ pub struct Agent {
     pub up: bool,
     /// Its containers.
     pub containers: Containers,
+    /// Until when its disk is full.
+    pub full_until: u64,
+    /// The third byte of its IP address.
+    pub subnet: u8,
     info: v1::AgentInfo,
     boots: u32,
     /// The encoded events from which a restart rebuilds the state.
@@ -69,13 +74,15 @@ impl Agent {
             generation: 0,
             up: false,
             containers: Containers::default(),
+            full_until: 0,
+            subnet: 1,
             info,
             boots: 0,
             checkpoint: Vec::new(),
             volumes: VolumeGenerations::new(),
             state: State::default(),
             live: LiveState::default(),
-            settings: settings(number, 0),
+            settings: settings(number, 0, 1),
             inputs: VecDeque::new(),
             connection: Connection::new(Endpoint::Agent(number)),
             sends_inventory: false,
@@ -98,19 +105,17 @@ impl Agent {
         self.generation += 1;
         (self.up, self.sends_inventory, self.is_retiring) = (true, false, false);
         self.connection.reset();
-        self.settings = settings(self.number, self.generation);
+        self.settings = settings(self.number, self.generation, self.subnet);
         self.live = LiveState::default();
         env.note(format_args!("agent {} starts", self.number));
-        let before = std::mem::take(&mut self.state);
-        if before.is_gone {
-            // The operator replaces the disk.
-            self.checkpoint.clear();
-            self.volumes.clear();
+        if self.state.is_gone {
+            self.replace_disk(env);
         }
+        let before = std::mem::take(&mut self.state);
         for bytes in &self.checkpoint {
             apply(&mut self.state, &rmp_serde::from_slice(bytes).expect("a checkpoint event"));
         }
-        if !before.is_gone && before != self.state {
+        if before != self.state {
             env.oracle.fail("an agent's checkpoint is its state", format!("agent {}", self.number));
         }
         let known = self.state.containers().into_iter();
@@ -154,6 +159,25 @@ impl Agent {
         self.crash(env);
         self.containers.all.clear();
         self.boots += 1;
+        env.oracle.workloads.rebooted(self.number);
+    }
+
+    /// Empties its work directory while it is down.
+    pub fn replace_disk(&mut self, env: &mut Environment) {
+        self.state = State::default();
+        self.checkpoint.clear();
+        self.volumes.clear();
+        env.oracle.workloads.data.disk_lost(self.number);
+    }
+
+    /// Returns its stream, once the leader has admitted it.
+    pub fn session(&self) -> Option<Session> {
+        self.connection.ready().filter(|_| self.up)
+    }
+
+    /// Returns whether its disk is full.
+    pub fn is_full(&self, env: &Environment) -> bool {
+        !env.healed && env.now < self.full_until
     }
 
     /// Makes it unregister. It then restarts with a new id.
@@ -236,6 +260,8 @@ impl Agent {
     fn drain(&mut self, env: &mut Environment) {
         while let Some(input) = self.inputs.pop_front() {
             if self.up {
+                let is_rejected = self.is_full(env) && needs_space(&input);
+                self.live.shortage = is_rejected.then_some(Shortage::Disk);
                 self.transition(env, |core| core.take(input));
             }
         }
@@ -256,4 +282,10 @@ impl Agent {
             self.execute(effect, env);
         }
     }
+}
+
+/// Returns whether the agent reserves checkpoint space before it accepts an input.
+fn needs_space(input: &Input) -> bool {
+    use to_agent::Message::{Launch, LaunchGroup, Resources};
+    matches!(input, Input::Directive(it) if matches!(**it, Launch(_) | LaunchGroup(_) | Resources(_)))
 }

@@ -10,11 +10,11 @@ use uuid::Uuid;
 
 use crate::sim_event::Generation;
 
-pub(super) fn settings(number: u8, generation: Generation) -> Settings {
+pub(super) fn settings(number: u8, generation: Generation, subnet: u8) -> Settings {
     Settings {
         work_dir: "/agent".into(),
-        ip: format!("127.0.1.{number}"),
-        address: format!("127.0.1.{number}:5051"),
+        ip: format!("127.0.{subnet}.{number}"),
+        address: format!("127.0.{subnet}.{number}:5051"),
         socket: None,
         speaks_tls: false,
         registration_timeout: Duration::from_secs(60),

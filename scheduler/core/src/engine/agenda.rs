@@ -54,6 +54,9 @@ pub(super) struct Waiting {
 
 impl Agenda {
     pub(super) fn everything(state: &State) -> Self {
+        if crate::planted("AgendaLostAtFailover") {
+            return Self::default();
+        }
         Self {
             subscription: state.framework.is_some()
                 || !state.services.is_empty()

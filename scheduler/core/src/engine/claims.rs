@@ -72,9 +72,9 @@ impl Step<'_> {
             };
             let has_quota =
                 view.cluster.quotas.keys().any(|it| waiting.demand.needs.role.is_within(it));
-            if waiting.demand.priority <= lowest && !has_quota
-                || !self.scheduler.failures.may_evict(&id, view.now)
-            {
+            let is_lowest =
+                waiting.demand.priority <= lowest && !crate::planted("HigherPriorityEvicted");
+            if is_lowest && !has_quota || !self.scheduler.failures.may_evict(&id, view.now) {
                 continue;
             }
             if visits >= TASK_VISITS_MAX {

@@ -88,7 +88,9 @@ impl Step<'_> {
             self.operate(release.agent, Request::Destroy(Ok(volumes)));
         }
         let reserved = self.reserved(release);
-        reserved.is_empty() || self.operate(release.agent, Request::Unreserve(Ok(reserved)))
+        reserved.is_empty()
+            || crate::planted("ReservationKept")
+            || self.operate(release.agent, Request::Unreserve(Ok(reserved)))
     }
 
     fn reserved(&self, release: &Release) -> Resources {

@@ -89,7 +89,11 @@ impl Step<'_> {
     }
 
     fn kill_instance(&mut self, instance: &Instance) {
-        instance.tasks.iter().for_each(|task| self.kill(&task.id));
+        instance
+            .tasks
+            .iter()
+            .filter(|_| !crate::planted("KillNotSent"))
+            .for_each(|task| self.kill(&task.id));
     }
 
     /// Requests a kill once. The master repeats it until the task is terminal.
@@ -140,6 +144,8 @@ impl Step<'_> {
             return None;
         }
         let deadline_ms = service.current.spec.update.deadline_ms?;
+        let deadline_ms =
+            if crate::planted("DeadlineHalved") { deadline_ms / 2 } else { deadline_ms };
         if healthy > rollout.healthy {
             self.record(&Event::RolloutProgressed { deployment, service: id, healthy });
             return None;

@@ -34,7 +34,9 @@ impl Step<'_> {
         }
         if let (Some(task), Some(update)) = (task, pending.and_then(|status| status.update)) {
             let (framework, agent) = (task.key.framework, Some(task.agent));
-            self.send(Acknowledge { framework, agent, task: id.clone(), update });
+            if !crate::planted("UpdateNotAcknowledged") {
+                self.send(Acknowledge { framework, agent, task: id.clone(), update });
+            }
         }
     }
 
@@ -91,7 +93,7 @@ impl Step<'_> {
         let mut tasks = instance.tasks.iter().filter_map(|it| state.task(view.cluster, &it.id));
         let is_ready = instance.ready_at.is_none()
             && instance.stopping.is_none()
-            && is_healthy
+            && (is_healthy || crate::planted("HealthIgnored"))
             && condition(state, view.cluster, instance) == Condition::Running
             && (!spec.has_readiness_check || tasks.any(|task| view.wire.is_ready(spec, task)));
         let (service, instance) = (service.id.clone(), instance.id);
@@ -140,7 +142,8 @@ impl Step<'_> {
         }
         let (service, key) = (owner.id.clone(), instance.id);
         if is_last {
-            let event = if self.has_volumes(&instance) {
+            let event = if self.has_volumes(&instance) && !crate::planted("StoppedInstanceRemoved")
+            {
                 Event::InstanceStopped { service, instance: key }
             } else {
                 Event::InstanceRemoved { service, instance: key }

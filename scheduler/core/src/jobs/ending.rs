@@ -41,6 +41,7 @@ pub(crate) fn end_of(
                 .min(DELAY_MAX_MS.max(first_ms))
         };
         let delay_ms = (0..attempt.failures).fold(first_ms, grow);
+        let delay_ms = if crate::planted("JobRetriedAtOnce") { 0 } else { delay_ms };
         Verdict::Retry(at.after_ms(delay_ms.max(if state == TaskState::Error {
             REJECTION_DELAY_MS
         } else {
@@ -48,7 +49,7 @@ pub(crate) fn end_of(
         })))
     };
     let verdict = match (state, limit_ms) {
-        (TaskState::Finished, _) => Verdict::Succeeded,
+        (TaskState::Finished, _) if !crate::planted("FinishedIndexRetried") => Verdict::Succeeded,
         _ if run.stopping.is_some() => Verdict::Failed,
         _ if reason == Some(PREEMPTED) => Verdict::Displaced,
         (TaskState::Killed, Some(limit_ms)) => {

@@ -57,7 +57,9 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
     if job.is_removed && job.active.is_empty() {
         plan.events.push(Event::JobTerminated { job: job.name.clone() });
     } else if plan.events.is_empty() {
-        let skipped = state.restored_at.and_then(|at| skip_until(job, at, view.now));
+        let restored_at =
+            state.restored_at.filter(|_| !crate::planted("SlotsRepeatedAfterRestore"));
+        let skipped = restored_at.and_then(|at| skip_until(job, at, view.now));
         plan.events = skipped.map_or_else(|| fire(job, view.now), |it| vec![it]);
     }
     plan

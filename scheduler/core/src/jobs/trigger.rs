@@ -65,7 +65,8 @@ fn handle_slot(job: &Job, calendar: &Calendar, slot: Time, now: Time) -> Vec<Eve
     if is_busy(job) {
         return skip_to(calendar.after(now), true);
     }
-    start(job, RunCause::Schedule, slot, calendar.after(slot))
+    let handled = if crate::planted("SlotDropped") { calendar.after(slot) } else { None };
+    start(job, RunCause::Schedule, slot, calendar.after(handled.unwrap_or(slot)))
 }
 
 fn skipped(job: &Job, skip: Skip, next: Option<Time>) -> Event {

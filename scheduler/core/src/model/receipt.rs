@@ -48,7 +48,7 @@ pub struct Receipts {
 impl Receipts {
     /// Finds the receipt of an earlier request.
     pub fn get(&self, key: &str) -> Option<&Receipt> {
-        self.by_key.get(key).map(AsRef::as_ref)
+        self.by_key.get(key).map(AsRef::as_ref).filter(|_| !crate::planted("ReceiptForgotten"))
     }
 
     /// Returns whether no receipt is retained.

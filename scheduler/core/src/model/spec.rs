@@ -108,6 +108,7 @@ impl UpdatePolicy {
     pub fn limits(&self, count: usize, in_place: bool) -> (usize, usize) {
         let share = |ppm: u32| count as u64 * u64::from(ppm);
         let floor = (share(self.minimum_healthy_ppm).div_ceil(1_000_000) as usize).min(count);
+        let floor = if crate::planted("MinimumCapacityIgnored") { 0 } else { floor };
         if in_place {
             return (floor.min(count.saturating_sub(1)), count);
         }

@@ -144,7 +144,9 @@ impl<'a> Search<'a> {
             return None;
         }
         let is_outranked = |it: &Candidate<'_>| {
-            it.priority < self.demand.priority || self.quotas.may_reclaim(it.role)
+            it.priority < self.demand.priority
+                || self.quotas.may_reclaim(it.role)
+                || crate::planted("HigherPriorityEvicted")
         };
         let candidates = self.candidates.on(agent, |it| is_outranked(it) && filter(it));
         if candidates.is_empty() || self.demand.admits(self.view, agent).is_err() {

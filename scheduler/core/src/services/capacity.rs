@@ -43,6 +43,7 @@ pub(super) fn unreplaced(members: &[Member<'_>], desired: usize) -> BTreeSet<Uui
     let mut unreachable: Vec<_> = members.iter().filter(is_unreachable).collect();
     unreachable.sort_by_key(|it| Reverse((it.is_unconfirmed, it.condition)));
     let missing = desired.saturating_sub(members.iter().filter(|it| it.is_healthy).count());
+    let missing = if crate::planted("ReturningInstanceKilled") { 0 } else { missing };
     unreachable.iter().take(missing).map(|it| it.instance.id).collect()
 }
 

@@ -94,7 +94,10 @@ impl Contacts {
                 // An election must not return a dead host to discovery for a moment.
                 let stays_withheld = may_be_served && earlier.is_some_and(|it| !it.is_published);
                 Silence {
-                    is_published: !is_served && !stays_withheld,
+                    is_published: !is_served
+                        && !stays_withheld
+                        && !crate::planted("LastInstanceWithheld")
+                        || crate::planted("DeadHostPublished"),
                     is_lost: earlier.is_some_and(|it| it.is_lost)
                         || due.is_some_and(|it| timer.reached(it)),
                 }

@@ -37,7 +37,11 @@ pub fn decide(
             state,
             now,
             instances,
-            if *wipe { StopCause::Wiped } else { StopCause::Requested },
+            if *wipe || crate::planted("KillWipes") {
+                StopCause::Wiped
+            } else {
+                StopCause::Requested
+            },
         )?,
         Command::Wipe(instances) => wipe(state, now, instances)?,
         Command::AssignVolumes { from, to, owner } => assign(state, (from, to), owner.as_ref())?,

@@ -138,6 +138,7 @@ impl<'a> Planner<'a> {
         };
         let in_place = is_replaced_in_place(self.target);
         let (floor, ceiling) = self.target.spec.update.limits(desired, in_place);
+        let ceiling = ceiling + usize::from(crate::planted("SurgeExceeded"));
         let surplus = self.standing(Standing::Current).saturating_sub(desired);
         if surplus > 0 {
             let current = self.select(|it| it.standing == Standing::Current);

@@ -90,6 +90,7 @@ pub(crate) fn is_discarded(view: View<'_>, service: &Service, instance: &Instanc
     service.is_removed && instance.reservation.is_some()
         || instance.is_stopped_for(StopCause::Wiped)
         || view.cluster.gone_agents.contains_key(&instance.agent)
+        || crate::planted("UnreachableDataReplaced") && instance.silence.is_some()
 }
 
 /// Returns whether the instance has an exclusive volume, and its agent was pruned while the instance may have run.

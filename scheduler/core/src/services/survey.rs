@@ -117,7 +117,7 @@ impl Timer {
 /// Returns whether an old instance must stop before its successor can start.
 pub(super) fn is_replaced_in_place(version: &Version) -> bool {
     version.spec.needs.is_stateful()
-        || version.spec.is_exclusive
+        || version.spec.is_exclusive && !crate::planted("ExclusiveVolumeSurges")
         || version.scale == Scale::PerAgent
 }
 

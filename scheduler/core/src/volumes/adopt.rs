@@ -159,7 +159,7 @@ fn take_up(
         state.retained.values().filter(suits).map(|it| &it.instance).collect();
     candidates
         .sort_by_cached_key(|it| (!is_used(it), it.is_stopped_for(StopCause::Surplus), it.index));
-    for candidate in candidates {
+    for candidate in candidates.into_iter().filter(|_| !crate::planted("FoundVolumesIgnored")) {
         let mut instances = service.instances.values();
         match instances.find(|it| it.index.is_some() && it.index == candidate.index) {
             None if service.instances.len() < desired as usize => {

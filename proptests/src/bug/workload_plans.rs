@@ -1,0 +1,119 @@
+//! The plan in which each planted bug of the built-in scheduler is searched for.
+
+use super::Bug;
+use crate::plan::{Action, Definition, JobChange, Kind, Plan, Release, ServiceChange, Shape, Step};
+
+const SHAPE: Shape = Shape { masters: 1, agents: 3, schedulers: 1, tasks: 0 };
+/// The time in which a cluster forms, or a small deployment ends.
+const SETTLE_MS: u64 = 4_000;
+/// The jobs that `job_owner` defines for these picks.
+const SCHEDULED: u8 = 0;
+const ARRAY: u8 = 3;
+const URGENT: u8 = 4;
+
+type Steps = Vec<(u64, Action)>;
+
+/// Returns `None` for the bug of another component.
+pub(super) fn plan(seed: u64, bug: Bug) -> Option<Plan> {
+    let steps = service_steps(bug).or_else(|| data_steps(bug)).or_else(|| job_steps(bug))?;
+    let steps = steps.into_iter().map(|(after_ms, action)| Step { after_ms, action }).collect();
+    let agents = if bug == Bug::HigherPriorityEvicted { 1 } else { SHAPE.agents };
+    Some(Plan { seed, shape: Shape { agents, ..SHAPE }, steps })
+}
+
+fn change(change: ServiceChange) -> (u64, Action) {
+    (SETTLE_MS, Action::ChangeService { pick: 0, change })
+}
+
+fn deploy(definition: Definition) -> (u64, Action) {
+    change(ServiceChange::Deploy(definition))
+}
+
+/// Returns a step that only postpones the end of the faults.
+fn wait(after_ms: u64) -> (u64, Action) {
+    (after_ms, Action::Reconcile { pick: 0 })
+}
+
+fn service_steps(bug: Bug) -> Option<Steps> {
+    let good = Definition::of(Kind::Stateless, 2);
+    let unhealthy = Definition { release: Release::Unhealthy, health_failures: 3, ..good };
+    Some(match bug {
+        Bug::MinimumCapacityIgnored | Bug::HealthIgnored => vec![deploy(good), deploy(unhealthy)],
+        Bug::SurgeExceeded => {
+            vec![deploy(good), deploy(Definition { minimum_percent: 50, surge_percent: 0, ..good })]
+        }
+        Bug::BackoffSkipped => vec![deploy(Definition { release: Release::Crashing, ..good })],
+        Bug::DeadlineHalved => {
+            vec![
+                deploy(Definition { deadline_rolls_back: Some(false), ..unhealthy }),
+                wait(SETTLE_MS),
+            ]
+        }
+        Bug::ReturningInstanceKilled | Bug::LastInstanceWithheld => {
+            vec![deploy(good), (SETTLE_MS, Action::IsolateAgents { for_ms: 30_000 }), wait(30_000)]
+        }
+        Bug::DeadHostPublished => vec![
+            deploy(Definition { instances: 3, ..good }),
+            (SETTLE_MS, Action::RebootAgent { pick: 0, down_ms: 15_000 }),
+            wait(12_000),
+        ],
+        Bug::KillNotSent | Bug::UpdateNotAcknowledged => vec![deploy(good), deploy(good)],
+        Bug::AgendaLostAtFailover => {
+            vec![
+                deploy(good),
+                (SETTLE_MS, Action::CrashMasters { down_ms: 50 }),
+                change(ServiceChange::KillTasks { wipe: false }),
+            ]
+        }
+        _ => return None,
+    })
+}
+
+fn data_steps(bug: Bug) -> Option<Steps> {
+    let stateful = Definition::of(Kind::Stateful, 3);
+    let external = Definition::of(Kind::External, 1);
+    Some(match bug {
+        Bug::StoppedInstanceRemoved | Bug::KillWipes | Bug::ReservationKept => {
+            vec![deploy(stateful), change(ServiceChange::KillTasks { wipe: false })]
+        }
+        Bug::UnreachableDataReplaced => vec![
+            deploy(stateful),
+            (SETTLE_MS, Action::CrashAgent { pick: 0, down_ms: 20_000 }),
+            wait(20_000),
+        ],
+        Bug::FoundVolumesIgnored => vec![
+            deploy(Definition { instances: 1, ..stateful }),
+            (SETTLE_MS, Action::Restore { after_ms: 2 * SETTLE_MS }),
+            deploy(stateful),
+            wait(SETTLE_MS),
+            deploy(stateful),
+        ],
+        Bug::ExclusiveVolumeSurges => vec![deploy(external), deploy(external)],
+        _ => return None,
+    })
+}
+
+fn job_steps(bug: Bug) -> Option<Steps> {
+    let run = |after_ms, pick| (after_ms, Action::ChangeJob { pick, change: JobChange::Run });
+    Some(match bug {
+        Bug::JobRetriedAtOnce | Bug::FinishedIndexRetried => vec![run(SETTLE_MS, ARRAY)],
+        Bug::SlotDropped => vec![run(SETTLE_MS, SCHEDULED)],
+        Bug::SlotsRepeatedAfterRestore => {
+            vec![
+                run(SETTLE_MS, SCHEDULED),
+                (2_000, Action::Restore { after_ms: 20_000 }),
+                wait(22_000),
+            ]
+        }
+        Bug::ReceiptForgotten => vec![run(1_000, SCHEDULED); 15],
+        Bug::HigherPriorityEvicted => [run(SETTLE_MS, ARRAY), run(1_000, URGENT)].repeat(2),
+        // The slow disk delays an acknowledgement until the partition.
+        Bug::UntrackedUpdateIgnored => vec![
+            (0, Action::SlowFsync { pick: 0, sync_ms: 250 }),
+            run(2 * SETTLE_MS, ARRAY),
+            (6_000, Action::IsolateAgents { for_ms: 40_000 }),
+            wait(30_000),
+        ],
+        _ => return None,
+    })
+}

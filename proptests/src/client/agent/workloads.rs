@@ -1,0 +1,83 @@
+//! The processes of services and jobs on a simulated host: their volumes and their health.
+
+use agent_core::decide::Input;
+use agent_model::check::{CheckDetails, CheckKind, CheckResult};
+use agent_model::volume::Volume;
+use futures::channel::oneshot;
+use prost::Message;
+use protocol::v1;
+
+use super::Agent;
+use crate::client::{ContainerEvent, Program};
+use crate::environment::Environment;
+use crate::invariants::workloads::Start;
+use crate::plan::Release;
+use crate::sim_event::{Generation, SimEvent};
+
+const PROBE_INTERVAL_MS: u64 = 700;
+
+impl Agent {
+    /// Returns whether its disk has a reservation with these encoded labels.
+    pub fn has_reservation(&self, labels: &[u8]) -> bool {
+        let reservations = self.state.total.iter().filter_map(|it| it.reservations.last());
+        reservations.filter_map(|it| it.labels.as_ref()).any(|it| it.encode_to_vec() == labels)
+    }
+
+    pub(super) fn run_program(
+        &mut self,
+        id: &str,
+        task: &v1::TaskInfo,
+        program: Program,
+        env: &mut Environment,
+    ) {
+        let Some(container) = self.containers.all.get_mut(id) else { return };
+        let crashes = program.crashes(self.number, env.healed);
+        let is_checked = task.health_check.is_some();
+        let is_unhealthy = is_checked && program.release == Release::Unhealthy && !env.healed;
+        // Only a check with a grace period allows a slow start.
+        let is_patient =
+            task.health_check.as_ref().is_some_and(|it| it.grace_period_seconds() > 0.0);
+        let startup_ms = if is_patient { env.rng.below(2_000) } else { 0 };
+        container.healthy_at = (!crashes && !is_unhealthy).then_some(env.now + startup_ms);
+        let mounts = task.container.iter().flat_map(|it| &it.volumes);
+        let external = mounts.filter_map(|it| it.source.as_ref()?.docker_volume.as_ref());
+        let start = Start {
+            framework: container.executor.framework_id.clone(),
+            host: self.number,
+            agent: self.state.agent_id().to_owned(),
+            program,
+            volumes: task.resources.iter().filter_map(Volume::of).map(|it| it.id).collect(),
+            external: external.map(|it| it.name.clone()).collect(),
+            is_root: matches!(container.user.as_str(), "" | "root"),
+            is_checked,
+            will_fail: crashes || is_unhealthy,
+        };
+        env.oracle.started(&task.task_id.value, start, env.now);
+    }
+
+    /// Runs a container's health check, and schedules the next.
+    pub(super) fn probe(&mut self, id: &str, generation: Generation, env: &mut Environment) {
+        let is_current = self.up && self.generation == generation;
+        let Some(container) = self.containers.all.get_mut(id).filter(|_| is_current) else {
+            return;
+        };
+        let Some(task) = &container.command else { return };
+        if !env.healed && env.rng.chance(3) {
+            container.healthy_at = None;
+        }
+        let is_healthy = container.healthy_at.is_some_and(|at| at <= env.now);
+        env.oracle.workloads.probed(&task.task_id.value, is_healthy);
+        self.inputs.push_back(Input::Checked {
+            executor: container.executor.clone(),
+            container_id: id.to_owned(),
+            result: (
+                CheckKind::Health,
+                CheckResult::Connected(is_healthy),
+                CheckDetails::default(),
+            ),
+            reply: oneshot::channel().0,
+        });
+        let next = ContainerEvent::Probe(generation);
+        env.after(PROBE_INTERVAL_MS, SimEvent::Container(self.number, id.to_owned(), next));
+    }
+}

@@ -1,0 +1,57 @@
+//! The command of a service or job, which tells the simulated process how to behave.
+
+use std::fmt;
+
+use protocol::v1;
+
+use crate::plan::Release;
+
+/// A parsed command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Program {
+    /// The id of a service, which starts with a slash, or the name of a job.
+    pub workload: String,
+    /// When the user wrote the definition.
+    pub written_at: u64,
+    /// The behavior.
+    pub release: Release,
+    /// The number of the request that started a job's run. The scheduler appends it as an argument.
+    pub request: Option<u64>,
+}
+
+impl Program {
+    /// Parses the command of a task, unless it belongs to another framework.
+    pub fn of(task: &v1::TaskInfo) -> Option<Self> {
+        let mut words = task.command.as_ref()?.value().strip_prefix("simulate ")?.split(' ');
+        let (workload, written_at) = (words.next()?.to_owned(), words.next()?.parse().ok()?);
+        let release = serde_json::from_str(words.next()?).ok()?;
+        Some(Self {
+            workload,
+            written_at,
+            release,
+            request: words.next().and_then(|it| it.parse().ok()),
+        })
+    }
+
+    /// Returns whether it runs until it is killed.
+    pub fn is_service(&self) -> bool {
+        self.workload.starts_with('/')
+    }
+
+    /// Returns whether it exits with an error soon after its start.
+    pub fn crashes(&self, host: u8, is_healed: bool) -> bool {
+        self.release == Release::FailsOn(host) || self.release == Release::Crashing && !is_healed
+    }
+}
+
+impl fmt::Display for Program {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "simulate {} {} {}",
+            self.workload,
+            self.written_at,
+            serde_json::json!(self.release)
+        )
+    }
+}

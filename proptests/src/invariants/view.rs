@@ -1,0 +1,61 @@
+//! The released view of the scheduler agrees with its live state, and release 0.2.0 can follow at its feature level.
+
+use scheduler::view;
+use scheduler_core::{Record, State};
+use statemachine::Time;
+use statemachine::cluster::FeatureLevel;
+
+use super::{Violation, require};
+
+/// Converting the whole state is slow, and a difference lasts.
+const COMPARE_EVERY: usize = 8;
+
+/// The state that a reader of the released events has.
+#[derive(Debug, Default)]
+pub(super) struct ReleasedView(scheduler::State);
+
+impl ReleasedView {
+    /// Checks the records of an entry, and the live state after them.
+    pub(super) fn entry(
+        &mut self,
+        index: usize,
+        (at, level): (Time, FeatureLevel),
+        records: &[Record],
+        live: &State,
+    ) -> Result<(), Violation> {
+        const AGREES: &str = "the released view agrees with the live state";
+        let failed = |error: statemachine::DecodeError| Violation {
+            invariant: AGREES,
+            text: error.to_string(),
+        };
+        let released = view::records(records).map_err(failed)?;
+        for event in released.iter().flat_map(|it| &it.events) {
+            scheduler::apply(&mut self.0, at, event);
+        }
+        if level <= FeatureLevel::SCHEDULER {
+            let kept = view::live_records(&released);
+            let mut kept = kept.iter().flat_map(|it| &it.events);
+            let dropped =
+                records.iter().flat_map(|it| &it.events).find(|it| kept.next() != Some(it));
+            require(dropped.is_none(), "feature level 4 records only what 0.2.0 keeps", || {
+                format!("{dropped:?}")
+            })?;
+        }
+        if records.is_empty() || !index.is_multiple_of(COMPARE_EVERY) {
+            return Ok(());
+        }
+        let expected = view::state(live).map_err(failed)?;
+        require(expected == self.0, AGREES, || {
+            let (expected, actual) = (format!("{expected:?}"), format!("{:?}", self.0));
+            let same = expected.chars().zip(actual.chars()).take_while(|(a, b)| a == b).count();
+            let near = |text: &str| {
+                text.chars().skip(same.saturating_sub(100)).take(200).collect::<String>()
+            };
+            format!(
+                "at entry {index}, the state has `{}` and the events give `{}`",
+                near(&expected),
+                near(&actual)
+            )
+        })
+    }
+}

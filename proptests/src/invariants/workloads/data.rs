@@ -1,0 +1,133 @@
+//! A volume has one writer at a time, and its data outlives everything but a request to destroy it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::process::Process;
+use crate::invariants::{Violation, require};
+
+/// The contents of a persistent volume, from the first process that mounted it.
+#[derive(Debug)]
+struct Contents {
+    service: String,
+    /// When the user wrote the definition of that process.
+    written_at: u64,
+    /// The host and the volume's id. `None` once the data is deleted or lost.
+    place: Option<(u8, String)>,
+    /// The id under which the host last registered with the data.
+    agent: String,
+}
+
+/// All data that services have written, and the requests that give it up.
+#[derive(Debug, Default)]
+pub struct Data {
+    contents: Vec<Contents>,
+    /// When a user last asked to destroy each service's volumes.
+    destroyed_at: BTreeMap<String, u64>,
+    /// The agents that an operator has declared gone, with their data.
+    gone: BTreeSet<String>,
+    /// The agents whose machines an operator has declared down.
+    down: BTreeSet<String>,
+}
+
+impl Data {
+    pub(super) fn destroy_requested(&mut self, service: &str, now: u64) {
+        self.destroyed_at.insert(service.to_owned(), now);
+    }
+
+    pub(super) fn declared_gone(&mut self, agent: String) {
+        self.gone.insert(agent);
+    }
+
+    pub(super) fn declared_down(&mut self, agent: String) {
+        self.down.insert(agent);
+    }
+
+    /// Records that a user accepts the loss of a service's data that no longer exists.
+    pub fn write_off_missing(&mut self, service: &str) {
+        self.contents.retain(|it| it.service != service || it.place.is_some());
+    }
+
+    /// Records that a host has registered. Declaring its earlier id gone no longer gives up its data.
+    pub fn registered(&mut self, host: u8, agent: &str) {
+        for contents in &mut self.contents {
+            if contents.is_on(host) && !self.gone.contains(&contents.agent) {
+                agent.clone_into(&mut contents.agent);
+            }
+        }
+    }
+
+    /// Records that a host has lost all its volumes.
+    pub fn disk_lost(&mut self, host: u8) {
+        for contents in self.contents.iter_mut().filter(|it| it.is_on(host)) {
+            contents.place = None;
+        }
+    }
+
+    /// Returns whether no user has given up these contents.
+    fn is_wanted(&self, contents: &Contents) -> bool {
+        !self.gone.contains(&contents.agent)
+            && self.destroyed_at.get(&contents.service).is_none_or(|at| *at < contents.written_at)
+    }
+
+    fn find(&self, host: u8, id: &str) -> Option<usize> {
+        let is_it = |place: &(u8, String)| place.0 == host && place.1 == id;
+        self.contents.iter().position(|it| it.place.as_ref().is_some_and(is_it))
+    }
+
+    pub(super) fn deleted(&mut self, host: u8, id: &str) -> Result<(), Violation> {
+        let Some(index) = self.find(host, id) else { return Ok(()) };
+        let contents = self.contents.remove(index);
+        require(!self.is_wanted(&contents), "data is destroyed only on request", || {
+            format!("volume {id} on agent {host}")
+        })
+    }
+
+    /// Checks that a process gets an empty volume only while its service has fewer with data than `largest`.
+    pub(super) fn mounted(&mut self, process: &Process, largest: usize) -> Result<(), Violation> {
+        let start = &process.start;
+        let Some(id) = start.volumes.iter().find(|id| self.find(start.host, id).is_none()) else {
+            return Ok(());
+        };
+        let service = start.program.workload.clone();
+        let wanted =
+            self.contents.iter().filter(|it| it.service == service && self.is_wanted(it)).count();
+        self.contents.push(Contents {
+            service,
+            written_at: start.program.written_at,
+            place: Some((start.host, id.clone())),
+            agent: start.agent.clone(),
+        });
+        require(wanted < largest, "no empty volume replaces one with data", || {
+            format!("{} starts empty, although {wanted} volumes have data", process.task)
+        })
+    }
+
+    /// Checks that no running process has one of the new one's volumes. An operator who declares an agent gone or its
+    /// machine down vouches that its processes have ended.
+    pub(super) fn alone<'a>(
+        &self,
+        process: &Process,
+        all: impl Iterator<Item = &'a Process>,
+    ) -> Result<(), Violation> {
+        let new = &process.start;
+        let mut running = all.filter(|it| it.end.is_none());
+        let writer = running.find(|Process { start: old, .. }| {
+            let is_fenced = self.gone.contains(&old.agent) || self.down.contains(&old.agent);
+            !is_fenced && old.external.iter().any(|it| new.external.contains(it))
+                || old.host == new.host && old.volumes.iter().any(|it| new.volumes.contains(it))
+        });
+        require(writer.is_none(), "a volume has at most one writer", || {
+            format!(
+                "{} starts beside {:?}",
+                process.task,
+                writer.map(|it| (&it.task, it.start.host))
+            )
+        })
+    }
+}
+
+impl Contents {
+    fn is_on(&self, host: u8) -> bool {
+        self.place.as_ref().is_some_and(|it| it.0 == host)
+    }
+}

@@ -1,0 +1,52 @@
+//! Discovery publishes only processes that are known to be alive, and never empties a service for lack of contact.
+
+use super::process::Process;
+use super::{States, Workloads};
+use crate::invariants::{Violation, require};
+
+/// How long a leader may publish a dead host whose agent is disconnected.
+const WITHDRAWAL_MS: u64 = 10_000;
+
+pub(super) fn check(
+    all: &Workloads,
+    States { cluster, scheduler }: States<'_>,
+    settled_since: Option<u64>,
+    now: u64,
+) -> Result<(), Violation> {
+    let is_published = |process: &&Process| {
+        process.record(cluster).is_some_and(|task| {
+            master::testing::discovery::publishes(
+                cluster,
+                scheduler,
+                task,
+                process.start.is_checked,
+            )
+        })
+    };
+    for service in all.largest.keys() {
+        let published: Vec<_> = all.of(service).filter(is_published).collect();
+        let unready = published.iter().find(|it| !it.was_healthy).map(|it| &it.task);
+        require(unready.is_none(), "only an instance that was healthy is published", || {
+            format!("{unready:?}")
+        })?;
+
+        let others_serve = published.iter().any(|it| it.serves() && it.is_presumed_alive[1]);
+        let is_overdue = |process: &&&Process| {
+            let since = process.missed_since.zip(settled_since);
+            others_serve
+                && since.is_some_and(|(missed, settled)| now > missed.max(settled) + WITHDRAWAL_MS)
+        };
+        let dead = published.iter().find(is_overdue).map(|it| &it.task);
+        require(dead.is_none(), "a dead host leaves discovery", || format!("{dead:?}"))?;
+
+        let is_wanted = |it: &&Process| {
+            it.has_served && it.serves() && !it.is_condemned && it.record(cluster).is_some()
+        };
+        let hidden =
+            all.of(service).find(is_wanted).filter(|_| published.is_empty()).map(|it| &it.task);
+        require(hidden.is_none(), "lost contact does not empty discovery", || {
+            format!("{hidden:?}")
+        })?;
+    }
+    Ok(())
+}

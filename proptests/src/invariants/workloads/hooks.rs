@@ -1,0 +1,104 @@
+//! Passes the events of hosts, operators and the journal to the checks of workloads.
+
+use statemachine::Command;
+
+use super::process::{Process, Start};
+use super::{States, capacity, discovery};
+use crate::client::definition::ROLE;
+use crate::invariants::{Oracle, require};
+
+impl Oracle {
+    /// Checks a process that starts.
+    pub fn started(&mut self, task: &str, start: Start, now: u64) {
+        let (cluster, all) = (self.agreement.state(), &mut self.workloads);
+        let process = Process::new(task, start);
+        let largest = all.largest.get(&process.start.program.workload).copied().unwrap_or_default();
+        let record = process.record(cluster);
+        let findings = [
+            all.data.alone(&process, all.processes.values()),
+            all.data.mounted(&process, largest),
+            all.retries.started(&process, record.map(|it| it.launched_at), largest, now),
+            all.runs.started(&process),
+            require(
+                all.processes.get(task).is_none_or(|it| it.end.is_some()),
+                "no task is launched twice",
+                || task.to_owned(),
+            ),
+            all.root.started(&process, record.map(|it| it.launched)),
+        ];
+        all.processes.insert(task.to_owned(), process);
+        for finding in findings {
+            self.record(finding);
+        }
+    }
+
+    /// Checks a process that its agent kills.
+    pub fn signalled(&mut self, task: &str) {
+        let states = States { cluster: self.agreement.state(), scheduler: self.services.state() };
+        let finding = capacity::signalled(&mut self.workloads, states, task);
+        self.record(finding);
+    }
+
+    /// Checks the deletion of a volume.
+    pub fn deleted(&mut self, host: u8, role: &str, id: &str) {
+        let finding = if role == ROLE {
+            self.workloads.data.deleted(host, id)
+        } else {
+            self.volumes.deleted(host, id)
+        };
+        self.record(finding);
+    }
+
+    /// Records what an operator's command declares about agents.
+    pub fn operated(&mut self, command: &Command) {
+        let (cluster, data) = (self.agreement.state(), &mut self.workloads.data);
+        match command {
+            Command::MarkAgentGone(it) => data.declared_gone(cluster.agent_text(it.agent)),
+            Command::DrainAgent(it) if it.mark_gone => {
+                data.declared_gone(cluster.agent_text(it.agent))
+            }
+            Command::StartMaintenance(it) => {
+                for agent in
+                    cluster.agents.values().filter(|agent| it.machines.contains(&agent.machine()))
+                {
+                    data.declared_down(cluster.agent_text(agent.id));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks the entry that was just committed.
+    pub fn observe(&mut self, now: u64) {
+        let states = States { cluster: self.agreement.state(), scheduler: self.services.state() };
+        let all = &mut self.workloads;
+        all.root.observe(states.cluster);
+        for process in all.processes.values_mut() {
+            process.observe(states, now);
+        }
+        capacity::cover(all, states);
+        let is_over =
+            |_: &String, it: &mut Process| it.end.is_some() && it.record(states.cluster).is_none();
+        for (_, process) in all.processes.extract_if(.., is_over) {
+            all.runs.ended(&process, states.cluster);
+            all.retries.ended(&process, states.cluster.cluster.now);
+        }
+        let is_election = self.newest.contains(&"LeaderElected");
+        let findings = [
+            all.outages.entry(self.scheduled.0, is_election, &self.scheduled.1),
+            all.retries.evicted(&self.scheduled.1),
+        ];
+        for finding in findings {
+            self.record(finding);
+        }
+    }
+
+    /// Checks what discovery publishes. `settled_since` is set while a leader is undisturbed.
+    pub fn discover(&mut self, settled_since: Option<u64>, now: u64) {
+        let states = States { cluster: self.agreement.state(), scheduler: self.services.state() };
+        if states.tracks_contact() {
+            let finding = discovery::check(&self.workloads, states, settled_since, now);
+            self.record(finding);
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! The built-in scheduler's promises, checked against the simulated processes and their volumes.
+//!
+//! The scheduler's state supplies only the definitions, and the moment at which it decides to stop a process.
+
+mod capacity;
+mod data;
+mod discovery;
+mod hooks;
+mod outages;
+mod process;
+mod retries;
+mod root;
+mod runs;
+
+use std::collections::BTreeMap;
+
+use statemachine::cluster::FeatureLevel;
+
+use self::process::Process;
+pub use self::process::Start;
+
+/// The committed states of both state machines.
+#[derive(Clone, Copy, Debug)]
+struct States<'a> {
+    cluster: &'a statemachine::State,
+    scheduler: &'a scheduler_core::State,
+}
+
+impl States<'_> {
+    /// Returns whether the masters can record which instances are out of contact. Release 0.2.0 cannot.
+    fn tracks_contact(self) -> bool {
+        self.cluster.cluster.feature_level >= FeatureLevel::WORKLOADS
+    }
+}
+
+/// What ran on the hosts, and what the users asked for. It survives a restore.
+#[derive(Debug, Default)]
+pub struct Workloads {
+    /// The number of restores so far.
+    pub restores: u32,
+    /// The contents of the volumes.
+    pub data: data::Data,
+    /// The times without a leader.
+    pub outages: outages::Outages,
+    /// Whether tasks may run as root.
+    pub root: root::Root,
+    /// By task id. A process that has ended stays until the masters know that.
+    processes: BTreeMap<String, Process>,
+    /// The highest instance count that was ever requested for each service.
+    largest: BTreeMap<String, usize>,
+    retries: retries::Retries,
+    runs: runs::Runs,
+}
+
+impl Workloads {
+    /// Records that a user sends a request about a workload.
+    pub fn requested(&mut self, workload: &str, destroys: bool, now: u64) {
+        self.retries.reset(workload);
+        if destroys {
+            self.data.destroy_requested(workload, now);
+        }
+    }
+
+    /// Records an instance count that a user requests.
+    pub fn scaled(&mut self, service: &str, instances: u8) {
+        let largest = self.largest.entry(service.to_owned()).or_default();
+        *largest = usize::from(instances).max(*largest);
+    }
+
+    /// Records the result of a health check.
+    pub fn probed(&mut self, task: &str, is_healthy: bool) {
+        if let Some(process) = self.processes.get_mut(task) {
+            process.is_healthy = is_healthy;
+            process.was_healthy |= is_healthy;
+        }
+    }
+
+    /// Records that a process has exited.
+    pub fn exited(&mut self, task: &str, is_success: bool) {
+        if let Some(process) = self.processes.get_mut(task) {
+            process.end =
+                Some(if is_success { process::End::Success } else { process::End::Failure });
+        }
+    }
+
+    /// Records that all processes of a host have died.
+    pub fn rebooted(&mut self, host: u8) {
+        for process in self.processes.values_mut().filter(|it| it.start.host == host) {
+            process.end.get_or_insert(process::End::HostDied);
+        }
+    }
+
+    /// Counts the running processes of a service, and those of them that serve.
+    pub fn count(&self, service: &str) -> (usize, usize) {
+        let running = || self.of(service).filter(|it| it.end.is_none());
+        (running().count(), running().filter(|it| it.serves()).count())
+    }
+
+    fn of<'a>(&'a self, workload: &'a str) -> impl Iterator<Item = &'a Process> {
+        self.processes.values().filter(move |it| it.start.program.workload == workload)
+    }
+
+    /// Forgets what the lost history knew.
+    pub(super) fn restored(&mut self) {
+        self.restores += 1;
+        self.processes.retain(|_, it| it.end.is_none());
+        for process in self.processes.values_mut() {
+            process.has_served = false;
+        }
+        self.outages = outages::Outages::default();
+        self.retries = retries::Retries::default();
+        self.root.restored();
+    }
+}

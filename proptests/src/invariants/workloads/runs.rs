@@ -1,0 +1,67 @@
+//! A request starts at most one run of a job, a finished index never runs again, and a retry prefers another agent.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use statemachine::{State, TaskState};
+
+use super::process::{End, Process};
+use crate::invariants::{Violation, require};
+
+/// The runs that hosts have seen.
+#[derive(Debug, Default)]
+pub(super) struct Runs {
+    /// The run that each request started.
+    requests: BTreeMap<u64, String>,
+    /// The indexes whose success the masters have recorded.
+    finished: BTreeSet<String>,
+    /// The host on which each index last failed while another had room, and how often in a row.
+    streaks: BTreeMap<String, (u8, usize)>,
+}
+
+/// The other agents may be on offer to other frameworks at one retry, but not at this many in a row.
+const STREAK_MAX: usize = 6;
+
+/// Returns a job's task id without the number of its attempt: the slot, the job, the run and the index.
+pub(super) fn index_of(task: &str) -> Option<String> {
+    let (due, rest) = task.strip_prefix("ct:")?.split_once(':')?;
+    Some(format!("{due}:{}", rest.split_once(':')?.1))
+}
+
+impl Runs {
+    pub(super) fn started(&mut self, process: &Process) -> Result<(), Violation> {
+        let task = &process.task;
+        let Some(index) = index_of(task) else { return Ok(()) };
+        require(!self.finished.contains(&index), "a finished run is not repeated", || {
+            task.clone()
+        })?;
+        let streak =
+            self.streaks.get(&index).filter(|it| it.0 == process.start.host).map_or(0, |it| it.1);
+        require(streak < STREAK_MAX, "a retry prefers another agent", || {
+            format!("{task} follows {streak} failures on agent {}", process.start.host)
+        })?;
+        let Some(request) = process.start.program.request else { return Ok(()) };
+        let run = index.rsplit_once('.').map_or("", |it| it.0);
+        let first = self.requests.entry(request).or_insert_with(|| run.to_owned());
+        require(first == run, "one request starts one run", || format!("{task} follows {first}"))
+    }
+
+    /// Records a process whose end the masters have just learned.
+    pub(super) fn ended(&mut self, process: &Process, cluster: &State) {
+        let Some(index) = index_of(&process.task).filter(|_| !process.is_condemned) else { return };
+        let framework = cluster.framework_by_wire_id(&process.start.framework);
+        let mut completed = framework.into_iter().flat_map(|it| &it.completed);
+        if completed.any(|it| *it.key.task == *process.task && it.state == TaskState::Finished) {
+            self.finished.insert(index);
+            return;
+        }
+        let host = process.start.host;
+        let earlier = self.streaks.remove(&index).filter(|it| it.0 == host).map_or(0, |it| it.1);
+        let is_idle_elsewhere = cluster.agents.values().any(|it| {
+            let free = it.total.without(&it.used).scalar(&statemachine::resources::Name::Cpus);
+            it.is_active() && free.0 >= 2_000 && cluster.agent_text(it.id) != process.start.agent
+        });
+        if process.end == Some(End::Failure) && is_idle_elsewhere {
+            self.streaks.insert(index, (host, earlier + 1));
+        }
+    }
+}
