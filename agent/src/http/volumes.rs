@@ -5,6 +5,7 @@ use std::fs::Metadata;
 use std::io::{self, BufWriter, Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ use super::Api;
 use super::access::Caller;
 use super::reply::{self, Reply};
 use super::request::{Query, pending_body};
+use crate::runtime::event_loop::SharedData;
 
 const CHUNK_BYTES: usize = 64 << 10;
 /// The maximum pause of a client that sends or receives an archive.
@@ -64,8 +66,8 @@ impl Transfer {
         Ok(Self { volume, megabytes: resource.scalar.as_ref().map_or(0.0, |it| it.value) })
     }
 
-    fn open(&self, api: &Api) -> Result<OwnedFd, Box<Reply>> {
-        let directory = self.volume.directory(&api.config.work_dir).canonicalize();
+    fn open(&self, work_dir: &Path) -> Result<OwnedFd, Box<Reply>> {
+        let directory = self.volume.directory(work_dir).canonicalize();
         let opened = directory.and_then(|it| file::open(&it).map_err(io::Error::other));
         opened.map_err(|error| failed(&error))
     }
@@ -99,7 +101,7 @@ fn failed(error: &io::Error) -> Box<Reply> {
 /// Streams a volume. The caller must be allowed to read the sandboxes of every user who owns a file in it.
 pub(super) fn export(api: &Api, caller: &Caller, query: &Query) -> Result<Reply, Box<Reply>> {
     let transfer = Transfer::start(api, query)?;
-    let directory = block_in_place(|| transfer.open(api))?;
+    let directory = block_in_place(|| transfer.open(&api.config.work_dir))?;
     let path = proc_fd_path(&directory);
     let check = |uid: u32| {
         let user = User::from_uid(Uid::from_raw(uid)).ok().flatten();
@@ -147,17 +149,27 @@ pub(super) fn export(api: &Api, caller: &Caller, query: &Query) -> Result<Reply,
 }
 
 /// Replaces a volume's files. An archive chooses their owners and modes, so the caller must be allowed to run as root.
-pub(super) fn import(api: &Api, caller: &Caller, request: Request<Incoming>) -> Reply {
+pub(super) async fn import(api: &Api, caller: &Caller, request: Request<Incoming>) -> Reply {
     if request.method() != Method::POST {
         return reply::only_post(request.method());
     }
     let (query, pending) = (Query::of(&request), pending_body(&request));
     let mut reader = BodyReader { body: request.into_body(), chunk: Bytes::new() };
-    let imported = caller.check(Action::LaunchStandaloneContainers, Some("root")).and_then(|()| {
+    let allowed = caller.check(Action::LaunchStandaloneContainers, Some("root"));
+    let transfer = allowed.and_then(|()| {
         pending.received();
-        let transfer = Transfer::start(api, &query)?;
-        block_in_place(|| extract(api, &transfer, &query, &mut reader))
+        Transfer::start(api, &query)
     });
+    let (work_dir, data) = (api.config.work_dir.clone(), api.data.clone());
+    // The body is fed by the connection's task, which therefore must not block.
+    let imported = spawn_blocking(move || {
+        let imported =
+            transfer.and_then(|it| extract((&work_dir, &data), &it, &query, &mut reader));
+        (imported, reader)
+    });
+    let Ok((imported, mut reader)) = imported.await else {
+        return reply::plain(StatusCode::INTERNAL_SERVER_ERROR);
+    };
     let Err(rejection) = imported else { return reply::empty() };
     tokio::spawn(timeout(
         LINGER,
@@ -167,14 +179,14 @@ pub(super) fn import(api: &Api, caller: &Caller, request: Request<Incoming>) -> 
 }
 
 fn extract(
-    api: &Api,
+    (work_dir, data): (&Path, &SharedData),
     transfer: &Transfer,
     query: &Query,
     archive: impl Read,
 ) -> Result<(), Box<Reply>> {
-    let directory = transfer.open(api)?;
+    let directory = transfer.open(work_dir)?;
     let path = proc_fd_path(&directory);
-    if transfer.is_used(&api.data.read().state) {
+    if transfer.is_used(&data.read().state) {
         return Err(reject(StatusCode::CONFLICT, IN_USE));
     }
     let is_empty = volume_archive::is_empty(&path).map_err(|error| failed(&error))?;
@@ -188,7 +200,7 @@ fn extract(
     })?;
     {
         // No task is launched while the state is locked.
-        let data = api.data.read();
+        let data = data.read();
         let was_filled =
             is_empty && !volume_archive::is_empty(&path).map_err(|error| failed(&error))?;
         if was_filled || transfer.is_used(&data.state) {
