@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use protocol::access::{Action, Rights};
 use protocol::v1;
-use scheduler_core::model::{Deployment, Instance, Job, Kind, Path, Service, Spec, Version};
+use scheduler_core::model::{
+    Deployment, Instance, Job, Kind, Path, Service, Spec, VERSIONS_MAX, Version,
+};
 use scheduler_core::services::{Condition, condition};
 use scheduler_core::volumes::Listed;
 use scheduler_core::{State, View};
@@ -115,10 +117,27 @@ impl<'a> Context<'a> {
 
     /// Returns whether the principal may view every service of a deployment.
     pub fn may_view_deployment(&self, deployment: &Deployment) -> bool {
-        deployment.actions().all(|action| match self.state.services.get(&action.service) {
-            Some(service) => self.may_view(&service.current.spec),
-            None => self.permissions.may_all(Action::ViewTasks),
+        // A deployment before a service's first version belongs to an earlier service with that id.
+        let is_own = |service: &&Arc<Service>| {
+            service.versions.len() >= VERSIONS_MAX
+                || service.versions.get_min().is_some_and(|(first, _)| *first <= deployment.version)
+        };
+        deployment.actions().all(|action| {
+            let service = self.state.services.get(&action.service).filter(is_own);
+            service.map_or_else(|| self.may_view_all(), |it| self.may_view(&it.current.spec))
         })
+    }
+
+    /// Returns whether the principal may view the tasks of every user.
+    pub fn may_view_all(&self) -> bool {
+        self.permissions.may_all(Action::ViewTasks)
+    }
+
+    /// Returns whether a group exists, and is empty or has a service that the principal may view.
+    pub fn may_view_group(&self, id: &Path) -> bool {
+        let mut services = self.state.services_in(id).peekable();
+        self.state.groups.contains_key(id)
+            && (services.peek().is_none() || services.any(|it| self.may_view(&it.current.spec)))
     }
 
     /// Iterates over the visible services of one kind below a group.

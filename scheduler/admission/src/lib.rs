@@ -5,7 +5,7 @@
 //!
 //! - [`json`], `error`, [`schema`], `http`: requests, responses and JSON documents.
 //! - `context`: the states that a request sees, and what its principal may view.
-//! - [`definition`]: the typed definitions of services and jobs.
+//! - [`definition`], `restate`: the typed definitions of services and jobs, and those of stored ones.
 //! - `rules`: the conditions that a template must meet.
 //! - `reader`: turns definitions into the scheduler's, within the limits of one request.
 //! - `intent`, `access`: what a request changes, and its authorization.
@@ -20,6 +20,7 @@ mod http;
 mod intent;
 pub mod json;
 mod reader;
+mod restate;
 mod rules;
 pub mod schema;
 

@@ -91,6 +91,7 @@ pub fn prepare(
     if let Some(receipt) = call.key.as_ref().and_then(|it| context.state.receipts.get(it)) {
         return Err(Success::decode(&receipt.response).respond(context, &request, receipt.reply));
     }
+    check_dry_run_spelling(&request).map_err(|it| api.error(it))?;
     request.body = Request::parse_body(call.body).map_err(|it| api.error(it))?;
     let mut reader = Reader::new(context, ports);
     let intent = api.translate(&mut reader, &request);
@@ -142,6 +143,17 @@ pub fn prepare(
         ports: Box::new(ports),
         bytes,
     }))
+}
+
+/// Unknown parameters are ignored, which would turn a misspelled dry run into a change.
+fn check_dry_run_spelling(request: &Request) -> Result<(), Error> {
+    let is_misspelled = |name: &str| {
+        name != "dryRun" && name.replace(['_', '-'], "").eq_ignore_ascii_case("dryrun")
+    };
+    if request.query.iter().any(|(name, _)| is_misspelled(name)) {
+        return Err(Error::BadRequest("The parameter of a dry run is 'dryRun'".into()));
+    }
+    Ok(())
 }
 
 /// Returns the response to a request that other changes kept outdating.

@@ -46,7 +46,9 @@ fn parse(id: &str) -> Result<Uuid, Error> {
 
 fn list(context: Context<'_>) -> Deployments {
     let all = context.state.deployments.values().chain(context.state.finished.iter().rev());
-    let visible = all.filter(|it| context.may_view_deployment(it));
+    let visible = all.filter(|it| {
+        context.may_view_deployment(it) && (it.actions().next().is_some() || context.may_view_all())
+    });
     Deployments { deployments: visible.map(|it| outcome(it)).collect() }
 }
 

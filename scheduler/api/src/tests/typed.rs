@@ -129,3 +129,64 @@ fn the_description_has_every_route_and_resolves_its_references() {
         assert!(description.pointer(reference).is_some(), "{reference}");
     }
 }
+
+#[test]
+fn sending_back_what_was_read_changes_nothing() {
+    let tuned = json!({
+        "id": "/g/tuned", "cmd": "a", "instances": 2, "constraints": [["hostname", "UNIQUE"]], "backoffFactor": 1.7,
+        "dependencies": ["/other"], "killSelection": "OLDEST_FIRST", "upgradeStrategy": {"minimumHealthCapacity": 0.3},
+        "unreachableStrategy": {"inactiveAfterSeconds": 5, "expungeAfterSeconds": 9}, "mesolith": {"canaries": 1},
+    });
+    for (kind, document) in [("apps", tuned), ("apps", bridged_app()), ("pods", pod())] {
+        let mut client = Client::new(Api::Marathon);
+        let id = path(document["id"].text());
+        client.apply(&format!("POST /{kind}"), document.clone());
+        let before = client.harness.state().services[&id].current.clone();
+        client.api = Api::Workloads;
+        let spec = client.get(&format!("/services{id}"))["spec"].clone();
+        client.apply("PUT /services?force=true", json!({"services": [spec]}));
+        let after = &client.harness.state().services[&id].current;
+        assert_eq!((&after.spec, after.scale), (&before.spec, before.scale), "{id}");
+    }
+    let (mut client, mut given) = (Client::new(Api::Workloads), job("R//PT1H"));
+    for (field, value) in [("retries", 3), ("count", 4), ("parallelism", 2), ("timeLimit", 60)] {
+        given["jobs"][0][field] = value.into();
+    }
+    client.apply("PUT /jobs", given);
+    let spec = client.get("/jobs/j")["spec"].clone();
+    assert_eq!(
+        client.apply("PUT /jobs", json!({"jobs": [spec]}))["jobs"][0]["action"],
+        "unchanged"
+    );
+}
+
+#[test]
+fn a_misspelled_dry_run_changes_nothing() {
+    let mut client = Client::new(Api::Workloads);
+    for name in ["dryrun", "dry_run", "dry-run"] {
+        assert_eq!(client.send(&format!("PUT /services?{name}=true"), service("web", "a")).0, 400);
+    }
+    assert!(client.harness.state().is_unused());
+}
+
+#[test]
+fn a_team_sees_neither_the_groups_nor_the_earlier_deployments_of_another() {
+    let as_user = |id: &str, user: &str| {
+        let mut body = service(id, "a");
+        body["services"][0]["template"]["containers"][0]["user"] = user.into();
+        body
+    };
+    let mut client = Client::new(Api::Workloads);
+    client.apply("PUT /services", as_user("a/web", "ann"));
+    client.apply("PUT /services", as_user("shared", "ann"));
+    client.apply("DELETE /services/shared", Value::Null);
+    client.apply("PUT /services", as_user("shared", "bob"));
+    let acls = r#"{"view_tasks": [{"principals": {"type": "ANY"}, "users": {"values": ["bob"]}},
+        {"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#;
+    let acls = std::sync::Arc::new(acls.parse().expect("valid"));
+    client.permissions = protocol::access::Rights::new(Some(acls), Some("bob".into()));
+    assert_eq!(client.get("/services/shared")["deployments"].items().len(), 1);
+    client.api = Api::Marathon;
+    assert_eq!(client.get("/groups")["groups"], json!([]));
+    assert_eq!(client.send("GET /groups/a", Value::Null).0, 404);
+}

@@ -68,6 +68,8 @@ body! {
         /// The principal that changed it.
         pub author: Option<String>,
         pub template: Template,
+        /// The job as `PUT jobs` takes it.
+        pub spec: JobDefinition,
         /// The job as Chronos's document.
         pub definition: Value,
         /// In the schedule's time zone.

@@ -121,6 +121,8 @@ body! {
         pub summary: ServiceSummary,
         pub framework_id: Option<String>,
         pub template: Template,
+        /// The current version as `PUT services` takes it.
+        pub spec: ServiceDefinition,
         /// The current version as a Marathon app or pod.
         pub definition: Value,
         pub instances: Vec<Instance>,

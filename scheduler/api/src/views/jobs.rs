@@ -1,5 +1,6 @@
 //! Renders jobs and their runs.
 
+use scheduler_admission::definition::JobDefinition;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Context, state_name};
 use scheduler_core::jobs::{Calendar, demand};
@@ -59,6 +60,7 @@ pub(crate) fn detail(context: Context<'_>, job: &Job) -> types::Job {
         defined_at: timestamp(job.defined_at),
         author: job.author.as_ref().map(ToString::to_string),
         template: Template::clone(&job.spec.task.template),
+        spec: JobDefinition::of(&job.name, &job.spec),
         definition: chronos::document(&job.name, &job.spec),
         next_runs: next_runs(&job.spec, job.next),
         satisfied_parents: job.satisfied.iter().map(ToString::to_string).collect(),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use scheduler_admission::definition::ServiceDefinition;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Context, state_name};
 use scheduler_core::model::{Instance, Kind, Scale, Service, VERSIONS_MAX, Version};
@@ -109,6 +110,7 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service 
         summary: summary(context, service, &mut 1),
         framework_id: context.framework().map(|it| it.wire_id.to_string()),
         template: Template::clone(&current.spec.template),
+        spec: ServiceDefinition::of(&service.id, &current.spec, current.scale),
         definition: marathon::with_instances(&service.id, &current.spec, current.scale),
         instances: service.instances.values().map(|it| instance(context, service, it)).collect(),
         versions: versions.collect(),

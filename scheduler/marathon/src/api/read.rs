@@ -26,7 +26,7 @@ pub fn read(context: Context<'_>, request: &Request) -> Response {
 
 fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
     let root = Path::root();
-    let is_group = |id: &Path| id.is_root() || context.state.groups.contains_key(id);
+    let is_group = |id: &Path| id.is_root() || context.may_view_group(id);
     let embed = Embed::of(request);
     let value = match Route::parse(&request.path)? {
         Route::Apps => return list_apps(context, request, (Some("apps"), &root), embed),

@@ -44,8 +44,10 @@ pub fn translate(reader: &mut Reader<'_>, request: &Request) -> Result<Intent, E
 /// Renders the app or pod that a request has changed.
 pub fn changed_service(context: Context<'_>, request: &Request, id: &Path) -> Value {
     let embed = Embed { tasks: true, ..Embed::of(request) };
-    context.state.service(id).map_or(Value::Null, |it| match it.current.spec.kind {
-        Kind::App => apps::app(context, it, embed),
-        Kind::Pod => pods::definition(id, &it.current, embed.visibility),
+    context.state.service(id).map_or(serde_json::json!({"id": id.as_str()}), |it| {
+        match it.current.spec.kind {
+            Kind::App => apps::app(context, it, embed),
+            Kind::Pod => pods::definition(id, &it.current, embed.visibility),
+        }
     })
 }

@@ -12,7 +12,10 @@ use scheduler_admission::json::timestamp;
 pub(crate) fn group(context: Context<'_>, id: &Path, embed: Embed) -> Value {
     let is_child = |path: &Path| path.parent().as_ref() == Some(id);
     let members = |kind| context.services(id, kind).filter(|it| is_child(&it.id));
-    let groups = context.state.groups_in(id).filter(|(path, _)| is_child(path));
+    let groups = context
+        .state
+        .groups_in(id)
+        .filter(|(path, _)| is_child(path) && context.may_view_group(path));
     let own = context.state.groups.get(id).cloned().unwrap_or_default();
     json!({
         "id": id.as_str(),

@@ -104,6 +104,14 @@ fn restore(app: &mut Value, stored: &Value) {
     let Some(container) = app.get_mut("container").filter(|it| it.is_object()) else { return };
     let stored = &stored["container"];
     container.set("linuxInfo", stored["linuxInfo"].clone());
+    // The client reads this field without failing, but drops it.
+    let pull_config = &stored["docker"]["pullConfig"];
+    if let Some(docker) = container.get_mut("docker").filter(|it| it.is_object())
+        && docker["pullConfig"].is_null()
+        && pull_config["secret"].as_str().is_some_and(|it| !secrets[it].is_null())
+    {
+        docker.set("pullConfig", pull_config.clone());
+    }
     for mapping in list(container, "portMappings").into_iter().flatten() {
         let is_same =
             |it: &&Value| ["name", "containerPort"].iter().all(|key| it[key] == mapping[key]);
