@@ -35,7 +35,9 @@ pub(super) fn fire(job: &Job, now: Time) -> Vec<Event> {
 /// Skips the slots before a restore, because they may have run after the backup.
 pub(super) fn skip_until(job: &Job, restored_at: Time, now: Time) -> Option<Event> {
     let Trigger::Schedule(schedule) = &job.spec.trigger else { return None };
-    let first = job.next.filter(|it| *it < restored_at.min(now) && !job.spec.is_suspended)?;
+    // A later definition gets its overdue slot, as on any cluster.
+    let is_restored = job.defined_at < restored_at && !job.spec.is_suspended;
+    let first = job.next.filter(|it| is_restored && *it < restored_at.min(now))?;
     let calendar = Calendar::new(schedule).ok()?;
     let slots = calendar.starting_at(Some(first)).take_while(|it| *it <= restored_at);
     let count = slots.take(COUNTED_SLOTS_MAX as usize).count() as u32;

@@ -126,6 +126,8 @@ pub fn complete(
     for event in events.iter() {
         let Event::ServiceDefined { service: id, spec, .. } = event else { continue };
         let existing = state.services.get(id);
+        // Scaling or changing a service whose volumes have no owner does not claim them.
+        let is_creator = existing.is_none_or(|it| spec.is_some() && it.instances.is_empty());
         let spec = spec.as_ref().or(existing.map(|it| &it.current.spec));
         let Some(needs) = spec.map(|it| &it.needs).filter(|it| it.is_stateful()) else { continue };
         let known = existing.and_then(|it| it.owner.as_ref());
@@ -137,7 +139,7 @@ pub fn complete(
             );
             return Err(Rejection::Invalid { id: id.clone(), field: "volumes", cause });
         }
-        let owner = caller.filter(|_| known.is_none()).cloned();
+        let owner = caller.filter(|_| is_creator && known.is_none()).cloned();
         owners.extend(owner.map(|owner| Event::OwnerAssigned { service: id.clone(), owner }));
     }
     events.extend(owners);

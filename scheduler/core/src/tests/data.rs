@@ -293,3 +293,13 @@ fn scaling_down_stops_the_highest_index() {
     harness.run(4, |_| ());
     assert_eq!(states(&harness), [VolumeState::InUse, VolumeState::InUse, VolumeState::Idle]);
 }
+
+#[test]
+fn changing_a_service_does_not_claim_volumes_without_an_owner() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.deploy("db", database(1, 100), Scale::Count(1));
+    harness.run(2, |_| ());
+    let command = define("db", database(2, 100));
+    harness.commit(|it, host| it.decide_as(host, &command, Some(&"ops".into()))).expect("accepted");
+    assert_eq!(volumes(&harness)[0].owner, None);
+}

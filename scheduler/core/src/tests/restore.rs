@@ -115,3 +115,18 @@ fn slots_and_indexes_that_may_have_run_are_not_repeated() {
         assert_eq!(harness.job_tasks("report").len(), 1, "the next slot runs");
     }
 }
+
+#[test]
+fn a_job_that_is_defined_after_a_restore_gets_its_overdue_slot() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.define_job("other", job_spec());
+    let (backup, start) = (harness.backup(), harness.host.world.now);
+    harness.run(5, |_| ());
+    let restore = harness.restore(&backup, true);
+    reconnect(&mut harness, &restore, [0]);
+    harness.run(2, |_| ());
+    let trigger = Trigger::Schedule(parse_interval("R1//P1D", None, start).expect("valid"));
+    harness.define_job("new", JobSpec { trigger, missed: Missed::Latest, ..job_spec() });
+    let totals = &harness.state().jobs["new"].totals;
+    assert_eq!((totals.runs, totals.missed), (1, 0));
+}
