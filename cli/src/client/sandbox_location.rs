@@ -113,6 +113,10 @@ pub(super) async fn read_file(
     send(agent, &path, &Call { read_file, ..of_type(call::Type::ReadFile) }).await
 }
 
+/// Mesos agents give no cause.
+const MESOS_FORBIDDEN: &str = "its ACLs deny access_sandboxes; without --authenticate_http_readwrite, \
+                               a Mesos agent ignores the credential of this request";
+
 fn of_type(kind: call::Type) -> Call {
     Call { r#type: Some(kind.into()), ..Call::default() }
 }
@@ -134,7 +138,10 @@ async fn send(
     }
     let agent = agent.clone();
     if !status.is_success() {
-        let text = String::from_utf8_lossy(&body).trim().to_owned();
+        let text = match String::from_utf8_lossy(&body).trim() {
+            "" if status == StatusCode::FORBIDDEN => MESOS_FORBIDDEN.to_owned(),
+            text => text.to_owned(),
+        };
         return Err(OutputError::Rejected {
             agent,
             path: path.to_owned(),

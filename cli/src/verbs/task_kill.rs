@@ -4,7 +4,7 @@ use std::fmt;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::Args;
 use protocol::v1::{ContainerId, Task};
 use serde::Serialize;
@@ -52,6 +52,9 @@ impl TaskKill {
         let leader = self.selector.leader();
         let (mut task, _) = self.selector.find(&leader).await?;
         if !task.state().is_terminal() {
+            // The kill would be delivered at the next switch, which may be weeks later.
+            let is_standby = leader.takeover().await.is_ok_and(|it| it.state == "standby");
+            ensure!(!is_standby, "the masters stand by, and Mesos runs the cluster; kill it there");
             leader.kill(&task, self.grace_period).await?;
         }
         while !task.state().is_terminal() {

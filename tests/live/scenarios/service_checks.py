@@ -63,7 +63,6 @@ def health(path: str, protocol: str = "HTTP", limit: int = 0) -> dict:
 def run(mesolith: str, rng: Random) -> None:
     with user_of(mesolith, 1, 1) as user:
         apps = Apps(user)
-        wait("the scheduler", lambda: apps.get("info").get("frameworkId"))
         for path, status in [("moved", 302), ("live", 200), ("lenient", 200), ("first", 200), ("plan", 503)]:
             apps.respond(path, status)
         apps.create("moved", healthChecks=[health("moved"), health("moved", "MESOS_HTTP") | {"gracePeriodSeconds": 0}, health("", "TCP")])

@@ -1,6 +1,7 @@
 //! `mesolith migrate --preflight`: lists what in a running Mesos cluster blocks the switch or will behave differently.
 
 use std::char::REPLACEMENT_CHARACTER;
+use std::collections::BTreeSet;
 
 use protocol::v1::master::response::GetState;
 use protocol::v1::master::response::get_agents::Agent;
@@ -77,8 +78,17 @@ pub(super) fn findings(state: &GetState) -> Vec<Finding> {
         }
         found.extend(problems.into_iter().map(finding));
     };
+    let tasks = state.get_tasks.iter().flat_map(|it| &it.tasks);
+    let executors = state.get_executors.iter().flat_map(|it| &it.executors);
+    let busy: BTreeSet<&str> = tasks
+        .map(|it| &*it.agent_id.value)
+        .chain(executors.map(|it| &*it.agent_id.value))
+        .collect();
     for agent in state.get_agents.iter().flat_map(|it| &it.agents) {
-        add("agent", &agent.agent_info.id.clone().unwrap_or_default().value, of_agent(agent));
+        let id = agent.agent_info.id.clone().unwrap_or_default().value;
+        let is_hidden = !agent.allocated_resources.is_empty() && !busy.contains(id.as_str());
+        let reason = "its tasks cannot be checked, because the principal may not view them";
+        add("agent", &id, [of_agent(agent), applicable([(is_hidden, BLOCKS, reason)])].concat());
     }
     let frameworks = state.get_frameworks.iter().flat_map(|it| &it.frameworks);
     for framework in frameworks.filter(|it| !it.connected) {
@@ -168,13 +178,16 @@ mod tests {
             json!({"name": id, "task_id": {"value": id}, "framework_id": {"value": "f"}, "agent_id": {"value": "new"},
                 "state": "TASK_RUNNING", "container": {"type": "MESOS", "mesos": {"image": {"type": image}}}})
         };
+        let mut hidden = agent("hidden", "1.11.0");
+        hidden["allocated_resources"] =
+            json!([{"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}]);
         let state = json!({
-            "get_agents": {"agents": [agent("old", "1.9.0"), agent("new", "1.11.0")]},
+            "get_agents": {"agents": [agent("old", "1.9.0"), agent("new", "1.11.0"), hidden]},
             "get_tasks": {"tasks": [task("oci", "DOCKER"), task("appc", "APPC")]},
         });
         let state = protocol::json::from_slice(state.to_string().as_bytes()).expect("a state");
         let found = findings(&state);
         let found: Vec<_> = found.iter().map(|it| (it.id.as_str(), it.effect)).collect();
-        assert_eq!(found, [("old", BLOCKS), ("appc", FAILS)]);
+        assert_eq!(found, [("old", BLOCKS), ("hidden", BLOCKS), ("appc", FAILS)]);
     }
 }

@@ -123,7 +123,10 @@ impl Migrate {
             .post_json("/takeover/switch-back", &json!({}))
             .await
             .context("cannot switch back")?;
-        if wait_for_zookeeper(&leader, "unpublished").await? {
+        let is_published = wait_for_zookeeper(&leader, "unpublished").await?;
+        if status.state == "standby" {
+            say("the Mesolith masters already stand by");
+        } else if is_published {
             say(
                 "switched back: agents and zk:// frameworks now move to Mesos, and the Mesolith masters stand by",
             );

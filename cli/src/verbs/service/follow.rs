@@ -11,7 +11,7 @@ use scheduler_api::types::{
     Deployment, DeploymentProgress, DeploymentState, Failure, Service, ServiceState, ServiceSummary,
 };
 
-use crate::client::Leader;
+use crate::client::{Leader, ServiceError};
 use crate::exit;
 use crate::plain::plain;
 use crate::say::say;
@@ -26,6 +26,9 @@ const OUTPUT_LINES: u64 = 20;
 const OUTPUTS_MAX: usize = 5;
 /// The agent of a failed task may be dead.
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(10);
+
+const HIDDEN: &str =
+    "the change was accepted; its services are now removed, or the ACLs do not let you view them";
 
 /// The flags of every command that waits for a deployment.
 #[derive(Clone, Copy, Debug, Args)]
@@ -44,6 +47,8 @@ enum End {
     Ended(Box<Deployment>),
     AwaitsPromotion,
     TimedOut,
+    /// The ACLs hide the deployment, as they do once its services are removed.
+    Hidden,
 }
 
 impl WaitFlags {
@@ -61,6 +66,7 @@ impl WaitFlags {
             }
             match self.follow(&leader, id).await? {
                 End::AwaitsPromotion => {}
+                End::Hidden => say(HIDDEN),
                 End::Ended(it) if it.state == DeploymentState::Succeeded => {}
                 End::Ended(it) => {
                     code = exit::FAILED.into();
@@ -82,7 +88,10 @@ impl WaitFlags {
         let (mut progress_at, mut best) = (Instant::now(), (0, 0));
         loop {
             let DeploymentProgress { deployment, pending } =
-                leader.workloads(&format!("deployments/{id}")).await?;
+                match leader.workloads(&format!("deployments/{id}")).await {
+                    Err(error) if ServiceError::is_not_found(&error) => return Ok(End::Hidden),
+                    progress => progress?,
+                };
             if deployment.state != DeploymentState::Running {
                 conclude(leader, &deployment, &printed).await;
                 return Ok(End::Ended(Box::new(deployment)));
