@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use clap::{Args, Command, CommandFactory};
+use clap::{Args, Command, CommandFactory, Id};
 use clap_complete::Shell;
 
 const EXAMPLES: &str = "\
@@ -26,6 +26,11 @@ fn visible(command: &Command) -> Command {
     let arguments = command.get_arguments().filter(|argument| !argument.is_hide_set());
     let verbs = command.get_subcommands().filter(|verb| !verb.is_hide_set());
     let named = Command::new(name).about(about).args(arguments.cloned());
+    // An argument can require a group.
+    let is_kept = |id: &Id| named.get_arguments().any(|argument| argument.get_id() == id);
+    let groups = command.get_groups().filter(|group| group.get_args().all(is_kept));
+    let groups: Vec<_> = groups.cloned().collect();
+    let named = named.groups(groups);
     let version =
         command.get_version().map(|version| -> &'static str { version.to_owned().leak() });
     let named = if let Some(version) = version { named.version(version) } else { named };
