@@ -69,25 +69,25 @@ async fn get(
     });
     let response = client.request(request).await.map_err(|error| root_cause(&error))?;
     let status = response.status();
-    Ok((status, if *reads_body { Some(read(response).await?) } else { None }))
+    Ok((status, if *reads_body { Some(read(response).await) } else { None }))
 }
 
-/// Reads a response up to the size limit.
-async fn read(response: http::Response<Incoming>) -> Result<Response, String> {
+/// Reads a response up to the size limit. The status decides the check, so a body that breaks off is no failure: many
+/// servers end theirs by closing the connection without TLS's `close_notify`.
+async fn read(response: http::Response<Incoming>) -> Response {
     let (head, mut body) = response.into_parts();
     let mut bytes = Vec::new();
     while bytes.len() < BODY_BYTES_MAX
-        && let Some(frame) = body.frame().await
+        && let Some(Ok(frame)) = body.frame().await
     {
-        let frame = frame.map_err(|error| root_cause(&error))?;
         let data = frame.data_ref().into_iter().flatten();
         bytes.extend(data.take(BODY_BYTES_MAX - bytes.len()).copied());
     }
     let content_type = head.headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
     let media_type = content_type.and_then(|it| it.split(';').next()).unwrap_or_default().trim();
-    Ok(Response {
+    Response {
         status: head.status.as_u16(),
         content_type: media_type.chars().take(MEDIA_TYPE_CHARS_MAX).collect(),
         body: String::from_utf8_lossy(&bytes).into_owned(),
-    })
+    }
 }
