@@ -24,7 +24,7 @@ FIXTURE = Path(__file__).parent.parent / "fixtures/level-4.tar.gz"
 SMALL = {"cpus": 0.1, "mem": 32}
 APPS = [
     {"id": "/prod/db", "cmd": "exec sleep 7001", "container": {"volumes": [{"containerPath": "data", "persistent": {"size": 8}}]}},
-    {"id": "/prod/api", "args": ["sleep", "7002"], "instances": 2, "labels": {"a": "b"}, "env": {"X": "1"}, "dependencies": ["db"]},
+    {"id": "/prod/api", "args": ["sleep", "7002"], "instances": 2, "labels": {"a": "b"}, "env": {"X": "1"}, "dependencies": ["/prod/db"]},
     {"id": "/daemon", "cmd": "exec sleep 7003", "mesolith": {"perAgent": True}},
     {
         "id": "/image",
@@ -126,7 +126,8 @@ def run(mesolith: str, _: Random) -> None:
         canary(user, 7006)
         canary(user, 7007)
         gate = user.directory / "gate"
-        user.run("job", "run", "array", "-d", "--count", "5", "--parallelism", "3", "--mem", "32", "--", f"[ -e {gate} ] || exec sleep 7008")
+        command = f"[ -e {gate} ] || exec sleep 7008"
+        user.run("job", "run", "array", "-d", "--count", "5", "--parallelism", "3", "--mem", "32", "--", command)
         wait("the array to run", lambda: list(sleepers().values()).count(b"7008") == 3)
         processes, before = sleepers(), responses(cluster.masters[user.leader()]["address"])
         assert len(processes) == 14, processes
