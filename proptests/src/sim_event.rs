@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol::agents::{from_agent, to_agent};
 use statemachine::{Command, FrameworkId, FrameworkMessage, Session, TaskId};
 
-use crate::client::{ContainerEvent, UserRequest};
+use crate::client::ContainerEvent;
 use crate::cluster::Node;
 
 /// A process or host that can be partitioned.
@@ -117,6 +117,23 @@ pub struct Request {
     pub command: Command,
     /// Set for scheduler calls, which use separate connections.
     pub call: Option<Call>,
+}
+
+/// A write request of Marathon's or Chronos's API.
+#[derive(Clone, Debug)]
+pub struct UserRequest {
+    /// The request.
+    pub request: scheduler_api::Request,
+    /// Its `Idempotency-Key`, which a retry repeats.
+    pub key: u64,
+    /// The id of the service or the name of the job that it changes.
+    pub workload: String,
+    /// The API that it is for.
+    pub api: scheduler_api::Api,
+    /// Whether it asks to destroy the service's volumes.
+    pub destroys: bool,
+    /// The number of restores before it was first sent. A user does not retry across a restore.
+    pub restores: u32,
 }
 
 /// A scheduler's call.

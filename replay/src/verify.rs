@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
+use history::Place;
 use history::decoded::Decoded;
 use history::hex;
 use history::journal::{Journal, JournalError, MARK};
 use history::past::Past;
-use history::renderer::Place;
 use history::snapshot::Base;
 use journal::ReadError;
 use serde::Serialize;

@@ -9,3 +9,4 @@ pub mod images;
 pub mod isolators;
 pub mod launcher;
 pub mod storage;
+pub mod volume_archive;

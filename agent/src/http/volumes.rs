@@ -9,8 +9,8 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use agent_containers::storage::volume_archive::{self, StagedImport};
 use agent_containers::storage::volume_paths::VolumePath;
+use agent_containers::volume_archive::{self, StagedImport};
 use agent_core::state::State;
 use agent_model::error_text::error_chain;
 use agent_model::volume::Volume;

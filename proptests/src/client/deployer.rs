@@ -6,12 +6,13 @@ use scheduler_core::model::{Scale, Service};
 use serde_json::json;
 use statemachine::AgentId;
 
+use super::Program;
 use super::definition::document;
-use super::{Program, UserRequest};
 use crate::cluster::Quorum;
 use crate::environment::Environment;
 use crate::invariants::Oracle;
 use crate::plan::{Definition, Kind, ServiceChange};
+use crate::sim_event::UserRequest;
 
 /// The user, with the definitions that it last deployed.
 #[derive(Debug, Default)]

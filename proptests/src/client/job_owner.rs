@@ -3,11 +3,12 @@
 use serde_json::{Value, json};
 use statemachine::State;
 
-use super::{Program, UserRequest};
+use super::Program;
 use crate::cluster::Quorum;
 use crate::environment::Environment;
 use crate::plan::{JobChange, Release};
 use crate::sim_event::SimEvent;
+use crate::sim_event::UserRequest;
 
 /// The roles whose tasks are evicted: that of the jobs, and one of the simulated frameworks'.
 const PREEMPTIBLE: [&str; 2] = ["jobs", "eng"];

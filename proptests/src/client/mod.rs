@@ -21,4 +21,3 @@ pub use operator::Operator;
 pub use program::Program;
 pub use quorum_operator::QuorumOperator;
 pub use scheduler::{Behavior, Scheduler};
-pub use user::UserRequest;

@@ -3,9 +3,10 @@
 use scheduler_core::model::{Instance, Service};
 use serde_json::json;
 
-use super::{Agent, UserRequest};
+use super::Agent;
 use crate::cluster::Quorum;
 use crate::environment::Environment;
+use crate::sim_event::UserRequest;
 
 /// Wipes the instances whose persistent volumes no host has, and those that can no longer write to an external volume
 /// although the masters cannot know that.

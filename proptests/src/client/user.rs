@@ -6,27 +6,10 @@ use statemachine::cluster::FeatureLevel;
 
 use crate::cluster::Quorum;
 use crate::environment::Environment;
-use crate::sim_event::SimEvent;
+use crate::sim_event::{SimEvent, UserRequest};
 
 /// The longest time before a request is repeated.
 const RETRY_MS_MAX: u64 = 6_000;
-
-/// A write request of Marathon's or Chronos's API.
-#[derive(Clone, Debug)]
-pub struct UserRequest {
-    /// The request.
-    pub request: Request,
-    /// Its `Idempotency-Key`, which a retry repeats.
-    pub key: u64,
-    /// The id of the service or the name of the job that it changes.
-    pub workload: String,
-    /// The API that it is for.
-    pub api: Api,
-    /// Whether it asks to destroy the service's volumes.
-    pub destroys: bool,
-    /// The number of restores before it was first sent. A user does not retry across a restore.
-    restores: u32,
-}
 
 impl UserRequest {
     /// Creates a request about a workload.

@@ -12,10 +12,10 @@ use super::frontend::{Frontend, Output};
 use super::process::{Process, Report, Services};
 use super::{EPOCH_MS, Node};
 use crate::bug::Bug;
-use crate::client::UserRequest;
 use crate::environment::Environment;
 use crate::executor::lock;
 use crate::invariants::reads;
+use crate::sim_event::UserRequest;
 use crate::sim_event::{End, Endpoint, Generation, OPERATOR, Request, SimEvent, ToClient};
 
 /// Interval between two health checks.

@@ -7,7 +7,7 @@ use statemachine::Batch;
 
 use crate::journal::{Journal, JournalError};
 use crate::past::Past;
-use crate::renderer::Place;
+use crate::place::Place;
 
 /// The next step of a replay.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use scheduler_core::Record;
 use statemachine::{Batch, Time};
 
 use crate::journal::{Journal, JournalError};
-use crate::renderer::Place;
+use crate::place::Place;
 
 /// Entries per unit of work of a read-ahead thread.
 const CHUNK: u64 = 1024;

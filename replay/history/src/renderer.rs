@@ -10,18 +10,8 @@ use crate::facts::{self, Facts};
 use crate::filter::{Field, Filter};
 use crate::line::Line;
 use crate::names::Names;
+use crate::place::Place;
 use crate::{moment, services};
-
-/// An entry's position in the Raft log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
-    /// The entry's index.
-    pub index: u64,
-    /// The entry's term.
-    pub term: u64,
-    /// Whether the entry is known to be committed.
-    pub committed: bool,
-}
 
 /// Renders entries in order, tracking the ids that they assign.
 #[derive(Clone, Debug)]

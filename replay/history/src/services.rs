@@ -39,7 +39,8 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         | Event::ServiceTerminated { .. }
         | Event::JobDeleted { .. }
         | Event::JobTerminated { .. }
-        | Event::JobMarkedSuccessful { .. } => it,
+        | Event::JobMarkedSuccessful { .. }
+        | Event::ClusterHandedBack {} => it,
         Event::BackoffChanged { backoff, .. } => {
             it.number("delay_ms", backoff.map_or(0, |it| it.delay_ms))
         }
@@ -148,7 +149,6 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .maybe("reason", fault.as_ref().map(|it| &it.cause))
             .maybe("message", fault.as_ref().map(|it| &it.message)),
         Event::ClusterTakenOver { agents } => it.number("marks", agents.marks.len()),
-        Event::ClusterHandedBack {} => it,
         Event::AgentMarkApplied { agent_id } => it.text("agent_id", agent_id),
     };
     it.0

@@ -125,7 +125,9 @@ impl Listings {
                 );
             }
         }
-        let mut header = json!({"cluster_id": after.state.cluster.id, "after": place(store, after)?, "total": items.len(), "counts": counts});
+        let mut header = json!({
+            "cluster_id": after.state.cluster.id, "after": place(store, after)?, "total": items.len(), "counts": counts,
+        });
         let items = &items[request.window(items.len())?];
         if let Some(before) = before {
             header["before"] = place(store, before)?;

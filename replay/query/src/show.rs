@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use history::Place;
 use history::decoded::with_records;
 use history::facts::Facts;
 use history::item::{Change, changes};
@@ -13,7 +14,7 @@ use history::messages::{self, EmbeddedMessage};
 use history::moment::{self, Moment};
 use history::names::Names;
 use history::past::PastError;
-use history::renderer::{LineRenderer, Place, render_entry};
+use history::renderer::{LineRenderer, render_entry};
 use history::states::States;
 use history::workloads::{self, DEFINITION, ItemChange, definition_of};
 use protocol::redact::MASK;

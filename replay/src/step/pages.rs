@@ -7,7 +7,7 @@ use history::batches::Next;
 use history::journal::Journal;
 use history::line::Line;
 use history::past::{Past, PastError};
-use history::renderer::{LineRenderer, Place};
+use history::{LineRenderer, Place};
 use statemachine::{Batch, Event, State, Time, apply};
 
 use super::action::Way;

@@ -26,6 +26,7 @@ mod event;
 mod host;
 pub mod jobs;
 pub mod model;
+mod mutation;
 pub mod pattern;
 pub mod placement;
 pub mod preemption;
@@ -42,20 +43,6 @@ pub use engine::{HEALTH_CAUSE, Options, SESSION, Scheduler, Switch};
 pub use event::{Event, apply};
 pub use host::{Host, JobLaunch, Launch, View, Wire};
 pub use model::State;
-
 #[cfg(feature = "simulation")]
-thread_local! {
-    /// The name of the bug that a mutation test has planted on this thread.
-    pub static PLANTED: std::cell::Cell<Option<&'static str>> = const { std::cell::Cell::new(None) };
-}
-
-#[cfg(feature = "simulation")]
-fn planted(bug: &str) -> bool {
-    PLANTED.get() == Some(bug)
-}
-
-/// Returns whether a mutation test has planted this bug: never, so the compiler removes the bug's branch.
-#[cfg(not(feature = "simulation"))]
-const fn planted(_bug: &str) -> bool {
-    false
-}
+pub use mutation::PLANTED;
+use mutation::planted;

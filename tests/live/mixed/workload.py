@@ -58,7 +58,9 @@ class Framework(Client):
     def send(self, kind: str, body: dict) -> None:
         self.driver._send({"type": kind, "framework_id": {"value": self.framework_id}, kind.lower(): body})
 
-    def start(self, name: str, agent_id: str, command: str = "sleep 3600", kind: str = "command", new_volume: str = "", **fields: object) -> None:
+    def start(
+        self, name: str, agent_id: str, command: str = "sleep 3600", kind: str = "command", new_volume: str = "", **fields: object
+    ) -> None:
         """Runs a task of the kind `command`, `group` or `executor`, and waits until its process has started."""
         self.submit(name, agent_id, f"echo $$ >> {self.directory}/{name}.pid; exec {command}", kind, new_volume, create=True, **fields)
         self.wait_state(name, "TASK_RUNNING", TIMEOUT)

@@ -10,7 +10,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("agent", "checkpoint runtime http run"),
     (
         "agent/containers",
-        "download launcher storage fetcher images container checks isolators containerizer",
+        "download launcher storage fetcher images volume_archive container checks isolators containerizer",
     ),
     ("agent/core", "outlet state history decide"),
     (
@@ -21,11 +21,15 @@ const LAYERS: &[(&str, &str)] = &[
     ("statemachine", "types model allocator events commands codec invariants api"),
     (
         "scheduler/core",
-        "template model event codec host placement volumes preemption services jobs drain engine",
+        "mutation pattern template model event codec host placement volumes preemption services jobs \
+         drain engine",
     ),
-    ("scheduler/chronos", "schema definition describe views statistics api"),
-    ("scheduler/marathon", "schema definition views events api"),
-    ("scheduler/admission", "json error schema http context definition rules reader intent access"),
+    ("scheduler/chronos", "schema template definition describe views statistics api"),
+    ("scheduler/marathon", "schema definition views api events"),
+    (
+        "scheduler/admission",
+        "json error schema http context definition restate rules reader intent access",
+    ),
     ("scheduler/api", "types views routes openapi dispatch change"),
     ("journal", "runtime types storage reader raft service"),
     ("libmesos", "runtime transport state executor scheduler java"),

@@ -5,6 +5,5 @@ pub(crate) mod confined_path;
 pub mod root_volumes;
 pub(crate) mod sandbox;
 pub mod secret_resolver;
-pub mod volume_archive;
 pub mod volume_directories;
 pub mod volume_paths;

@@ -209,7 +209,7 @@ impl Transition<'_> {
             command,
             info: launch.container.clone(),
             share: share(launch),
-            grace: super::container::DEFAULT_KILL_GRACE,
+            grace: super::grace::DEFAULT_KILL_GRACE,
             ..ContainerLaunch::default()
         }
     }

@@ -18,6 +18,7 @@ use protocol::v1::task_status::Reason;
 
 use super::check::kill_cause;
 use super::client_container::end_of;
+use super::grace::DEFAULT_KILL_GRACE;
 use super::launch::ALLOWANCE_NOTE;
 use super::leave::LEAVING_GRACE_MAX;
 use super::live::{LiveContainer, Termination};
@@ -29,8 +30,6 @@ use crate::state::apply::framework_id;
 use crate::state::event::Event;
 use crate::state::{Executor, Task};
 
-/// Kill grace period of a task without a kill policy.
-pub(super) const DEFAULT_KILL_GRACE: Duration = Duration::from_secs(3);
 /// Raw wait status of an executor whose exit status is unknown.
 pub(super) const UNKNOWN_STATUS: i32 = -1;
 

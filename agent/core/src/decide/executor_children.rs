@@ -13,7 +13,7 @@ use protocol::v1::agent::call::LaunchContainer;
 
 use super::Transition;
 use super::client_container::own_allocation;
-use super::container::DEFAULT_KILL_GRACE;
+use super::grace::DEFAULT_KILL_GRACE;
 use crate::state::Executor;
 
 impl Transition<'_> {

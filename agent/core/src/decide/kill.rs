@@ -44,7 +44,7 @@ impl Transition<'_> {
         let Some(task) = self.state.tasks.get(key) else { return };
         let own = task.info.as_ref().map(|info| kill_grace(info, self.settings));
         let requested = policy.and_then(|policy| policy.grace_period).map(duration);
-        let grace = requested.or(own).unwrap_or(super::container::DEFAULT_KILL_GRACE);
+        let grace = requested.or(own).unwrap_or(super::grace::DEFAULT_KILL_GRACE);
         let is_running = task.state() == v1::TaskState::TaskRunning;
         let known = self.state.executors.get(executor);
         let container_id = known.and_then(|known| known.container_of(&key.task_id));

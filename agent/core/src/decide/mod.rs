@@ -11,6 +11,7 @@ mod container;
 mod discard;
 mod effect;
 mod executor_children;
+mod grace;
 mod group;
 mod group_call;
 mod input;

@@ -112,7 +112,10 @@ mod tests {
     #[test]
     fn agents_that_are_not_connected_block() {
         let info = |id: &str| json!({"hostname": "h", "id": {"value": id}});
-        let agent = |id: &str, active: bool, deactivated: bool| json!({"agent_info": info(id), "active": active, "deactivated": deactivated, "version": "1.11.0"});
+        let agent = |id: &str, active: bool, deactivated: bool| {
+            let (info, version) = (info(id), "1.11.0");
+            json!({"agent_info": info, "active": active, "deactivated": deactivated, "version": version})
+        };
         let agents =
             [agent("up", true, false), agent("down", false, false), agent("drained", false, true)];
         let state = state(

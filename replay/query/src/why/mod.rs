@@ -10,13 +10,13 @@ mod show;
 #[cfg(test)]
 mod tests;
 
+use history::Place;
 use history::decoded::{Decoded, with_records};
 use history::explanation::AskError;
 use history::journal::{Journal, JournalError};
 use history::moment::Moment;
 use history::names::Names;
 use history::past::PastError;
-use history::renderer::Place;
 use history::suggest::Unknown;
 use protocol::redact::uri_passwords;
 use serde::{Deserialize, Serialize};

@@ -157,7 +157,9 @@ fn replace(
                 listed.extend(own.ancestors().chain([own]));
             }
             _ => {
-                reader.report.error(format!("{path}/id"), format!("must be a valid id within {id}"))
+                reader
+                    .report
+                    .error(format!("{path}/id"), format!("must be a valid id within {id}"));
             }
         }
     }

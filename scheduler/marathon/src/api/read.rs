@@ -24,6 +24,7 @@ pub fn read(context: Context<'_>, request: &Request) -> Response {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one short arm per route")]
 fn body(context: Context<'_>, request: &Request) -> Result<Vec<u8>, Error> {
     let root = Path::root();
     let is_group = |id: &Path| id.is_root() || context.may_view_group(id);
