@@ -177,6 +177,8 @@ class Switch(Migration):
         self.site.processes.pop(self.site.spare_agent).wait(TIMEOUT)
         wait("the end of its task", lambda: not is_running(pid))
         assert self.gone not in self.states()
+        # A Mesos agent keeps the id of a gone agent until an operator removes it.
+        (self.site.directory / str(self.site.spare_agent) / "meta/slaves/latest").unlink(missing_ok=True)
 
     def read_sandboxes(self) -> None:
         site = self.site
