@@ -17,6 +17,7 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// Simulate clusters under seeded crashes and partitions, and check invariants after every event.
 #[derive(Debug, Parser)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 struct Options {
     /// Number of seeds to run; with --bugs, the maximum per bug.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
@@ -175,7 +176,9 @@ fn run_seeds(options: &Options) -> Result<u64, PlanError> {
         let plan = generate(seed);
         if options.keep_going {
             let found = violations(&plan);
-            found.iter().for_each(|it| print_line(format_args!("seed {seed}: {it}")));
+            for violation in &found {
+                print_line(format_args!("seed {seed}: {violation}"));
+            }
             totals.runs += 1;
             totals.violations += found.len() as u64;
             continue;

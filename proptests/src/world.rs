@@ -108,7 +108,7 @@ impl World {
             SimEvent::Tick(endpoint, generation) => self.tick(endpoint, generation),
             SimEvent::Operate => self.operate(),
             SimEvent::User(request) if !self.env.healed => {
-                request.send(&self.quorum, &mut self.env)
+                request.send(&self.quorum, &mut self.env);
             }
             SimEvent::User(_) => {}
             SimEvent::Revive(number) => {

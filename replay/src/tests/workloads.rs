@@ -138,15 +138,15 @@ fn a_change_of_only_the_scheduler_has_its_own_time_and_author() {
     let mut recording = Recording::new();
     recording.step(|harness| harness.deploy("idle", spec(1), Scale::Count(0)));
     let before = recording.step(|harness| harness.define_job("backup", job_spec()));
-    let changed = recording.step(|harness| {
+    let deployed = recording.step(|harness| {
         harness.host.author = Some("ann".into());
         harness.deploy("idle", spec(2), Scale::Count(0))
     });
     let (_dir, journal) = recording.finish();
     let [before, after] =
-        [before, changed].map(|at| States::at(&journal, Moment::Time(at)).expect("a state"));
-    assert_eq!((after.index, after.time), (before.index + 1, changed));
-    assert!(after.cluster.cluster.now < changed, "the entry has no event of the cluster");
+        [before, deployed].map(|at| States::at(&journal, Moment::Time(at)).expect("a state"));
+    assert_eq!((after.index, after.time), (before.index + 1, deployed));
+    assert!(after.cluster.cluster.now < deployed, "the entry has no event of the cluster");
     let changes: Vec<_> =
         workloads::changes(&before, &after, true).iter().map(ToString::to_string).collect();
     let [change] = &changes[..] else { panic!("{changes:?}") };

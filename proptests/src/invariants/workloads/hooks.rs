@@ -55,7 +55,7 @@ impl Oracle {
         match command {
             Command::MarkAgentGone(it) => data.declared_gone(cluster.agent_text(it.agent)),
             Command::DrainAgent(it) if it.mark_gone => {
-                data.declared_gone(cluster.agent_text(it.agent))
+                data.declared_gone(cluster.agent_text(it.agent));
             }
             Command::StartMaintenance(it) => {
                 for agent in
@@ -77,12 +77,14 @@ impl Oracle {
             process.observe(states, now);
         }
         capacity::cover(all, states);
-        let is_over =
-            |_: &String, it: &mut Process| it.end.is_some() && it.record(states.cluster).is_none();
-        for (_, process) in all.processes.extract_if(.., is_over) {
-            all.runs.ended(&process, states.cluster);
-            all.retries.ended(&process, states.cluster.cluster.now);
-        }
+        all.processes.retain(|_, process| {
+            let is_over = process.end.is_some() && process.record(states.cluster).is_none();
+            if is_over {
+                all.runs.ended(process, states.cluster);
+                all.retries.ended(process, states.cluster.cluster.now);
+            }
+            !is_over
+        });
         let is_election = self.newest.contains(&"LeaderElected");
         let findings = [
             all.outages.entry(self.scheduled.0, is_election, &self.scheduled.1),
