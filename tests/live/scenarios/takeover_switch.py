@@ -291,6 +291,6 @@ class Switch(Migration):
         assert "to acknowledge TASK_KILLED of task unacknowledged" in line, line
         assert "unacknowledged" in self.site.cli("agent", "show", draining)
         self.poller.stop()
-        events = self.site.cli("events", "--kind=ClusterTakenOver,ClusterHandedBack")
+        events = self.site.cli("replay", "log", "--event=ClusterTakenOver,ClusterHandedBack")
         assert (events.count("ClusterTakenOver"), events.count("ClusterHandedBack")) == (2, 1), events
         self.verify_journal()
