@@ -40,6 +40,11 @@ impl DeferredReconciliations {
         }
     }
 
+    /// Notes the latest switch. Mesos may have launched tasks on new agents before it.
+    pub(super) fn note_switch(&mut self, at: Time) {
+        self.grace_period.switched_at = at;
+    }
+
     /// Removes from a RECONCILE the tasks that an adoption could still recover.
     pub(super) fn defer(&mut self, state: &State, now: Time, command: &mut Command) {
         self.grace_period.defer(state, now, command);

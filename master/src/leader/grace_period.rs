@@ -22,6 +22,8 @@ const TASKS_MAX: usize = 250_000;
 pub(super) struct GracePeriod {
     /// Zero without `--accept-mesos-agents`.
     duration_ms: u64,
+    /// The time of the latest switch between Mesos and these masters.
+    pub(super) switched_at: Time,
     next_scan: Time,
     requests: BTreeMap<FrameworkId, BTreeMap<TaskId, Request>>,
     /// The total number of `requests`.
@@ -39,7 +41,13 @@ struct Request {
 impl GracePeriod {
     pub(super) fn new(is_enabled: bool, settings: &Settings) -> Self {
         let duration_ms = if is_enabled { settings.agent_reregister_timeout_ms } else { 0 };
-        Self { duration_ms, next_scan: Time(0), requests: BTreeMap::new(), count: 0 }
+        Self {
+            duration_ms,
+            switched_at: Time(0),
+            next_scan: Time(0),
+            requests: BTreeMap::new(),
+            count: 0,
+        }
     }
 
     /// Removes from a RECONCILE or KILL the tasks that a Mesos agent could still report.
@@ -119,8 +127,8 @@ impl GracePeriod {
         true
     }
 
-    /// Checks whether a framework's grace period is running. It starts at each election, and when a framework arrives
-    /// from Mesos, because these masters may have been started long before the switch.
+    /// Checks whether a framework's grace period is running. It starts at each election and switch, and when a
+    /// framework arrives from Mesos, because these masters may have been started long before the switch.
     fn is_open(&self, state: &State, now: Time, framework: FrameworkId) -> bool {
         let Some(framework) = state.frameworks.get(&framework).filter(|_| self.duration_ms > 0)
         else {
@@ -128,7 +136,8 @@ impl GracePeriod {
         };
         let is_from_mesos = !framework.wire_id.starts_with(&*state.cluster.id);
         let arrived_at = if is_from_mesos { framework.registered_at } else { Time(0) };
-        now < state.cluster.elected_at.max(arrived_at).after_ms(self.duration_ms)
+        let since = state.cluster.elected_at.max(self.switched_at).max(arrived_at);
+        now < since.after_ms(self.duration_ms)
     }
 }
 

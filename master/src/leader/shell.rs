@@ -175,6 +175,7 @@ impl Shell {
                 }
                 more = self.take(&mut batch, &mut pacer, leader.core.in_flight()), if !leader.core.is_full() => {
                     more?;
+                    deferred.note_switch(leader.core.switched_at());
                     for command in batch.iter_mut().filter_map(Request::command_mut) {
                         deferred.defer(leader.core.state(), leader.clock.now(), command);
                     }

@@ -117,6 +117,11 @@ impl<T> Core<T> {
         }
     }
 
+    /// Returns when the cluster was last taken over from Mesos or handed back.
+    pub(crate) fn switched_at(&self) -> statemachine::Time {
+        self.scheduler.state().takeover.as_ref().map_or(statemachine::Time(0), |it| it.at)
+    }
+
     /// Takes the scheduler out while it runs. Its unused stand-in observes and rejects nothing.
     pub(super) fn with_scheduler<R>(
         &mut self,
