@@ -64,6 +64,12 @@ impl Model {
             self.end_executor(&name);
         }
         self.reconcile_missing(id, hello);
+        // The agent sends no further update of a terminal task that it has discarded.
+        for name in self.tasks_on(id) {
+            if self.tasks[&name].state.is_terminal() && !hello.tasks.contains(&name) {
+                self.send_terminal_update(&name);
+            }
+        }
         if was_unreachable {
             self.rescind_quota_conflicts();
         }
