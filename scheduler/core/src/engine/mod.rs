@@ -149,7 +149,7 @@ impl Scheduler {
 
     /// Records the result of the request that was just decided, if the feature level allows that.
     pub fn remember(&mut self, host: &mut dyn Host, receipt: Receipt) {
-        if host.view().cluster.cluster.feature_level >= FeatureLevel::WORKLOADS {
+        if host.view().has_workloads_level() {
             let event = Event::RequestCompleted { receipt: Arc::new(receipt) };
             Step { scheduler: self, host }.record(&event);
         }

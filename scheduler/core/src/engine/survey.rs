@@ -24,7 +24,7 @@ impl Step<'_> {
             agenda.workloads.extend(state.stateful.values().cloned().map(Workload::Service));
         }
         let elected_at = cluster.cluster.elected_at;
-        if self.has_workloads_level()
+        if self.host.view().has_workloads_level()
             && std::mem::take(&mut self.scheduler.agenda.survey.is_restored)
         {
             self.note_restore(elected_at);
@@ -33,7 +33,7 @@ impl Step<'_> {
             && let Some(id) = self.scheduler.agenda.survey.agents.pop_first()
         {
             let agent = self.host.view().cluster.agents.get(&id).cloned();
-            if let Some(agent) = agent.filter(|_| self.has_workloads_level()) {
+            if let Some(agent) = agent.filter(|_| self.host.view().has_workloads_level()) {
                 self.survey_adoption(&agent);
                 self.survey_volumes(&agent);
             }

@@ -1,7 +1,6 @@
 //! Keeps the instances of a service attached to their volumes and tasks, and their reservations at the right size.
 
 use bytes::Bytes;
-use statemachine::cluster::FeatureLevel;
 use statemachine::operation::{Operate, Request};
 use statemachine::task::Kill;
 use statemachine::{AgentId, TaskId, TaskKey};
@@ -15,14 +14,10 @@ use crate::volumes::{
 };
 
 impl Step<'_> {
-    pub(super) fn has_workloads_level(&self) -> bool {
-        self.host.view().cluster.cluster.feature_level >= FeatureLevel::WORKLOADS
-    }
-
     /// Prepares a service for its plan. Returns whether it changed, and must be planned later instead.
     pub(super) fn attach_data(&mut self, id: &Path) -> bool {
         let Some(service) = self.scheduler.state.services.get(id).cloned() else { return false };
-        if self.has_workloads_level() && self.adopt_instances(&service) {
+        if self.host.view().has_workloads_level() && self.adopt_instances(&service) {
             return true;
         }
         if let Some(target) = &launched_version(&service).filter(|_| !service.is_removed) {

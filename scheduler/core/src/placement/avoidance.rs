@@ -14,7 +14,7 @@ pub struct Avoidance {
     pub(crate) failed: BTreeSet<AgentId>,
     /// The agent of the latest failure, which is the last choice for the next launch.
     pub(crate) latest: Option<AgentId>,
-    /// The agents that are not used for now.
+    /// The agents that the next launch must not use.
     pub(crate) excluded: BTreeSet<AgentId>,
 }
 
