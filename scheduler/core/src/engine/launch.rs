@@ -100,7 +100,9 @@ impl Step<'_> {
             let principal = framework.and_then(|it| it.description.principal.as_ref());
             // A framework with a principal can reserve only as that principal.
             let principal = principal.or(known.and_then(|it| it.owner.as_ref()));
-            index = known.filter(|_| self.host.view().has_workloads_level()).and_then(|it| free_index(it));
+            index = known
+                .filter(|_| self.host.view().has_workloads_level())
+                .and_then(|it| free_index(it));
             let volume_id = |volume: &str| persistence_id(service, id, volume, index);
             let wire_id = framework.map_or("", |it| &it.wire_id);
             let labels = view.wire.reservation_labels(wire_id, service, id);

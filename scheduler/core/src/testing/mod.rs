@@ -2,120 +2,27 @@
 //!
 //! After every entry it checks that a replica which decodes the entry reaches the same states.
 
+mod wire;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
-use statemachine::agent::Agent;
 use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
-use statemachine::framework::Description;
-use statemachine::offer::Operation;
-use statemachine::resources::{Resources, Scalar};
-use statemachine::task::{ExecutorSpec, GroupSpec, Task, TaskSpec, Update};
+use statemachine::resources::Scalar;
+use statemachine::task::{Task, Update};
 use statemachine::testing::{Restore, World};
 use statemachine::{
-    AgentId, Batch, Capabilities, Command, EventNumber, Reason, Role, Source, Status, TaskId,
-    TaskState, UpdateId, framework_capability,
+    AgentId, Batch, Command, EventNumber, Reason, Source, Status, TaskId, TaskState, UpdateId,
 };
 
+pub use self::wire::PlainWire;
 use crate::jobs;
 use crate::model::{
     Amounts, BackoffPolicy, Instance, JobSpec, Kind, Missed, Needs, Overlap, Path, RetryPolicy,
     Scale, Spec, TaskPolicy, Trigger, UnreachablePolicy, UpdatePolicy, Uuid,
 };
 use crate::services::{self, Change, Definition, Rejection, Reply};
-use crate::{
-    Entry, EntryWriter, Event, Host, JobLaunch, Launch, Options, Record, Scheduler, State, View,
-    Wire,
-};
-
-/// Renders tasks without any payload.
-#[derive(Debug)]
-pub struct PlainWire;
-
-impl Wire for PlainWire {
-    fn framework(&self, _name: &str, user: &str, roles: &[Role]) -> Description {
-        let capabilities = [
-            framework_capability::PARTITION_AWARE,
-            framework_capability::MULTI_ROLE,
-            framework_capability::GPU_RESOURCES,
-            framework_capability::EVACUATES_TASKS,
-        ];
-        Description {
-            principal: None,
-            user: user.into(),
-            roles: roles.into(),
-            capabilities: capabilities
-                .into_iter()
-                .fold(Capabilities::default(), Capabilities::with),
-            checkpoint: true,
-            minimums: std::collections::BTreeMap::new(),
-            failover_timeout_ms: 604_800_000,
-            payload: Bytes::new(),
-        }
-    }
-
-    fn attribute(&self, _agent: &Agent, _name: &str) -> Option<String> {
-        None
-    }
-
-    fn disk_root(&self, source: &statemachine::resources::DiskSource) -> Option<String> {
-        String::from_utf8(source.payload.to_vec()).ok()
-    }
-
-    fn reservation_labels(&self, _framework: &str, _service: &Path, instance: Uuid) -> Bytes {
-        instance.to_string().into()
-    }
-
-    fn launch(
-        &self,
-        _cluster: &statemachine::State,
-        launch: &Launch<'_>,
-    ) -> Result<Operation, String> {
-        let instance = launch.instance;
-        let task = |(id, resources): (&TaskId, &Resources)| TaskSpec {
-            id: id.clone(),
-            agent: Some(instance.agent),
-            resources: resources.clone(),
-            executor: None,
-            payload: Bytes::new(),
-            fault: None,
-        };
-        let tasks = instance.tasks.iter().map(|it| &it.id).zip(launch.tasks).map(task).collect();
-        let Some(resources) = launch.executor.cloned() else { return Ok(Operation::Launch(tasks)) };
-        let id = format!("{}.{}", instance.id, instance.incarnation).into();
-        let executor = ExecutorSpec { id, resources, payload: Bytes::new() };
-        Ok(Operation::LaunchGroup(GroupSpec { executor, tasks, fault: None }))
-    }
-
-    fn launch_job(
-        &self,
-        _cluster: &statemachine::State,
-        launch: &JobLaunch<'_>,
-    ) -> Result<Operation, String> {
-        Ok(Operation::Launch(vec![TaskSpec {
-            id: launch.attempt.task.clone(),
-            agent: Some(launch.attempt.agent),
-            resources: launch.resources.clone(),
-            executor: None,
-            payload: Bytes::new(),
-            fault: None,
-        }]))
-    }
-
-    fn image_digest(&self, status: &Status) -> Option<Arc<str>> {
-        status.message.as_deref().filter(|it| it.starts_with("sha256:")).map(Arc::from)
-    }
-
-    fn is_ready(&self, _spec: &Spec, task: &Task) -> bool {
-        task.statuses.last().is_some_and(|it| it.reason == Some(Reason::TASK_CHECK_STATUS_UPDATED))
-    }
-
-    /// Reads one count from each byte of the latest status's payload.
-    fn health_failures(&self, task: &Task) -> Option<Vec<u32>> {
-        let payload = task.statuses.last().map(|it| &it.payload).filter(|it| !it.is_empty())?;
-        Some(payload.iter().map(|it| u32::from(*it)).collect())
-    }
-}
+use crate::{Entry, EntryWriter, Event, Host, Options, Record, Scheduler, State, View};
 
 /// The cluster's side of a [`Harness`].
 #[derive(Debug)]
