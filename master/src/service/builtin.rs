@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use scheduler_api::{Api, Call, Context, HeldPorts, Request, Response};
+use scheduler_api::{Api, Call, Context, HeldPorts, Request, Response, Transaction as _};
 use scheduler_core::View;
+use scheduler_core::services::{Command, Rejection};
 use statemachine::{Settings, Time};
 use tokio::sync::Semaphore;
 
 use super::master::Master;
 use crate::auth::Permissions;
 use crate::config::Flags;
-use crate::leader::Caller;
+use crate::leader::{Caller, SubmitError};
 use crate::quorum::replica::Machines;
 use crate::wire::builtin::BuiltinWire;
 
@@ -167,4 +168,15 @@ pub(crate) async fn change(
         }
     }
     Changed::Nothing(scheduler_api::conflicted(pending.api))
+}
+
+/// Decides a command that the master itself has built and authorized, and returns once it is committed.
+pub(crate) async fn decide_platform(
+    master: &Master,
+    term: u64,
+    caller: Caller,
+    command: platform_state::Command,
+) -> Result<Result<(), Rejection>, SubmitError> {
+    let command = Command::Platform(command);
+    master.inbox.transact(term, 0, caller, move |it| it.decide(&command).map(drop)).await
 }

@@ -15,7 +15,11 @@ pub(crate) const MEMBERSHIP: &str = "JournalMembership";
 
 /// Returns the names of all state machine events.
 pub fn decision_names() -> impl Iterator<Item = &'static str> {
-    Event::KINDS.iter().map(|(_, name)| *name).chain(scheduler_core::Event::NAMES.iter().copied())
+    Event::KINDS
+        .iter()
+        .map(|(_, name)| *name)
+        .chain(scheduler_core::Event::NAMES.iter().copied())
+        .chain(platform_state::Event::names())
 }
 
 /// Returns the names of all events in the log, including internal Raft entries.
@@ -31,6 +35,7 @@ pub fn cause_names() -> impl Iterator<Item = &'static str> {
         .chain(scheduler_core::jobs::CAUSES)
         .copied()
         .chain([scheduler_core::HEALTH_CAUSE])
+        .chain(platform_state::Command::names())
 }
 
 /// One line of the event log. Its JSON form is a flat object of these fields and the facts.

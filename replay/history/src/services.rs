@@ -18,6 +18,9 @@ use crate::workloads::{resources, trigger};
 pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
     let it = Builder::default().maybe("service", event.service()).maybe("job", event.job());
     let it = match event {
+        Event::Platform(event) => {
+            event.facts().into_iter().fold(it, |it, (name, value)| it.text(name, value))
+        }
         Event::SchedulerRegistered { framework } => {
             it.text("framework_id", names.framework(*framework))
         }

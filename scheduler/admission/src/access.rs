@@ -41,6 +41,9 @@ pub fn authorize(
                 denial.map_err(Error::Forbidden)?;
             }
         }
+        Command::Services(services::Command::Platform(_)) => {
+            context.permissions.check_all(Action::UpdateQuotas).map_err(Error::Forbidden)?;
+        }
         Command::Services(_) => {}
     }
     let events = decide()?;

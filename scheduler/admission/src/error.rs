@@ -1,5 +1,6 @@
 //! Error responses. All APIs use the form of Marathon's.
 
+use platform_state::Rejection as Platform;
 use scheduler_core::model::Uuid;
 use scheduler_core::services::Rejection;
 use serde_json::{Value, json};
@@ -89,7 +90,11 @@ impl From<Rejection> for Error {
             Rejection::InvalidJob { job, field, cause } => {
                 Self::invalid(format!("/{field}"), format!("job '{job}': {cause}"))
             }
-            Rejection::Conflict(cause) => Self::Conflict(cause),
+            Rejection::Conflict(cause) | Rejection::Platform(Platform::Conflict(cause)) => {
+                Self::Conflict(cause)
+            }
+            Rejection::Platform(Platform::NotFound(_)) => Self::NotFound(rejection.to_string()),
+            Rejection::Platform(Platform::Invalid(cause)) => Self::BadRequest(cause),
             Rejection::FeatureLevel => Self::Unavailable(rejection.to_string()),
         }
     }

@@ -129,7 +129,7 @@ impl State {
     /// Returns the bytes that follow the cluster's frames in a snapshot.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        if !self.is_unused() || !self.faults.is_empty() {
+        if !self.is_unused() || !self.faults.is_empty() || !self.platform.is_empty() {
             write(&mut bytes, self);
         }
         bytes

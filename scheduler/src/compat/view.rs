@@ -19,7 +19,9 @@ use crate::stored::{Templates, convert};
 
 /// Returns the view of a state.
 pub fn state(state: &live::State) -> Result<State, DecodeError> {
-    let mut view: State = transcode(&rewrite_state(state.clone(), &Documents))?;
+    let mut state = state.clone();
+    drop(std::mem::take(&mut state.platform));
+    let mut view: State = transcode(&rewrite_state(state, &Documents))?;
     view.reindex();
     Ok(view)
 }

@@ -117,6 +117,10 @@ impl Scheduler {
         if view.cluster.cluster.feature_level < FeatureLevel::SCHEDULER {
             return Err(Rejection::FeatureLevel);
         }
+        if matches!(command, Command::Platform(_)) && !view.has_workloads_level() {
+            let cause = "this requires feature level 5; finish upgrading the masters";
+            return Err(Rejection::Conflict(cause.into()));
+        }
         let mut decision = services::decide(&self.state, view.now, seed, command)?;
         let level = view.cluster.cluster.feature_level;
         services::complete(&self.state, (level, caller), command, &mut decision.events)?;

@@ -24,6 +24,7 @@ impl State {
     fn try_apply(&mut self, at: Time, event: &Event) -> Option<()> {
         match event {
             Event::SchedulerRegistered { framework } => self.framework = Some(*framework),
+            Event::Platform(event) => self.platform.apply(at, event),
             Event::RequestCompleted { receipt } => self.receipts.push(receipt.clone()),
             Event::GroupDefined { group, version, dependencies } => {
                 self.touch_groups(group.ancestors().chain([group.clone()]), *version);

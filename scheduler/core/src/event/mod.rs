@@ -24,16 +24,19 @@ macro_rules! events {
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         pub enum Event {
             $($(#[$doc])* $name { $($(#[$meta])* $field: $type),* },)*
+            /// A fact about nodes, people, namespaces, secrets, the network or the ingress.
+            Platform(platform_state::Event),
         }
 
         impl Event {
-            /// The names of all kinds.
+            /// The names of all kinds, except those of [`platform_state::Event`].
             pub const NAMES: &[&str] = &[$(stringify!($name)),*];
 
             /// Returns the name of its kind.
             pub fn name(&self) -> &'static str {
                 match self {
                     $(Self::$name { .. } => stringify!($name),)*
+                    Self::Platform(event) => event.name(),
                 }
             }
         }

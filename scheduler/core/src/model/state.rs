@@ -65,6 +65,9 @@ pub struct State {
     /// When the journal last resumed from a backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Time>,
+    /// Nodes, people, namespaces, secrets, the network and the ingress.
+    #[serde(skip_serializing_if = "platform_state::State::is_empty")]
+    pub platform: platform_state::State,
     /// The service of each stateful instance. Derived.
     #[serde(skip)]
     pub stateful: OrdMap<Uuid, Path>,
@@ -121,7 +124,7 @@ pub struct Release {
 }
 
 impl State {
-    /// Returns whether the scheduler was never used. It can still hold the faults of agents.
+    /// Returns whether the scheduler was never used. It can still hold the faults of agents and the platform's state.
     pub fn is_unused(&self) -> bool {
         self.receipts.is_empty()
             && self.framework.is_none()

@@ -33,6 +33,8 @@ pub enum Command {
     SetPreemptible { role: Role, priority: Option<i32> },
     /// Continues as another framework, and removes the scheduler's own.
     Adopt(Adoption),
+    /// Changes nodes, people, namespaces, secrets, the network or the ingress.
+    Platform(platform_state::Command),
 }
 
 /// A framework with the instances that it runs.
@@ -90,6 +92,8 @@ pub enum Rejection {
     /// The request does not apply in the current state.
     #[error("{0}")]
     Conflict(String),
+    #[error(transparent)]
+    Platform(#[from] platform_state::Rejection),
     /// The cluster's feature level is too low.
     #[error("the built-in scheduler requires feature level 4; finish upgrading the masters")]
     FeatureLevel,
@@ -136,6 +140,7 @@ impl Command {
             Self::ResetBackoff(_) => "ResetBackoff",
             Self::SetPreemptible { .. } => "SetPreemptible",
             Self::Adopt(_) => "AdoptFramework",
+            Self::Platform(command) => command.name(),
         }
     }
 }

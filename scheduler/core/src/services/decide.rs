@@ -48,6 +48,9 @@ pub fn decide(
         Command::SetPreemptible { role, priority } => {
             vec![Event::PreemptibilitySet { role: role.clone(), priority: *priority }]
         }
+        Command::Platform(command) => {
+            state.platform.decide(now, command)?.into_iter().map(Event::Platform).collect()
+        }
         Command::ResetBackoff(id) => {
             vec![Event::BackoffChanged { service: find(state, id)?.id.clone(), backoff: None }]
         }

@@ -1,0 +1,1 @@
+//! The HTTP proxy of the ingress, and its ACME client.

@@ -1,0 +1,1 @@
+//! The keys that encrypt values before they enter the journal.

@@ -1,0 +1,1 @@
+//! A host's part of the cluster network.

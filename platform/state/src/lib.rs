@@ -1,0 +1,25 @@
+//! The replicated state of everything around the workloads: nodes, people, namespaces, secrets, the network and the
+//! ingress. It is pure, and part of the built-in scheduler's state, so the journal, snapshots, backups and `replay`
+//! include it.
+//!
+//! Each subject is a module with its own `State`, `Command` and `Event`. The types of those names here combine them.
+#![forbid(unsafe_code)]
+
+#[macro_use]
+mod events;
+pub mod ingress;
+pub mod namespaces;
+pub mod network;
+pub mod nodes;
+pub mod people;
+mod rejection;
+mod sealed;
+pub mod secrets;
+mod subjects;
+#[cfg(test)]
+mod tests;
+
+pub use events::Facts;
+pub use rejection::Rejection;
+pub use sealed::Sealed;
+pub use subjects::{Command, Event, State};

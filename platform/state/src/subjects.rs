@@ -1,0 +1,116 @@
+//! Combines the states, commands and events of all subjects.
+
+use serde::{Deserialize, Serialize};
+use statemachine::Time;
+
+use crate::{Facts, Rejection, ingress, namespaces, network, nodes, people, secrets};
+
+macro_rules! subjects {
+    ($($name:ident: $module:ident),*) => {
+        /// The states of all subjects. Clones share their contents.
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(default)]
+        pub struct State {
+            $(#[serde(skip_serializing_if = "is_default")] pub $module: $module::State,)*
+        }
+
+        /// A request about one subject.
+        #[derive(Clone, Debug)]
+        pub enum Command {
+            $($name($module::Command),)*
+        }
+
+        /// A committed fact about one subject.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum Event {
+            $($name($module::Event),)*
+        }
+
+        impl State {
+            /// Decides a command without changing the state.
+            pub fn decide(&self, now: Time, command: &Command) -> Result<Vec<Event>, Rejection> {
+                Ok(match command {
+                    $(Command::$name(it) => {
+                        $module::decide(self, now, it)?.into_iter().map(Event::$name).collect()
+                    })*
+                })
+            }
+
+            /// Applies an event that was decided at `at`.
+            pub fn apply(&mut self, at: Time, event: &Event) {
+                match event {
+                    $(Event::$name(it) => self.$module.apply(at, it),)*
+                }
+            }
+        }
+
+        impl Command {
+            /// Iterates over the names of all kinds.
+            pub fn names() -> impl Iterator<Item = &'static str> {
+                [$($module::Command::NAMES),*].into_iter().flatten().copied()
+            }
+
+            /// Returns the name that the journal records as the cause.
+            pub fn name(&self) -> &'static str {
+                match self {
+                    $(Self::$name(it) => it.name(),)*
+                }
+            }
+        }
+
+        impl Event {
+            /// Iterates over the names of all kinds.
+            pub fn names() -> impl Iterator<Item = &'static str> {
+                [$($module::Event::NAMES),*].into_iter().flatten().copied()
+            }
+
+            /// Returns the name of its kind.
+            pub fn name(&self) -> &'static str {
+                match self {
+                    $(Self::$name(it) => it.name(),)*
+                }
+            }
+
+            /// Returns what the event log shows.
+            pub fn facts(&self) -> Facts {
+                match self {
+                    $(Self::$name(it) => it.facts(),)*
+                }
+            }
+        }
+
+        $(
+            impl From<$module::Command> for Command {
+                fn from(command: $module::Command) -> Self {
+                    Self::$name(command)
+                }
+            }
+
+            impl From<$module::Event> for Event {
+                fn from(event: $module::Event) -> Self {
+                    Self::$name(event)
+                }
+            }
+        )*
+    };
+}
+
+subjects! {
+    Nodes: nodes,
+    People: people,
+    Namespaces: namespaces,
+    Secrets: secrets,
+    Network: network,
+    Ingress: ingress
+}
+
+impl State {
+    /// Returns whether nothing is stored.
+    pub fn is_empty(&self) -> bool {
+        is_default(self)
+    }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
