@@ -79,6 +79,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     config.images.image_provisioner_backend = Some(startup::backend(&config)?);
     let (socket, socket_path) = listen::socket(&config).await?.unzip();
     let volumes = startup::volume_directories(&config, &state);
+    let (feed, saving_feed) = network::feed::Feed::open(config.work_dir.join(network::feed::FILE));
     let isolation =
         Isolation::choose(&config, &cgroups, startup::raise_open_files(), Arc::clone(&volumes))?;
     let (_resolver, known_masters) = cluster_dns::start(&config, &config.options.cluster_dns)?;
@@ -141,7 +142,8 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         RecoveryFence::load(&config.work_dir),
     )
     .with_zookeeper(config.master.zookeeper())
-    .reporting_masters_to(known_masters);
+    .reporting_masters_to(known_masters)
+    .feeding(feed.clone());
     let ended = tokio::select! {
         ended = event_loop.run() => match ended? {
             StopReason::Left => Ok(()),
@@ -156,6 +158,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         () = collected => Ok(()),
         () = pruned => Ok(()),
         () = saved => Ok(()),
+        () = saving_feed => Ok(()),
         () = health.monitor() => Ok(()),
         () = estimates => Ok(()),
         () = stop.cancelled() => Ok(()),

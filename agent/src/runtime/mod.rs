@@ -6,6 +6,7 @@ mod confirmations;
 pub(crate) mod effects;
 pub(crate) mod event_loop;
 mod failure_log;
+mod feed;
 pub(crate) mod gc;
 pub(crate) mod health;
 mod health_report;

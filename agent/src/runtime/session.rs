@@ -9,6 +9,7 @@ use agent_core::outlet::Outlet;
 use agent_model::error_text::error_chain;
 use futures::StreamExt;
 use futures::channel::oneshot;
+use network::feed::Feed;
 use protocol::agents::{FromAgent, ToAgent, Welcome, from_agent, to_agent};
 use protocol::recovery_term::RecoveryTerm;
 use protocol::rpc::{self, ConnectOptions};
@@ -68,6 +69,7 @@ pub(crate) struct Session {
     modules: Arc<AgentModules>,
     health: Arc<Health>,
     fence: RecoveryFence,
+    feed: Feed,
 }
 
 /// Capped exponential backoff between rounds of attempts.
@@ -117,6 +119,7 @@ impl Session {
             modules,
             health,
             fence,
+            feed: Feed::default(),
         }
     }
 
@@ -133,6 +136,11 @@ impl Session {
     /// Sends the addresses of all masters to `known_masters` after each registration.
     pub(crate) fn reporting_masters_to(self, known_masters: watch::Sender<Vec<String>>) -> Self {
         Self { known_masters, ..self }
+    }
+
+    /// Connects `feed` to each leader that accepts this agent.
+    pub(crate) fn feeding(self, feed: Feed) -> Self {
+        Self { feed, ..self }
     }
 
     /// Moves a newly published leader to the front of the candidates. Waits only for the first leader: after that, the
@@ -254,7 +262,7 @@ impl Session {
             ReceiverStream::new(received).then(move |it| Arc::clone(&modules).before_send(it));
         let mut reporter =
             HealthReporter { channel: channel.clone(), fault: self.health.subscribe() };
-        let mut client = rpc::agents_client(channel);
+        let mut client = rpc::agents_client(channel.clone());
         let mut request = reporter.attach(rpc::session_request(messages));
         self.fence.announce(request.metadata_mut());
         let opened = client.session(request);
@@ -268,13 +276,14 @@ impl Session {
             Duration::MAX
         };
         let reports = reporter.run(response.metadata().clone());
+        let feed = super::feed::follow(&self.feed, channel, response.metadata().clone());
         let recovery = RecoveryTerm::of(response.metadata());
         let mut inbound = Inbound { messages: response.into_inner(), silence_max, recovery };
         let first = timeout(GREETING_TIMEOUT, next(&mut inbound)).await.map_err(timed_out)?;
         match first {
             Some(to_agent::Message::Welcome(welcome)) => {
                 tokio::select! {
-                    outcome = self.serve(master, welcome, outbound, inbound) => outcome,
+                    outcome = self.serve(master, (welcome, outbound, inbound), feed) => outcome,
                     outcome = reports => outcome,
                 }
             }
@@ -296,9 +305,8 @@ impl Session {
     async fn serve(
         &self,
         master: &str,
-        welcome: Welcome,
-        outbound: Arc<dyn Outlet<FromAgent>>,
-        mut inbound: Inbound,
+        (welcome, outbound, mut inbound): (Welcome, Arc<dyn Outlet<FromAgent>>, Inbound),
+        feed: impl Future<Output = Result<(), Outcome>>,
     ) -> Result<Outcome, Outcome> {
         let masters = welcome.masters.clone();
         let ping_timeout = Duration::from_millis(welcome.ping_timeout_ms).max(PING_TIMEOUT_MIN);
@@ -316,9 +324,17 @@ impl Session {
         }
         tracing::info!(master, term, "registered with the leader");
         self.known_masters.send_replace([&self.configured[..], &masters[..]].concat());
-        while let Ok(Some(mut message)) = timeout(ping_timeout, next(&mut inbound)).await {
-            self.modules.before_directive(&mut message).await;
-            self.submit(Input::Directive(Box::new(message))).await?;
+        let directives = async {
+            while let Ok(Some(mut message)) = timeout(ping_timeout, next(&mut inbound)).await {
+                self.modules.before_directive(&mut message).await;
+                self.submit(Input::Directive(Box::new(message))).await?;
+            }
+            Ok::<(), Outcome>(())
+        };
+        // The feed starts only now, so that a leader that this agent has rejected cannot change its view.
+        tokio::select! {
+            ended = directives => ended?,
+            ended = feed => ended?,
         }
         self.submit(Input::Disconnected).await?;
         Ok(Outcome::StreamEnded { masters })

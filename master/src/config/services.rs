@@ -23,6 +23,12 @@ pub struct ServiceFlags {
     #[arg(long, help_heading = HEADING, env = "MESOLITH_FAILURE_RETRY", value_name = "DURATION", default_value = "1mins",
           value_parser = protocol::duration_text::parse)]
     pub failure_retry: Duration,
+
+    /// Turn the cluster network on, or with `=on-demand` once a definition names it. It then stays on. A cluster made
+    /// by `init` always has it
+    #[arg(long, help_heading = HEADING, env = "MESOLITH_CLUSTER_NETWORK", value_name = "WHEN", num_args = 0..=1,
+          require_equals = true, default_missing_value = "true", value_parser = ["true", "false", "on-demand"])]
+    pub cluster_network: Option<String>,
 }
 
 fn role(text: &str) -> Result<String, protocol::role::RoleError> {
@@ -39,6 +45,14 @@ impl ServiceFlags {
     }
 
     pub(crate) fn api(&self) -> scheduler_api::Options {
-        scheduler_api::Options { default_role: self.services_role.clone() }
+        scheduler_api::Options { default_role: self.services_role.clone(), network: self.network() }
+    }
+
+    pub(crate) fn network(&self) -> scheduler_api::NetworkMode {
+        match self.cluster_network.as_deref() {
+            Some("true") => scheduler_api::NetworkMode::On,
+            Some("on-demand") => scheduler_api::NetworkMode::OnDemand,
+            _ => scheduler_api::NetworkMode::Off,
+        }
     }
 }

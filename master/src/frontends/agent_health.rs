@@ -51,7 +51,8 @@ pub(super) fn initial_fault(request: &MetadataMap) -> Option<HealthFault> {
 
 /// Adds the token that lets only this session's agent report for it.
 pub(super) fn add_token(response: &mut MetadataMap, session: Session) {
-    if let Ok(token) = token(session).parse() {
+    if let Ok(token) = token(session).parse::<tonic::metadata::AsciiMetadataValue>() {
+        response.insert(network::feed::TOKEN_HEADER, token.clone());
         response.insert(rpc::HEALTH_TOKEN_HEADER, token);
     }
 }
@@ -78,7 +79,7 @@ fn token(session: Session) -> String {
     format!("{}.{}", session.0, signature(session).to_hex())
 }
 
-fn verify(token: &str) -> Option<Session> {
+pub(super) fn verify(token: &str) -> Option<Session> {
     let (number, given) = token.split_once('.')?;
     let session = Session(number.parse().ok()?);
     // Hashes are compared in constant time.

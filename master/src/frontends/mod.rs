@@ -1,5 +1,6 @@
 //! Network front ends, which translate requests into service calls.
 
+pub(crate) mod agent_feed;
 pub(crate) mod agent_health;
 pub(crate) mod agent_stream;
 pub(crate) mod agents;

@@ -286,6 +286,7 @@ fn start(
         admission: Admission::new(config.rate_limits.as_ref()),
         confirmed: Confirmed::default(),
         agent_faults: shell.faults.clone(),
+        feed: crate::service::feed::Hub::default(),
         discovery: shell.discovery.clone(),
         rejected_agents: RejectionLog::default(),
         render_pool: RenderPool::for_host(),
@@ -298,6 +299,8 @@ fn start(
     services.open(master.clone());
     let publisher = discovery::spawn(master.clone());
     let prober = crate::service::probes::spawn(master.clone());
+    let feed = crate::service::feed_publisher::spawn(master.clone());
+    let assigner = crate::service::network::assign::spawn(master.clone());
     let leading = lead(shell);
     let sending = effects::send(master, outgoing);
     async {
@@ -306,5 +309,6 @@ fn start(
             () = fencing.then(|()| std::future::pending()) => {}
         }
         drop((publisher, prober));
+        drop((feed, assigner));
     }
 }

@@ -34,7 +34,7 @@ use crate::frontends::http::{self as api, Body, Peer, boxed};
 use crate::frontends::quorum_auth::{QuorumAuth, is_raft};
 use crate::frontends::transport::{GrpcUpload, MeteredStream, PendingConnections, Socket, Upload};
 use crate::frontends::v0;
-use crate::frontends::{agent_health, agent_stream};
+use crate::frontends::{agent_feed, agent_health, agent_stream};
 use crate::quorum::features::FeatureGate;
 use crate::quorum::handoff::Handoff;
 use crate::quorum::rpc::QuorumService;
@@ -155,6 +155,9 @@ impl Services {
             Ok(_) => GrpcUpload::admitted(upload, Class::Agent, rpc::MAX_AGENT_MESSAGE_BYTES),
             Err(_) => GrpcUpload::unauthenticated(upload),
         });
+        if request.uri().path() == network::feed::METHOD {
+            return agent_feed::handle(open.master, request).await.map(boxed);
+        }
         if request.uri().path().starts_with(agent_health::PATH) {
             return grpc(agent_health::server(open.master).oneshot(request).await);
         }

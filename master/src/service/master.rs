@@ -50,6 +50,7 @@ pub(crate) struct Master {
     /// The directives that agents have confirmed.
     pub(crate) confirmed: Confirmed,
     pub(crate) agent_faults: AgentFaults,
+    pub(crate) feed: super::feed::Hub,
     pub(crate) discovery: Discovery,
     pub(crate) rejected_agents: RejectionLog,
     /// Renders small responses.

@@ -21,11 +21,25 @@ use crate::json::parse_timestamp;
 pub struct Options {
     /// The role of a service or job that names none.
     pub default_role: String,
+    /// The value of `--cluster-network`.
+    pub network: NetworkMode,
+}
+
+/// When the masters turn the cluster network on, unless the cluster is managed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NetworkMode {
+    /// Only on an administrator's request.
+    #[default]
+    Off,
+    /// Once a definition names it.
+    OnDemand,
+    /// At once.
+    On,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { default_role: "*".into() }
+        Self { default_role: "*".into(), network: NetworkMode::Off }
     }
 }
 

@@ -20,6 +20,7 @@ pub struct ServiceDefinition {
     /// Runs one instance on every agent that satisfies the constraints.
     #[serde(default, skip_serializing_if = "is_default")]
     pub per_agent: bool,
+    #[serde(serialize_with = "crate::network::explicit")]
     pub template: Template,
     #[serde(default, skip_serializing_if = "is_default")]
     pub placement: Placement,
@@ -88,6 +89,7 @@ pub enum Unreachable {
 pub struct JobDefinition {
     pub name: String,
     /// One container, without ports, checks or persistent volumes.
+    #[serde(serialize_with = "crate::network::explicit")]
     pub template: Template,
     #[serde(default)]
     pub placement: Placement,

@@ -19,13 +19,14 @@ mod error;
 mod http;
 mod intent;
 pub mod json;
+mod network;
 mod reader;
 mod restate;
 mod rules;
 pub mod schema;
 
 pub use access::{authorize, authorize_adoption, authorize_any_change};
-pub use context::{Context, Counts, Options, state_name};
+pub use context::{Context, Counts, NetworkMode, Options, state_name};
 pub use error::{Error, FieldError, Report};
 pub use http::{Request, Response};
 pub use intent::{Body, Command, Intent};

@@ -80,7 +80,8 @@ fn container(of: &Container, network: &Network) -> Option<Value> {
     let (mode, name) = match network {
         Network::Host => ("HOST", None),
         Network::Bridge { .. } => ("BRIDGE", None),
-        Network::Named(all) => ("USER", all.first().map(|it| &it.name)),
+        Network::Named(all) => ("USER", all.first().map(|it| it.name.as_str())),
+        Network::Cluster(_) => ("USER", Some(scheduler_core::template::CLUSTER_NETWORK)),
     };
     Some(json!({
         "type": image.runtime, "image": image.name, "forcePullImage": image.force_pull,

@@ -104,7 +104,7 @@ impl Target<'_> {
             Network::Bridge { .. } => {
                 self.shared.ports.iter().find(|it| it.container == port).and_then(|it| it.host)
             }
-            Network::Named(_) => None,
+            Network::Named(_) | Network::Cluster(_) => None,
         };
         Address::Task { hostname: self.hostname.to_owned(), host_port }
     }

@@ -4,19 +4,23 @@ use protocol::v1::container_info::{self, DockerInfo, MesosInfo, docker_info};
 use protocol::v1::volume::{self, source};
 use protocol::v1::{self, ContainerInfo, linux_info, network_info};
 use scheduler_core::template::{
-    Command, ExternalVolume, Image, Ipc, IpcMode, Labels, Linux, Mount, MountSource, NamedNetwork,
-    Network, Runtime, Seccomp, Template,
+    CLUSTER_NETWORK, Command, ExternalVolume, Image, Ipc, IpcMode, Labels, Linux, Mount,
+    MountSource, NamedNetwork, Network, Runtime, Seccomp, Template,
 };
 
 use crate::ports::BoundPort;
 
 /// The agent's default bridge.
 const BRIDGE_NETWORK: &str = "bridge";
+/// The label by which the agent finds the names and the policy of a container on the cluster network.
+const WORKLOAD_LABEL: &str = "mesolith.workload";
 
 /// What all tasks of an instance share.
 pub(crate) struct Shared<'a> {
     pub(crate) template: &'a Template,
     pub(crate) ports: Vec<BoundPort<'a>>,
+    /// Identifies the service or job on the cluster network.
+    pub(crate) workload: String,
 }
 
 impl Shared<'_> {
@@ -116,6 +120,12 @@ fn networks(shared: &Shared<'_>) -> Vec<v1::NetworkInfo> {
     match &shared.template.network {
         Network::Host => Vec::new(),
         Network::Bridge { labels } => vec![network(BRIDGE_NETWORK, labels)],
+        Network::Cluster(_) => {
+            vec![network(
+                CLUSTER_NETWORK,
+                &[(WORKLOAD_LABEL.into(), shared.workload.clone())].into(),
+            )]
+        }
         Network::Named(all) => {
             all.iter().map(|NamedNetwork { name, labels }| network(name, labels)).collect()
         }
@@ -149,7 +159,7 @@ fn add_image(info: &mut ContainerInfo, image: &Image, network: &Network) {
     let port_mappings = mappings.map(mapping).collect();
     let network = match network {
         Network::Host => docker_info::Network::Host,
-        Network::Named(_) => docker_info::Network::User,
+        Network::Named(_) | Network::Cluster(_) => docker_info::Network::User,
         Network::Bridge { .. } => {
             info.network_infos.clear();
             docker_info::Network::Bridge

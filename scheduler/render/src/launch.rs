@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use protocol::v1::{self, offer};
 use scheduler_core::model::Images;
-use scheduler_core::template::{Command, Container, Network, Pod, Template};
+use scheduler_core::template::{Command, Container, Pod, Template};
 use scheduler_core::{JobLaunch, Launch};
 use statemachine::resources::Resources;
 use statemachine::{AgentId, State};
@@ -23,7 +23,11 @@ pub fn instance(
     let (template, instance) = (&*launch.version.spec.template, launch.instance);
     // The persistent volumes are among the resources.
     let Template { containers, pod, network: _, volumes: _ } = template;
-    let shared = Shared { template, ports: bind(template, &instance.ports) };
+    let shared = Shared {
+        template,
+        ports: bind(template, &instance.ports),
+        workload: launch.service.to_string(),
+    };
     let name = launch.service.segments().rev().collect::<Vec<_>>().join(".");
     let host = hostname(cluster, instance.agent);
     let tasks = instance.tasks.iter().zip(launch.tasks).zip(containers).enumerate();
@@ -74,7 +78,8 @@ pub fn attempt(
     write: impl Fn(&Resources) -> Vec<v1::Resource>,
 ) -> offer::Operation {
     let (template, attempt) = (&*launch.job.spec.task.template, launch.attempt);
-    let shared = Shared { template, ports: Vec::new() };
+    let shared =
+        Shared { template, ports: Vec::new(), workload: format!("job:{}", launch.job.name) };
     let tasks = template.containers.iter().map(|container| {
         let mut generated = environment::common(hostname(cluster, attempt.agent), &attempt.task);
         environment::add_job(&mut generated, launch, container);
@@ -140,7 +145,7 @@ fn with_arguments<'a>(container: &'a Container, appended: Option<&str>) -> Cow<'
 }
 
 fn discovery(shared: &Shared<'_>, task: usize, name: String) -> v1::DiscoveryInfo {
-    let is_routed = matches!(shared.template.network, Network::Named(_));
+    let is_routed = shared.template.network.is_routed();
     let ports = shared.ports.iter().filter(|it| it.task == task).flat_map(|port| {
         let number = if is_routed { port.container } else { port.outer() };
         port.declared.protocols.iter().map(move |protocol| v1::Port {

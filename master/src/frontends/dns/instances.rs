@@ -6,7 +6,6 @@ use std::net::IpAddr;
 
 use protocol::address::split;
 use scheduler_core::model::{Instance, Service};
-use scheduler_core::template::Network;
 use statemachine::State;
 
 use super::hosts::Hosts;
@@ -52,5 +51,5 @@ pub(super) fn records(
 
 /// Returns whether other hosts reach an instance at its container's address, and not at its agent's.
 fn is_routed(service: &Service, instance: &Instance) -> bool {
-    matches!(service.version_of(instance).spec.template.network, Network::Named(_))
+    service.version_of(instance).spec.template.network.is_routed()
 }

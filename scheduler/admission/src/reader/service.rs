@@ -16,6 +16,8 @@ use crate::rules::Errors;
 const RESERVED_NAMES: [&str; 3] = ["restart", "tasks", "versions"];
 /// The default delay between withdrawing an instance with ports and killing it. It exceeds the TTL of DNS records.
 const WITHDRAWAL_MS: u64 = 5000;
+/// The default delay on the cluster network, where a service receives connections without declaring a port.
+const NETWORK_WITHDRAWAL_MS: u64 = 1000;
 /// How long an instance without checks must run to count as healthy. A command that exits at once must not replace a
 /// working one.
 const MINIMUM_RUNNING_MS: u64 = 1000;
@@ -124,7 +126,9 @@ impl Reader<'_> {
             user: it.user.as_deref().map(Into::into),
             max_health_failures: it.health_checks.first().map(|it| it.max_failures),
         };
-        let withdrawal_ms = if template.ports().next().is_some() { WITHDRAWAL_MS } else { 0 };
+        let is_reachable = template.ports().next().is_some();
+        let without_ports = template.network.cluster().map_or(0, |_| NETWORK_WITHDRAWAL_MS);
+        let withdrawal_ms = if is_reachable { WITHDRAWAL_MS } else { without_ports };
         Spec {
             kind: if template.pod.is_some() { Kind::Pod } else { Kind::App },
             needs,

@@ -12,9 +12,10 @@ use crate::types::{DefineJobs, JobChanges, Jobs, StartedRun};
 use crate::views::jobs::{detail, summary};
 
 pub(super) fn routes() -> Vec<Route> {
-    let define = Route::change(("PUT", "jobs"), "Create or replace jobs", |reader, _, _, body| {
-        Ok(define(reader, body))
-    });
+    let define =
+        Route::change(("PUT", "jobs"), "Create or replace jobs", |reader, request, _, body| {
+            Ok(define(reader, &request.body, body))
+        });
     let chronos = Route::action(
         ("PUT", "chronos/jobs"),
         "Create or replace one Chronos job or a list",
@@ -67,11 +68,15 @@ fn changes(command: Command) -> Intent {
     Intent::jobs(command, 200, Body::Jobs)
 }
 
-fn define(reader: &mut Reader<'_>, body: DefineJobs) -> Intent {
+fn define(reader: &mut Reader<'_>, given: &Value, body: DefineJobs) -> Intent {
     let mut defined = Vec::new();
-    for (index, definition) in body.jobs.into_iter().enumerate() {
+    for (index, mut definition) in body.jobs.into_iter().enumerate() {
         if reader.is_exhausted() {
             break;
+        }
+        if given["jobs"][index]["template"]["network"].is_null() {
+            let current = reader.context.state.job(&definition.name).map(|it| &*it.spec.task);
+            reader.context.apply_default_network(&mut definition.template, current);
         }
         let locate = |field: &str| format!("/jobs({index})/{field}");
         defined.extend(reader.job(definition, Source { document: Vec::new(), locate: &locate }));

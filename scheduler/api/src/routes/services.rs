@@ -79,9 +79,17 @@ fn define(
     body: DefineServices,
 ) -> Result<Intent, Error> {
     let mut change = Change::default();
-    for (index, definition) in body.services.into_iter().enumerate() {
+    for (index, mut definition) in body.services.into_iter().enumerate() {
         if reader.is_exhausted() {
             break;
+        }
+        if request.body["services"][index]["template"]["network"].is_null() {
+            let current =
+                path(&definition.id).ok().and_then(|id| reader.context.state.service(&id));
+            reader.context.apply_default_network(
+                &mut definition.template,
+                current.map(|it| &*it.current.spec),
+            );
         }
         let locate = |field: &str| format!("/services({index})/{field}");
         change

@@ -66,7 +66,7 @@ pub(crate) fn detail(context: Context<'_>, job: &Job) -> types::Job {
         satisfied_parents: job.satisfied.iter().map(ToString::to_string).collect(),
         children: context.state.children_of(&job.name).map(ToString::to_string).collect(),
         skips: job.skips.iter().map(skip).collect(),
-        reason: demand(context.view, job)
+        reason: demand(context.state, context.view, job)
             .map(|it| explain_wait(context.state, context.view, &it).to_string()),
         framework_id: context.framework().map(|it| it.wire_id.to_string()),
     }

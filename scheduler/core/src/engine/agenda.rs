@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use platform_state::network::Event as Network;
 use statemachine::{AgentId, Event as ClusterEvent, TaskId, Time};
 
 use super::unsurveyed::Survey;
@@ -189,6 +190,11 @@ impl Agenda {
                 self.workloads.extend(self.per_agent.iter().cloned().map(Workload::Service));
                 self.search_all();
             }
+            Event::Platform(platform_state::Event::Network(
+                Network::SubnetAssigned { .. }
+                | Network::SubnetReleased { .. }
+                | Network::NetworkConfigured { .. },
+            )) => self.workloads.extend(self.waiting.keys().cloned()),
             Event::ClaimReleased { agent } => self.agents.extend([*agent]),
             Event::DeploymentStarted { deployment, .. }
             | Event::RolloutFinished { deployment, .. } => {

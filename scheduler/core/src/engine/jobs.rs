@@ -18,7 +18,7 @@ impl Step<'_> {
         let job = state.jobs.get(name);
         let plan = job.map(|it| plan(state, view, it)).unwrap_or_default();
         if plan.events.is_empty() {
-            let (mut launch, mut wake) = (job.and_then(|it| demand(view, it)), plan.wake);
+            let (mut launch, mut wake) = (job.and_then(|it| demand(state, view, it)), plan.wake);
             if let Some((job, demand)) = job.zip(launch.as_mut()) {
                 self.steer(&id, demand);
                 for (agent, until) in self.scheduler.failures.exclusions(job, view.now) {

@@ -119,11 +119,12 @@ fn launchable(job: &Job, now: Time) -> impl Iterator<Item = (&Arc<Run>, usize)> 
 }
 
 /// Returns the tasks of a job that wait for an agent.
-pub fn demand(view: View<'_>, job: &Job) -> Option<Demand> {
+pub fn demand(state: &crate::model::State, view: View<'_>, job: &Job) -> Option<Demand> {
     let count = launchable(job, view.now).map(|(_, count)| count).sum();
     let task = &job.spec.task;
     let mut demand = (count > 0).then(|| Demand::new(task.needs.clone(), task.priority, count))?;
     demand.requirements = crate::placement::Requirement::of(&task.template);
+    demand.require_network(state, &task.template);
     if !task.needs.constraints.is_empty() {
         for attempt in job.active.values().flat_map(|it| it.running.values()) {
             demand.spread.add(view, &task.needs.constraints, attempt.agent, false);

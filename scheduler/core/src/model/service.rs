@@ -218,6 +218,17 @@ impl Service {
             || self.version_of(instance).images.conflicts_with(&version.images)
     }
 
+    /// Lists what no other service may have: the paths that its aliases stand for, and its published ports.
+    pub(crate) fn network_names(&self) -> Vec<String> {
+        let Some(settings) = self.current.spec.template.network.cluster() else {
+            return Vec::new();
+        };
+        let group = self.id.as_str().rsplit_once('/').map_or("", |(group, _)| group);
+        let aliases =
+            settings.aliases.iter().map(|it| format!("{group}/{}", it.to_ascii_lowercase()));
+        aliases.chain(settings.published.iter().map(crate::template::PublishedPort::name)).collect()
+    }
+
     /// Returns the rollout if the deployment is working on this service now.
     pub fn active_rollout(&self) -> Option<&Rollout> {
         self.rollout.as_ref().filter(|rollout| rollout.phase == Phase::Active)

@@ -86,6 +86,9 @@ pub struct State {
     /// The number of uses of each service port. Derived.
     #[serde(skip)]
     pub service_ports: OrdMap<u16, u32>,
+    /// Pairs of an alias's path or a published port, and a service that has it. Derived.
+    #[serde(skip)]
+    pub network_names: OrdSet<(String, Path)>,
 }
 
 /// A folder of services.
@@ -292,6 +295,13 @@ impl State {
 
     /// Adds the ports of a service's current version to the index, or removes them.
     pub(crate) fn count_ports(&mut self, service: &Service, is_added: bool) {
+        for name in service.network_names() {
+            if is_added {
+                self.network_names.insert((name, service.id.clone()));
+            } else {
+                self.network_names.remove(&(name, service.id.clone()));
+            }
+        }
         for port in &service.current.spec.service_ports {
             let uses = self.service_ports.get(port).copied().unwrap_or(0);
             match if is_added { uses + 1 } else { uses.saturating_sub(1) } {

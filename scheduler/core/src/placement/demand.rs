@@ -5,6 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use imbl::OrdMap;
+use platform_state::network::Host;
 use statemachine::agent::Agent;
 use statemachine::resources::{Name, Quantities, Resources};
 use statemachine::{AgentId, Time};
@@ -14,7 +16,8 @@ use super::fit::{Allocation, Shortage, Source};
 use super::requirement::Requirement;
 use super::spread::Spread;
 use crate::host::View;
-use crate::model::{Constraint, Field, Needs, Uuid, Workload};
+use crate::model::{Constraint, Field, Needs, State, Uuid, Workload};
+use crate::template::Template;
 
 /// Instances leave an agent this long before its maintenance window starts.
 pub const MAINTENANCE_LEAD_MS: u64 = 10 * 60_000;
@@ -33,6 +36,8 @@ pub struct Demand {
     pub pinned: Vec<Pinned>,
     pub spread: Spread,
     pub avoidance: Avoidance,
+    /// The agents on the cluster network, if the instances need it.
+    pub network: Option<OrdMap<AgentId, Host>>,
 }
 
 /// A stopped stateful instance.
@@ -62,6 +67,8 @@ pub enum Obstacle {
     Shortage(Shortage),
     /// It is an Apache Mesos agent that lacks this.
     Lacks(Requirement),
+    /// It has not joined the cluster network.
+    OffNetwork,
 }
 
 impl Demand {
@@ -77,7 +84,13 @@ impl Demand {
             pinned: Vec::new(),
             spread,
             avoidance,
+            network: None,
         }
+    }
+
+    /// Restricts the agents to those that have a template's network.
+    pub fn require_network(&mut self, state: &State, template: &Template) {
+        self.network = template.network.cluster().map(|_| state.platform.network.hosts.clone());
     }
 
     /// Returns the number of waiting instances.
@@ -131,6 +144,9 @@ impl Demand {
         }
         if let Some(lacking) = self.requirements.iter().find(|it| !it.is_met(agent)) {
             return Err(Obstacle::Lacks(*lacking));
+        }
+        if self.network.as_ref().is_some_and(|hosts| !hosts.contains_key(&agent.id)) {
+            return Err(Obstacle::OffNetwork);
         }
         let mut obstacle = Obstacle::Inactive;
         for pinned in self.pinned.iter().filter(|it| it.agent == agent.id) {

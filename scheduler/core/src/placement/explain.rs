@@ -215,6 +215,9 @@ impl fmt::Display for Obstacle {
             Self::Claimed(claimant) => write!(f, "claimed by a preemption for {claimant}"),
             Self::Maintenance => f.write_str("scheduled for maintenance"),
             Self::RemoteRegion => f.write_str("in a remote region"),
+            Self::OffNetwork => {
+                f.write_str("not on the cluster network; see `mesolith network show`")
+            }
             Self::Lacks(requirement) => write!(f, "running Apache Mesos without {requirement}"),
             Self::Constraint(constraint) => write!(f, "excluded by constraint {constraint}"),
             Self::Shortage(Shortage::Amount { name, needed, available }) => {

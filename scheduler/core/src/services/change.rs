@@ -236,6 +236,7 @@ impl<'a> Builder<'a> {
         changed.iter().try_for_each(|id| check_tree(&after, id))?;
         if rollback_of.is_none() {
             actions.keys().try_for_each(|id| check_name(state, &after, id))?;
+            actions.keys().try_for_each(|id| super::names::check_network_names(&after, id))?;
         }
         let depths = depths(&after, changed.iter().copied()).map_err(|cycle| {
             let names: Vec<&str> = cycle.iter().map(Path::as_str).collect();

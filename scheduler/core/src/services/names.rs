@@ -19,3 +19,25 @@ pub(super) fn check_name(before: &State, after: &State, id: &Path) -> Result<(),
         None => Ok(()),
     }
 }
+
+/// Rejects an id, an alias or a published port that another service has in `after`.
+pub(super) fn check_network_names(after: &State, id: &Path) -> Result<(), Rejection> {
+    let Some(service) = after.service(id) else { return Ok(()) };
+    let is_other = |it: &&Path| *it != id && after.service(it).is_some();
+    for name in service.network_names().into_iter().chain([id.to_string()]) {
+        let path = name.parse::<Path>().ok().filter(|_| name.starts_with('/'));
+        let pairs = after.network_names.range((name.clone(), Path::root())..);
+        let owners = pairs.take_while(|(it, _)| *it == name).map(|(_, owner)| owner);
+        let Some(owner) = owners.chain(&path).find(is_other) else { continue };
+        let cause = match name.rsplit_once('/').filter(|_| name.starts_with('/')) {
+            Some((_, alias)) => format!("the name '{alias}' belongs to {owner}; choose another"),
+            // Another top-level group may be hidden from the client.
+            None if owner.segments().next() != id.segments().next() => {
+                format!("another service publishes port {name}; choose another")
+            }
+            None => format!("{owner} publishes port {name}; choose another"),
+        };
+        return Err(Rejection::Invalid { id: id.clone(), field: "network", cause });
+    }
+    Ok(())
+}

@@ -384,6 +384,7 @@ impl<'a> Planner<'a> {
         let mut demand = Demand::new(needs.clone(), version.spec.priority, launches.fresh);
         (demand.pinned, demand.agents) = (launches.pinned, agents);
         demand.requirements = crate::placement::Requirement::of(&version.spec.template);
+        demand.require_network(self.state, &version.spec.template);
         // As in Marathon, instances of other definitions do not constrain the placement.
         let peers = self.members.iter().filter(|it| {
             it.standing != Standing::Lost

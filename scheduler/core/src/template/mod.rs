@@ -4,6 +4,7 @@
 //! encoding, and a new feature level once the current one is released.
 
 mod checks;
+mod cluster_network;
 mod container;
 mod network;
 mod placement;
@@ -13,6 +14,7 @@ mod units;
 use std::collections::BTreeMap;
 
 pub use checks::{HealthCheck, PortReference, Probe, ReadinessCheck, Vantage};
+pub use cluster_network::{CLUSTER_NETWORK, ClusterNetwork, PublishedPort, Transport};
 pub use container::{
     Artifact, Command, Container, Image, Ipc, IpcMode, Limit, Limits, Linux, Parameter, Resources,
     Runtime, Seccomp, Variable,

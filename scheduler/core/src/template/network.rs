@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Labels;
+use super::cluster_network::ClusterNetwork;
 use super::units::is_default;
 
 /// The network that all containers of an instance share.
@@ -19,6 +20,20 @@ pub enum Network {
     },
     /// One or more CNI or Docker networks.
     Named(Vec<NamedNetwork>),
+    /// The network that spans all hosts. Where it is on, it is the default with an image.
+    Cluster(ClusterNetwork),
+}
+
+impl Network {
+    /// Returns the settings of the cluster network, if this is that network.
+    pub fn cluster(&self) -> Option<&ClusterNetwork> {
+        if let Self::Cluster(settings) = self { Some(settings) } else { None }
+    }
+
+    /// Returns whether other hosts reach a container at its own address.
+    pub fn is_routed(&self) -> bool {
+        matches!(self, Self::Named(_) | Self::Cluster(_))
+    }
 }
 
 /// A CNI or Docker network.

@@ -261,6 +261,9 @@ fn networks(network: &Network) -> Value {
         Network::Bridge { labels } => {
             json!([{"mode": "container/bridge", "labels": labeled(labels)}])
         }
+        Network::Cluster(_) => {
+            json!([{"mode": "container", "name": scheduler_core::template::CLUSTER_NETWORK}])
+        }
         Network::Named(all) => all
             .iter()
             .map(|it| json!({"mode": "container", "name": it.name, "labels": labeled(&it.labels)}))

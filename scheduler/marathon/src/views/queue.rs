@@ -103,9 +103,10 @@ fn reason(
         | Obstacle::Maintenance
         | Obstacle::Unhealthy(_)
         | Obstacle::Claimed(_) => "AgentMaintenance",
-        Obstacle::RemoteRegion | Obstacle::Constraint(_) | Obstacle::Lacks(_) => {
-            "UnfulfilledConstraint"
-        }
+        Obstacle::RemoteRegion
+        | Obstacle::Constraint(_)
+        | Obstacle::Lacks(_)
+        | Obstacle::OffNetwork => "UnfulfilledConstraint",
         Obstacle::Shortage(_) if demand.count == 0 => "NoCorrespondingReservationFound",
         Obstacle::Shortage(_) if !accepts_any(context.view.wire, &demand.needs, agent) => {
             "UnfulfilledRole"

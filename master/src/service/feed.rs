@@ -1,0 +1,91 @@
+//! The leader's end of the [feed](network::feed): the table for the agents, and their reports.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use network::feed::{Reports, TOPICS_MAX, Table};
+use serde::de::DeserializeOwned;
+use statemachine::AgentId;
+use tokio::sync::{Notify, watch};
+
+/// The table of one leadership.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Published {
+    /// 0 while this master does not lead.
+    pub(crate) term: u64,
+    /// The journal index at which the table last changed.
+    pub(crate) index: u64,
+    pub(crate) table: Table,
+}
+
+/// The published table, and the reports of the agents whose feed is open.
+#[derive(Debug, Default)]
+pub(crate) struct Hub {
+    pub(crate) published: watch::Sender<Published>,
+    pub(crate) woken: Notify,
+    /// The connection tests that clients wait for, by their ids.
+    pub(crate) probes: watch::Sender<BTreeMap<String, network::model::Probe>>,
+    /// Each with the number of the stream that delivered them.
+    reports: Mutex<BTreeMap<AgentId, (u64, Reports)>>,
+    reported: watch::Sender<()>,
+    streams: AtomicU64,
+}
+
+impl Hub {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<AgentId, (u64, Reports)>> {
+        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Updates the table without waiting for a commit.
+    pub(crate) fn wake(&self) {
+        self.woken.notify_one();
+    }
+
+    /// Returns an agent's latest report on a topic.
+    pub(crate) fn report<T: DeserializeOwned>(&self, agent: AgentId, topic: &str) -> Option<T> {
+        let report = self.lock().get(&agent)?.1.get(topic)?.clone();
+        report.decode()
+    }
+
+    /// Returns the latest reports of all agents on a topic.
+    pub(crate) fn reports<T: DeserializeOwned>(&self, topic: &str) -> Vec<(AgentId, T)> {
+        let found: Vec<_> = (self.lock().iter())
+            .filter_map(|(agent, (_, all))| Some((*agent, all.get(topic)?.clone())))
+            .collect();
+        found.into_iter().filter_map(|(agent, it)| Some((agent, it.decode()?))).collect()
+    }
+
+    /// Returns a receiver that changes whenever a report arrives or a feed closes.
+    pub(crate) fn reported(&self) -> watch::Receiver<()> {
+        self.reported.subscribe()
+    }
+
+    /// Replaces an agent's stream, and returns the number of the new one.
+    pub(crate) fn open(&self, agent: AgentId) -> u64 {
+        let stream = self.streams.fetch_add(1, Ordering::Relaxed);
+        self.lock().insert(agent, (stream, Reports::new()));
+        stream
+    }
+
+    /// Records the reports that a stream has delivered.
+    pub(crate) fn receive(&self, agent: AgentId, stream: u64, reports: Reports) {
+        if let Some((_, all)) = self.lock().get_mut(&agent).filter(|it| it.0 == stream) {
+            for (topic, report) in reports {
+                if all.len() < TOPICS_MAX || all.contains_key(&topic) {
+                    all.insert(topic, report);
+                }
+            }
+        }
+        self.reported.send_replace(());
+    }
+
+    /// Drops the reports of a stream that has ended.
+    pub(crate) fn close(&self, agent: AgentId, stream: u64) {
+        let mut reports = self.lock();
+        if reports.get(&agent).is_some_and(|it| it.0 == stream) {
+            reports.remove(&agent);
+        }
+        self.reported.send_replace(());
+    }
+}

@@ -1,0 +1,67 @@
+//! Keeps the feed's table current while this master leads.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::feed::Published;
+use super::feed_source::Source;
+use super::master::Master;
+use crate::quorum::leadership::LeaderStatus;
+
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// The minimum pause between updates, in which commits are coalesced.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+/// How often a follower checks whether it leads.
+const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(100);
+
+fn sources() -> Vec<Box<dyn Source>> {
+    vec![Box::new(super::network::source::NetworkSource::default())]
+}
+
+/// Publishes whenever this master leads. Dropping the handle stops it.
+pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(tokio::spawn(async move {
+        loop {
+            if let LeaderStatus::Leading(term) = master.leadership.now() {
+                publish(&master, term).await;
+                master.feed.published.send_replace(Published::default());
+            }
+            sleep(LEADERSHIP_INTERVAL).await;
+        }
+    }))
+}
+
+async fn publish(master: &Arc<Master>, term: u64) {
+    let (mut sources, mut applied) = (sources(), master.committed.listen());
+    while master.leadership.now() == LeaderStatus::Leading(term) {
+        applied = applied.resubscribe();
+        let (own, began) = (master.clone(), Instant::now());
+        let updating = tokio::task::spawn_blocking(move || {
+            update(&own, term, &mut sources);
+            sources
+        });
+        let Ok(returned) = updating.await else { return };
+        sources = returned;
+        sleep(began.elapsed().clamp(PAUSE_MIN, INTERVAL_MAX)).await;
+        tokio::select! {
+            _ = applied.recv() => {}
+            () = master.feed.woken.notified() => {}
+            () = sleep(INTERVAL_MAX) => {}
+        }
+    }
+}
+
+fn update(master: &Master, term: u64, sources: &mut [Box<dyn Source>]) {
+    let (machines, before) = (master.committed.machines(), master.feed.published.borrow().clone());
+    let mut table = before.table.clone();
+    for source in sources {
+        source.update(master, &machines, &mut table);
+    }
+    if before.term != term || table.changed_since(&before.table).next().is_some() {
+        let index = machines.cluster.index;
+        master.feed.published.send_replace(Published { term, index, table });
+    }
+}

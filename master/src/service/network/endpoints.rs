@@ -1,0 +1,105 @@
+//! Describes services and jobs for the agents.
+
+use std::net::Ipv4Addr;
+
+use network::model::{self, HostPort, Published, Workload};
+use protocol::v1::TaskStatus;
+use scheduler_core::State;
+use scheduler_core::model::{Job, Scale, Service};
+use scheduler_core::template::{ClusterNetwork, PublishedPort, Transport};
+use statemachine::{AgentId, TaskId, TaskKey};
+
+use crate::wire::convert::decode_own;
+
+/// Returns the address of a task on the cluster network, once it has reported one, and until it terminates.
+pub(crate) fn container_address(cluster: &statemachine::State, task: &TaskKey) -> Option<Ipv4Addr> {
+    let task = cluster.tasks.get(task).filter(|it| !it.state.is_terminal())?;
+    task.statuses.iter().rev().find_map(|status| {
+        let networks = decode_own::<TaskStatus>(&status.payload).container_status?.network_infos;
+        let network = networks.iter().find(|it| it.name() == model::NAME)?;
+        network.ip_addresses.first()?.ip_address().parse().ok()
+    })
+}
+
+/// Returns the settings of a service that is on the network, or still has instances there.
+pub(crate) fn settings_of(service: &Service) -> Option<&ClusterNetwork> {
+    let older = service.instances.values().map(|it| service.version_of(it));
+    let mut versions = std::iter::once(&service.current).chain(service.target()).chain(older);
+    versions.find_map(|it| it.spec.template.network.cluster())
+}
+
+/// A workload for the feed.
+pub(super) struct Described {
+    pub(super) workload: Workload,
+    /// Whether an address is still missing. Only the cluster's state changes when a task reports it.
+    pub(super) is_incomplete: bool,
+}
+
+/// The states of both state machines.
+#[derive(Clone, Copy)]
+pub(super) struct States<'a> {
+    pub(super) cluster: &'a statemachine::State,
+    pub(super) scheduler: &'a State,
+}
+
+impl States<'_> {
+    /// Returns a task's address, unless its agent no longer has the subnet that contains it.
+    fn address(self, agent: AgentId, task: &TaskId) -> Option<Ipv4Addr> {
+        let key = TaskKey { framework: self.scheduler.framework?, task: task.clone() };
+        let subnet = self.scheduler.platform.network.hosts.get(&agent)?.subnet;
+        container_address(self.cluster, &key).filter(|it| subnet.contains(it))
+    }
+
+    pub(super) fn service(self, service: &Service) -> Option<Described> {
+        let (id, platform) = (service.id.as_str(), &self.scheduler.platform);
+        let mut workload = Workload {
+            address: platform.network.addresses.get(id).copied(),
+            is_replicated: !matches!(service.current.scale, Scale::Count(0 | 1)),
+            ..workload(id.to_owned(), settings_of(service)?)
+        };
+        if service.is_removed {
+            // Another service may take them at once.
+            (workload.aliases, workload.published) = (Vec::new(), Vec::new());
+        }
+        let mut is_incomplete = false;
+        for instance in service.instances.values().filter(|it| !it.is_stopped()) {
+            match instance.tasks.iter().find_map(|it| self.address(instance.agent, &it.id)) {
+                Some(address) => workload.instances.push(model::Instance {
+                    address,
+                    is_ready: instance.accepts_traffic(),
+                    index: instance.index,
+                }),
+                None => is_incomplete = true,
+            }
+        }
+        Some(Described { workload, is_incomplete })
+    }
+
+    pub(super) fn job(self, job: &Job) -> Option<Described> {
+        let path = format!("/{}", job.name.replace('.', "/"));
+        let namespace = None::<&str>;
+        let mut workload = Workload {
+            namespace: namespace.map(ToString::to_string),
+            ..workload(path, job.spec.task.template.network.cluster()?)
+        };
+        let mut is_incomplete = false;
+        for attempt in job.active.values().flat_map(|it| it.running.values()) {
+            let address = self.address(attempt.agent, &attempt.task);
+            is_incomplete |= address.is_none();
+            let instance = |address| model::Instance { address, is_ready: false, index: None };
+            workload.instances.extend(address.map(instance));
+        }
+        Some(Described { workload, is_incomplete })
+    }
+}
+
+fn workload(path: String, settings: &ClusterNetwork) -> Workload {
+    let ClusterNetwork { aliases, segments, allow, published } = settings.clone();
+    let port = |it: PublishedPort| Published {
+        port: HostPort { number: it.port, is_udp: it.protocol == Transport::Udp },
+        target: it.target,
+        is_loopback: it.loopback,
+    };
+    let published = published.into_iter().map(port).collect();
+    Workload { path, aliases, segments, allow, published, ..Workload::default() }
+}

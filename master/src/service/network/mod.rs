@@ -1,0 +1,5 @@
+//! The leader's part of the cluster network.
+
+pub(crate) mod assign;
+pub(crate) mod endpoints;
+pub(crate) mod source;

@@ -1,0 +1,140 @@
+//! Puts the network into the feed. An update costs what changed, and not what exists.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+use network::feed::Table;
+use network::model::{HOSTS, Host, MASTERS, PROBES, SETTINGS, Settings, WORKLOADS};
+use scheduler_core::State;
+use scheduler_core::model::{JobName, Path};
+use statemachine::agent::Agent;
+
+use super::endpoints::{Described, States};
+use crate::quorum::replica::Machines;
+use crate::service::feed_source::Source;
+use crate::service::master::Master;
+
+/// How often changes of agents' attributes and of the quorum are looked for.
+const HOSTS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The state that the table reflects.
+#[derive(Default)]
+pub(crate) struct NetworkSource {
+    state: State,
+    /// The workloads that lack the address of a task.
+    services: BTreeSet<Path>,
+    jobs: BTreeSet<JobName>,
+    hosts_at: Option<Instant>,
+}
+
+impl Source for NetworkSource {
+    fn update(&mut self, master: &Master, machines: &Machines, table: &mut Table) {
+        let states = States { cluster: &machines.cluster.state, scheduler: &machines.scheduler };
+        let network = &states.scheduler.platform.network;
+        let Some(settings) = network.settings else { return };
+        let (range, services, is_encrypted) =
+            (settings.range, settings.services(), settings.is_encrypted);
+        table.set(SETTINGS, &Settings { range, services, is_encrypted });
+        let has_other_hosts = !network.hosts.ptr_eq(&self.state.platform.network.hosts);
+        if has_other_hosts || self.hosts_at.is_none_or(|it| it.elapsed() >= HOSTS_INTERVAL) {
+            update_hosts(master, states, table);
+            self.hosts_at = Some(Instant::now());
+        }
+        self.update_workloads(states, table);
+        self.state = states.scheduler.clone();
+        let probes = master.feed.probes.borrow().clone();
+        replace(table, PROBES, probes);
+    }
+}
+
+impl NetworkSource {
+    fn update_workloads(&mut self, states: States<'_>, table: &mut Table) {
+        let (before, after) = (&self.state, states.scheduler);
+        let (old, new) = (&before.platform, &after.platform);
+        let has_lost_host = changed(&old.network.hosts, &new.network.hosts)
+            .any(|it| !new.network.hosts.contains_key(&it));
+        if has_lost_host || old.namespaces != new.namespaces {
+            self.services.extend(after.services.keys().cloned());
+            self.jobs.extend(after.jobs.keys().cloned());
+        }
+        self.services.extend(changed(&before.services, &after.services));
+        let addresses = changed(&old.network.addresses, &new.network.addresses);
+        self.services.extend(addresses.filter_map(|it| it.parse::<Path>().ok()));
+        self.jobs.extend(changed(&before.jobs, &after.jobs));
+        let mut put = |key: String, described: Option<Described>| {
+            match &described {
+                Some(it) => table.set(&key, &it.workload),
+                None => table.remove(&key),
+            }
+            described.is_some_and(|it| it.is_incomplete)
+        };
+        self.services.retain(|id| {
+            put(
+                format!("{WORKLOADS}{id}"),
+                after.services.get(id).and_then(|it| states.service(it)),
+            )
+        });
+        self.jobs.retain(|name| {
+            put(
+                format!("{WORKLOADS}job:{name}"),
+                after.jobs.get(name).and_then(|it| states.job(it)),
+            )
+        });
+    }
+}
+
+/// Iterates over the keys whose values differ. It skips the parts that the maps share.
+pub(super) fn changed<'a, K: Ord + Clone, V: PartialEq>(
+    old: &'a OrdMap<K, V>,
+    new: &'a OrdMap<K, V>,
+) -> impl Iterator<Item = K> {
+    old.diff(new).map(|item| match item {
+        DiffItem::Add(key, _)
+        | DiffItem::Update { new: (key, _), .. }
+        | DiffItem::Remove(key, _) => key.clone(),
+    })
+}
+
+fn update_hosts(master: &Master, states: States<'_>, table: &mut Table) {
+    let hosts = states.scheduler.platform.network.hosts.iter().map(|(id, host)| {
+        let agent = states.cluster.agents.get(id);
+        let host = Host {
+            name: agent.map(|it| it.description.hostname.to_string()).unwrap_or_default(),
+            address: host.address,
+            subnet: host.subnet,
+            public_key: host.public_key.as_deref().map(str::to_owned),
+            publishes: agent.is_some_and(|it| publishes(states.scheduler, it)),
+        };
+        (id.0, host)
+    });
+    replace(table, HOSTS, hosts);
+    let addresses = master.addresses();
+    let hosts = addresses.iter().filter_map(|it| protocol::address::split(it));
+    let masters: BTreeSet<Ipv4Addr> = hosts.filter_map(|(host, _)| host.parse().ok()).collect();
+    table.set(MASTERS, &masters);
+}
+
+/// Returns whether an agent serves published ports.
+fn publishes(_: &State, _: &Agent) -> bool {
+    true
+}
+
+/// Replaces all keys with a prefix.
+fn replace<K: std::fmt::Display, V: serde::Serialize>(
+    table: &mut Table,
+    prefix: &str,
+    entries: impl IntoIterator<Item = (K, V)>,
+) {
+    let mut stale: BTreeSet<String> = table.keys(prefix).map(str::to_owned).collect();
+    for (key, value) in entries {
+        let key = format!("{prefix}{key}");
+        table.set(&key, &value);
+        stale.remove(&key);
+    }
+    for key in stale {
+        table.remove(&key);
+    }
+}

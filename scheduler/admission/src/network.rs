@@ -1,0 +1,135 @@
+//! Validates the settings of the cluster network, and makes that network the default.
+
+use std::collections::BTreeSet;
+
+use scheduler_core::model::{Path, Spec};
+use scheduler_core::template::{CLUSTER_NETWORK, ClusterNetwork, Network, Template};
+use serde::{Serialize, Serializer};
+
+use crate::context::{Context, NetworkMode};
+
+/// The maximum number of aliases, of segments, and of allowed paths.
+const NAMES_MAX: usize = 64;
+const PUBLISHED_MAX: usize = 256;
+const NAME_BYTES_MAX: usize = 128;
+const LABEL_BYTES_MAX: usize = 63;
+/// The Docker parameters that would select another network or address.
+const PARAMETERS: [&str; 4] = ["net", "network", "ip", "publish"];
+
+impl Context<'_> {
+    /// Returns whether definitions may use the cluster network.
+    pub fn has_network(&self) -> bool {
+        self.options.network == NetworkMode::OnDemand || self.is_network_default()
+    }
+
+    /// Returns whether a definition with an image is on the cluster network unless it names another.
+    pub fn is_network_default(&self) -> bool {
+        let platform = &self.state.platform;
+        match self.options.network {
+            NetworkMode::On => true,
+            NetworkMode::OnDemand => false,
+            NetworkMode::Off => platform.network.settings.is_some(),
+        }
+    }
+
+    /// Completes a template that names no network. A workload that is on the host network stays there.
+    pub fn apply_default_network(&self, template: &mut Template, current: Option<&Spec>) {
+        let stays = current
+            .is_some_and(|it| it.template.network == Network::Host && has_images(&it.template));
+        let has_host_port = template.ports().any(|(_, it)| it.host.is_some());
+        if self.is_network_default() && has_images(template) && !stays && !has_host_port {
+            template.network = Network::Cluster(ClusterNetwork::default());
+        }
+    }
+}
+
+fn has_images(template: &Template) -> bool {
+    template.containers.iter().all(|it| it.image.is_some())
+}
+
+/// Serializes the template of a definition. It names the host network if an omitted one could mean another.
+pub(crate) fn explicit<S: Serializer>(
+    template: &Template,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Explicit<'a> {
+        #[serde(flatten)]
+        template: &'a Template,
+        network: Network,
+    }
+    if template.network == Network::Host && has_images(template) {
+        Explicit { template, network: Network::Host }.serialize(serializer)
+    } else {
+        template.serialize(serializer)
+    }
+}
+
+/// Reports what is wrong with a template's use of the cluster network. Only a service has names and published ports.
+pub(crate) fn check(
+    context: Context<'_>,
+    template: &Template,
+    is_service: bool,
+    error: &mut dyn FnMut(&str, &str),
+) {
+    let parameters =
+        || template.containers.iter().flat_map(|it| &it.image).flat_map(|it| &it.parameters);
+    let is_named = matches!(&template.network, Network::Named(all) if all.iter().any(|it| it.name == CLUSTER_NETWORK));
+    if is_named
+        || parameters().any(|it| PARAMETERS.contains(&&*it.key) && it.value == CLUSTER_NETWORK)
+    {
+        error("template/network", "must be {\"cluster\": {}} to join the cluster network");
+    }
+    let Some(settings) = template.network.cluster() else { return };
+    if !context.has_network() {
+        error("template/network", "the cluster network is off; run `mesolith network configure`");
+    }
+    if template.ports().any(|(_, it)| it.host.is_some()) {
+        error(
+            "template/network",
+            "the cluster network has no host ports; publish the port instead",
+        );
+    }
+    if let Some(it) = parameters().find(|it| PARAMETERS.contains(&&*it.key)) {
+        error("template/network", &format!("excludes the Docker parameter '{}'", it.key));
+    }
+    if !(is_service || settings.aliases.is_empty() && settings.published.is_empty()) {
+        error("template/network/cluster", "a job has no aliases or published ports");
+    }
+    check_settings(settings, &mut |field, cause| {
+        error(&format!("template/network/cluster/{field}"), cause)
+    });
+}
+
+fn check_settings(settings: &ClusterNetwork, error: &mut dyn FnMut(&str, &str)) {
+    let ClusterNetwork { aliases, segments, allow, published } = settings;
+    let is_label = |it: &str| {
+        (1..=LABEL_BYTES_MAX).contains(&it.len())
+            && it.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+    };
+    let is_name = |it: &String| it.len() <= NAME_BYTES_MAX && it.split('.').all(is_label);
+    for (field, names) in [("aliases", aliases), ("segments", segments)] {
+        if names.len() > NAMES_MAX || !names.iter().all(is_name) {
+            let cause =
+                format!("must be at most {NAMES_MAX} names of letters, digits, '-', '_' and '.'");
+            error(field, &cause);
+        }
+    }
+    let is_path = |text: &String| text.parse::<Path>().is_ok_and(|it| it.as_str() == text);
+    if allow.len() > NAMES_MAX || !allow.iter().all(is_path) {
+        let cause =
+            format!("must be at most {NAMES_MAX} absolute paths, such as /shop or /shop/web");
+        error("allow", &cause);
+    }
+    if published.len() > PUBLISHED_MAX {
+        return error("published", &format!("must have at most {PUBLISHED_MAX} items"));
+    }
+    let mut seen = BTreeSet::new();
+    for (index, port) in published.iter().enumerate() {
+        if port.port == 0 || port.target == 0 {
+            error(&format!("published({index})"), "its ports must be from 1 to 65535");
+        } else if !seen.insert(port.name()) {
+            error(&format!("published({index})"), "repeats an earlier port");
+        }
+    }
+}
