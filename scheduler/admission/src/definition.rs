@@ -55,7 +55,8 @@ pub struct Update {
     pub deadline: Option<Seconds>,
     /// Rolls a failed deployment back. It requires a deadline.
     pub auto_rollback: bool,
-    /// The delay between withdrawing an instance and killing it: by default 5 with ports, and otherwise 0.
+    /// The delay between withdrawing an instance and killing it: by default 5 with ports, and otherwise 0. With
+    /// routes it is the longest wait for the proxies to finish its requests, and 30 by default.
     pub withdrawal: Option<Seconds>,
     /// Keeps the running instances if only labels change.
     pub labels_in_place: bool,

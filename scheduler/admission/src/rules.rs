@@ -17,6 +17,8 @@ use crate::schema::ITEMS_MAX;
 const CONTAINERS_MAX: usize = 64;
 /// The maximum length of the name of a container or volume.
 const NAME_BYTES_MAX: usize = 63;
+/// The maximum number of routes of a service.
+const ROUTES_MAX: usize = 100;
 const GPUS_MAX: u32 = 1024;
 const VOLUME_MB_MAX: u64 = 1 << 40;
 
@@ -33,6 +35,7 @@ pub(crate) fn check(template: &Template, errors: Errors<'_>) {
     check_network(template, error);
     check_ports(template, error);
     check_volumes(template, error);
+    check_routes(template, error);
     for (index, container) in template.containers.iter().enumerate() {
         let error =
             &mut |field: &str, cause: &str| error(&format!("containers({index})/{field}"), cause);
@@ -106,6 +109,22 @@ fn check_ports(template: &Template, error: Errors<'_>) {
             if port.protocols.iter().any(|it| !is_name(it) || it.len() > NAME_BYTES_MAX) {
                 error(&format!("{field}/protocols"), "must be names such as tcp, udp or http");
             }
+        }
+    }
+}
+
+fn check_routes(template: &Template, error: Errors<'_>) {
+    if template.routes.len() > ROUTES_MAX {
+        return error("routes", &format!("must have at most {ROUTES_MAX} items"));
+    }
+    let mut seen = BTreeSet::new();
+    for (index, route) in template.routes.iter().enumerate() {
+        if let Err((field, cause)) = route.check() {
+            error(&format!("routes({index})/{field}"), cause);
+        } else if !seen.insert((&route.host, route.prefix())) {
+            error(&format!("routes({index})"), "repeats the host and path of an earlier route");
+        } else if template.routed_port(route).is_none() {
+            error(&format!("routes({index})/port"), "must refer to a declared TCP port");
         }
     }
 }

@@ -16,6 +16,7 @@
 //! - [`preemption`]: the choice of tasks to evict.
 //! - [`services`], [`jobs`]: commands, and the level-triggered plan for one service or job.
 //! - [`drain`]: what a drain does to both.
+//! - [`ingress`]: what the proxies serve.
 //! - `engine`: the leader's [`Scheduler`], which tracks what changed and executes the plans.
 #![forbid(unsafe_code)]
 
@@ -24,6 +25,7 @@ pub mod drain;
 mod engine;
 mod event;
 mod host;
+pub mod ingress;
 pub mod jobs;
 pub mod model;
 mod mutation;

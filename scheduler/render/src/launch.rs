@@ -22,7 +22,7 @@ pub fn instance(
 ) -> offer::Operation {
     let (template, instance) = (&*launch.version.spec.template, launch.instance);
     // The persistent volumes are among the resources.
-    let Template { containers, pod, network: _, volumes: _ } = template;
+    let Template { containers, pod, network: _, volumes: _, routes: _ } = template;
     let shared = Shared {
         template,
         ports: bind(template, &instance.ports),

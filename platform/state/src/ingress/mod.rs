@@ -1,43 +1,18 @@
-//! Host names and their certificates.
+//! Host names, their certificates, and the settings of the ingress.
 
-use serde::{Deserialize, Serialize};
-use statemachine::Time;
+mod decide;
+mod events;
+mod model;
+pub mod names;
+#[cfg(test)]
+mod tests;
 
-use crate::{Facts, Rejection};
-
-/// Host names and their certificates.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct State {}
-
-named! {
-    /// A request that changes the [`State`].
-    #[derive(Clone, Debug)]
-    pub enum Command {}
-}
-
-named! {
-    /// A committed change of the [`State`].
-    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-    pub enum Event {}
-}
-
-pub(crate) fn decide(
-    _: &crate::State,
-    _: Time,
-    command: &Command,
-) -> Result<Vec<Event>, Rejection> {
-    match *command {}
-}
-
-impl State {
-    pub(crate) fn apply(&mut self, _: Time, event: &Event) {
-        match *event {}
-    }
-}
-
-impl Event {
-    pub(crate) fn facts(&self) -> Facts {
-        match *self {}
-    }
-}
+pub(crate) use decide::decide;
+pub use decide::{
+    CHAIN_BYTES_MAX, Command, HOSTS_MAX, RETRY_FIRST_MS, RETRY_MAX_MS, SETTINGS_ITEMS_MAX,
+};
+pub use events::Event;
+pub use model::{
+    ACCOUNT_CONTEXT, AUTHORITY_CONTEXT, Acme, Authority, Certificate, Challenge, EXTERNAL_CONTEXT,
+    ExternalAccount, Failure, Host, Issuer, Order, Settings, State, key_context,
+};

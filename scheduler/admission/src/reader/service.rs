@@ -18,6 +18,8 @@ const RESERVED_NAMES: [&str; 3] = ["restart", "tasks", "versions"];
 const WITHDRAWAL_MS: u64 = 5000;
 /// The default delay on the cluster network, where a service receives connections without declaring a port.
 const NETWORK_WITHDRAWAL_MS: u64 = 1000;
+/// The default for a service with routes. Its instances are killed earlier, once the proxies have finished their requests.
+const ROUTED_WITHDRAWAL_MS: u64 = 30_000;
 /// How long an instance without checks must run to count as healthy. A command that exits at once must not replace a
 /// working one.
 const MINIMUM_RUNNING_MS: u64 = 1000;
@@ -129,6 +131,8 @@ impl Reader<'_> {
         let is_reachable = template.ports().next().is_some();
         let without_ports = template.network.cluster().map_or(0, |_| NETWORK_WITHDRAWAL_MS);
         let withdrawal_ms = if is_reachable { WITHDRAWAL_MS } else { without_ports };
+        let withdrawal_ms =
+            if template.routes.is_empty() { withdrawal_ms } else { ROUTED_WITHDRAWAL_MS };
         Spec {
             kind: if template.pod.is_some() { Kind::Pod } else { Kind::App },
             needs,
@@ -228,12 +232,14 @@ fn unreachable_policy(
 /// Sets the fingerprint. A definition that launches like an earlier version gets that version's, so neither another
 /// format nor another release restarts an instance. A definition that changes nothing becomes the current one.
 fn identify(mut spec: Spec, existing: Option<&Service>) -> Arc<Spec> {
-    let is_alike = |other: &Spec| other.needs == spec.needs && other.template == spec.template;
+    let is_alike = |other: &Spec| {
+        other.needs == spec.needs && other.template.unrouted() == spec.template.unrouted()
+    };
     let current = existing.map(|it| &it.current.spec);
     let relabeled = current.filter(|it| {
         spec.labels_in_place
             && it.needs == spec.needs
-            && it.template.without_labels() == spec.template.without_labels()
+            && it.template.unrouted().without_labels() == spec.template.unrouted().without_labels()
     });
     let mut versions = existing.into_iter().flat_map(|it| it.versions.values().rev());
     let alike = relabeled.or_else(|| versions.find(|it| is_alike(&it.spec)).map(|it| &it.spec));

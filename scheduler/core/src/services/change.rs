@@ -9,6 +9,7 @@ use super::command::{Change, Decision, Definition, Rejection, Reply};
 use super::images::inherited;
 use super::names::check_name;
 use super::order::depths;
+use super::routes::claim_hosts;
 use super::stop::{find, stop};
 use super::versions::restored_scale;
 use super::volumes::{check_change, discard_retained};
@@ -238,6 +239,9 @@ impl<'a> Builder<'a> {
             actions.keys().try_for_each(|id| check_name(state, &after, id))?;
             actions.keys().try_for_each(|id| super::names::check_network_names(&after, id))?;
         }
+        // A rollback must not fail. If another service has taken a route meanwhile, the ingress serves only one.
+        let claims = claim_hosts(&mut after, now, actions.keys());
+        let claims = if rollback_of.is_some() { claims.unwrap_or_default() } else { claims? };
         let depths = depths(&after, changed.iter().copied()).map_err(|cycle| {
             let names: Vec<&str> = cycle.iter().map(Path::as_str).collect();
             let id = changed.iter().copied().find(|id| cycle.contains(id)).unwrap_or(&cycle[0]);
@@ -249,7 +253,7 @@ impl<'a> Builder<'a> {
             steps.entry(depth.copied()).or_default().push(action.clone());
         }
         let started = started(steps.into_values().collect());
-        let events = [started].into_iter().chain(ended).chain(events).collect();
+        let events = [started].into_iter().chain(ended).chain(events).chain(claims).collect();
         Ok(Decision { events, reply: Reply::Deployment { id, version } })
     }
 }

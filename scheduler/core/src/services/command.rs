@@ -27,6 +27,8 @@ pub enum Command {
     Wipe(Vec<(Path, Uuid)>),
     /// Retains the volumes of `from` for the service `to`, with a new owner if one is named.
     AssignVolumes { from: Path, to: Path, owner: Option<Principal> },
+    /// Kills withdrawn instances now, because every proxy has finished their requests.
+    Release(Vec<(Path, Uuid)>),
     /// Ends a service's launch delay.
     ResetBackoff(Path),
     /// Makes a role preemptible, with the priority of other frameworks' tasks in it. `None` ends that.
@@ -118,6 +120,7 @@ pub const CAUSES: &[&str] = &[
     "KillInstances",
     "WipeInstances",
     "AssignVolumes",
+    "ReleaseInstances",
     "ResetBackoff",
     "SetPreemptible",
     "AdoptFramework",
@@ -137,6 +140,7 @@ impl Command {
             Self::Kill { .. } => "KillInstances",
             Self::Wipe(_) => "WipeInstances",
             Self::AssignVolumes { .. } => "AssignVolumes",
+            Self::Release(_) => "ReleaseInstances",
             Self::ResetBackoff(_) => "ResetBackoff",
             Self::SetPreemptible { .. } => "SetPreemptible",
             Self::Adopt(_) => "AdoptFramework",

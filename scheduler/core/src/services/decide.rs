@@ -5,7 +5,7 @@ use statemachine::Time;
 use super::adopt::adopt;
 use super::change::{deploy, reverse};
 use super::command::{Command, Decision, Rejection, Reply};
-use super::stop::{find, stop};
+use super::stop::{find, release, stop};
 use super::volumes::{assign, wipe};
 use crate::event::Event;
 use crate::model::{Deployment, Outcome, State, StopCause, Uuid};
@@ -43,6 +43,7 @@ pub fn decide(
                 StopCause::Requested
             },
         )?,
+        Command::Release(instances) => release(state, now, instances),
         Command::Wipe(instances) => wipe(state, now, instances)?,
         Command::AssignVolumes { from, to, owner } => assign(state, (from, to), owner.as_ref())?,
         Command::SetPreemptible { role, priority } => {

@@ -31,6 +31,17 @@ pub(super) fn stop(
     Ok(events)
 }
 
+/// Ends the delay of those instances that are withdrawn and still wait.
+pub(super) fn release(state: &State, now: Time, instances: &[(Path, Uuid)]) -> Vec<Event> {
+    let event = |(service, instance): &(Path, Uuid)| {
+        let earlier = state.services.get(service)?.instances.get(instance)?.stopping?;
+        let (service, stopping) = (service.clone(), Stopping { kill_at: now, ..earlier });
+        let event = Event::InstanceWithdrawn { service, instance: *instance, stopping };
+        (earlier.kill_at > now).then_some(event)
+    };
+    instances.iter().filter_map(event).collect()
+}
+
 /// Withdraws an instance. Only one that receives traffic waits before it is killed.
 pub(crate) fn withdrawal(
     service: &Service,

@@ -8,6 +8,7 @@ mod cluster_network;
 mod container;
 mod network;
 mod placement;
+mod route;
 mod storage;
 mod units;
 
@@ -21,6 +22,7 @@ pub use container::{
 };
 pub use network::{NamedNetwork, Network, Port};
 pub use placement::{Placement, Rule};
+pub use route::{Route, RouteProtocol};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 pub use storage::{Disk, ExternalVolume, Mount, MountSource, Volume};
@@ -43,6 +45,9 @@ pub struct Template {
     /// The persistent volumes. Each instance has its own, and stays on their agent.
     #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: Vec<Volume>,
+    /// The requests that the ingress sends to it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub routes: Vec<Route>,
 }
 
 /// The executor of a task group.

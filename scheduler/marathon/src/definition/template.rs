@@ -27,6 +27,7 @@ pub(super) fn of(shape: &Shape<'_>) -> Template {
         pod: (shape.kind == Kind::Pod).then(|| Box::new(pod())),
         volumes: shape.persistent_volumes().into_iter().map(volume).collect(),
         network,
+        routes: Vec::new(),
     }
 }
 

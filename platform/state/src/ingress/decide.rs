@@ -1,0 +1,195 @@
+//! The commands of the ingress, and their validation.
+
+use std::sync::Arc;
+
+use statemachine::Time;
+
+use super::events::Event;
+use super::model::{Acme, Authority, Certificate, Failure, Host, Issuer, Order, Settings, State};
+use super::names;
+use crate::{Rejection, Sealed};
+
+/// The maximum number of host names, and of certificates.
+pub const HOSTS_MAX: usize = 10_000;
+/// The maximum size of a certificate chain in PEM.
+pub const CHAIN_BYTES_MAX: usize = 32 << 10;
+/// The maximum number of constraints, and of trusted proxies.
+pub const SETTINGS_ITEMS_MAX: usize = 64;
+/// The delay after a host's first failed order. It triples with each further one, so an hour has at most five failed
+/// validations, which is the limit of Let's Encrypt.
+pub const RETRY_FIRST_MS: u64 = 60_000;
+/// The longest delay between two orders for a host.
+pub const RETRY_MAX_MS: u64 = 6 * 3_600_000;
+const CAUSE_CHARS_MAX: usize = 1000;
+
+named! {
+    /// A request that changes the [`State`].
+    #[derive(Clone, Debug)]
+    pub enum Command {
+        /// Replaces the settings.
+        ConfigureIngress { settings: Settings },
+        /// Enables, changes or disables ACME. The account stays while the server and the contact do.
+        ConfigureAcme { acme: Option<Acme> },
+        /// Stores the account that the leader registered under the settings `acme`.
+        RegisterAcmeAccount { acme: Arc<Acme>, account: Sealed },
+        /// Stores the CA for host certificates, unless there is one.
+        CreateIngressAuthority { authority: Authority },
+        /// Gives a host name to a namespace, unless it overlaps a name of another one.
+        AssignHost { host: Arc<str>, owner: Host },
+        /// Frees a host name. The caller checks that no service routes it.
+        ReleaseHost { host: Arc<str> },
+        /// Stores an order that the leader placed under the settings `acme`.
+        OrderCertificate { host: Arc<str>, acme: Arc<Acme>, order: Order },
+        /// Ends a host's order, and delays the next one.
+        FailCertificateOrder { host: Arc<str>, cause: String },
+        /// Stores a certificate. Only an uploaded one replaces an uploaded one.
+        StoreCertificate { host: Arc<str>, certificate: Certificate },
+        /// Makes the leader replace a certificate now.
+        RenewCertificate { host: Arc<str> },
+        /// Deletes an uploaded certificate.
+        DeleteCertificate { host: Arc<str> },
+    }
+}
+
+pub(crate) fn decide(
+    all: &crate::State,
+    now: Time,
+    command: &Command,
+) -> Result<Vec<Event>, Rejection> {
+    let state = &all.ingress;
+    let event = match command.clone() {
+        Command::ConfigureIngress { settings } => configure(settings)?,
+        Command::ConfigureAcme { acme } => state.configure_acme(acme),
+        Command::RegisterAcmeAccount { acme, account } => {
+            state.check_acme(&acme)?;
+            Event::AcmeAccountRegistered { account }
+        }
+        Command::CreateIngressAuthority { .. } if state.authority.is_some() => {
+            return Ok(Vec::new());
+        }
+        Command::CreateIngressAuthority { authority } => {
+            Event::IngressAuthorityCreated { authority: Arc::new(authority) }
+        }
+        Command::AssignHost { host, owner } => state.assign(host, owner)?,
+        Command::ReleaseHost { host } => {
+            state.check_assigned(&host)?;
+            Event::HostReleased { host }
+        }
+        Command::OrderCertificate { host, acme, order } => {
+            state.check_acme(&acme)?;
+            state.check_automatic(&host)?;
+            if state.orders.contains_key(&host) {
+                return Err(Rejection::Conflict(format!("{host} already has an order")));
+            }
+            Event::CertificateOrdered { host, order: Arc::new(order) }
+        }
+        Command::FailCertificateOrder { host, cause } => state.fail(host, now, &cause)?,
+        Command::StoreCertificate { host, certificate } => state.store(host, certificate)?,
+        Command::RenewCertificate { host } => {
+            state.check_automatic(&host)?;
+            Event::CertificateRenewalRequested { host }
+        }
+        Command::DeleteCertificate { host } => {
+            if state.uploaded(&host).is_none_or(|(name, _)| *name != host) {
+                return Err(Rejection::NotFound(format!("an uploaded certificate for {host}")));
+            }
+            Event::CertificateDeleted { host }
+        }
+    };
+    Ok(vec![event])
+}
+
+fn configure(settings: Settings) -> Result<Event, Rejection> {
+    let Settings { http_port, https_port, constraints, trusted_proxies } = &settings;
+    if *http_port == 0 || *https_port == 0 || http_port == https_port {
+        let cause = "the ports of HTTP and HTTPS must differ, and must not be 0";
+        return Err(Rejection::Invalid(cause.into()));
+    }
+    if constraints.len().max(trusted_proxies.len()) > SETTINGS_ITEMS_MAX {
+        return Err(Rejection::Invalid(format!(
+            "the ingress can have at most {SETTINGS_ITEMS_MAX} constraints, and as many trusted proxies"
+        )));
+    }
+    Ok(Event::IngressConfigured { settings: Arc::new(settings) })
+}
+
+fn check_name(host: &str) -> Result<(), Rejection> {
+    names::check(host).map_err(|cause| Rejection::Invalid(format!("a host name {cause}")))
+}
+
+impl State {
+    fn configure_acme(&self, mut acme: Option<Acme>) -> Event {
+        if let Some(new) = &mut acme {
+            let same = self.acme.as_ref().filter(|it| {
+                let id = |it: &Acme| it.external.as_ref().map(|it| it.id.clone());
+                it.directory == new.directory && it.email == new.email && id(it) == id(new)
+            });
+            new.account = same.and_then(|it| it.account.clone());
+        }
+        Event::AcmeConfigured { acme: acme.map(Arc::new) }
+    }
+
+    fn assign(&self, host: Arc<str>, owner: Host) -> Result<Event, Rejection> {
+        check_name(&host)?;
+        if let Some((name, Host { namespace, .. })) = self.foreign_owner(&host, &owner.namespace) {
+            return Err(Rejection::Conflict(format!(
+                "the host name {name} belongs to the namespace '{namespace}'; once no service \
+                 routes it, `mesolith ingress host release` frees it"
+            )));
+        }
+        if self.hosts.len() >= HOSTS_MAX && !self.hosts.contains_key(&host) {
+            let cause = format!("the cluster can have at most {HOSTS_MAX} host names");
+            return Err(Rejection::Conflict(cause));
+        }
+        Ok(Event::HostAssigned { host, owner })
+    }
+
+    fn fail(&self, host: Arc<str>, now: Time, cause: &str) -> Result<Event, Rejection> {
+        self.check_automatic(&host)?;
+        let earlier = self.failures.get(&host).map_or(0, |it| it.count);
+        let delay_ms = RETRY_FIRST_MS.saturating_mul(3_u64.saturating_pow(earlier));
+        let failure = Failure {
+            count: earlier.saturating_add(1),
+            cause: cause.chars().take(CAUSE_CHARS_MAX).collect::<String>().into(),
+            retry_at: now.after_ms(delay_ms.min(RETRY_MAX_MS)),
+        };
+        Ok(Event::CertificateOrderFailed { host, failure })
+    }
+
+    fn store(&self, host: Arc<str>, certificate: Certificate) -> Result<Event, Rejection> {
+        check_name(&host)?;
+        if certificate.issuer != Issuer::Uploaded {
+            self.check_automatic(&host)?;
+        } else if self.certificates.len() >= HOSTS_MAX && !self.certificates.contains_key(&host) {
+            let cause = format!("the cluster can have at most {HOSTS_MAX} certificates");
+            return Err(Rejection::Conflict(cause));
+        }
+        if certificate.chain.len() > CHAIN_BYTES_MAX {
+            let cause = format!("a certificate chain must be at most {CHAIN_BYTES_MAX} bytes");
+            return Err(Rejection::Invalid(cause));
+        }
+        Ok(Event::CertificateStored { host, certificate: Arc::new(certificate) })
+    }
+
+    fn check_assigned(&self, host: &str) -> Result<(), Rejection> {
+        let missing = || Rejection::NotFound(format!("the host name {host}"));
+        self.hosts.get(host).map(drop).ok_or_else(missing)
+    }
+
+    /// Checks that the leader manages a host's certificate.
+    fn check_automatic(&self, host: &str) -> Result<(), Rejection> {
+        self.check_assigned(host)?;
+        self.uploaded(host).map_or(Ok(()), |(name, _)| {
+            Err(Rejection::Conflict(format!(
+                "the certificate of {name} was uploaded; upload another one, or delete it"
+            )))
+        })
+    }
+
+    fn check_acme(&self, expected: &Arc<Acme>) -> Result<(), Rejection> {
+        if self.acme.as_ref() == Some(expected) {
+            return Ok(());
+        }
+        Err(Rejection::Conflict("the ACME settings have changed".into()))
+    }
+}

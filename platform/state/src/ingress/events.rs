@@ -1,0 +1,141 @@
+//! The events of the ingress, and how they change its state.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use statemachine::Time;
+
+use super::model::{Acme, Authority, Certificate, Failure, Host, Issuer, Order, Settings, State};
+use crate::{Facts, Sealed};
+
+named! {
+    /// A committed change of the [`State`].
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum Event {
+        /// The ports, ingress hosts or trusted proxies changed.
+        IngressConfigured { settings: Arc<Settings> },
+        /// ACME was enabled, changed or disabled. That abandons all orders and ends all backoff.
+        AcmeConfigured { acme: Option<Arc<Acme>> },
+        /// The leader registered an account with the ACME server.
+        AcmeAccountRegistered { account: Sealed },
+        /// The leader created the CA for host certificates.
+        IngressAuthorityCreated { authority: Arc<Authority> },
+        /// A host name belongs to a namespace from now on.
+        HostAssigned { host: Arc<str>, owner: Host },
+        /// A host name is free again, and its certificate is deleted.
+        HostReleased { host: Arc<str> },
+        /// The leader placed an ACME order.
+        CertificateOrdered { host: Arc<str>, order: Arc<Order> },
+        /// An ACME order failed.
+        CertificateOrderFailed { host: Arc<str>, failure: Failure },
+        /// A host has a new certificate.
+        CertificateStored { host: Arc<str>, certificate: Arc<Certificate> },
+        /// An operator requested a new certificate, which ends the backoff.
+        CertificateRenewalRequested { host: Arc<str> },
+        /// An operator deleted a certificate.
+        CertificateDeleted { host: Arc<str> },
+    }
+}
+
+impl State {
+    pub(crate) fn apply(&mut self, _: Time, event: &Event) {
+        match event {
+            Event::IngressConfigured { settings } => self.settings = settings.clone(),
+            Event::AcmeConfigured { acme } => {
+                self.acme.clone_from(acme);
+                self.orders.clear();
+                self.failures.clear();
+            }
+            Event::AcmeAccountRegistered { account } => {
+                if let Some(acme) = &mut self.acme {
+                    Arc::make_mut(acme).account = Some(account.clone());
+                }
+            }
+            Event::IngressAuthorityCreated { authority } => {
+                self.authority = Some(authority.clone())
+            }
+            Event::HostAssigned { host, owner } => {
+                self.hosts.insert(host.clone(), owner.clone());
+            }
+            Event::HostReleased { host } => {
+                self.hosts.remove(host);
+                self.certificates.remove(host);
+                self.end_order(host);
+            }
+            Event::CertificateOrdered { host, order } => {
+                self.orders.insert(host.clone(), order.clone());
+            }
+            Event::CertificateOrderFailed { host, failure } => {
+                self.orders.remove(host);
+                self.failures.insert(host.clone(), failure.clone());
+            }
+            Event::CertificateStored { host, certificate } => {
+                self.certificates.insert(host.clone(), certificate.clone());
+                // The cluster's certificate only stands in while an order is pending.
+                if certificate.issuer != Issuer::Cluster {
+                    self.end_order(host);
+                }
+            }
+            Event::CertificateRenewalRequested { host } => {
+                self.failures.remove(host);
+                if let Some(certificate) = self.certificates.get_mut(host) {
+                    Arc::make_mut(certificate).renew_at = Time(0);
+                }
+            }
+            Event::CertificateDeleted { host } => {
+                self.certificates.remove(host);
+            }
+        }
+    }
+
+    fn end_order(&mut self, host: &str) {
+        self.orders.remove(host);
+        self.failures.remove(host);
+    }
+}
+
+impl Event {
+    pub(crate) fn facts(&self) -> Facts {
+        let name = |host: &Arc<str>| ("host", host.to_string());
+        match self {
+            Self::IngressConfigured { settings } => {
+                let constraints = settings.constraints.iter().map(|it| it.join(":"));
+                let proxies = settings.trusted_proxies.iter().map(ToString::to_string);
+                vec![
+                    ("http_port", settings.http_port.to_string()),
+                    ("https_port", settings.https_port.to_string()),
+                    ("constraints", constraints.collect::<Vec<_>>().join(",")),
+                    ("trusted_proxies", proxies.collect::<Vec<_>>().join(",")),
+                ]
+            }
+            Self::AcmeConfigured { acme } => {
+                acme.iter().map(|it| ("directory", it.directory.clone())).collect()
+            }
+            Self::AcmeAccountRegistered { .. } | Self::IngressAuthorityCreated { .. } => Vec::new(),
+            Self::HostAssigned { host, owner } => {
+                vec![name(host), ("namespace", owner.namespace.to_string())]
+            }
+            Self::CertificateOrderFailed { host, failure } => {
+                vec![name(host), ("cause", failure.cause.to_string())]
+            }
+            Self::CertificateStored { host, certificate } => {
+                vec![name(host), ("issuer", certificate.issuer.name().to_owned())]
+            }
+            Self::HostReleased { host }
+            | Self::CertificateOrdered { host, .. }
+            | Self::CertificateRenewalRequested { host }
+            | Self::CertificateDeleted { host } => vec![name(host)],
+        }
+    }
+}
+
+impl Issuer {
+    /// Returns the name that the API and the event log show.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Acme(_) => "acme",
+            Self::Uploaded => "uploaded",
+        }
+    }
+}

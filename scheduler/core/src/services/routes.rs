@@ -1,0 +1,66 @@
+//! Keeps the routes of services distinct, and each host name in one namespace.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use platform_state::ingress::{Command, Host};
+use statemachine::Time;
+
+use super::command::Rejection;
+use crate::event::{Event, apply};
+use crate::model::{Path, State};
+
+/// Returns the outermost group of a service, which owns its host names. It is empty in the root group.
+pub fn host_owner(id: &Path) -> &str {
+    let mut segments = id.segments();
+    segments.next().filter(|_| segments.next().is_some()).unwrap_or_default()
+}
+
+/// Assigns the new host names of the changed services in `after`, and returns the events that did so.
+pub(super) fn claim_hosts<'a>(
+    after: &mut State,
+    now: Time,
+    changed: impl Iterator<Item = &'a Path>,
+) -> Result<Vec<Event>, Rejection> {
+    let routed = changed.filter_map(|id| after.service(id).cloned());
+    let routed: Vec<_> = routed.filter(|it| !it.current.spec.template.routes.is_empty()).collect();
+    let mut events = Vec::new();
+    if routed.is_empty() {
+        return Ok(events);
+    }
+    let services = after.services.clone();
+    let mut users: BTreeMap<(&str, &str), Vec<&Path>> = BTreeMap::new();
+    for service in services.values().filter(|it| !it.is_removed) {
+        for route in &service.current.spec.template.routes {
+            users.entry((&route.host, route.prefix())).or_default().push(&service.id);
+        }
+    }
+    for service in &routed {
+        let id = &service.id;
+        let invalid = |cause| Rejection::Invalid { id: id.clone(), field: "routes", cause };
+        for route in &service.current.spec.template.routes {
+            let (host, prefix) = (route.host.as_str(), route.prefix());
+            for event in claim(after, now, host, host_owner(id)).map_err(invalid)? {
+                apply(after, now, &event);
+                events.push(event);
+            }
+            if let Some(other) =
+                users.get(&(host, prefix)).into_iter().flatten().find(|it| **it != id)
+            {
+                return Err(invalid(format!("{other} already serves {host}{prefix}")));
+            }
+        }
+    }
+    Ok(events)
+}
+
+fn claim(state: &State, now: Time, host: &str, group: &str) -> Result<Vec<Event>, String> {
+    let ingress = &state.platform.ingress;
+    if ingress.hosts.get(host).is_some_and(|it| *it.namespace == *group) {
+        return Ok(Vec::new());
+    }
+    let owner = Host { namespace: Arc::from(group), is_reserved: false };
+    let command = Command::AssignHost { host: host.into(), owner };
+    let events = state.platform.decide(now, &command.into()).map_err(|it| it.to_string())?;
+    Ok(events.into_iter().map(Event::Platform).collect())
+}
