@@ -110,6 +110,14 @@ impl Acls {
         self.path.as_deref().map_or_else(|| Ok(self.clone()), str::parse)
     }
 
+    /// Returns a copy that denies every request that matches no entry.
+    #[must_use]
+    pub fn denying_by_default(&self) -> Self {
+        let mut lists: Map<String, Value> = serde_json::from_str(&self.text).unwrap_or_default();
+        lists.insert("permissive".into(), false.into());
+        Self { permissive: false, text: Value::Object(lists).to_string(), ..self.clone() }
+    }
+
     /// Returns whether `principal` may perform `action` on `object`. A missing principal or object matches only `ANY`
     /// and `NONE` entries.
     pub fn allow(&self, action: Action, principal: Option<&str>, object: Option<&str>) -> bool {

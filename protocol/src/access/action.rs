@@ -84,6 +84,11 @@ actions! {
 }
 
 impl Action {
+    /// Iterates over all actions.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::ALL.iter().copied()
+    }
+
     /// Returns whether entries for this action accept only `ANY` or `NONE` as objects.
     pub(super) fn is_all_or_nothing(self) -> bool {
         !matches!(

@@ -1,5 +1,6 @@
 //! Permission checks for one principal.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::acls::USE_PRIORITIES;
@@ -11,21 +12,54 @@ use crate::v1::{CommandInfo, TaskInfo};
 pub struct Rights {
     acls: Option<Arc<Acls>>,
     principal: Option<Arc<str>>,
+    /// The namespaces that the principal may view, each with whether it may also change it.
+    namespaces: Option<Arc<BTreeMap<Arc<str>, bool>>>,
 }
 
 impl Rights {
     /// Allows everything.
-    pub const ALL: Self = Self { acls: None, principal: None };
+    pub const ALL: Self = Self { acls: None, principal: None, namespaces: None };
 
     /// Creates the permissions of a principal, or of an unauthenticated client.
     pub fn new(acls: Option<Arc<Acls>>, principal: Option<Arc<str>>) -> Self {
-        Self { acls, principal }
+        Self { acls, principal, namespaces: None }
+    }
+
+    /// Makes the principal a member of namespaces, each with whether it may change it. A member may view a namespace's
+    /// role and quota, whatever the ACLs say.
+    #[must_use]
+    pub fn with_namespaces(self, namespaces: impl IntoIterator<Item = (Arc<str>, bool)>) -> Self {
+        let namespaces: BTreeMap<_, _> = namespaces.into_iter().collect();
+        Self { namespaces: (!namespaces.is_empty()).then(|| Arc::new(namespaces)), ..self }
+    }
+
+    /// Returns the authenticated principal.
+    pub fn principal(&self) -> Option<&str> {
+        self.principal.as_deref()
+    }
+
+    /// Iterates over the namespaces that the principal is a member of, each with whether it may change it.
+    pub fn namespaces(&self) -> impl Iterator<Item = (&str, bool)> {
+        self.namespaces.iter().flat_map(|all| all.iter()).map(|(name, it)| (&**name, *it))
+    }
+
+    /// Returns whether the principal is a viewer or an operator of a namespace.
+    pub fn is_member_of(&self, namespace: &str) -> bool {
+        self.namespaces.as_ref().is_some_and(|all| all.contains_key(namespace))
+    }
+
+    /// Returns whether the principal is an operator of a namespace.
+    pub fn is_operator_of(&self, namespace: &str) -> bool {
+        self.namespaces.as_ref().is_some_and(|all| all.get(namespace) == Some(&true))
     }
 
     /// Returns whether `action` is allowed on `object`, or on unspecified objects if it is `None`.
     pub fn may(&self, action: Action, object: Option<&str>) -> bool {
         let principal = self.principal.as_deref();
+        let is_own = |role: &str| self.is_member_of(role.split('/').next().unwrap_or(role));
         self.acls.as_ref().is_none_or(|acls| acls.allow(action, principal, object))
+            || (matches!(action, Action::ViewRoles | Action::GetQuotas)
+                && object.is_some_and(is_own))
     }
 
     /// Returns whether `action` is allowed on every object. Unlike [`may`](Self::may) without an object, this honors
@@ -93,7 +127,11 @@ impl Rights {
     /// Returns a cache key suffix that separates this principal's responses from others'. It is empty without ACLs.
     pub fn whose(&self) -> String {
         let principal = self.principal.as_deref();
-        self.acls.as_ref().map_or_else(String::new, |_| format!(" for {principal:?}"))
+        match (&self.acls, &self.namespaces) {
+            (None, _) => String::new(),
+            (Some(_), None) => format!(" for {principal:?}"),
+            (Some(_), Some(namespaces)) => format!(" for {principal:?} in {namespaces:?}"),
+        }
     }
 }
 

@@ -3,11 +3,9 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use humantime::format_rfc3339_seconds as format_time;
-use yasna::Tag;
-use yasna::models::TaggedDerValue;
-
-/// The encoded object identifier 2.5.29.17.
-const SUBJECT_ALT_NAME: [u8; 3] = [0x55, 0x1d, 0x11];
+use x509_parser::oid_registry::OID_X509_EXT_SUBJECT_ALT_NAME;
+use x509_parser::time::ASN1Time;
+use x509_parser::x509::X509Version;
 
 /// How long before expiry a certificate causes a warning.
 const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -25,17 +23,14 @@ pub struct CertificateInfo {
 
 impl CertificateInfo {
     pub(super) fn parse(der: &[u8]) -> Option<Self> {
-        let fields = children(children(&values(der).pop()?).first()?);
-        let is_version_1 = fields.first()?.tag() != Tag::context(0);
-        // The validity follows the version (absent in v1), serial number, algorithm and issuer.
-        let validity = children(fields.get(if is_version_1 { 3 } else { 4 })?);
-        let extensions = fields.iter().filter(|field| field.tag() == Tag::context(3));
-        let has_alt_names =
-            extensions.flat_map(children).flat_map(|list| children(&list)).any(|extension| {
-                children(&extension).first().is_some_and(|id| id.value() == SUBJECT_ALT_NAME)
-            });
-        let (not_before, not_after) = (time(validity.first()?)?, time(validity.get(1)?)?);
-        Some(Self { not_before, not_after, is_version_1, has_alt_names })
+        let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+        let mut extensions = certificate.extensions().iter();
+        Some(Self {
+            not_before: time(certificate.validity().not_before),
+            not_after: time(certificate.validity().not_after),
+            is_version_1: certificate.version() == X509Version::V1,
+            has_alt_names: extensions.any(|it| it.oid == OID_X509_EXT_SUBJECT_ALT_NAME),
+        })
     }
 
     /// Explains why peers reject this certificate at `now`, if they do.
@@ -66,30 +61,8 @@ impl CertificateInfo {
     }
 }
 
-fn values(der: &[u8]) -> Vec<TaggedDerValue> {
-    // yasna iterates only inside a container.
-    let sequence = yasna::construct_der(|out| out.write_sequence(|out| out.next().write_der(der)));
-    #[expect(clippy::redundant_closure_for_method_calls, reason = "higher-ranked lifetimes")]
-    let parsed =
-        yasna::parse_der(&sequence, |all| all.collect_sequence_of(|one| one.read_tagged_der()));
-    parsed.unwrap_or_default()
-}
-
-fn children(parent: &TaggedDerValue) -> Vec<TaggedDerValue> {
-    values(parent.value())
-}
-
-/// Parses `YYMMDDHHMMSSZ` or `YYYYMMDDHHMMSSZ`. Times before 1970 become the epoch.
-fn time(value: &TaggedDerValue) -> Option<SystemTime> {
-    let text = std::str::from_utf8(value.value()).ok().filter(|text| text.is_ascii())?;
-    let mut text = match text.len() {
-        13 if text < "50" => format!("20{text}"),
-        13 => format!("19{text}"),
-        15 => text.to_owned(),
-        _ => return None,
-    };
-    for (position, separator) in [(12, ':'), (10, ':'), (8, 'T'), (6, '-'), (4, '-')] {
-        text.insert(position, separator);
-    }
-    if text.as_str() < "1970" { Some(UNIX_EPOCH) } else { humantime::parse_rfc3339(&text).ok() }
+/// Converts a time to the range that can be formatted, which is 1970 to 9999.
+fn time(value: ASN1Time) -> SystemTime {
+    const LAST_SECOND: i64 = 253_402_300_799;
+    UNIX_EPOCH + Duration::from_secs(value.timestamp().clamp(0, LAST_SECOND) as u64)
 }

@@ -18,7 +18,7 @@ pub use certificate::CertificateInfo;
 pub use client::Trust;
 pub use flags::TlsFlags;
 pub use policy::{CipherList, NoSupportedCipher, Policy};
-pub use server::{Accepted, Tls, accept};
+pub use server::{Accepted, ClientCertificate, Tls, accept};
 
 /// An invalid TLS configuration.
 #[derive(Debug, thiserror::Error)]

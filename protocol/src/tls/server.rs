@@ -9,9 +9,12 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::pki_types::UnixTime;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
+use super::verifier::AnyClient;
 use super::{Authorities, CertificateInfo, Policy, TlsError, TlsFlags, Trust, pem};
 use crate::reloadable::Reloadable;
 
@@ -32,11 +35,33 @@ struct Configuration {
     client: Trust,
     certificate: Option<CertificateInfo>,
     allows_plaintext: bool,
+    /// Verifies optional client certificates, after the handshake.
+    clients: Option<Arc<dyn ClientCertVerifier>>,
+}
+
+/// The certificate of a client that has proven that it has the key.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ClientCertificate {
+    /// The certificate in DER.
+    pub der: Vec<u8>,
+    /// Whether it is valid now, and a trusted CA has issued it. Otherwise the client has chosen its whole content.
+    pub is_trusted: bool,
 }
 
 impl Tls {
     /// Reads the files that the flags name. Returns `None` if TLS is disabled.
     pub fn load(flags: &TlsFlags) -> Result<Option<Self>, TlsError> {
+        Self::read(flags, false)
+    }
+
+    /// Like [`load`](Self::load), but asks clients for an optional certificate, which
+    /// [`client_certificate`](Self::client_certificate) verifies.
+    pub fn load_requesting_certificates(flags: &TlsFlags) -> Result<Option<Self>, TlsError> {
+        Self::read(flags, true)
+    }
+
+    fn read(flags: &TlsFlags, requests_certificates: bool) -> Result<Option<Self>, TlsError> {
         let Some((path, key_path)) = flags.own()? else { return Ok(None) };
         let unusable = |source| TlsError::Certificate { path: path.to_owned(), source };
         let (chain, key) = pem::identity(path, key_path)?;
@@ -47,8 +72,11 @@ impl Tls {
         let builder = ServerConfig::builder_with_provider(policy.provider())
             .with_safe_default_protocol_versions()
             .map_err(unusable)?;
+        let clients = requests_certificates.then(|| authorities.client_verifier()).transpose()?;
         let builder = if flags.requires_client_cert() {
             builder.with_client_cert_verifier(authorities.client_verifier()?)
+        } else if let Some(inner) = clients.clone() {
+            builder.with_client_cert_verifier(Arc::new(AnyClient { inner }))
         } else {
             builder.with_no_client_auth()
         };
@@ -59,6 +87,7 @@ impl Tls {
             client: Trust::with_policy(&authorities, Some((path, key_path)), &policy)?,
             certificate,
             allows_plaintext: flags.ssl_support_downgrade,
+            clients,
         }))))
     }
 
@@ -75,6 +104,15 @@ impl Tls {
     /// Describes the certificate in use.
     pub fn certificate(&self) -> Option<CertificateInfo> {
         self.0.get().certificate
+    }
+
+    /// Verifies the certificate that a connection's client has presented. Returns `None` if there is none, or if this
+    /// configuration does not [request](Self::load_requesting_certificates) any.
+    pub fn client_certificate<S>(&self, connection: &Accepted<S>) -> Option<ClientCertificate> {
+        let (Either::Right(stream), current) = (connection, self.0.get()) else { return None };
+        let (leaf, chain) = stream.get_ref().1.peer_certificates()?.split_first()?;
+        let verified = current.clients.as_ref()?.verify_client_cert(leaf, chain, UnixTime::now());
+        Some(ClientCertificate { der: leaf.to_vec(), is_trusted: verified.is_ok() })
     }
 
     /// Performs the handshake, or passes a plaintext connection through if that is allowed.

@@ -129,3 +129,31 @@ impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
 
     delegate_signatures!(verify_tls12_signature, verify_tls13_signature);
 }
+
+/// Asks for a client certificate, and completes the handshake with any certificate or none. The handshake signature is
+/// still checked, so a client has the key of the certificate that it presents.
+#[derive(Debug)]
+pub(super) struct AnyClient {
+    pub(super) inner: Arc<dyn ClientCertVerifier>,
+}
+
+impl ClientCertVerifier for AnyClient {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.inner.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    delegate_signatures!(verify_tls12_signature, verify_tls13_signature);
+}
