@@ -95,6 +95,7 @@ pub(super) fn security_sources(config: &Config) -> SecuritySources {
         credential: config.access.credential.clone(),
         credentials: config.access.http_credentials.clone(),
         acls: config.access.operators.acls.clone(),
+        is_managed: false,
     }
 }
 

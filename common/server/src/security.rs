@@ -28,6 +28,27 @@ pub struct Sources {
     pub credentials: Option<PathBuf>,
     /// The ACLs as parsed at startup.
     pub acls: Option<Acls>,
+    /// Whether the cluster's CA issues and renews the certificate. Clients can then authenticate with theirs.
+    pub is_managed: bool,
+}
+
+impl Sources {
+    /// Replaces the TLS flags with the files of a node.
+    #[must_use]
+    pub fn managed(
+        self,
+        [certificate, key, trusted]: [PathBuf; 3],
+        allows_plaintext: bool,
+    ) -> Self {
+        let tls = TlsFlags {
+            ssl_cert_file: Some(certificate),
+            ssl_key_file: Some(key),
+            ssl_ca_file: Some(trusted),
+            ssl_support_downgrade: allows_plaintext || self.tls.ssl_support_downgrade,
+            ..TlsFlags::default()
+        };
+        Self { tls, is_managed: true, ..self }
+    }
 }
 
 /// The security settings in effect.
@@ -46,7 +67,8 @@ type ReloadError = Box<dyn Error + Send + Sync>;
 impl Security {
     /// Reads all files.
     pub fn load<E: From<TlsError> + From<CredentialsError>>(sources: Sources) -> Result<Self, E> {
-        let tls = Tls::load(&sources.tls)?;
+        let load = if sources.is_managed { Tls::load_requesting_certificates } else { Tls::load };
+        let tls = load(&sources.tls)?;
         let credential = sources.credential.as_deref().map(Credential::load).transpose()?;
         let credentials = sources.credentials.as_deref().map(Credentials::load).transpose()?;
         Ok(Self {
@@ -99,9 +121,9 @@ impl Security {
             .ok();
         async move {
             loop {
-                if let Some(warning) =
-                    self.certificate().and_then(|it| it.warning(SystemTime::now()))
-                {
+                // A managed certificate may be short-lived, and a failed renewal logs its own warning.
+                let certificate = self.certificate().filter(|_| !self.sources.is_managed);
+                if let Some(warning) = certificate.and_then(|it| it.warning(SystemTime::now())) {
                     tracing::warn!("{warning}");
                 }
                 tokio::select! {
@@ -119,7 +141,8 @@ impl Security {
         self.connect.tls.as_ref()?.certificate()
     }
 
-    fn reload(&self) {
+    /// Rereads all files, as SIGHUP does. Blocks.
+    pub fn reload(&self) {
         let result = self.try_reload();
         self.last_reload_failed.store(result.is_err(), Ordering::Relaxed);
         if let Err(error) = result {

@@ -184,6 +184,7 @@ fn security_sources(config: &Config) -> Sources {
         credential: config.access.credential.clone(),
         credentials: config.access.credentials.clone(),
         acls: config.access.operators.acls.clone(),
+        is_managed: false,
     }
 }
 
