@@ -1,0 +1,279 @@
+//! Calls the masters' `/enroll` routes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, HOST, LOCATION};
+use http::{Method, Request, StatusCode};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper_util::rt::TokioIo;
+use rcgen::KeyPair;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use tokio_rustls::rustls::crypto::ring::default_provider;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::{
+    self, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+};
+
+use crate::api::{self, Cluster};
+use crate::authority::{Authority, Subject, self_signed};
+use crate::certificate::{Leaf, Peer};
+use crate::encoding::{now, pem_blocks, pem_certificates};
+use crate::token::JoinToken;
+use crate::{Error, NodeDir};
+
+/// Covers the TCP and TLS handshakes.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+/// The number of masters, including those that redirects name, that one call tries.
+const ATTEMPTS_MAX: usize = 16;
+/// The difference between the clocks of a joining host and a master.
+const CLOCK_SKEW_MAX_MS: u64 = 60_000;
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Why a call failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    /// No leader responded. The call may have taken effect, and can be repeated.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The call had no effect, and a repetition would fail too.
+    #[error("{0}")]
+    Rejected(String),
+    /// This host's files are unusable.
+    #[error(transparent)]
+    Local(#[from] Error),
+}
+
+/// Fetches a master's CAs without verifying it. Compare their hash with a known one before you trust any of it.
+pub async fn fetch_authority(address: &str) -> Result<Cluster, ClientError> {
+    let config = builder()?.dangerous().with_custom_certificate_verifier(Arc::new(Unverified));
+    let client = Client(Arc::new(config.with_no_client_auth()));
+    let call = (Method::GET, api::AUTHORITY, Bytes::new());
+    Ok(client.call(vec![address.to_owned()], &call, RESPONSE_TIMEOUT).await?.1)
+}
+
+/// Finds a master with the token's CA and a clock like this host's. Returns its address and that CA.
+pub async fn verify_cluster(token: &JoinToken) -> Result<(String, String), ClientError> {
+    let (mut causes, mut mismatch) = (Vec::new(), None);
+    for address in &token.masters {
+        let cluster = match fetch_authority(address).await {
+            Ok(cluster) => cluster,
+            Err(error) => {
+                causes.push(error.to_string());
+                continue;
+            }
+        };
+        if let Some(trusted) =
+            pem_blocks(&cluster.trusted).find(|it| Authority::hash(it) == token.authority)
+        {
+            check_clock(now().0, cluster.now_ms, address)?;
+            return Ok((address.clone(), trusted.to_owned()));
+        }
+        mismatch = Some(ClientError::Rejected(format!(
+            "the CA of {address} does not match the token: the CA has been rotated, the token is for another \
+             cluster, or the connection is intercepted; create another with `mesolith node token create`"
+        )));
+    }
+    Err(mismatch.unwrap_or_else(|| ClientError::Unavailable(causes.join("; "))))
+}
+
+pub(crate) fn check_clock(own_ms: u64, master_ms: u64, address: &str) -> Result<(), ClientError> {
+    if own_ms.abs_diff(master_ms) <= CLOCK_SKEW_MAX_MS {
+        return Ok(());
+    }
+    Err(ClientError::Rejected(format!(
+        "this host's clock is {} seconds {} that of {address}, so certificates would be invalid; synchronize the \
+         clocks, for example with `timedatectl set-ntp true`",
+        own_ms.abs_diff(master_ms) / 1000,
+        if own_ms > master_ms { "ahead of" } else { "behind" }
+    )))
+}
+
+/// Joins with the key in `dir`, through the result of [`verify_cluster`], and stores the certificate there.
+pub async fn join(
+    dir: &NodeDir,
+    token: &JoinToken,
+    (master, trusted): &(String, String),
+    node: &Subject,
+) -> Result<(), ClientError> {
+    let key = dir.key()?;
+    let certificate = self_signed(&KeyPair::from_pem(&key).map_err(Error::from)?, now())?;
+    let request =
+        api::Join { token: token.id.clone(), secret: token.secret.clone(), node: node.clone() };
+    let masters = std::iter::once(master).chain(&token.masters).cloned().collect();
+    let client = Client::new(trusted, &certificate, &key)?;
+    let (_, cluster) = client.post(masters, api::JOIN, &request, Duration::ZERO).await?;
+    Ok(dir.install(&cluster)?)
+}
+
+/// Asks the leader how far the node in `dir` has started.
+pub async fn status(dir: &NodeDir) -> Result<Cluster, ClientError> {
+    let client = Client::new(&dir.trusted()?, &dir.certificate()?, &dir.key()?)?;
+    let request = api::Renew { wants_node: true, ..api::Renew::default() };
+    Ok(client.post(dir.masters()?, api::RENEW, &request, Duration::ZERO).await?.1)
+}
+
+fn builder() -> Result<rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier>, Error> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    builder.with_safe_default_protocol_versions().map_err(invalid)
+}
+
+fn invalid(error: impl ToString) -> Error {
+    Error::Invalid(error.to_string())
+}
+
+/// A TLS client of the masters.
+#[derive(Debug)]
+pub(crate) struct Client(Arc<ClientConfig>);
+
+type Call = (Method, &'static str, Bytes);
+
+impl Client {
+    /// Takes the trusted CAs, the own certificate and its key, in PEM.
+    pub(crate) fn new(trusted: &str, certificate: &str, key: &str) -> Result<Self, Error> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(pem_certificates(trusted));
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(invalid)?;
+        let config = builder()?.with_root_certificates(roots);
+        Ok(Self(Arc::new(
+            config.with_client_auth_cert(pem_certificates(certificate), key).map_err(invalid)?,
+        )))
+    }
+
+    /// Sends a request to the leader, which may `hold` it. Returns the leader's address with its response.
+    pub(crate) async fn post(
+        &self,
+        masters: Vec<String>,
+        path: &'static str,
+        request: &impl serde::Serialize,
+        hold: Duration,
+    ) -> Result<(String, Cluster), ClientError> {
+        let call = (Method::POST, path, serde_json::to_vec(request).map_err(invalid)?.into());
+        self.call(masters, &call, hold + RESPONSE_TIMEOUT).await
+    }
+
+    async fn call(
+        &self,
+        mut masters: Vec<String>,
+        call: &Call,
+        limit: Duration,
+    ) -> Result<(String, Cluster), ClientError> {
+        masters.reverse();
+        let (mut tried, mut causes) = (Vec::new(), Vec::new());
+        while let Some(address) = masters.pop().filter(|_| tried.len() < ATTEMPTS_MAX) {
+            if tried.contains(&address) {
+                continue;
+            }
+            tried.push(address.clone());
+            let response = match timeout(limit, self.exchange(&address, call)).await {
+                Ok(Ok(response)) => response,
+                failed => {
+                    let cause = failed
+                        .ok()
+                        .and_then(Result::err)
+                        .map_or("timed out".into(), |it| it.to_string());
+                    causes.push(format!("{address}: {cause}"));
+                    continue;
+                }
+            };
+            let text = String::from_utf8_lossy(response.body());
+            match response.status() {
+                StatusCode::OK => match serde_json::from_slice(response.body()) {
+                    Ok(cluster) => return Ok((address, cluster)),
+                    Err(error) => causes.push(format!("{address}: invalid response: {error}")),
+                },
+                StatusCode::TEMPORARY_REDIRECT => {
+                    let location = response.headers().get(LOCATION).and_then(|it| it.to_str().ok());
+                    masters.extend(location.and_then(|it| it.split('/').nth(2)).map(str::to_owned));
+                }
+                status if status.is_client_error() => {
+                    return Err(ClientError::Rejected(text.trim().to_owned()));
+                }
+                _ => causes.push(format!("{address}: {}", text.trim())),
+            }
+        }
+        Err(ClientError::Unavailable(if causes.is_empty() {
+            "no leader is elected".into()
+        } else {
+            causes.join("; ")
+        }))
+    }
+
+    async fn exchange(
+        &self,
+        address: &str,
+        (method, path, body): &Call,
+    ) -> Result<http::Response<Bytes>, BoxError> {
+        let (host, _) = address.rsplit_once(':').ok_or("expected host:port")?;
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?;
+        let connect = async {
+            let stream = TcpStream::connect(address).await?;
+            stream.set_nodelay(true)?;
+            TlsConnector::from(self.0.clone()).connect(name, stream).await
+        };
+        let stream =
+            timeout(CONNECT_TIMEOUT, connect).await.map_err(|_| "the connection timed out")??;
+        let leaf =
+            stream.get_ref().1.peer_certificates().and_then(|chain| Leaf::parse(chain.first()?));
+        if !matches!(leaf.and_then(|it| it.peer), Some(Peer::Master(_))) {
+            return Err(
+                "the server is not a master of a cluster that `mesolith init` has made".into()
+            );
+        }
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        let request = Request::builder().method(method).uri(*path).header(HOST, address);
+        let request =
+            request.header(CONTENT_TYPE, "application/json").body(Full::new(body.clone()))?;
+        let (parts, body) = sender.send_request(request).await?.into_parts();
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
+        Ok(http::Response::from_parts(parts, body))
+    }
+}
+
+/// Accepts every server.
+#[derive(Debug)]
+struct Unverified;
+
+macro_rules! accept_signatures {
+    ($($method:ident),*) => {
+        $(fn $method(
+            &self,
+            _: &[u8],
+            _: &CertificateDer<'_>,
+            _: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, rustls::Error> {
+            Ok(HandshakeSignatureValid::assertion())
+        })*
+    };
+}
+
+impl ServerCertVerifier for Unverified {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    accept_signatures!(verify_tls12_signature, verify_tls13_signature);
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        default_provider().signature_verification_algorithms.supported_schemes()
+    }
+}
