@@ -1,43 +1,230 @@
 //! Administrators, and the namespaces that teams own.
 
+mod decide;
+mod names;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
-use crate::{Facts, Rejection};
+pub(crate) use self::decide::decide;
+pub use self::decide::{MEMBERS_MAX, NAMESPACES_MAX};
+pub use self::names::{
+    FIRST_ADMINISTRATOR, GROUP_PREFIX, is_node, prefix_of, prefix_of_job, prefix_of_task,
+    principal_of,
+};
+use crate::Facts;
+
+/// The name of a namespace, such as `shop`.
+pub type Name = Arc<str>;
+/// A principal, or [`GROUP_PREFIX`] and the name of a single sign-on group.
+pub type Member = Arc<str>;
+
+/// What a member may do in a namespace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Level {
+    /// Reads definitions, tasks and logs.
+    Viewer,
+    /// Also changes them.
+    Operator,
+}
 
 /// Administrators, and the namespaces that teams own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct State {}
+pub struct State {
+    /// When each namespace was created.
+    namespaces: OrdMap<Name, Time>,
+    administrators: OrdSet<Member>,
+    /// A former member keeps its empty entry. Otherwise a cluster without ACLs would allow it everything.
+    memberships: OrdMap<Member, OrdMap<Name, Level>>,
+}
 
 named! {
     /// A request that changes the [`State`].
     #[derive(Clone, Debug)]
-    pub enum Command {}
+    pub enum Command {
+        /// Creates a namespace unless it exists, and adds members to it.
+        CreateNamespace { name: Name, members: Vec<(Member, Level)> },
+        /// Deletes a namespace with its memberships.
+        DeleteNamespace { name: Name },
+        /// Adds a member or changes its level. `None` removes it.
+        SetMember { namespace: Name, member: Member, level: Option<Level> },
+        /// Adds or removes an administrator.
+        SetAdministrator { member: Member, is_administrator: bool },
+    }
 }
 
 named! {
     /// A committed change of the [`State`].
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-    pub enum Event {}
+    pub enum Event {
+        /// A namespace was created.
+        NamespaceCreated { name: Name },
+        /// A namespace was deleted with its memberships.
+        NamespaceDeleted { name: Name },
+        /// A member got a level in a namespace or, with `None`, was removed from it.
+        MembershipChanged { namespace: Name, member: Member, level: Option<Level> },
+        /// An administrator was added or removed.
+        AdministratorChanged { member: Member, is_administrator: bool },
+    }
 }
 
-pub(crate) fn decide(
-    _: &crate::State,
-    _: Time,
-    command: &Command,
-) -> Result<Vec<Event>, Rejection> {
-    match *command {}
+impl Level {
+    /// Returns `viewer` or `operator`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Operator => "operator",
+        }
+    }
 }
 
 impl State {
-    pub(crate) fn apply(&mut self, _: Time, event: &Event) {
-        match *event {}
+    /// Returns whether a namespace exists.
+    pub fn contains(&self, name: &str) -> bool {
+        self.namespaces.contains_key(name)
+    }
+
+    /// Iterates over the names of the namespaces.
+    pub fn names(&self) -> impl Iterator<Item = &Name> {
+        self.namespaces.keys()
+    }
+
+    /// Returns when a namespace was created.
+    pub fn created_at(&self, name: &str) -> Option<Time> {
+        self.namespaces.get(name).copied()
+    }
+
+    /// Returns the namespace of a service, group, secret or role, such as `/shop/web` or `shop/password`.
+    pub fn namespace_of(&self, path: &str) -> Option<&Name> {
+        self.find(prefix_of(path))
+    }
+
+    /// Returns the namespace of a job, such as `shop.backup`.
+    pub fn namespace_of_job(&self, job: &str) -> Option<&Name> {
+        self.find(prefix_of_job(job)?)
+    }
+
+    /// Returns the namespace that owns a DNS label such as `web-shop`: the one with the longest name that ends it.
+    pub fn namespace_of_label(&self, label: &str) -> Option<&Name> {
+        let mut suffixes = label.match_indices('-').map(|(at, _)| &label[at + 1..]);
+        suffixes.find_map(|it| self.find(it))
+    }
+
+    fn find(&self, name: &str) -> Option<&Name> {
+        self.namespaces.get_key_value(name).map(|(name, _)| name)
+    }
+
+    /// Iterates over the administrators that were added.
+    pub fn administrators(&self) -> impl Iterator<Item = &Member> {
+        self.administrators.iter()
+    }
+
+    /// Iterates over the members of a namespace.
+    pub fn members_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a Member, Level)> {
+        self.memberships.iter().filter_map(move |(member, own)| Some((member, *own.get(name)?)))
+    }
+
+    /// Returns whether a principal, or one of its single sign-on groups, was added as an administrator.
+    pub fn is_administrator(
+        &self,
+        principal: &str,
+        groups: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> bool {
+        names::identities(principal, groups).any(|it| self.administrators.contains(&*it))
+    }
+
+    /// Returns the highest level that a principal or its groups have in each namespace, or `None` if none of them ever
+    /// was a member or an administrator.
+    pub fn memberships_of(
+        &self,
+        principal: &str,
+        groups: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Option<BTreeMap<Name, Level>> {
+        let mut found: Option<BTreeMap<Name, Level>> = None;
+        for own in names::identities(principal, groups).filter_map(|it| self.memberships.get(&*it))
+        {
+            let levels = found.get_or_insert_default();
+            for (name, level) in own {
+                let highest = levels.entry(name.clone()).or_insert(*level);
+                *highest = (*highest).max(*level);
+            }
+        }
+        found
+    }
+
+    /// Checks the invariants: valid names, the limits, and no membership in a namespace that does not exist.
+    pub fn check(&self) -> Result<(), String> {
+        if self.namespaces.len() > NAMESPACES_MAX || self.memberships.len() > MEMBERS_MAX {
+            return Err("there are too many namespaces or members".into());
+        }
+        self.names().try_for_each(|it| names::check_name(it))?;
+        if let Some(it) = self.administrators().find(|it| !self.memberships.contains_key(*it)) {
+            return Err(format!("administrator '{it}' would keep its access after its removal"));
+        }
+        for (member, own) in &self.memberships {
+            names::check_member(member)?;
+            if let Some(name) = own.keys().find(|it| !self.contains(it)) {
+                return Err(format!("'{member}' is a member of the unknown namespace '{name}'"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn apply(&mut self, at: Time, event: &Event) {
+        match event {
+            Event::NamespaceCreated { name } => {
+                self.namespaces.insert(name.clone(), at);
+            }
+            Event::NamespaceDeleted { name } => {
+                self.namespaces.remove(name);
+                let members: Vec<Member> =
+                    self.members_of(name).map(|(member, _)| member.clone()).collect();
+                for member in members {
+                    self.memberships.entry(member).or_default().remove(name);
+                }
+            }
+            Event::MembershipChanged { namespace, member, level } => {
+                let own = self.memberships.entry(member.clone()).or_default();
+                match level {
+                    Some(level) => own.insert(namespace.clone(), *level),
+                    None => own.remove(namespace),
+                };
+            }
+            Event::AdministratorChanged { member, is_administrator: true } => {
+                self.memberships.entry(member.clone()).or_default();
+                self.administrators.insert(member.clone());
+            }
+            Event::AdministratorChanged { member, is_administrator: false } => {
+                self.administrators.remove(member);
+            }
+        }
     }
 }
 
 impl Event {
     pub(crate) fn facts(&self) -> Facts {
-        match *self {}
+        match self {
+            Self::NamespaceCreated { name } | Self::NamespaceDeleted { name } => {
+                vec![("namespace", name.to_string())]
+            }
+            Self::MembershipChanged { namespace, member, level } => vec![
+                ("namespace", namespace.to_string()),
+                ("member", member.to_string()),
+                ("level", level.map_or("none", Level::as_str).to_owned()),
+            ],
+            Self::AdministratorChanged { member, is_administrator } => {
+                vec![
+                    ("member", member.to_string()),
+                    ("administrator", is_administrator.to_string()),
+                ]
+            }
+        }
     }
 }
