@@ -1,5 +1,8 @@
-//! Checks a principal against the ACLs that would apply if it ran a framework itself.
+//! Authorizes a change by the principal's memberships, or by the ACLs that would apply if it ran a framework itself.
 
+use std::collections::BTreeSet;
+
+use platform_state::namespaces::{prefix_of, prefix_of_job};
 use protocol::access::{Action, runs_as};
 use scheduler_core::model::{JobName, Path, Spec, StopCause};
 use scheduler_core::{Event, jobs, services};
@@ -10,14 +13,16 @@ use statemachine::framework::Framework;
 use crate::context::Context;
 use crate::error::Error;
 use crate::intent::Command;
+use crate::{membership, permissions};
 
 /// Rejects a principal that may change no service or job at all, before its request is parsed.
 pub fn authorize_any_change(context: Context<'_>) -> Result<(), Error> {
     let actions = [Action::RegisterFrameworks, Action::UpdateQuotas];
-    if actions.into_iter().any(|it| context.permissions.may_any(it)) {
+    let rights = context.permissions;
+    if actions.into_iter().any(|it| rights.may_any(it)) || rights.namespaces().any(|it| it.1) {
         return Ok(());
     }
-    context.permissions.check_all(Action::RegisterFrameworks).map_err(Error::Forbidden)
+    Err(Error::Forbidden(permissions::denial(rights)))
 }
 
 /// Authorizes a command in two steps: its definitions before `decide` does any work, and then the events that
@@ -29,26 +34,102 @@ pub fn authorize(
 ) -> Result<Vec<Event>, Error> {
     match command {
         Command::Jobs(command) => authorize_jobs(context, command)?,
-        // A change without effect is journaled too.
-        Command::Services(services::Command::Change(change)) => {
-            change.services.iter().try_for_each(|it| authorize_use(context, &it.spec))?;
-            let is_empty = change.services.is_empty()
-                && change.deleted.is_empty()
-                && change.groups.is_empty()
-                && change.deleted_groups.is_empty();
-            if is_empty && !context.permissions.may_any(Action::RegisterFrameworks) {
-                let denial = context.permissions.check_all(Action::RegisterFrameworks);
-                denial.map_err(Error::Forbidden)?;
-            }
+        Command::Services(services::Command::Platform(command)) => {
+            authorize_platform(context, command)?;
         }
-        Command::Services(services::Command::Platform(_)) => {
-            context.permissions.check_all(Action::UpdateQuotas).map_err(Error::Forbidden)?;
-        }
-        Command::Services(_) => {}
+        Command::Services(command) => authorize_services(context, command)?,
     }
     let events = decide()?;
     authorize_events(context, &events)?;
     Ok(events)
+}
+
+/// Authorizes a command about nodes, people, namespaces, secrets, the network or the ingress.
+fn authorize_platform(context: Context<'_>, _: &platform_state::Command) -> Result<(), Error> {
+    permissions::check_administrator(context.permissions).map_err(Error::Forbidden)
+}
+
+/// Authorizes what a command names, because an error of its decision can describe those objects.
+fn authorize_services(context: Context<'_>, command: &services::Command) -> Result<(), Error> {
+    use services::Command as C;
+    match command {
+        C::Change(change) => authorize_change(context, change),
+        C::Rollback(id) | C::Cancel(id) | C::Promote(id) => {
+            let known = context.state.deployments.get(id);
+            if permissions::has_roles(context.permissions)
+                || known.is_some_and(|it| context.may_view_deployment(it))
+            {
+                let mut actions = known.into_iter().flat_map(|it| it.actions());
+                return actions.try_for_each(|it| context.authorize_path(&it.service));
+            }
+            Err(services::Rejection::NotFound(format!("deployment {id}")).into())
+        }
+        C::Kill { instances, .. } | C::Wipe(instances) => {
+            instances.iter().try_for_each(|(id, _)| context.authorize_path(id))
+        }
+        C::AssignVolumes { from, to, owner } => {
+            [from, to].into_iter().try_for_each(|it| context.authorize_path(it))?;
+            let stays = prefix_of(from.as_str()) == prefix_of(to.as_str()) && owner.is_none();
+            if stays || permissions::has_roles(context.permissions) {
+                return Ok(());
+            }
+            Err(for_administrators(context, "the volumes would leave their namespace or owner"))
+        }
+        C::ResetBackoff(id) => context.authorize_path(id),
+        // Their routes and events check the ACLs.
+        C::SetPreemptible { .. } | C::Adopt(_) => Ok(()),
+        _ => permissions::check_administrator(context.permissions).map_err(Error::Forbidden),
+    }
+}
+
+fn authorize_change(context: Context<'_>, change: &services::Change) -> Result<(), Error> {
+    let state = context.state;
+    let defined = change.services.iter().map(|it| &it.id);
+    let groups = change.groups.iter().map(|(id, _)| id).chain(&change.deleted_groups);
+    let mut prefixes = BTreeSet::new();
+    for id in defined.clone().chain(&change.deleted).chain(groups.clone()) {
+        context.authorize_path(id)?;
+        prefixes.insert(prefix_of(id.as_str()));
+    }
+    // A change without effect is journaled too.
+    if prefixes.is_empty() && !permissions::has_roles(context.permissions) {
+        return Err(Error::Forbidden(permissions::denial(context.permissions)));
+    }
+    change.services.iter().try_for_each(|it| authorize_service(context, &it.id, &it.spec))?;
+    let named = defined.chain(&change.deleted).filter_map(|it| state.services.get(it));
+    let mut affected =
+        named.chain(change.deleted_groups.iter().flat_map(|it| state.services_in(it)));
+    affected.try_for_each(|it| authorize_service(context, &it.id, &it.current.spec))?;
+    for namespace in groups.filter_map(|it| state.platform.namespaces.namespace_of(it.as_str())) {
+        if !context.permissions.is_operator_of(namespace) {
+            let checked = context.permissions.check(Action::RegisterFrameworks, Some(namespace));
+            checked.map_err(Error::Forbidden)?;
+        }
+    }
+    for namespace in prefixes.into_iter().filter(|it| is_only_member(context, it)) {
+        let mut own = change.groups.iter().filter(|(id, _)| prefix_of(id.as_str()) == namespace);
+        own.try_for_each(|(id, dependencies)| {
+            let known = state.groups.get(id).map_or(&[][..], |it| &it.dependencies);
+            membership::check_dependencies(namespace, dependencies, known)
+        })
+        .and_then(|()| {
+            let root = namespace.parse().unwrap_or_else(|_| Path::root());
+            membership::check_services(state, &root, change)
+        })
+        .map_err(|cause| for_administrators(context, &cause))?;
+    }
+    Ok(())
+}
+
+/// Returns whether the principal operates a namespace, and the ACLs do not give it that role as well.
+fn is_only_member(context: Context<'_>, namespace: &str) -> bool {
+    context.permissions.is_operator_of(namespace)
+        && !context.permissions.may(Action::RegisterFrameworks, Some(namespace))
+}
+
+fn for_administrators(context: Context<'_>, cause: &str) -> Error {
+    let name = permissions::name(context.permissions);
+    Error::Forbidden(format!("Not authorized {name} (only an administrator is): {cause}"))
 }
 
 /// Checks that the principal may take over a framework, whose user becomes the default of all services and jobs.
@@ -68,22 +149,69 @@ pub fn authorize_adoption(context: Context<'_>, framework: &Framework) -> Result
 
 /// The principal must be allowed to run both the current and the new definition of every job that it affects.
 fn authorize_jobs(context: Context<'_>, command: &jobs::Command) -> Result<(), Error> {
-    let check = |name: &JobName, check: fn(Context<'_>, &Spec) -> Result<(), Error>| {
-        context.state.jobs.get(name).map_or(Ok(()), |it| check(context, &it.spec.task))
+    let prefix = |name: &JobName| prefix_of_job(name).unwrap_or_default().to_owned();
+    let current = |name: &JobName| context.state.jobs.get(name).map(|it| &*it.spec.task);
+    let may_use = |name: &JobName| {
+        context.authorize_job(name)?;
+        match current(name) {
+            Some(spec) if !context.permissions.is_operator_of(&prefix(name)) => {
+                authorize_use(context, spec)
+            }
+            _ => Ok(()),
+        }
+    };
+    let may_start = |name: &JobName, spec: &Spec| {
+        authorize_start(context, (&prefix(name), name), spec, current(name))
     };
     match command {
         jobs::Command::Change { defined, deleted } => {
-            let mut names = defined.iter().map(|(name, _)| name).chain(deleted);
-            names.try_for_each(|it| check(it, authorize_use))?;
+            defined.iter().map(|(name, _)| name).chain(deleted).try_for_each(may_use)?;
+            for (name, spec) in defined {
+                let is_foreign = |it: &JobName| prefix(it) != prefix(name);
+                if is_only_member(context, &prefix(name)) && spec.parents().iter().any(is_foreign) {
+                    let cause = format!("{name}: it runs after a job outside the namespace");
+                    return Err(for_administrators(context, &cause));
+                }
+            }
             // A child keeps its parent from being removed, and reveals its results.
             let parents = defined.iter().flat_map(|(_, spec)| spec.parents());
             let mut existing = parents.filter(|it| context.state.job(it).is_some());
             existing.try_for_each(|it| context.job(it).map(drop))?;
-            defined.iter().try_for_each(|(_, spec)| authorize_definition(context, &spec.task))
+            let prefixes: BTreeSet<String> = defined.iter().map(|(name, _)| prefix(name)).collect();
+            for namespace in prefixes.iter().filter(|it| is_only_member(context, it)) {
+                membership::check_jobs(context.state, namespace, defined.iter().map(|it| &it.0))
+                    .map_err(|cause| for_administrators(context, &cause))?;
+            }
+            defined.iter().try_for_each(|(name, spec)| may_start(name, &spec.task))
         }
-        jobs::Command::Start { job, .. } => check(job, authorize_definition),
-        jobs::Command::Stop(job) | jobs::Command::MarkSuccessful(job) => check(job, authorize_use),
+        jobs::Command::Start { job, .. } => current(job).map_or(Ok(()), |it| may_start(job, it)),
+        jobs::Command::Stop(job) | jobs::Command::MarkSuccessful(job) => may_use(job),
     }
+}
+
+/// Checks that the principal may stop or replace a service with this definition.
+fn authorize_service(context: Context<'_>, id: &Path, spec: &Spec) -> Result<(), Error> {
+    context.authorize_path(id)?;
+    if context.permissions.is_operator_of(prefix_of(id.as_str())) {
+        return Ok(());
+    }
+    authorize_use(context, spec)
+}
+
+/// Checks that the ACLs or a membership let the principal start tasks of a definition, which replaces `current`.
+fn authorize_start(
+    context: Context<'_>,
+    (prefix, name): (&str, &str),
+    spec: &Spec,
+    current: Option<&Spec>,
+) -> Result<(), Error> {
+    let by_acls = authorize_definition(context, spec);
+    if by_acls.is_ok() || !context.permissions.is_operator_of(prefix) {
+        return by_acls;
+    }
+    membership::check_definition(context, prefix, spec, current)
+        .map_err(|cause| for_administrators(context, &format!("{name}: {cause}")))?;
+    check_root(context, spec)
 }
 
 /// Checks that the principal may act on tasks of this role and these users.
@@ -97,12 +225,17 @@ fn authorize_use(context: Context<'_>, spec: &Spec) -> Result<(), Error> {
 /// Checks that the principal may start tasks of this definition.
 fn authorize_definition(context: Context<'_>, spec: &Spec) -> Result<(), Error> {
     authorize_use(context, spec)?;
+    check_root(context, spec)?;
+    context.permissions.check_priority(spec.priority).map_err(Error::Forbidden)
+}
+
+fn check_root(context: Context<'_>, spec: &Spec) -> Result<(), Error> {
     if context.users(spec).any(|it| is_forbidden_root(context, it)) {
         return Err(Error::Forbidden(
             "Tasks may not run as root (--root-submissions=false)".into(),
         ));
     }
-    context.permissions.check_priority(spec.priority).map_err(Error::Forbidden)
+    Ok(())
 }
 
 /// Returns whether a user is root while `--root-submissions` is off.
@@ -118,7 +251,8 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
     let check = |action, object: &str| {
         context.permissions.check(action, Some(object)).map_err(Error::Forbidden)
     };
-    let may_run = |spec: &Spec| authorize_use(context, spec);
+    let operates = |id: &Path| context.permissions.is_operator_of(prefix_of(id.as_str()));
+    let may_run = |id: &Path| current(id).map_or(Ok(()), |it| authorize_service(context, id, it));
     let may_destroy_of = |owner: Option<&Principal>| {
         let creator = context.creator(owner);
         check(Action::DestroyVolumes, creator)?;
@@ -126,22 +260,23 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
     };
     let may_destroy = |id: &Path| {
         let service = state.services.get(id).filter(|it| it.current.spec.needs.is_stateful());
-        service.map_or(Ok(()), |it| may_destroy_of(it.owner.as_ref()))
+        service.filter(|_| !operates(id)).map_or(Ok(()), |it| may_destroy_of(it.owner.as_ref()))
     };
     let can_keep = context.view.cluster.cluster.feature_level >= FeatureLevel::WORKLOADS;
-    let changes_groups = events
-        .iter()
-        .any(|it| matches!(it, Event::GroupDefined { .. } | Event::GroupDeleted { .. }));
+    let changes_groups = events.iter().any(|it| {
+        matches!(it, Event::GroupDefined { group, .. } | Event::GroupDeleted { group, .. } if !operates(group))
+    });
     if changes_groups && events.iter().all(|it| it.service().is_none()) {
         check(Action::RegisterFrameworks, &context.options.default_role)?;
     }
     for event in events {
-        event.service().and_then(current).map_or(Ok(()), may_run)?;
+        event.service().map_or(Ok(()), may_run)?;
         match event {
             Event::ServiceDefined { service, spec, .. } => {
                 let Some(spec) = spec.as_deref().or(current(service)) else { continue };
-                authorize_definition(context, spec)?;
-                if spec.needs.is_stateful() {
+                let name = service.as_str();
+                authorize_start(context, (prefix_of(name), name), spec, current(service))?;
+                if spec.needs.is_stateful() && !operates(service) {
                     check(Action::ReserveResources, &spec.needs.role)?;
                     check(Action::CreateVolumes, &spec.needs.role)?;
                 }
@@ -154,9 +289,11 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
             }
             // Assigning volumes to another service or owner gives their data away.
             Event::VolumesRetained { retained } => {
-                check(Action::RegisterFrameworks, &retained.role)?;
                 let earlier = state.retained.get(&retained.instance.id).unwrap_or(retained);
-                may_destroy_of(earlier.owner.as_ref())?;
+                if !operates(&earlier.service) || !operates(&retained.service) {
+                    check(Action::RegisterFrameworks, &retained.role)?;
+                    may_destroy_of(earlier.owner.as_ref())?;
+                }
             }
             Event::InstanceWithdrawn { service, stopping, .. }
                 if stopping.cause == StopCause::Wiped =>
@@ -166,12 +303,12 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
             Event::DeploymentEnded { deployment, .. } => {
                 let actions =
                     state.deployments.get(deployment).into_iter().flat_map(|it| it.actions());
-                actions.filter_map(|it| current(&it.service)).try_for_each(may_run)?;
+                actions.map(|it| &it.service).try_for_each(may_run)?;
             }
             Event::GroupDefined { group, dependencies, .. }
                 if state.groups.get(group).is_some_and(|it| it.dependencies != *dependencies) =>
             {
-                state.services_in(group).try_for_each(|it| may_run(&it.current.spec))?;
+                state.services_in(group).try_for_each(|it| may_run(&it.id))?;
             }
             _ => {}
         }

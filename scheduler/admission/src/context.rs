@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use platform_state::namespaces::{prefix_of, prefix_of_job, prefix_of_task};
 use protocol::access::{Action, Rights};
 use protocol::v1;
 use scheduler_core::model::{
@@ -11,10 +12,11 @@ use scheduler_core::services::{Condition, condition};
 use scheduler_core::volumes::Listed;
 use scheduler_core::{State, View};
 use statemachine::framework::Framework;
-use statemachine::{AgentId, Principal, TaskState};
+use statemachine::{AgentId, FrameworkId, Principal, TaskState};
 
 use crate::error::Error;
 use crate::json::parse_timestamp;
+use crate::permissions;
 
 /// The master flags that affect the APIs.
 #[derive(Clone, Debug)]
@@ -61,6 +63,17 @@ pub struct Counts {
     pub unhealthy: usize,
 }
 
+/// What a client does with a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TaskAccess {
+    /// Reads its output and its sandbox.
+    Read,
+    /// Kills it.
+    Kill,
+    /// Runs commands in its container, or connects to its ports.
+    Enter,
+}
+
 /// Returns the name of a task state, such as `TASK_RUNNING`.
 pub fn state_name(state: TaskState) -> &'static str {
     v1::TaskState::try_from(state as i32).map_or("TASK_UNKNOWN", |it| it.as_str_name())
@@ -90,10 +103,79 @@ impl<'a> Context<'a> {
         spec.tasks.iter().map(move |task| task.user.as_deref().unwrap_or(default))
     }
 
-    /// Returns whether the ACLs let the principal view a definition and its tasks.
+    /// Returns whether the ACLs let the principal view a definition and its tasks. This ignores memberships.
     pub fn may_view(&self, spec: &Spec) -> bool {
         self.permissions.may(Action::ViewFrameworks, Some(self.default_user()))
             && self.users(spec).all(|user| self.permissions.may(Action::ViewTasks, Some(user)))
+    }
+
+    /// Returns whether the principal may view a version of a service.
+    pub fn may_view_at(&self, id: &Path, spec: &Spec) -> bool {
+        self.is_member_at(id) || self.may_view(spec)
+    }
+
+    /// Returns whether the principal may view a service.
+    pub fn may_view_service(&self, service: &Service) -> bool {
+        self.may_view_at(&service.id, &service.current.spec)
+    }
+
+    /// Returns whether the principal may view a job.
+    pub fn may_view_job(&self, job: &Job) -> bool {
+        prefix_of_job(&job.name).is_some_and(|it| self.permissions.is_member_of(it))
+            || self.may_view(&job.spec.task)
+    }
+
+    fn is_member_at(&self, id: &Path) -> bool {
+        self.permissions.is_member_of(prefix_of(id.as_str()))
+    }
+
+    /// Rejects a principal that can change nothing at a path, whether or not anything exists there.
+    pub fn authorize_path(&self, id: &Path) -> Result<(), Error> {
+        self.authorize_prefix(prefix_of(id.as_str()))
+    }
+
+    /// Like [`Self::authorize_path`], for the name of a job.
+    pub(crate) fn authorize_job(&self, name: &str) -> Result<(), Error> {
+        self.authorize_prefix(prefix_of_job(name).unwrap_or_default())
+    }
+
+    fn authorize_prefix(&self, prefix: &str) -> Result<(), Error> {
+        if self.permissions.is_operator_of(prefix) || permissions::has_roles(self.permissions) {
+            return Ok(());
+        }
+        Err(Error::Forbidden(permissions::denial(self.permissions)))
+    }
+
+    /// Checks that the principal is an administrator, or that a membership gives it this access to a task.
+    pub fn authorize_task(
+        &self,
+        framework: FrameworkId,
+        task: &str,
+        access: TaskAccess,
+    ) -> Result<(), Error> {
+        let rights = self.permissions;
+        if permissions::is_administrator(rights) {
+            return Ok(());
+        }
+        let namespace = prefix_of_task(task)
+            .filter(|it| self.state.framework == Some(framework) && rights.is_member_of(it))
+            .ok_or_else(|| Error::NotFound(format!("Task '{task}' does not exist")))?;
+        if access != TaskAccess::Read && !rights.is_operator_of(namespace) {
+            return Err(Error::Forbidden(permissions::denial(rights)));
+        }
+        if access == TaskAccess::Enter && !self.is_confined(task) {
+            return Err(Error::Forbidden(format!(
+                "Not authorized {}: the task has ended, or is not confined to its namespace",
+                permissions::name(rights)
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns whether a running task was launched with confinement.
+    fn is_confined(&self, task: &str) -> bool {
+        let launched = self.state.task(self.view.cluster, &task.into());
+        launched.is_some_and(|it| scheduler_render::is_confined(&it.payload))
     }
 
     /// Returns the principal that ACLs see as the creator of an owner's volumes. An adopted framework has its own.
@@ -108,6 +190,9 @@ impl<'a> Context<'a> {
     /// Returns whether the principal may view a volume. Without a definition, that takes the permission to view all
     /// tasks or to destroy it.
     pub fn may_view_volume(&self, volume: &Listed) -> bool {
+        if self.is_member_at(&volume.service) {
+            return true;
+        }
         if let Some(service) =
             self.state.services.get(&volume.service).filter(|_| !volume.is_retained)
         {
@@ -136,7 +221,7 @@ impl<'a> Context<'a> {
             service.versions.len() >= VERSIONS_MAX
                 || service.versions.get_min().is_some_and(|(first, _)| *first <= deployment.version)
         };
-        deployment.actions().all(|action| {
+        deployment.actions().filter(|it| !self.is_member_at(&it.service)).all(|action| {
             let service = self.state.services.get(&action.service).filter(is_own);
             service.map_or_else(|| self.may_view_all(), |it| self.may_view(&it.current.spec))
         })
@@ -147,11 +232,17 @@ impl<'a> Context<'a> {
         self.permissions.may_all(Action::ViewTasks)
     }
 
-    /// Returns whether a group exists, and is empty or has a service that the principal may view.
+    /// Returns whether a group exists, and the principal may view a service in it. Memberships alone do not show an empty
+    /// group of others.
     pub fn may_view_group(&self, id: &Path) -> bool {
         let mut services = self.state.services_in(id).peekable();
+        let sees_empty = match self.state.platform.namespaces.namespace_of(id.as_str()) {
+            Some(_) => self.is_member_at(id) || self.may_view_all(),
+            None => self.permissions.may_any(Action::ViewTasks),
+        };
         self.state.groups.contains_key(id)
-            && (services.peek().is_none() || services.any(|it| self.may_view(&it.current.spec)))
+            && (sees_empty && services.peek().is_none()
+                || services.any(|it| self.may_view_service(it)))
     }
 
     /// Iterates over the visible services of one kind below a group.
@@ -161,7 +252,7 @@ impl<'a> Context<'a> {
         kind: Kind,
     ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
         let services = self.state.services_in(group);
-        services.filter(move |it| it.current.spec.kind == kind && self.may_view(&it.current.spec))
+        services.filter(move |it| it.current.spec.kind == kind && self.may_view_service(it))
     }
 
     /// Finds a visible app or pod.
@@ -173,26 +264,26 @@ impl<'a> Context<'a> {
 
     /// Finds a visible service of either kind.
     pub fn any_service(&self, id: &Path) -> Result<&'a Arc<Service>, Error> {
-        let service = self.state.service(id).filter(|it| self.may_view(&it.current.spec));
+        let service = self.state.service(id).filter(|it| self.may_view_service(it));
         service.ok_or_else(|| Error::NotFound(format!("Service '{id}' does not exist")))
     }
 
     /// Finds a visible version by its timestamp.
     pub fn version<'s>(&self, service: &'s Service, text: &str) -> Result<&'s Arc<Version>, Error> {
         let found = parse_timestamp(text).and_then(|at| service.versions.get(&at));
-        found.filter(|it| self.may_view(&it.spec)).ok_or_else(|| {
+        found.filter(|it| self.may_view_at(&service.id, &it.spec)).ok_or_else(|| {
             Error::NotFound(format!("'{}' does not exist in version {text}", service.id))
         })
     }
 
     /// Iterates over the visible jobs.
     pub fn jobs(self) -> impl Iterator<Item = &'a Arc<Job>> {
-        self.state.jobs.values().filter(move |it| !it.is_removed && self.may_view(&it.spec.task))
+        self.state.jobs.values().filter(move |it| !it.is_removed && self.may_view_job(it))
     }
 
     /// Finds a visible job.
     pub fn job(&self, name: &str) -> Result<&'a Arc<Job>, Error> {
-        let job = self.state.job(name).filter(|it| self.may_view(&it.spec.task));
+        let job = self.state.job(name).filter(|it| self.may_view_job(it));
         job.ok_or_else(|| Error::NotFound(format!("Job '{name}' does not exist")))
     }
 

@@ -4,29 +4,33 @@
 //! The modules are layers, lowest first:
 //!
 //! - [`json`], `error`, [`schema`], `http`: requests, responses and JSON documents.
+//! - [`permissions`]: who is an administrator, a viewer or an operator.
 //! - `context`: the states that a request sees, and what its principal may view.
 //! - [`definition`], `restate`: the typed definitions of services and jobs, and those of stored ones.
-//! - `rules`: the conditions that a template must meet.
+//! - `rules`, `confinement`: the conditions that a template must meet, and those in a namespace.
 //! - `reader`: turns definitions into the scheduler's, within the limits of one request.
-//! - `intent`, `access`: what a request changes, and its authorization.
+//! - `intent`, `membership`, `access`: what a request changes, and its authorization.
 
 #![forbid(unsafe_code)]
 
 mod access;
+mod confinement;
 mod context;
 pub mod definition;
 mod error;
 mod http;
 mod intent;
 pub mod json;
+mod membership;
 mod network;
+pub mod permissions;
 mod reader;
 mod restate;
 mod rules;
 pub mod schema;
 
 pub use access::{authorize, authorize_adoption, authorize_any_change};
-pub use context::{Context, Counts, NetworkMode, Options, state_name};
+pub use context::{Context, Counts, NetworkMode, Options, TaskAccess, state_name};
 pub use error::{Error, FieldError, Report};
 pub use http::{Request, Response};
 pub use intent::{Body, Command, Intent};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use scheduler_core::model::{Path, Spec};
-use scheduler_core::template::{CLUSTER_NETWORK, ClusterNetwork, Network, Template};
+use scheduler_core::template::{CLUSTER_NETWORK, ClusterNetwork, Labels, Network, Template};
 use serde::{Serialize, Serializer};
 
 use crate::context::{Context, NetworkMode};
@@ -34,6 +34,15 @@ impl Context<'_> {
 
     /// Completes a template that names no network. A workload that is on the host network stays there.
     pub fn apply_default_network(&self, template: &mut Template, current: Option<&Spec>) {
+        // The members of a namespace cannot use the host network.
+        if !crate::permissions::has_roles(self.permissions) && has_images(template) {
+            template.network = if self.has_network() {
+                Network::Cluster(ClusterNetwork::default())
+            } else {
+                Network::Bridge { labels: Labels::new() }
+            };
+            return;
+        }
         let stays = current
             .is_some_and(|it| it.template.network == Network::Host && has_images(&it.template));
         let has_host_port = template.ports().any(|(_, it)| it.host.is_some());

@@ -24,4 +24,5 @@ pub use change::{Call, Decided, Prepared, Transaction, conflicted, prepare};
 pub use dispatch::{Api, read};
 pub use scheduler_admission::NetworkMode;
 pub use scheduler_admission::{Context, Error, HeldPorts, Options, Request, Response, definition};
+pub use scheduler_admission::{TaskAccess, permissions};
 pub use scheduler_core::template;

@@ -130,6 +130,8 @@ pub struct Launch<'a> {
     pub framework: FrameworkId,
     /// See [`View::substitute_user`].
     pub substitute_user: Option<&'a str>,
+    /// The principal that defined the version. An automatic rollback keeps that of the version it restores.
+    pub author: Option<&'a str>,
     pub service: &'a Path,
     pub version: &'a Version,
     /// Has the task ids, the agent and the host ports.

@@ -76,7 +76,7 @@ impl<'a> Stream<'a> {
             .into_iter()
             .flatten()
             .map(AsRef::as_ref)
-            .filter(move |it| context.may_view(&it.current.spec))
+            .filter(move |it| context.may_view_service(it))
     }
 
     fn instance(&self, service: &Path, id: Uuid) -> Option<(&'a Service, &'a Instance)> {
@@ -158,7 +158,9 @@ impl<'a> Stream<'a> {
     }
 
     fn scheduler_event(&mut self, record: &Record, event: &Event) -> Option<()> {
-        let client = record.origin.as_deref().unwrap_or_default();
+        // A follower's address comes after the client's.
+        let client =
+            record.origin.as_deref().and_then(|it| it.split(' ').next()).unwrap_or_default();
         match event {
             Event::ServiceDefined { service, deployment, .. } => {
                 self.defined(service, *deployment, client)?;
@@ -211,7 +213,7 @@ impl<'a> Stream<'a> {
     fn defined(&mut self, id: &Path, deployment: Uuid, client: &str) -> Option<()> {
         let service = self.services(id).next()?;
         let version = service.versions.get(&self.context.state.deployment(deployment)?.version);
-        let version = version.filter(|it| self.context.may_view(&it.spec))?;
+        let version = version.filter(|it| self.context.may_view_at(&service.id, &it.spec))?;
         let before = service.versions.range(..version.at).next_back().map(|(_, it)| it);
         if version.spec.kind == Kind::Pod {
             let name = if before.is_some() { "pod_updated_event" } else { "pod_created_event" };

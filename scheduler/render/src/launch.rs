@@ -12,7 +12,7 @@ use statemachine::{AgentId, State};
 use crate::container::{self, Shared, labels};
 use crate::id::instance_name;
 use crate::ports::bind;
-use crate::{check_plan, environment, task};
+use crate::{authority, check_plan, environment, task};
 
 /// Builds the operation that launches an instance. `write` converts resources to their wire form.
 pub fn instance(
@@ -50,7 +50,13 @@ pub fn instance(
             ..rendered
         }
     });
-    let tasks = with_user(tasks.collect(), launch.substitute_user);
+    let mut tasks = with_user(tasks.collect(), launch.substitute_user);
+    authority::add(
+        &mut tasks,
+        &launch.version.spec,
+        launch.service.segments().next(),
+        launch.author,
+    );
     let Some((pod, resources)) = pod.as_deref().zip(launch.executor) else { return single(tasks) };
     let Pod { resources: _, labels: own, linux } = pod;
     let id = format!("{}.{}", instance_name(launch.service, instance.id), instance.incarnation);
@@ -92,7 +98,9 @@ pub fn attempt(
             ..task::render(&shared, &container, &name, generated)
         }
     });
-    single(with_user(tasks.collect(), launch.substitute_user))
+    let (job, mut tasks) = (launch.job, with_user(tasks.collect(), launch.substitute_user));
+    authority::add(&mut tasks, &job.spec.task, job.name.split('.').next(), job.author.as_deref());
+    single(tasks)
 }
 
 /// Sets the user of the tasks that name none.

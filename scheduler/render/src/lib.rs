@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod authority;
 mod check_plan;
 mod checks;
 mod container;
@@ -17,6 +18,7 @@ mod recover;
 mod status;
 mod task;
 
+pub use authority::is_confined;
 pub use environment::timestamp;
 pub use id::{instance_name, parse_instance, reservation_labels};
 pub use launch::{attempt, instance};

@@ -28,7 +28,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("scheduler/marathon", "schema definition views api events"),
     (
         "scheduler/admission",
-        "json error schema http context network definition restate rules reader intent access",
+        "json error schema http permissions context network definition restate rules confinement \
+         reader intent membership access",
     ),
     ("scheduler/api", "types views routes openapi dispatch change"),
     ("journal", "runtime types storage reader raft service"),

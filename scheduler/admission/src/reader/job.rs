@@ -49,6 +49,8 @@ impl Reader<'_> {
             lateness_ms,
             soft_error,
         } = given;
+        self.require(self.context.authorize_job(&name))?;
+        self.enter_job(&name);
         let (errors, locate) = (self.report.errors.len(), source.locate);
         let earlier = self.context.state.job(&name).map(|it| &it.spec);
         let trigger = self.trigger(&name, (schedule.as_ref(), &parents), missed);
@@ -158,7 +160,9 @@ fn check(name: &str, template: &Template, error: Errors<'_>) {
         let cause = format!(
             "must be up to {NAME_BYTES_MAX} letters, digits, spaces and _.#-, and start with a letter, a digit or _"
         );
-        error("name", &cause);
+        let hint =
+            if name.contains('/') { "; a job in a namespace is named NAMESPACE.NAME" } else { "" };
+        error("name", &(cause + hint));
     }
     let serves = template.containers.iter().any(|it| {
         !it.ports.is_empty() || !it.health_checks.is_empty() || !it.readiness_checks.is_empty()

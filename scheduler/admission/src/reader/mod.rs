@@ -1,5 +1,6 @@
 //! Turns the definitions of one request into the scheduler's, and bounds the work that the request causes.
 
+mod home;
 mod job;
 mod needs;
 mod ports;
@@ -11,6 +12,7 @@ use scheduler_core::services::CHANGE_BYTES_MAX;
 use scheduler_core::template::Template;
 use statemachine::cluster::FeatureLevel;
 
+use self::home::Home;
 pub use self::ports::HeldPorts;
 use self::ports::ServicePorts;
 pub use self::service::default_capacities;
@@ -33,6 +35,10 @@ pub struct Reader<'a> {
     /// The regular expressions that are known to be valid.
     patterns: BTreeSet<String>,
     bytes: usize,
+    /// The namespace of the latest definition.
+    home: Option<Home>,
+    /// Set once the request has named a service or job that its principal may not change.
+    denial: Option<Error>,
 }
 
 /// Where a definition came from.
@@ -61,13 +67,15 @@ impl<'a> Reader<'a> {
             names: BTreeSet::new(),
             patterns: BTreeSet::new(),
             bytes: 0,
+            home: None,
+            denial: None,
         }
     }
 
     /// Returns whether the request is rejected whatever else it contains. A format checks this before it does any
     /// work for another definition.
     pub fn is_exhausted(&self) -> bool {
-        self.report.is_full() || self.bytes > CHANGE_BYTES_MAX
+        self.denial.is_some() || self.report.is_full() || self.bytes > CHANGE_BYTES_MAX
     }
 
     /// Returns whether the cluster may store what release 0.2.0 cannot run.
@@ -90,6 +98,7 @@ impl<'a> Reader<'a> {
     pub fn finish(
         mut self,
     ) -> Result<(Vec<String>, impl AsRef<[u16]> + Send + Sync + use<>), Error> {
+        self.denial.take().map_or(Ok(()), Err)?;
         self.report.check()?;
         if self.bytes > CHANGE_BYTES_MAX {
             let cause =

@@ -24,7 +24,13 @@ const REQUEST_PATTERNS_MAX: usize = 2000;
 impl Reader<'_> {
     /// Returns the role that a definition gets.
     pub fn role(&self, requested: Option<&str>, is_stateful: bool) -> String {
-        match requested.unwrap_or(&self.context.options.default_role) {
+        let default = &*self.context.options.default_role;
+        if let Some(home) = &self.home
+            && requested.is_none_or(|it| it == "*" || it == default)
+        {
+            return home.role(is_stateful).to_owned();
+        }
+        match requested.unwrap_or(default) {
             "*" if is_stateful => STATEFUL_ROLE.to_owned(),
             role => role.to_owned(),
         }
@@ -42,7 +48,7 @@ impl Reader<'_> {
         let role = self.role(role.as_deref(), is_stateful);
         let constraints = self.constraints(constraints, source);
         let volumes = self.volumes(&template.volumes, source);
-        let problem = self.check_role(&role);
+        let problem = self.check_role(&role).or_else(|| self.check_home_role(&role, is_stateful));
         let mut error = |field: &str, cause: &str| self.report.error((source.locate)(field), cause);
         if let Some(cause) = problem {
             error("placement/role", &cause);

@@ -9,6 +9,7 @@ use scheduler_core::services::{DEPENDENCIES_MAX, Definition};
 use scheduler_core::template::{Container, Network, Seconds, Template};
 
 use super::{Reader, Source};
+use crate::confinement;
 use crate::definition::{Backoff, ServiceDefinition, Unreachable, Update};
 use crate::rules::Errors;
 
@@ -37,7 +38,13 @@ impl Reader<'_> {
             Ok(id) if id.segments().next_back().is_none_or(|it| RESERVED_NAMES.contains(&it)) => {
                 format!("must have a name other than {}", RESERVED_NAMES.join(", "))
             }
-            Ok(id) if id.ancestors().any(|it| it == *group) => return Some(id),
+            Ok(id) if id.ancestors().any(|it| it == *group) => {
+                self.require(self.context.authorize_path(&id))?;
+                match self.enter_service(&id) {
+                    Ok(()) => return Some(id),
+                    Err(cause) => cause,
+                }
+            }
             Ok(_) => format!("must be within the group {group}"),
             Err(error) => error.to_string(),
         };
@@ -121,6 +128,10 @@ impl Reader<'_> {
             stops_oldest_first,
         } = given;
         let needs = Arc::new(self.needs(&template, &placement, &source));
+        let is_confined = self
+            .home
+            .as_ref()
+            .is_some_and(|it| confinement::check(self.context, &it.namespace, &template).is_ok());
         let error =
             &mut |field: &str, cause: &str| self.report.error((source.locate)(field), cause);
         let task = |it: &Container| TaskPolicy {
@@ -142,6 +153,7 @@ impl Reader<'_> {
                 .iter()
                 .any(|it| !it.readiness_checks.is_empty()),
             is_exclusive: template.is_exclusive(),
+            is_confined,
             priority: placement.priority,
             dependencies: Vec::new(),
             service_ports: template.ports().filter_map(|(_, it)| it.service).collect(),
@@ -241,7 +253,10 @@ fn identify(mut spec: Spec, existing: Option<&Service>) -> Arc<Spec> {
             && it.needs == spec.needs
             && it.template.unrouted().without_labels() == spec.template.unrouted().without_labels()
     });
-    let mut versions = existing.into_iter().flat_map(|it| it.versions.values().rev());
+    let versions = existing.into_iter().flat_map(|it| it.versions.values().rev());
+    // An instance restarts to gain or lose its confinement.
+    let mut versions = versions.filter(|it| it.spec.is_confined == spec.is_confined);
+    let relabeled = relabeled.filter(|it| it.is_confined == spec.is_confined);
     let alike = relabeled.or_else(|| versions.find(|it| is_alike(&it.spec)).map(|it| &it.spec));
     spec.fingerprint = alike.map_or_else(|| fingerprint(&spec), |it| it.fingerprint);
     match current {
@@ -259,7 +274,8 @@ pub(super) fn restates(spec: &Spec, current: &Spec) -> bool {
 
 /// Hashes what running tasks depend on.
 pub(super) fn fingerprint(spec: &Spec) -> u64 {
-    let needs = serde_json::to_vec(&spec.needs).unwrap_or_default();
+    let mut needs = serde_json::to_vec(&spec.needs).unwrap_or_default();
+    needs.extend(spec.is_confined.then_some(1_u8));
     let hash = blake3::hash(&[spec.template.encode(), needs].concat());
     u64::from_le_bytes(std::array::from_fn(|index| hash.as_bytes()[index]))
 }

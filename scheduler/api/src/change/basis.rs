@@ -13,6 +13,8 @@ use statemachine::{FrameworkId, Time};
 pub(super) struct Basis {
     /// Its user is the default of all definitions.
     framework: Option<FrameworkId>,
+    /// They determine roles and permissions.
+    namespaces: platform_state::namespaces::State,
     services: BTreeMap<Path, Option<(Time, bool)>>,
     /// A group's version covers its members.
     groups: BTreeMap<Path, Option<Time>>,
@@ -47,6 +49,7 @@ impl Basis {
         }
         Self {
             framework: state.framework,
+            namespaces: state.platform.namespaces.clone(),
             services: services.into_iter().map(|id| (id.clone(), service(state, id))).collect(),
             groups: groups.into_iter().map(|id| (id.clone(), group(state, id))).collect(),
             jobs: jobs.into_iter().map(|name| (name.clone(), job(state, name).cloned())).collect(),
@@ -56,6 +59,7 @@ impl Basis {
     /// Returns whether all of it is unchanged.
     pub(super) fn holds(&self, state: &State) -> bool {
         self.framework.is_none_or(|it| state.framework == Some(it))
+            && self.namespaces == state.platform.namespaces
             && self.services.iter().all(|(id, seen)| service(state, id) == *seen)
             && self.groups.iter().all(|(id, seen)| group(state, id) == *seen)
             && self.jobs.iter().all(|(name, seen)| job(state, name) == seen.as_ref())

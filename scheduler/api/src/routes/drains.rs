@@ -15,8 +15,12 @@ fn show(context: Context<'_>, agent: &str) -> Result<Drain, Error> {
     let (state, cluster) = (context.state, context.view.cluster);
     let id = cluster.parse_agent(agent).filter(|it| cluster.agents.contains_key(it));
     let id = id.ok_or_else(|| Error::NotFound(format!("Agent '{agent}' does not exist")))?;
-    let is_visible =
-        |it: &Departure| state.spec_of(&it.workload).is_some_and(|it| context.may_view(it));
+    let is_visible = |it: &Departure| match &it.workload {
+        Workload::Service(id) => {
+            state.services.get(id).is_some_and(|it| context.may_view_service(it))
+        }
+        Workload::Job(name) => state.jobs.get(name).is_some_and(|it| context.may_view_job(it)),
+    };
     let visible = departures(state, context.view, id).into_iter().filter(is_visible);
     Ok(Drain { workloads: visible.map(workload).collect() })
 }

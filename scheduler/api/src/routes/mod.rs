@@ -4,6 +4,7 @@ pub(crate) mod adoption;
 mod deployments;
 mod drains;
 mod jobs;
+mod namespaces;
 mod preemption;
 mod route;
 mod services;
@@ -22,6 +23,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         deployments::routes,
         drains::routes,
         jobs::routes,
+        namespaces::routes,
         preemption::routes,
         adoption::routes,
     ];

@@ -1,5 +1,6 @@
 //! The routes that mark roles as preemptible.
 
+use protocol::access::Action;
 use scheduler_admission::{Body, Context, Error, Intent};
 use scheduler_core::services::Command;
 
@@ -32,6 +33,7 @@ pub(super) fn routes() -> Vec<Route> {
 
 fn set(context: Context<'_>, role: &str, priority: Option<i32>) -> Result<Intent, Error> {
     protocol::role::validate(role).map_err(|error| Error::invalid("/role", error.to_string()))?;
+    context.permissions.check(Action::UpdateQuotas, Some(role)).map_err(Error::Forbidden)?;
     let (roles, role) = (&context.state.preemptible, statemachine::Role::from(role));
     match priority {
         None if !roles.contains_key(&role) => {

@@ -59,14 +59,14 @@ fn path(id: &str) -> Result<Path, Error> {
 
 #[expect(clippy::unnecessary_wraps, reason = "the signature of a handler")]
 fn list(context: Context<'_>, _: &str) -> Result<Services, Error> {
-    let visible = context.state.services.values().filter(|it| context.may_view(&it.current.spec));
+    let visible = context.state.services.values().filter(|it| context.may_view_service(it));
     Ok(Services { services: summaries(context, visible) })
 }
 
 /// Also shows a service that is being removed.
 fn show(context: Context<'_>, id: &str) -> Result<types::Service, Error> {
     let id = path(id)?;
-    let service = context.state.services.get(&id).filter(|it| context.may_view(&it.current.spec));
+    let service = context.state.services.get(&id).filter(|it| context.may_view_service(it));
     let service =
         service.ok_or_else(|| Error::NotFound(format!("Service '{id}' does not exist")))?;
     Ok(detail(context, service))
@@ -125,6 +125,7 @@ fn delete(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent
 
 fn delete_group(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
     let id = path(id)?;
+    reader.context.authorize_path(&id)?;
     if id.is_root() || !reader.context.state.groups.contains_key(&id) {
         return Err(Error::NotFound(format!("Group '{id}' does not exist")));
     }
@@ -197,5 +198,7 @@ fn previous<'a>(context: Context<'_>, service: &'a Service) -> Option<&'a Arc<Ve
     let is_different =
         |it: &Version| it.spec != current.spec || it.images.conflicts_with(&current.images);
     let mut versions = service.versions.values().rev();
-    versions.find(|it| is_different(it) && context.may_view(&it.spec) && !has_failed(it))
+    versions.find(|it| {
+        is_different(it) && context.may_view_at(&service.id, &it.spec) && !has_failed(it)
+    })
 }

@@ -69,8 +69,7 @@ fn wipe(
     let instances: BTreeSet<Uuid> = match body.instance {
         None => retained.map(|(instance, _)| instance).collect(),
         Some(text) => {
-            let service =
-                context.state.services.get(&id).filter(|it| context.may_view(&it.current.spec));
+            let service = context.state.services.get(&id).filter(|it| context.may_view_service(it));
             let own = service.into_iter().flat_map(|it| it.instances.values());
             [find(&id, &text, own.map(|it| (it.id, it.index)).chain(retained))?].into()
         }

@@ -8,6 +8,7 @@ mod chronos_tasks;
 mod marathon;
 mod marathon_clients;
 mod marathon_tasks;
+mod namespaces;
 mod stored;
 mod typed;
 mod volumes;
@@ -133,6 +134,7 @@ impl Client {
         let launch = Launch {
             framework: self.harness.state().framework.expect("subscribed"),
             substitute_user: self.context().view.substitute_user(self.harness.state().framework),
+            author: service.author_of(&service.current),
             service: &service.id,
             version: &service.current,
             instance,

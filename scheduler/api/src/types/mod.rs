@@ -39,6 +39,7 @@ macro_rules! words {
 mod deployments;
 mod drains;
 mod jobs;
+mod namespaces;
 mod preemption;
 mod services;
 mod volumes;
@@ -46,6 +47,7 @@ mod volumes;
 pub use deployments::*;
 pub use drains::*;
 pub use jobs::*;
+pub use namespaces::*;
 pub use preemption::*;
 pub use services::*;
 pub use volumes::*;

@@ -76,8 +76,7 @@ pub(crate) fn of_services(
     let mut forecasts = forecast(context.state, context.view, events).into_iter().peekable();
     let services = steps.iter().flatten().map(|action| {
         let (id, before) = (&action.service, context.state.service(&action.service));
-        let versions =
-            before.zip(after.service(id)).filter(|(it, _)| context.may_view(&it.current.spec));
+        let versions = before.zip(after.service(id)).filter(|(it, _)| context.may_view_service(it));
         let changes = versions.map(|(before, after)| between(id, &before.current, &after.current));
         let has_volumes = before.is_some_and(|it| it.current.spec.needs.is_stateful())
             && after.services.get(id).is_some_and(|it| !it.keeps_volumes)

@@ -94,7 +94,7 @@ fn failure(context: Context<'_>, service: &Service) -> Option<types::Failure> {
 pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service {
     let (state, current) = (context.state, &service.current);
     let visible: Vec<&Arc<Version>> =
-        service.versions.values().filter(|it| context.may_view(&it.spec)).collect();
+        service.versions.values().filter(|it| context.may_view_at(&service.id, &it.spec)).collect();
     let versions = visible.iter().enumerate().rev().map(|(index, it)| types::Version {
         version: timestamp(it.at),
         author: it.author.as_ref().map(ToString::to_string),

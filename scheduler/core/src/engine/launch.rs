@@ -128,6 +128,7 @@ impl Step<'_> {
         let launch = Launch {
             framework: offer.framework,
             substitute_user: view.substitute_user(Some(offer.framework)),
+            author: known.and_then(|it| it.author_of(version)),
             service,
             version,
             instance: &instance,

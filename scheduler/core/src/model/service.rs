@@ -193,6 +193,18 @@ pub struct Failure {
 }
 
 impl Service {
+    /// Returns the author of a version or, if it has none, of the latest earlier one with the same definition.
+    pub fn author_of<'a>(&'a self, version: &'a Version) -> Option<&'a str> {
+        version.author.as_deref().or_else(|| {
+            let earlier = self.versions.range(..version.at).rev().map(|(_, it)| it);
+            earlier
+                .filter(|it| it.author.is_some())
+                .find(|it| it.spec == version.spec)?
+                .author
+                .as_deref()
+        })
+    }
+
     /// Returns the version that is launched, if a deployment has reached the service.
     pub fn target(&self) -> Option<&Arc<Version>> {
         self.versions.get(&self.target?)

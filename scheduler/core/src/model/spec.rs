@@ -21,6 +21,9 @@ pub struct Spec {
     pub has_readiness_check: bool,
     /// Whether it has an external volume that only one instance at a time may use.
     pub is_exclusive: bool,
+    /// Whether it is in a namespace and reaches nothing outside it. Its tasks then get Docker's isolation.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_confined: bool,
     /// Waiting instances are placed in descending order of priority.
     pub priority: i32,
     /// The services and groups that are deployed first.

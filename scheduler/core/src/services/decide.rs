@@ -20,6 +20,9 @@ pub fn decide(
     let running = |id: &Uuid| {
         state.deployments.get(id).ok_or_else(|| Rejection::NotFound(format!("deployment {id}")))
     };
+    if let Command::Platform(command) = command {
+        super::namespaces::check(state, command)?;
+    }
     let events = match command {
         Command::Change(change) => return deploy(state, now, seed, change),
         Command::Adopt(adoption) => return adopt(state, now, seed, adoption),

@@ -9,6 +9,7 @@ mod decide;
 mod health;
 mod images;
 mod names;
+mod namespaces;
 mod order;
 mod plan;
 mod routes;

@@ -131,6 +131,8 @@ pub fn complete(
         let spec = spec.as_ref().or(existing.map(|it| &it.current.spec));
         let Some(needs) = spec.map(|it| &it.needs).filter(|it| it.is_stateful()) else { continue };
         let known = existing.and_then(|it| it.owner.as_ref());
+        let team = super::namespaces::owner(state, id);
+        let caller = team.as_ref().or(caller);
         let mut retained = state.retained.values().filter(|it| it.is_for(id));
         let mismatch = retained.find_map(|it| it.mismatch(needs, known.or(caller)));
         if let Some(mismatch) = mismatch.filter(|_| existing.is_none()) {

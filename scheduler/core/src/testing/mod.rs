@@ -399,6 +399,7 @@ pub fn spec(fingerprint: u64) -> Spec {
         tasks: vec![TaskPolicy { name: "_app".into(), user: None, max_health_failures: None }],
         has_readiness_check: false,
         is_exclusive: false,
+        is_confined: false,
         priority: 0,
         dependencies: Vec::new(),
         service_ports: Vec::new(),

@@ -23,6 +23,7 @@ pub(super) fn define(
     let (state, body) = (reader.context.state, &request.body);
     let is_creation = request.method == "POST";
     let id = group_id(base, &body["id"], is_creation)?;
+    reader.context.authorize_path(&id)?;
     let exists = id.is_root() || state.groups.contains_key(&id);
     if is_creation && state.service(&id).is_some() {
         return Err(Error::Conflict(format!("An app with the path {id} already exists.")));
@@ -188,6 +189,7 @@ fn delete_omitted(
 }
 
 pub(super) fn delete(context: Context<'_>, request: &Request, id: Path) -> Result<Intent, Error> {
+    context.authorize_path(&id)?;
     if !id.is_root() && !context.state.groups.contains_key(&id) {
         return Err(Error::NotFound(format!("Group '{id}' does not exist")));
     }

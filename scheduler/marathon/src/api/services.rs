@@ -85,6 +85,7 @@ fn updated(
     path: &str,
 ) -> Result<Definition, Error> {
     let context = reader.context;
+    context.authorize_path(id)?;
     if !update.is_object() {
         return Err(Error::invalid(format!("{path}/"), "must be an object"));
     }

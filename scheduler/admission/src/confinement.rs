@@ -1,0 +1,152 @@
+//! The templates that reach nothing outside their namespace. Members may define only those.
+//!
+//! The rules list what is allowed. The agent adds Docker's isolation to such a task, on either runtime.
+
+use platform_state::namespaces::prefix_of;
+use scheduler_core::template::{
+    Container, ExternalVolume, Image, IpcMode, Linux, Mount, MountSource, Network, Parameter,
+    PortReference, Probe, Template, Vantage, Variable,
+};
+
+use crate::context::Context;
+
+/// The lowest port that a namespace gets on the hosts.
+pub(crate) const PORT_MIN: u16 = 1024;
+/// The flags of `docker run` that affect only the container, whatever their value.
+const PARAMETERS: &str = "add-host annotation cap-drop cpus dns dns-option dns-search domainname \
+    entrypoint expose group-add health-cmd health-interval health-retries health-start-period \
+    health-timeout hostname init interactive label memory no-healthcheck pids-limit pull read-only \
+    rm shm-size stop-signal stop-timeout tmpfs tty user workdir";
+/// Docker's default capabilities, apart from `NET_RAW` and `MKNOD`.
+const CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE \
+    SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
+/// The resource limits that give no advantage over other containers.
+const ULIMITS: &str = "core fsize nofile nproc stack";
+
+/// Returns the first thing outside the namespace that a template reaches, with the remedy.
+pub(crate) fn check(
+    context: Context<'_>,
+    namespace: &str,
+    template: &Template,
+) -> Result<(), String> {
+    template.containers.iter().try_for_each(|it| check_container(namespace, template, it))?;
+    template.pod.iter().try_for_each(|it| check_linux(it.linux.as_ref()))?;
+    check_network(context, &template.network)
+}
+
+fn require(is_met: bool, cause: &str) -> Result<(), String> {
+    if is_met { Ok(()) } else { Err(cause.to_owned()) }
+}
+
+fn is_listed(list: &str, word: &str) -> bool {
+    list.split_whitespace().any(|it| it == word)
+}
+
+/// Only the cluster network separates namespaces, so the bridge is allowed only without it.
+fn check_network(context: Context<'_>, network: &Network) -> Result<(), String> {
+    match network {
+        Network::Cluster(it) => require(
+            it.published.iter().all(|it| it.port >= PORT_MIN),
+            "it publishes a port below 1024; publish a higher one, or give it a host name",
+        ),
+        _ if context.has_network() => Err("it is not on the cluster network; use that".into()),
+        Network::Bridge { labels } => require(labels.is_empty(), "its network has labels"),
+        _ => Err("it uses the host network or a named network; use the bridge".into()),
+    }
+}
+
+fn check_container(
+    namespace: &str,
+    template: &Template,
+    container: &Container,
+) -> Result<(), String> {
+    let image = container.image.as_deref();
+    check_image(namespace, image.ok_or("it runs on the host filesystem; give it an image")?)?;
+    require(
+        container.artifacts.is_empty(),
+        "the agent would fetch its URIs with the host's files and network; download them in the container",
+    )?;
+    for variable in container.environment.values() {
+        if let Variable::Secret { secret } = variable {
+            check_secret(namespace, secret)?;
+        }
+    }
+    container.mounts.iter().try_for_each(|it| check_mount(namespace, template, it))?;
+    let probes_host = container.health_checks.iter().any(|it| match &it.probe {
+        Probe::Http { port, from, .. } | Probe::Tcp { port, from, .. } => {
+            *from == Vantage::Client && matches!(port, PortReference::Number(_))
+        }
+        Probe::Command(_) => false,
+    });
+    require(!probes_host, "a health check connects to a port of the host; use the port's index")?;
+    check_linux(container.linux.as_ref())
+}
+
+fn check_image(namespace: &str, image: &Image) -> Result<(), String> {
+    require(!image.privileged, "it is privileged")?;
+    image.pull_secret.iter().try_for_each(|it| check_secret(namespace, it))?;
+    match image.parameters.iter().find(|it| !is_harmless(it)) {
+        Some(it) => Err(format!("the Docker parameter {:.64?} can reach the host", it.key)),
+        None => Ok(()),
+    }
+}
+
+fn is_harmless(Parameter { key, value }: &Parameter) -> bool {
+    let name = value.split_once('=').map(|(name, _)| name);
+    match key.as_str() {
+        // Without a value, a variable would come from the agent's environment.
+        "env" => name.is_some(),
+        "cap-add" => is_listed(CAPABILITIES, value.to_ascii_uppercase().trim_start_matches("CAP_")),
+        "ulimit" => name.is_some_and(|it| is_listed(ULIMITS, it)),
+        "sysctl" => name.is_some_and(|it| it.starts_with("net.") && !it.contains('/')),
+        "security-opt" => is_listed(
+            "no-new-privileges",
+            value.trim_end_matches("true").trim_end_matches([':', '=']),
+        ),
+        "log-driver" => is_listed("json-file local none", value),
+        "log-opt" => name.is_some_and(|it| is_listed("max-size max-file", it)),
+        key => is_listed(PARAMETERS, key),
+    }
+}
+
+fn check_secret(namespace: &str, name: &str) -> Result<(), String> {
+    if prefix_of(name) == namespace && name.trim_matches('/').contains('/') && !climbs(name) {
+        return Ok(());
+    }
+    Err(format!("it refers to a secret whose name does not start with {namespace}/"))
+}
+
+fn climbs(path: &str) -> bool {
+    path.split('/').any(|it| it == "..")
+}
+
+fn check_mount(namespace: &str, template: &Template, mount: &Mount) -> Result<(), String> {
+    match &mount.source {
+        MountSource::Host(path) => require(
+            template.volumes.iter().any(|it| mount.shows(it)) && !climbs(path),
+            "it mounts a path of the host; use a persistent volume",
+        ),
+        MountSource::Secret(name) => check_secret(namespace, name),
+        MountSource::External(ExternalVolume { name, driver, options, size, shared: _ }) => {
+            let is_own = name.split_once('_').is_some_and(|(prefix, _)| prefix == namespace);
+            if driver == "local"
+                && is_own
+                && !name.contains('/')
+                && options.is_empty()
+                && size.is_none()
+            {
+                return Ok(());
+            }
+            Err(format!(
+                "an external volume must have the driver local, no options, and a name that starts with {namespace}_"
+            ))
+        }
+        MountSource::Volume(_) | MountSource::Scratch(_) => Ok(()),
+    }
+}
+
+fn check_linux(linux: Option<&Linux>) -> Result<(), String> {
+    let Some(Linux { seccomp, ipc }) = linux else { return Ok(()) };
+    require(seccomp.is_none(), "it replaces the seccomp profile")?;
+    require(ipc.is_none_or(|it| it.mode == IpcMode::Private), "it shares an IPC namespace")
+}

@@ -1,0 +1,54 @@
+//! Namespaces, their members, and administrators.
+
+use std::collections::BTreeMap;
+
+words! {
+    /// What a member may do in a namespace.
+    MemberLevel { Viewer = "viewer", Operator = "operator" }
+}
+
+body! {
+    pub struct Namespaces {
+        pub namespaces: Vec<Namespace>,
+    }
+
+    pub struct Namespace {
+        pub name: String,
+        pub created: String,
+        pub members: Vec<Member>,
+        pub services: usize,
+        pub jobs: usize,
+        /// The limits of its role's quota, by resource.
+        pub limits: BTreeMap<String, f64>,
+        /// The services and jobs that members can view and remove, but not start or enter.
+        pub unconfined: Vec<String>,
+    }
+
+    pub struct Member {
+        /// A principal, or `group:` and the name of a single sign-on group.
+        pub name: String,
+        pub level: MemberLevel,
+    }
+
+    /// Creates a namespace unless it exists, and adds members to it.
+    #[serde(deny_unknown_fields)]
+    pub struct DefineNamespace {
+        pub members: Vec<Member>,
+    }
+
+    /// Changes one membership.
+    #[serde(deny_unknown_fields)]
+    pub struct SetMember {
+        /// A principal, or `group:` and the name of a single sign-on group.
+        pub name: String,
+        /// Null removes the member.
+        pub level: Option<MemberLevel>,
+    }
+
+    pub struct Administrators {
+        /// Principals and groups.
+        pub administrators: Vec<String>,
+        /// Whether principals without a grant are denied everything. Otherwise only `--acls` limits them.
+        pub managed: bool,
+    }
+}

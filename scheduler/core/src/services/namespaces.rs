@@ -1,0 +1,64 @@
+//! Keeps namespaces consistent with the services, jobs and volumes that they own.
+
+use platform_state::namespaces::{Command, prefix_of, prefix_of_job, principal_of};
+use statemachine::Principal;
+
+use super::command::Rejection;
+use crate::model::{Path, State};
+
+/// Rejects a new namespace whose name or role is in use outside it, and the deletion of one that is not empty.
+pub(super) fn check(state: &State, command: &platform_state::Command) -> Result<(), Rejection> {
+    let platform_state::Command::Namespaces(command) = command else { return Ok(()) };
+    let obstacle = match command {
+        Command::CreateNamespace { name, .. } if !state.platform.namespaces.contains(name) => {
+            let is_foreign = |it: &Object<'_>| it.prefix != Some(&**name);
+            let mut users = objects(state).filter(is_foreign);
+            let user =
+                users.find(|it| prefix_of(it.role) == &**name || it.name == format!("/{name}"));
+            user.map(|Object { kind, name, .. }| {
+                format!("{kind} '{name}' has that name or role; remove it, or choose another name")
+            })
+        }
+        Command::DeleteNamespace { name } if state.platform.namespaces.contains(name) => {
+            let own = objects(state).find(|it| it.prefix == Some(&**name));
+            own.map(|Object { kind, name, .. }| {
+                format!("it contains {kind} '{name}'; remove that first")
+            })
+        }
+        _ => None,
+    };
+    obstacle.map_or(Ok(()), |cause| Err(Rejection::Conflict(cause)))
+}
+
+struct Object<'a> {
+    kind: &'static str,
+    name: &'a str,
+    /// The name of the namespace that would own it.
+    prefix: Option<&'a str>,
+    role: &'a str,
+}
+
+fn objects(state: &State) -> impl Iterator<Item = Object<'_>> {
+    fn at<'a>(kind: &'static str, id: &'a Path, role: &'a str) -> Object<'a> {
+        let prefix = id.segments().nth(1).map(|_| prefix_of(id.as_str()));
+        Object { kind, name: id.as_str(), prefix, role }
+    }
+    let services =
+        state.services.values().map(|it| at("the service", &it.id, &it.current.spec.needs.role));
+    let retained = state.retained.values().filter(|it| !it.is_discarded);
+    let jobs = state.jobs.values().map(|it| Object {
+        kind: "the job",
+        name: &it.name,
+        prefix: prefix_of_job(&it.name),
+        role: &it.spec.task.needs.role,
+    });
+    services.chain(retained.map(|it| at("a retained volume of", &it.service, &it.role))).chain(jobs)
+}
+
+/// Returns the owner of a service's volumes if it is in a namespace, where it does not depend on the member.
+pub(super) fn owner(state: &State, id: &Path) -> Option<Principal> {
+    let namespace = state.platform.namespaces.namespace_of(id.as_str())?;
+    let earlier =
+        state.retained.values().filter(|it| it.is_for(id)).find_map(|it| it.owner.clone());
+    Some(earlier.unwrap_or_else(|| principal_of(namespace).as_str().into()))
+}
