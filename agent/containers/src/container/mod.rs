@@ -112,6 +112,13 @@ impl Container {
         self.info.as_ref().is_some_and(|info| info.r#type() == v1::container_info::Type::Docker)
     }
 
+    /// Returns whether it requests Docker's isolation without raw sockets, whatever its type and `--isolation` are. The
+    /// request is a seccomp profile that has no name and is not `unconfined`.
+    pub(crate) fn is_confined(&self) -> bool {
+        let seccomp = self.linux().and_then(|it| it.seccomp.as_ref());
+        seccomp.is_some_and(|it| it.profile_name.is_none() && it.unconfined == Some(false))
+    }
+
     /// Returns the requested root filesystem image.
     pub(crate) fn requested_image(&self) -> Option<ImageRequest<'_>> {
         let info = self.info.as_ref()?;

@@ -37,8 +37,8 @@ pub(crate) fn reject_unsupported(
             || docker::volume::named_by(volume).is_some()
                 && container.docker_volumes.iter().any(|(it, _)| it == volume)
     };
-    // `docker/runtime` provides these for DOCKER containers.
-    let is_docker = container.is_docker() && container.image.is_some();
+    // `docker/runtime` provides these for DOCKER containers and confined ones.
+    let is_docker = (container.is_docker() || container.is_confined()) && container.image.is_some();
     let lacks = |kind| !isolation.has(kind) && !is_docker;
     let unsupported = [
         (

@@ -18,6 +18,9 @@ use crate::state::apply::framework_id;
 use crate::state::event::{Event, TaskLaunched};
 use crate::state::wire::Wire;
 
+/// Names the author of a task of the built-in scheduler. It counts only for a framework without a principal, which is
+/// not authenticated and could have claimed any.
+const PRINCIPAL_LABEL: &str = "mesolith.principal";
 /// Maximum length of the command in an executor's name. A longer one is truncated.
 const COMMAND_CHARS_MAX: usize = 15;
 
@@ -122,7 +125,11 @@ impl Transition<'_> {
                 "The task, executor or framework ID is not a valid path component",
             ));
         }
-        let principal = request.framework.principal.as_deref().map(Into::into);
+        let labels =
+            request.tasks.iter().take(1).flat_map(|it| &it.labels).flat_map(|it| &it.labels);
+        let author =
+            labels.filter(|it| it.key == PRINCIPAL_LABEL).find_map(|it| it.value.as_deref());
+        let principal = request.framework.principal.as_deref().or(author).map(Into::into);
         let acls = self.live.launch_acls.as_ref().or(self.settings.acls.as_ref());
         let rights = Rights::new(acls.cloned(), principal);
         let user = &request.framework.user;

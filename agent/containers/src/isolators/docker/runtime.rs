@@ -26,6 +26,8 @@ use crate::isolators::cgroups::docker_devices::DockerDevices;
 use crate::isolators::linux::capabilities;
 use crate::isolators::linux::seccomp::Seccomp;
 
+/// `CAP_NET_RAW` and `CAP_MKNOD`, with which a confined container could pose as its neighbours or reach a device.
+const UNCONFINED: u64 = 1 << 13 | 1 << 27;
 const SHM_BYTES: u64 = 64 << 20;
 /// In a private network namespace, every user may bind low ports and send pings.
 const NETWORK_SYSCTLS: [(&str, &str); 2] =
@@ -43,6 +45,24 @@ pub(crate) struct DockerRuntime {
 }
 
 impl DockerRuntime {
+    /// Gives a MESOS container Docker's namespaces, capabilities and seccomp filter, but not its other semantics.
+    fn confine(
+        &self,
+        container: &Container,
+        linux: &LinuxInfo,
+        spec: &mut Spec,
+    ) -> Result<(), IsolateError> {
+        self.authorize(container, linux)?;
+        spec.has_own_pids = true;
+        spec.has_own_ipc |= !self.selected.contains(&IsolatorKind::OwnIpc);
+        let allowed = spec.capabilities.map_or(u64::MAX, |it| it.bounding) & !UNCONFINED;
+        let bounding = self.capabilities.bounding_set(&container.docker.security, allowed)?;
+        let effective = if spec.is_root() { bounding } else { 0 };
+        spec.capabilities = Some(Capabilities { effective, bounding });
+        let seccomp = self.seccomp.as_ref().map_err(|why| IsolateError::Refused(why.clone()))?;
+        seccomp.prepare(container, spec)
+    }
+
     pub(crate) fn new(
         config: &Config,
         cgroups: Option<&Arc<Cgroups>>,
@@ -140,6 +160,9 @@ impl DockerRuntime {
             // Without a device filter, a new node would give access to any device.
             default_mask &= !Capability::CAP_MKNOD.bitmask();
         }
+        if container.is_confined() {
+            default_mask &= !UNCONFINED;
+        }
         if !capabilities::are_requested(linux) {
             let bounding = self.capabilities.bounding_set(options, default_mask)?;
             let granted = spec.capabilities.map_or(0, |it| it.effective);
@@ -167,10 +190,13 @@ impl Isolator for DockerRuntime {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        if spec.docker.is_none() {
+        if spec.docker.is_none() && !(container.is_confined() && container.image.is_some()) {
             return Ok(());
         }
         let linux = container.linux().cloned().unwrap_or_default();
+        if spec.docker.is_none() {
+            return self.confine(container, &linux, spec);
+        }
         self.authorize(container, &linux)?;
         self.set_namespaces(container, &linux, spec);
         self.set_mounts(container, &linux, spec);
