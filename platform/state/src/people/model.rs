@@ -1,0 +1,126 @@
+//! The stored form of a token and of the settings of single sign-on, with their limits.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use statemachine::{Principal, Time};
+
+use crate::Sealed;
+
+/// The start of every principal that comes from single sign-on. No other principal can have it.
+pub const SSO_PREFIX: &str = "sso:";
+/// The context in which [`Sso::client_secret`] is sealed.
+pub const CLIENT_SECRET_CONTEXT: &str = "sso/client-secret";
+/// The maximum number of stored tokens.
+pub const TOKENS_MAX: usize = 10_000;
+/// The maximum number of valid tokens of one principal.
+pub const TOKENS_PER_PRINCIPAL_MAX: usize = 100;
+/// The maximum number of groups of one principal.
+pub const GROUPS_MAX: usize = 256;
+/// The maximum lifetime of a token: five years.
+pub const LIFETIME_MS_MAX: u64 = 1827 * DAY_MS;
+/// How long an expired or revoked token is retained.
+pub const RETENTION_MS: u64 = 30 * DAY_MS;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// The public part of a token.
+pub type TokenId = Arc<str>;
+
+/// A token without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    /// The principal that it authenticates.
+    pub principal: Principal,
+    /// The SHA-256 hash of its secret.
+    pub hash: Bytes,
+    /// How it was created.
+    pub kind: Kind,
+    /// The creator's note.
+    pub description: String,
+    /// The principal that created it.
+    pub creator: Principal,
+    /// The token that it was created with, if it depends on that one.
+    pub parent: Option<TokenId>,
+    /// Whether it is valid only while `--credentials` lists the principal.
+    pub needs_credential: bool,
+    /// When it was created.
+    pub created: Time,
+    /// When it expires.
+    pub expires: Time,
+    /// When it was revoked.
+    pub revoked: Option<Time>,
+}
+
+/// How a token was created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Kind {
+    /// By an explicit request.
+    Token,
+    /// By signing in. Signing out revokes it, and a newer session can displace it.
+    Session,
+}
+
+/// An OIDC provider, and how its claims become principals and groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sso {
+    /// The provider's issuer URL.
+    pub issuer: String,
+    /// The id under which the provider knows the cluster.
+    pub client_id: String,
+    /// Absent for a public client.
+    pub client_secret: Option<Sealed>,
+    /// The provider's CA certificates in PEM, if the public ones do not apply.
+    pub ca: Option<String>,
+    /// The claim that names the principal.
+    pub username_claim: String,
+    /// The claim that lists the groups.
+    pub groups_claim: String,
+    /// The scopes to request besides `openid`.
+    pub scopes: Vec<String>,
+    /// Unless it is empty, only the members of these groups can sign in.
+    pub allowed_groups: Vec<String>,
+    /// The lifetime of a session.
+    pub session_ms: u64,
+}
+
+/// Returns whether a principal comes from single sign-on.
+pub fn is_sso(principal: &str) -> bool {
+    principal.starts_with(SSO_PREFIX)
+}
+
+impl Token {
+    /// Returns when it stops or stopped being valid.
+    pub fn end(&self) -> Time {
+        self.revoked.map_or(self.expires, |it| it.min(self.expires))
+    }
+
+    /// Returns whether it has neither expired nor been revoked.
+    pub fn is_valid(&self, now: Time) -> bool {
+        self.revoked.is_none() && now < self.expires
+    }
+}
+
+impl Kind {
+    /// Returns the name that listings show.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Token => "token",
+            Self::Session => "session",
+        }
+    }
+}
+
+impl Sso {
+    /// Returns whether the sessions that `self` admitted are also valid under `next`.
+    pub(super) fn admits_the_same_as(&self, next: &Self) -> bool {
+        let is_kept = |it| next.allowed_groups.contains(it);
+        let is_as_wide = next.allowed_groups.is_empty()
+            || !self.allowed_groups.is_empty() && self.allowed_groups.iter().all(is_kept);
+        is_as_wide
+            && (&self.issuer, &self.client_id) == (&next.issuer, &next.client_id)
+            && (&self.username_claim, &self.groups_claim)
+                == (&next.username_claim, &next.groups_claim)
+    }
+}
