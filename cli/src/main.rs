@@ -72,5 +72,7 @@ fn run(words: Vec<OsString>) -> anyhow::Result<ExitCode> {
     for notice in &report.notices {
         tracing::warn!("{}", plain::plain(notice));
     }
-    arguments.verb.run()
+    let result = arguments.verb.run();
+    client::refresh_context();
+    result
 }

@@ -38,6 +38,11 @@ impl Address {
         self.1.as_deref()
     }
 
+    /// Returns whether this is an agent's address, all of which have a host name.
+    pub(super) fn is_agent(&self) -> bool {
+        self.1.is_some()
+    }
+
     /// Returns the host, without IPv6 brackets.
     pub(crate) fn host(&self) -> &str {
         let host = self.0.rsplit_once(':').map_or(self.0.as_str(), |(host, _)| host);

@@ -100,8 +100,8 @@ where
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    if let Some(credential) = trust::credential() {
-        request = request.header(http::header::AUTHORIZATION, credential.header());
+    if let Some(authorization) = trust::authorization(address) {
+        request = request.header(http::header::AUTHORIZATION, authorization);
     }
     let request = request
         .header(http::header::HOST, address.as_str())

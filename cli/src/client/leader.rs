@@ -36,7 +36,7 @@ pub(crate) struct Leader {
 /// Why no leader was found.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LeaderError {
-    #[error("no master is reachable (check --master or MESOLITH_MASTER)")]
+    #[error("no master is reachable (check --master or MESOLITH_MASTER{})", context_hint())]
     Unreachable(#[source] HttpError),
     /// A master received a change, but no response confirmed or rejected it.
     #[error(
@@ -146,7 +146,10 @@ impl Leader {
             };
             for master in &masters {
                 match send(master, (&method, path), headers, body).await {
-                    Attempt::Responded(address, reply) => return Ok((address, reply)),
+                    Attempt::Responded(address, reply) => {
+                        super::context::note_response(&address);
+                        return Ok((address, reply));
+                    }
                     Attempt::Elsewhere(text) => (last, elsewhere) = (text, true),
                     Attempt::Undecided(text) => (last, elsewhere, undecided) = (text, true, true),
                     Attempt::Unreachable(error) => unreachable = Some(error),
@@ -166,6 +169,12 @@ impl Leader {
             sleep(RETRY_INTERVAL).await;
         }
     }
+}
+
+fn context_hint() -> String {
+    super::context::selected()
+        .map(|(name, _)| format!(", or the context {name}"))
+        .unwrap_or_default()
 }
 
 /// Returns a new idempotency key.

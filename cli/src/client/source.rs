@@ -26,6 +26,14 @@ impl FromStr for MasterSource {
 }
 
 impl MasterSource {
+    /// Returns the addresses or the URL, as a context stores them.
+    pub(crate) fn texts(&self) -> Vec<String> {
+        match self {
+            Self::Addresses(addresses) => addresses.iter().map(ToString::to_string).collect(),
+            Self::ZooKeeper(url) => vec![url.to_string()],
+        }
+    }
+
     /// Returns the listed addresses, or those of the leader that is currently published.
     pub(super) async fn resolve(&self) -> Result<Vec<Address>, LeaderError> {
         match self {

@@ -4,8 +4,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use anyhow::Context as _;
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use identity::contexts::Context;
+use identity::token::Bearer;
 use protocol::access::Credential;
 use protocol::tls::{Authorities, Trust};
 use tokio::net::TcpStream;
@@ -14,11 +17,15 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_util::either::Either;
 
 use super::address::Address;
+use super::context;
+use super::files::read_token;
+use super::source::MasterSource;
 use crate::flags::{ssl_prefix, variables};
 use crate::say::chain;
 
 static TRUST: OnceLock<Trust> = OnceLock::new();
 static CREDENTIAL: OnceLock<Credential> = OnceLock::new();
+static TOKEN: OnceLock<Bearer> = OnceLock::new();
 
 tokio::task_local! {
     static OTHER_CLUSTER: &'static OtherCluster;
@@ -28,6 +35,7 @@ tokio::task_local! {
 pub(crate) struct OtherCluster {
     trust: Option<Trust>,
     credential: Option<Credential>,
+    token: Option<Bearer>,
 }
 
 impl OtherCluster {
@@ -39,7 +47,16 @@ impl OtherCluster {
     ) -> anyhow::Result<&'static Self> {
         let trust = ca_file.map(|file| Trust::load(Some(file), certificate)).transpose()?;
         let credential = credential.map(Credential::load).transpose()?;
-        Ok(Box::leak(Box::new(Self { trust, credential })))
+        Ok(Box::leak(Box::new(Self { trust, credential, token: None })))
+    }
+
+    /// Uses the CA and the token of a context. A `credential` takes precedence over the token.
+    pub(crate) fn of(
+        context: &Context,
+        credential: Option<Credential>,
+    ) -> anyhow::Result<&'static Self> {
+        let token = context.token.as_deref().map(str::parse).transpose()?;
+        Ok(Box::leak(Box::new(Self { trust: context::trust(context)?, credential, token })))
     }
 
     /// Runs requests with these settings.
@@ -49,8 +66,30 @@ impl OtherCluster {
 }
 
 /// TLS and authentication flags. The environment variables are shared with the daemons.
-#[derive(Debug, Args)]
+#[derive(Args)]
 struct TrustFlags {
+    /// Context from `mesolith login` [default: the one that has the addresses of --master, or else the current one]
+    #[arg(
+        long = "context",
+        global = true,
+        help_heading = "Connection",
+        value_name = "NAME",
+        env = "MESOLITH_CONTEXT"
+    )]
+    context_name: Option<String>,
+
+    /// File with the token to authenticate with; `MESOLITH_TOKEN` can hold the token itself
+    #[arg(long, global = true, help_heading = "Connection", value_name = "PATH")]
+    token_file: Option<PathBuf>,
+
+    /// The token itself, which other users can see in the process list
+    #[arg(long, global = true, hide = true, env = "MESOLITH_TOKEN", hide_env_values = true)]
+    token_text: Option<String>,
+
+    /// The CA certificates in PEM
+    #[arg(long, global = true, hide = true, env = "MESOLITH_CA", hide_env_values = true)]
+    ca_text: Option<String>,
+
     /// Use TLS, and verify servers against the CA certificates in this PEM file
     #[arg(
         long = "ssl-ca-file",
@@ -96,29 +135,54 @@ struct TrustFlags {
 #[derive(Debug)]
 pub(crate) struct ClientSecurity;
 
-impl FromArgMatches for ClientSecurity {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let flags = TrustFlags::from_arg_matches(matches)?;
-        let invalid = |error: anyhow::Error| {
-            clap::Error::raw(ErrorKind::ValueValidation, format!("{}\n", chain(&error)))
-        };
+impl TrustFlags {
+    /// Sets the process-wide settings. Flags and variables take precedence over the context.
+    fn install(self, masters: &[MasterSource]) -> anyhow::Result<()> {
+        let set = |it: Option<String>| it.filter(|it| !it.is_empty());
+        let context = context::select(set(self.context_name).as_deref(), masters)?;
         let variables = ssl_prefix::upgrade(&variables());
         let path = |name: &str| variables.get(&format!("LIBPROCESS_SSL_{name}")).map(PathBuf::from);
-        let ca_file = flags.authorities.or_else(|| path("CA_FILE"));
-        if ca_file.is_some() || ssl_prefix::is_enabled(&variables) {
-            let certificate = flags.certificate.or_else(|| path("CERT_FILE"));
-            let key = flags.key.or_else(|| path("KEY_FILE"));
-            let own = certificate.as_deref().zip(key.as_deref());
-            let trust = Authorities::load(ca_file.as_deref(), path("CA_DIR").as_deref())
-                .and_then(|authorities| Trust::new(&authorities, own))
-                .map_err(|error| invalid(error.into()))?;
-            let _ = TRUST.set(trust);
+        let ca_file = self.authorities.or_else(|| path("CA_FILE"));
+        let authorities = match (set(self.ca_text), context) {
+            (Some(pem), _) if ca_file.is_none() => Some(Authorities::from_certificates(
+                context::certificates(&pem).context("cannot use MESOLITH_CA")?,
+            )),
+            _ if ca_file.is_some() || ssl_prefix::is_enabled(&variables) => {
+                Some(Authorities::load(ca_file.as_deref(), path("CA_DIR").as_deref())?)
+            }
+            (_, Some(context)) => context::authorities(context)?,
+            (_, None) => None,
+        };
+        let certificate = self.certificate.or_else(|| path("CERT_FILE"));
+        let own = certificate.zip(self.key.or_else(|| path("KEY_FILE")));
+        let own = own.or_else(|| context?.certificate.clone());
+        if let Some(authorities) = authorities {
+            let own = own.as_ref().map(|(certificate, key)| (&**certificate, &**key));
+            let _ = TRUST.set(Trust::new(&authorities, own)?);
         }
-        if let Some(path) = &flags.credential {
-            let credential = Credential::load(path).map_err(|error| invalid(error.into()))?;
-            let _ = CREDENTIAL.set(credential);
+        let saved = context.and_then(|it| it.token.as_ref());
+        match (self.token_file, self.credential, set(self.token_text), saved) {
+            (Some(path), ..) => drop(TOKEN.set(read_token(&path)?)),
+            (_, Some(path), ..) => drop(CREDENTIAL.set(Credential::load(&path)?)),
+            (.., Some(text), _) => {
+                drop(TOKEN.set(text.parse().context("cannot use MESOLITH_TOKEN")?))
+            }
+            (.., Some(text)) => drop(TOKEN.set(text.parse().context("cannot use the context")?)),
+            _ => {}
         }
-        Ok(Self)
+        Ok(())
+    }
+}
+
+impl FromArgMatches for ClientSecurity {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        // These are the ids of `--master` in the commands that have it.
+        let masters = ["sources", "masters"]
+            .map(|id| matches.try_get_many::<MasterSource>(id).ok().flatten());
+        let masters: Vec<_> = masters.into_iter().flatten().flatten().cloned().collect();
+        TrustFlags::from_arg_matches(matches)?.install(&masters).map(|()| Self).map_err(|error| {
+            clap::Error::raw(ErrorKind::ValueValidation, format!("{}\n", chain(&error)))
+        })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -142,8 +206,25 @@ pub(crate) fn trust() -> Option<&'static Trust> {
 }
 
 /// Returns the configured credential.
-pub(crate) fn credential() -> Option<&'static Credential> {
+fn credential() -> Option<&'static Credential> {
     OTHER_CLUSTER.try_with(|&other| other.credential.as_ref()).unwrap_or(CREDENTIAL.get())
+}
+
+/// Returns the token, unless a credential takes precedence.
+pub(super) fn token() -> Option<&'static Bearer> {
+    let token = OTHER_CLUSTER.try_with(|&other| other.token.as_ref()).unwrap_or(TOKEN.get());
+    token.filter(|_| credential().is_none())
+}
+
+/// Returns the `Authorization` header for a server. An agent never receives a token, which it could use at the masters.
+pub(super) fn authorization(server: &Address) -> Option<String> {
+    let token = token().filter(|_| !server.is_agent()).map(|it| format!("Bearer {}", it.expose()));
+    token.or_else(|| credential().map(Credential::header))
+}
+
+/// Returns the credential for a master's gRPC service, which takes a token as the password.
+pub(crate) fn rpc_credential() -> Option<Credential> {
+    token().map(|it| Credential::new("token", it.expose())).or_else(|| credential().cloned())
 }
 
 /// Sets the credential from `--principal` and `--secret`.
@@ -155,7 +236,9 @@ pub(crate) fn set_credential(principal: &str, secret: &str) -> anyhow::Result<()
 
 /// Returns the principal to record in reservations and volumes.
 pub(crate) fn principal() -> Option<String> {
-    credential().map(|credential| credential.principal.clone())
+    let is_saved = |it: &&Context| it.token.is_some() && it.token == token().map(Bearer::expose);
+    let saved = || context::selected().map(|it| &it.1).filter(is_saved)?.principal.clone();
+    credential().map(|credential| credential.principal.clone()).or_else(saved)
 }
 
 /// Performs the TLS handshake, if TLS is enabled.

@@ -1,32 +1,49 @@
 //! The flags and helpers with which client commands reach the masters.
 
-use clap::Args;
+use std::ffi::OsString;
 
-use crate::client::{ClientSecurity, Leader, MasterSource};
+use clap::Args;
+use identity::contexts::Contexts;
+
+use crate::client::{self, ClientSecurity, Leader, MasterSource};
 
 /// The connection flags that all client commands share.
 #[derive(Debug, Args)]
 pub(crate) struct Masters {
-    /// Comma-separated master addresses, or a zk:// URL; redirects to the leader are followed
+    // First, because parsing `sources` removes it from the matches.
+    #[command(flatten)]
+    _security: ClientSecurity,
+
+    /// Comma-separated master addresses, or a zk:// URL; redirects to the leader are followed [default: those of the
+    /// context, or else 127.0.0.1:5050]
     #[arg(
         long = "master",
         help_heading = "Connection",
         global = true,
         value_name = "HOST:PORT,...",
         env = "MESOLITH_MASTER",
-        hide_env_values = true,
-        default_value = "127.0.0.1:5050"
+        hide_env_values = true
     )]
     sources: Vec<MasterSource>,
-
-    #[command(flatten)]
-    _security: ClientSecurity,
 }
 
 impl Masters {
     pub(crate) fn leader(&self) -> Leader {
-        Leader::new(self.sources.clone())
+        Leader::new(if self.sources.is_empty() {
+            client::default_masters()
+        } else {
+            self.sources.clone()
+        })
     }
+}
+
+/// Returns the masters of `MESOLITH_MASTER` or of the context, before the command line is parsed.
+pub(super) fn default_master() -> Option<OsString> {
+    std::env::var_os("MESOLITH_MASTER").or_else(|| {
+        let (all, name) = (Contexts::load().ok()?, std::env::var("MESOLITH_CONTEXT").ok());
+        let (_, context) = all.select(name.as_deref(), &[]).ok()??;
+        Some(context.addresses().cloned().collect::<Vec<_>>().join(",").into())
+    })
 }
 
 /// The connection and output flags of a listing.

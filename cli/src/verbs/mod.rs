@@ -26,6 +26,7 @@ mod man;
 mod master;
 mod migrate;
 mod outcome;
+mod people;
 mod preemption;
 mod quorum;
 mod reference;
@@ -96,6 +97,8 @@ pub(crate) struct Arguments {
 pub(crate) enum Verb {
     Local(local::Local),
     Status(status::Status),
+    #[command(flatten)]
+    People(people::People),
     Execute(Box<execute::Execute>),
     Service(service::Service),
     Job(job::Job),
@@ -189,7 +192,7 @@ impl Arguments {
 /// Parses the command line and, for a daemon, the rest of its configuration.
 pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
     let command = flags::accept_booleans(Arguments::command());
-    let words = replay::supply_dir(words, &command, std::env::var_os("MESOLITH_MASTER"));
+    let words = replay::supply_dir(words, &command, connection::default_master);
     let (mut command, words, mut report) = flags::resolve(command, words, &flags::variables());
     let parsed = command.try_get_matches_from_mut(words).and_then(|mut matches| {
         Arguments::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
@@ -212,6 +215,7 @@ impl Verb {
         match self {
             Self::Local(verb) => verb.run(),
             Self::Status(verb) => verb.run(),
+            Self::People(verb) => verb.run(),
             Self::Execute(verb) => verb.run(),
             Self::Service(verb) => verb.run(),
             Self::Job(verb) => verb.run(),

@@ -117,7 +117,7 @@ pub(super) fn listen_address(agent: &Agent) -> anyhow::Result<Address> {
         return Ok(address.with_hostname(&agent.agent_info.hostname));
     }
     let port = u16::try_from(agent.agent_info.port()).context("the agent has an invalid port")?;
-    Ok(Address::new(&agent.agent_info.hostname, port))
+    Ok(Address::new(&agent.agent_info.hostname, port).with_hostname(&agent.agent_info.hostname))
 }
 
 #[cfg(test)]

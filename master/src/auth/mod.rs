@@ -1,10 +1,12 @@
 //! Authentication, authorization and rate limiting of clients.
 
+pub(crate) mod committed;
 mod exposure;
 pub(crate) mod permissions;
 pub(crate) mod rate_limit;
+pub(crate) mod tokens;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use http::HeaderMap;
 use modules::{Authenticators, Authorizer, LoadError, Modules};
@@ -26,6 +28,7 @@ pub(crate) struct Access {
     schedulers: Authenticators,
     agents: Authenticators,
     authorizer: Option<Authorizer>,
+    committed: Arc<OnceLock<Weak<dyn committed::Committed>>>,
 }
 
 /// Mesos's authentication realms.
@@ -132,6 +135,9 @@ impl Access {
         headers: &HeaderMap,
     ) -> Result<Option<Principal>, Unauthenticated> {
         let Some(realm) = self.enforced(realm) else { return Ok(None) };
+        if realm != Realm::Agents && tokens::presented(headers).is_some() {
+            return self.principal_of(headers).map(Some).ok_or(Unauthenticated(realm));
+        }
         let authenticators = match realm {
             Realm::ReadOnly | Realm::ReadWrite | Realm::Services => &self.operators,
             Realm::Scheduler => &self.schedulers,

@@ -4,6 +4,7 @@ pub(crate) mod agent_feed;
 pub(crate) mod agent_health;
 pub(crate) mod agent_stream;
 pub(crate) mod agents;
+pub(crate) mod auth;
 pub(crate) mod classic;
 pub(crate) mod dns;
 pub(crate) mod extensions;

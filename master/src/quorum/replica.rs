@@ -28,6 +28,12 @@ pub(crate) struct Machines {
     pub(crate) scheduler: scheduler_core::State,
 }
 
+impl AsRef<platform_state::State> for Machines {
+    fn as_ref(&self) -> &platform_state::State {
+        &self.scheduler.platform
+    }
+}
+
 /// How many entries a subscriber may lag before it must read them from the journal files.
 const ENTRIES_BEHIND_MAX: usize = 256;
 

@@ -90,6 +90,7 @@ impl Services {
 
     /// Starts serving clients and agents.
     pub(crate) fn open(&self, master: Arc<Master>) {
+        master.access.attach(Arc::<Master>::downgrade(&master));
         let agents = rpc::agents_server(AgentsService(master.clone()));
         let dialer = Dialer::new(
             self.tls.clone(),

@@ -13,6 +13,7 @@ use statemachine::{Command, Rejection, Reply, Session, Time};
 use tokio::sync::Semaphore;
 
 use crate::auth::Access;
+use crate::auth::committed::{Committed, Platform};
 use crate::auth::rate_limit::Admission;
 use crate::config::{Flags, clock};
 use crate::leader::{AgentFaults, Caller, Discovery, Inbox, SubmitError};
@@ -64,6 +65,16 @@ pub(crate) struct Master {
     /// Slots for event subscribers.
     pub(crate) listeners: Arc<Semaphore>,
     pub(crate) started: Time,
+}
+
+impl Committed for Master {
+    fn platform(&self) -> Platform {
+        Platform(self.committed.machines())
+    }
+
+    fn time(&self) -> Time {
+        self.now()
+    }
 }
 
 impl Master {

@@ -118,7 +118,7 @@ async fn connect(address: &Address) -> anyhow::Result<QuorumClient<Channel>> {
         .timeout(RESPONSE_TIMEOUT);
     let channel =
         endpoint.connect().await.with_context(|| format!("cannot connect to {address}"))?;
-    let interceptor = AuthInterceptor::of(client::credential());
+    let interceptor = AuthInterceptor::of(client::rpc_credential().as_ref());
     Ok(QuorumClient::new(InterceptedService::new(channel, interceptor)))
 }
 

@@ -75,7 +75,7 @@ pub(super) struct Listing<T> {
 pub(in crate::verbs) fn supply_dir(
     mut words: Vec<OsString>,
     command: &Command,
-    default_master: Option<OsString>,
+    default_master: impl FnOnce() -> Option<OsString>,
 ) -> Vec<OsString> {
     let subcommand = |of: &Command, from: usize| {
         (from..words.len()).find(|at| of.find_subcommand(&words[*at]).is_some())
@@ -95,7 +95,7 @@ pub(in crate::verbs) fn supply_dir(
     };
     let can_be_remote =
         REMOTE_VERBS.iter().any(|it| words[verb] == *it) && !words[verb + 1..].iter().any(is_dir);
-    let Some(master) = default_master.filter(|it| can_be_remote && !it.is_empty()) else {
+    let Some(master) = default_master().filter(|it| can_be_remote && !it.is_empty()) else {
         return words;
     };
     let mut remote = words.clone();
@@ -178,7 +178,7 @@ mod tests {
             ("verify", "verify"),
         ] {
             let words = ["mesolith", "replay"].into_iter().chain(line.split(' ')).map(Into::into);
-            let words = supply_dir(words.collect(), &command, Some("m:1".into()));
+            let words = supply_dir(words.collect(), &command, || Some("m:1".into()));
             assert_eq!(words[2..].join(" ".as_ref()), expected);
         }
     }

@@ -65,7 +65,7 @@ fn authorize(master: &Master, parts: &Parts) -> Result<(), ApiError> {
         let denied = || ApiError::Forbidden("A backup requires the masters' --credential".into());
         return own.is_proven_by(header).then_some(()).ok_or_else(denied);
     }
-    let principal = master.access.credentials().find(header).map(Into::into);
+    let principal = master.access.principal_of(&parts.headers);
     if principal.is_none() && master.access.requires_any() {
         return Err(ApiError::Unauthenticated(crate::auth::Realm::ReadWrite));
     }

@@ -61,6 +61,8 @@ pub(crate) enum ApiError {
     BadRequest(String),
     /// Authentication failed in this realm.
     Unauthenticated(Realm),
+    /// The token is unknown, has expired or was revoked.
+    InvalidToken(String),
     Forbidden(String),
     NotFound,
     /// The requested object does not exist.
@@ -79,6 +81,8 @@ pub(crate) enum ApiError {
     NotImplemented(String),
     /// A limit was reached. Holds the retry delay.
     TooMany(Duration, String),
+    /// An agent or another server failed. Clients take 503 to mean that there is no leader.
+    BadGateway(String),
     Unavailable(String),
     /// The request was evicted from the memory budget, before or during its execution.
     Evicted {
@@ -93,6 +97,12 @@ pub(crate) enum ApiError {
 impl From<Unauthenticated> for ApiError {
     fn from(Unauthenticated(realm): Unauthenticated) -> Self {
         Self::Unauthenticated(realm)
+    }
+}
+
+impl From<identity::token::TokenError> for ApiError {
+    fn from(error: identity::token::TokenError) -> Self {
+        Self::InvalidToken(error.to_string())
     }
 }
 
@@ -133,6 +143,7 @@ impl ApiError {
         let (code, text) = match self {
             Self::BadRequest(text) => (StatusCode::BAD_REQUEST, text),
             Self::Unauthenticated(realm) => return unauthorized(realm),
+            Self::InvalidToken(text) => (StatusCode::UNAUTHORIZED, text),
             Self::Forbidden(text) => (StatusCode::FORBIDDEN, text),
             Self::NotFound => (StatusCode::NOT_FOUND, "404 Not Found.".to_owned()),
             Self::Unknown(text) => (StatusCode::NOT_FOUND, text),
@@ -158,6 +169,7 @@ impl ApiError {
             ),
             Self::NotImplemented(text) => (StatusCode::NOT_IMPLEMENTED, text),
             Self::TooMany(retry_after, text) => return too_many(retry_after, text),
+            Self::BadGateway(text) => (StatusCode::BAD_GATEWAY, text),
             Self::Unavailable(text) => (StatusCode::SERVICE_UNAVAILABLE, text),
             Self::Evicted { is_executing } => return evicted(is_executing),
             Self::OutcomeUnknown => return outcome_unknown(),
@@ -179,8 +191,8 @@ fn not_allowed(allowed: &'static str, received: &str) -> Response<Body> {
     response
 }
 
-const UNAUTHORIZED_TEXT: &str =
-    "401 Unauthorized. Authentication required. With the mesolith CLI, pass --credential FILE.";
+const UNAUTHORIZED_TEXT: &str = "401 Unauthorized. Authentication required. With the mesolith CLI, pass --credential FILE \
+    or run `mesolith login`.";
 
 fn unauthorized(realm: Realm) -> Response<Body> {
     let mut response = buffered("text/plain; charset=utf-8", UNAUTHORIZED_TEXT);

@@ -12,6 +12,7 @@ pub(crate) mod outcome;
 pub(crate) mod read;
 mod receive;
 pub(crate) mod route;
+pub(crate) mod token;
 
 use std::sync::Arc;
 
@@ -53,6 +54,8 @@ pub(crate) async fn handle(master: Arc<Master>, request: Request<Upload>) -> Res
     let _in_flight = master.counters.requests.enter();
     let mut response =
         serve(&master, &mut parts, upload).await.unwrap_or_else(ApiError::into_response);
+    token::challenge(&master, &parts, &mut response);
+    let mut response = token::limit(&master, &parts, response);
     read::mark_now(&master, &mut response);
     cross_site::restrict_reads(&parts, response.headers_mut());
     let mut response = compress::compress(&master, &parts.headers, response).await;
@@ -87,7 +90,8 @@ async fn serve(
             return Err(error);
         }
     };
-    let is_public = route.realm(&parts.method).is_none();
+    let is_public =
+        route.realm(&parts.method).is_none() || route == Route::Ui && ui::is_asset(parts);
     let (body, lease) = receive::body(upload, parts, is_public).await?;
     // A handler can wait for minutes, and holds the body meanwhile.
     tokio::select! {
@@ -107,7 +111,16 @@ async fn admit(master: &Master, parts: &mut Parts) -> Result<Route, ApiError> {
     let Some(route) = Route::find(parts.uri.path()) else {
         return Err(ApiError::NotFound);
     };
-    if let Some(realm) = route.realm(&parts.method)
+    token::adopt_cookie(parts);
+    // The sign-in form is part of the page.
+    let is_form = route == Route::Ui && ui::is_asset(parts) && token::has_form(master);
+    let realm = route.realm(&parts.method).filter(|_| !is_form);
+    if (route == Route::Backup || realm.is_some_and(|it| master.access.requires(it)))
+        && let Some(bearer) = token::check(master, parts).await?
+    {
+        parts.extensions.insert(bearer);
+    }
+    if let Some(realm) = realm
         && let Some(principal) = master.access.authenticate(realm, &parts.headers).await?
     {
         parts.extensions.insert(Authenticated(principal));
@@ -139,6 +152,7 @@ async fn dispatch(
             Ok(Box::pin(super::workloads::handle(master, api, parts, body)).await)
         }
         Route::Dns => Box::pin(super::dns::http_api::handle(master, parts)).await,
+        Route::Auth => Box::pin(super::auth::handle(master, parts, body)).await,
         Route::Ping => Ok(marathon::ping(parts)),
         Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),
         Route::Files(endpoint) => Box::pin(files::handle(master, endpoint, parts)).await,

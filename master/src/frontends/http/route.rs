@@ -20,6 +20,8 @@ pub(crate) enum Route {
     Events,
     Ready,
     Backup,
+    /// Tokens, sessions and single sign-on.
+    Auth,
     /// The HTTP API of Mesos-DNS.
     Dns,
     /// The APIs of services and jobs.
@@ -75,6 +77,7 @@ pub(crate) enum Endpoint {
 const ROUTES: &[(&str, Route)] = &[
     ("api/v1/scheduler", Route::Scheduler),
     ("api/v1", Route::Operator),
+    ("api/auth", Route::Auth),
     ("api/workloads", Route::Workloads(Api::Workloads)),
     ("metrics/snapshot", Route::Classic(Endpoint::MetricsSnapshot)),
     ("metrics", Route::Prometheus),
@@ -155,6 +158,8 @@ impl Route {
             Self::Scheduler => Realm::Scheduler,
             // The backup handler has stricter rules of its own.
             Self::Ready | Self::Backup | Self::Ping => return None,
+            // Its handler authenticates.
+            Self::Auth => return None,
             Self::Workloads(_) => Realm::Services,
             Self::Prometheus
             | Self::Explain

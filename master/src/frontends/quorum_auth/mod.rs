@@ -11,7 +11,7 @@ use protocol::rpc::ConnectOptions;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::auth::{Access, Realm};
+use crate::auth::{Access, Realm, tokens};
 use crate::config::Config;
 use crate::quorum::rpc::JoinState;
 use peers::PeerVerifier;
@@ -93,10 +93,13 @@ impl QuorumAuth {
         if is_read && access.authenticate(Realm::ReadOnly, headers).await.is_ok() {
             return Ok(());
         }
+        if let Some(Err(error)) = tokens::presented(headers).map(|it| access.verify(&it?)) {
+            return Err(Status::unauthenticated(error.to_string()));
+        }
         if is_read || is_raft(path) {
             return if peers.verify(header).await { Ok(()) } else { Err(required()) };
         }
-        let principal = access.credentials().find(header).ok_or_else(required)?.into();
+        let principal = access.principal_of(headers).ok_or_else(required)?;
         access
             .permissions(Some(&principal))
             .check(Action::ChangeQuorum, None)

@@ -22,6 +22,11 @@ use super::http::caller;
 use crate::auth::{Permissions, Realm};
 use crate::service::master::Master;
 
+/// Returns whether a request is for the page itself, which contains nothing about the cluster.
+pub(crate) fn is_asset(parts: &Parts) -> bool {
+    parts.method.is_safe() && !parts.uri.path().starts_with("/ui/api/")
+}
+
 pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> Response<Body> {
     let Some(request) = reads::request(parts, viewer(master, parts).await) else {
         return assets::secure(assets::handle(parts), &master.addresses());

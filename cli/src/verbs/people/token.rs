@@ -1,0 +1,173 @@
+//! `mesolith token`: creates, lists and revokes access tokens.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::{ArgGroup, Args, Subcommand};
+use http::Method;
+use identity::api::{NewToken, TokenInfo, Tokens};
+use identity::token::{Bearer, is_id};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use protocol::duration_text;
+use serde::Serialize;
+
+use crate::client::{self, Leader};
+use crate::say::say;
+use crate::table::{self, Row};
+use crate::verbs::{Masters, block_on};
+
+const EXAMPLES: &str = "\
+A token has the permissions of its principal. Only administrators create one for another principal.
+Anybody else's new token expires and is revoked with the token that created it.
+
+Examples:
+  mesolith token create alice
+  mesolith token create ci-shop --ttl 365days --description 'deploys from main'
+  mesolith token revoke --principal alice";
+
+/// Create, list and revoke the tokens of people and CI
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Token {
+    #[command(flatten)]
+    masters: Masters,
+
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Create a token and print it; it cannot be shown again
+    Create {
+        /// Principal that the token authenticates [default: your own]
+        principal: Option<String>,
+
+        /// Lifetime, at most 5 years [default: 90days]
+        #[arg(long, value_name = "DURATION", value_parser = duration_text::parse)]
+        ttl: Option<Duration>,
+
+        /// Note that `token list` shows
+        #[arg(long, value_name = "TEXT")]
+        description: Option<String>,
+
+        /// Print JSON with the token's id and expiry
+        #[arg(long)]
+        json: bool,
+    },
+    /// List your valid tokens and sessions; an administrator sees everybody's
+    #[command(visible_alias = "ls")]
+    List {
+        /// Include the tokens that expired or were revoked in the last 30 days
+        #[arg(long, short)]
+        all: bool,
+
+        /// Print one JSON array instead of a table
+        #[arg(long)]
+        json: bool,
+    },
+    /// Revoke a token and those that depend on it, and end their open streams
+    #[command(group = ArgGroup::new("tokens").required(true))]
+    Revoke {
+        /// Id from `token list`, or the complete token
+        #[arg(group = "tokens")]
+        id: Option<String>,
+
+        /// Revoke all tokens and sessions of this principal
+        #[arg(long, value_name = "NAME", group = "tokens")]
+        principal: Option<String>,
+    },
+}
+
+#[derive(Serialize)]
+struct Listed(TokenInfo);
+
+impl Row for Listed {
+    const HEADINGS: &'static [&'static str] =
+        &["ID", "PRINCIPAL", "KIND", "STATE", "EXPIRES", "CREATOR", "DESCRIPTION"];
+
+    fn cells(&self) -> Vec<String> {
+        let TokenInfo { id, principal, kind, state, expires, creator, description, .. } = &self.0;
+        [id, principal, kind, state, expires, creator, description].map(String::clone).into()
+    }
+}
+
+impl Token {
+    pub(super) fn run(self) -> anyhow::Result<()> {
+        let leader = &self.masters.leader();
+        block_on(Box::pin(async {
+            match self.verb {
+                Verb::Create { principal, ttl, description, json } => {
+                    let (ttl_seconds, description) =
+                        (ttl.map(|it| it.as_secs()), description.unwrap_or_default());
+                    let request = NewToken { principal, ttl_seconds, description };
+                    create(leader, &request, json).await.context("cannot create the token")
+                }
+                Verb::List { all, json } => {
+                    let listed = leader.auth::<Tokens>(Method::GET, "tokens", &()).await;
+                    let tokens = listed.context("cannot list the tokens")?.tokens.into_iter();
+                    let rows: Vec<_> =
+                        tokens.filter(|it| all || it.state == "valid").map(Listed).collect();
+                    Ok(table::print(&rows, json)?)
+                }
+                Verb::Revoke { id, principal } => {
+                    revoke(leader, id, principal).await.context("cannot revoke the token")
+                }
+            }
+        }))
+    }
+}
+
+async fn create(leader: &Leader, request: &NewToken, json: bool) -> anyhow::Result<()> {
+    let created = leader.create_token(request).await?;
+    if json {
+        return Ok(table::print_object(&created)?);
+    }
+    writeln!(io::stdout(), "{}", created.token)?;
+    let TokenInfo { id, principal, expires, parent, .. } = created.info;
+    let bound = parent.map(|it| format!(", or with your token {it}")).unwrap_or_default();
+    say(&format!("token {id} of {principal} expires at {expires}{bound}"));
+    let masters: Vec<_> =
+        leader.addresses().await.iter().flatten().map(ToString::to_string).collect();
+    let hash = leader.authority().await.ok().and_then(|it| client::ca_hash(&it.trusted));
+    let trust = match hash {
+        Some(hash) => format!(" --ca-hash {hash}"),
+        None if client::trust().is_some() => " --ssl-ca-file FILE".to_owned(),
+        None => String::new(),
+    };
+    say(&format!(
+        "its holder logs in with: mesolith login {}{trust} --token-file -",
+        masters.join(",")
+    ));
+    Ok(())
+}
+
+async fn revoke(
+    leader: &Leader,
+    id: Option<String>,
+    principal: Option<String>,
+) -> anyhow::Result<()> {
+    let path = if let Some(id) = id {
+        // A secret must not reach the master's log.
+        let id = id.parse::<Bearer>().map_or(id, |it| it.id().to_owned());
+        anyhow::ensure!(
+            is_id(&id),
+            "expected an id from `mesolith token list`, or --principal NAME"
+        );
+        format!("tokens/{id}")
+    } else {
+        format!(
+            "tokens?principal={}",
+            utf8_percent_encode(&principal.unwrap_or_default(), NON_ALPHANUMERIC)
+        )
+    };
+    let Tokens { tokens } = leader.auth(Method::DELETE, &path, &()).await?;
+    if tokens.is_empty() {
+        say("no valid token was left to revoke");
+    }
+    for token in tokens {
+        say(&format!("revoked {} {} of {}", token.kind, token.id, token.principal));
+    }
+    Ok(())
+}

@@ -1,0 +1,39 @@
+//! Authenticates the holders of access tokens.
+
+use http::HeaderMap;
+use identity::token::{Bearer, TokenError};
+use protocol::access::authorization;
+use statemachine::Principal;
+
+use super::Access;
+
+/// Returns the token of a request, or `None` if it has other credentials or none.
+pub(crate) fn presented(headers: &HeaderMap) -> Option<Result<Bearer, TokenError>> {
+    Bearer::in_header(authorization(headers))
+}
+
+impl Access {
+    /// Returns the principal of a valid token.
+    pub(crate) fn verify(&self, bearer: &Bearer) -> Result<Principal, TokenError> {
+        let unknown = || TokenError::Unknown(bearer.id().to_owned());
+        let (platform, now) = self.platform().zip(self.time()).ok_or_else(unknown)?;
+        let token = bearer.verify(&platform.people, now)?;
+        if token.needs_credential && self.credentials().secret(&token.principal).is_none() {
+            return Err(TokenError::Ended(format!(
+                "token {} was created with the password of {}, which --credentials no longer lists; ask an \
+                 administrator",
+                bearer.id(),
+                token.principal
+            )));
+        }
+        Ok(token.principal.clone())
+    }
+
+    /// Returns the principal of a request's token or of its password in `--credentials`. No module is asked.
+    pub(crate) fn principal_of(&self, headers: &HeaderMap) -> Option<Principal> {
+        match presented(headers) {
+            Some(bearer) => self.verify(&bearer.ok()?).ok(),
+            None => self.credentials().find(authorization(headers)).map(Into::into),
+        }
+    }
+}
