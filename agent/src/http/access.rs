@@ -18,6 +18,7 @@ use protocol::v1::{CommandInfo, FrameworkInfo};
 use protocol_server::security::Security;
 
 use super::Api;
+use super::confinement::Confinement;
 use super::reply::{self, Reply};
 use crate::runtime::event_loop::AgentData;
 use crate::runtime::modules::AgentModules;
@@ -49,6 +50,8 @@ pub(super) enum Realm {
 pub(super) enum Caller {
     /// An operator, or an anonymous client where authentication is not required.
     Operator(Rights),
+    /// An operator whose request concerns only one executor.
+    Confined(Rights, Confinement),
     /// An executor, which may access its own nested containers and nothing else, regardless of ACLs.
     Executor(Claims),
 }
@@ -137,10 +140,18 @@ fn forbidden(message: impl Into<String>) -> Reply {
 }
 
 impl Caller {
+    /// Applies the confinement that a master has added to a request.
+    pub(super) fn confined(self, headers: &HeaderMap) -> Self {
+        match (self, Confinement::of(headers)) {
+            (Self::Operator(rights), Some(confinement)) => Self::Confined(rights, confinement),
+            (other, _) => other,
+        }
+    }
+
     /// Returns an operator's permissions. An executor has none beyond its nested containers.
     pub(super) fn rights(&self) -> Result<&Rights, Box<Reply>> {
         match self {
-            Self::Operator(rights) => Ok(rights),
+            Self::Operator(rights) | Self::Confined(rights, _) => Ok(rights),
             Self::Executor(_) => Err(Box::new(forbidden(OWN_CONTAINERS))),
         }
     }
@@ -152,7 +163,7 @@ impl Caller {
 
     /// Authorizes access to the files of `user`, or of all users.
     pub(super) fn permit(&self, action: Action, user: Option<&str>) -> Result<(), FileError> {
-        let Self::Operator(rights) = self else {
+        let (Self::Operator(rights) | Self::Confined(rights, _)) = self else {
             return Err(FileError::Forbidden(OWN_CONTAINERS.to_owned()));
         };
         let checked = match user {
@@ -189,6 +200,9 @@ impl Caller {
         requested: ContainerAction<'_>,
     ) -> Result<(), Box<Reply>> {
         let data = api.data.read();
+        if matches!(self, Self::Confined(_, it) if !it.has_container(&data, id)) {
+            return Err(Box::new(reply::text(StatusCode::GONE, "The task has no such container")));
+        }
         let parent = container_id::parent(id);
         let parent_user = parent.map(|parent| user_of_container(&data, parent));
         let user = match requested {

@@ -58,6 +58,15 @@ fn resolve(
         return open(&log.canonicalize()?);
     }
     let real = follow(host_path.ok_or(FileError::NotFound)?)?;
+    if let Caller::Confined(_, confinement) = caller {
+        let directories = confinement.directories(&api.data.read(), &api.config.work_dir);
+        // Volume paths are not canonicalized, since their disks may be unresponsive.
+        let is_sandbox =
+            || directories.last()?.canonicalize().ok().filter(|it| real.starts_with(it));
+        if !directories.iter().any(|it| real.starts_with(it)) && is_sandbox().is_none() {
+            return Err(FileError::NotFound);
+        }
+    }
     // A default executor's directory belongs to the agent, but its output files belong to the user.
     let owned = |own: &PathBuf| own.join("stdout").symlink_metadata().or(own.symlink_metadata());
     let own = user_directory(api, &real)?;

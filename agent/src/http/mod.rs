@@ -4,6 +4,7 @@ mod access;
 mod attach;
 mod bodies;
 mod classic;
+mod confinement;
 mod containers;
 mod executor;
 mod files;
@@ -11,6 +12,7 @@ mod flat;
 mod metered;
 mod metrics;
 mod operator;
+mod port_forward;
 mod reply;
 mod request;
 mod v0;
@@ -324,12 +326,13 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
     let realm = match () {
         () if is("/api/v1/executor") => Realm::Executor,
         () if is("/api/v1") || is("/logging/toggle") || is("/volumes/import") => Realm::ReadWrite,
+        () if is("/port-forward") => Realm::ReadWrite,
         () if is("/health") => return reply::empty(),
         () if is("/version") => return reply::view(&classic::version(), &query),
         () => Realm::ReadOnly,
     };
     let caller = match api.access.authenticate(realm, request.headers()).await {
-        Ok(caller) => caller,
+        Ok(caller) => caller.confined(request.headers()),
         Err(rejection) => return *rejection,
     };
     let reply = match () {
@@ -346,6 +349,7 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         () if is("/volumes/export") => {
             return volumes::export(api, &caller, &query).unwrap_or_else(|error| *error);
         }
+        () if is("/port-forward") => return port_forward::handle(api, &caller, request).await,
         () if is("/volumes/import") => volumes::import(api, &caller, request).await,
         () if is("/files/browse") => files::browse(api, &caller, &query).await,
         () if is("/files/read") => files::read(api, &caller, &query).await,

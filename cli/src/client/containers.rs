@@ -16,13 +16,14 @@ use tokio::sync::mpsc;
 
 use super::address::Address;
 use super::http::{self as wire, HttpError};
+use super::relay::AgentRoute;
 
 const MESSAGE: &str = "application/x-protobuf";
 const RECORDS: &str = "application/recordio";
 
 /// A client of one agent's container calls.
 #[derive(Debug, Clone)]
-pub(crate) struct Containers(pub(crate) Address);
+pub(crate) struct Containers(pub(crate) AgentRoute);
 
 /// Why a container call failed.
 #[derive(Debug, thiserror::Error)]
@@ -31,6 +32,9 @@ pub(crate) enum ContainerError {
     Http(#[from] HttpError),
     #[error("agent {agent} rejected {call} with status {status}: {text}")]
     Rejected { agent: Address, call: &'static str, status: u16, text: String },
+    /// The master's explanation.
+    #[error("{0}")]
+    NotRelayed(String),
     #[error("cannot decode the response from agent {0}")]
     Malformed(Address, #[source] ProtobufError),
     #[error("lost the connection to agent {0}")]
@@ -53,15 +57,17 @@ impl Containers {
         let headers = [("content-type", MESSAGE), ("accept", MESSAGE)];
         let body = self.post(call, &headers).await?;
         let body = body.collect().await;
-        let body = body.map_err(|error| ContainerError::Broken(self.0.clone(), error))?.to_bytes();
-        pb::from_slice(&body).map_err(|source| ContainerError::Malformed(self.0.clone(), source))
+        let body =
+            body.map_err(|error| ContainerError::Broken(self.0.agent.clone(), error))?.to_bytes();
+        pb::from_slice(&body)
+            .map_err(|source| ContainerError::Malformed(self.0.agent.clone(), source))
     }
 
     /// Sends a call whose response is the container's output stream.
     pub(crate) async fn watch(&self, call: &Call) -> Result<ContainerOutput, ContainerError> {
         let headers = [("content-type", MESSAGE), ("accept", RECORDS), ("message-accept", MESSAGE)];
         let body = self.post(call, &headers).await?;
-        Ok(ContainerOutput { agent: self.0.clone(), body, decoder: Decoder::default() })
+        Ok(ContainerOutput { agent: self.0.agent.clone(), body, decoder: Decoder::default() })
     }
 
     async fn post(
@@ -70,15 +76,19 @@ impl Containers {
         headers: &[(&str, &str)],
     ) -> Result<Incoming, ContainerError> {
         let body = http_body_util::Full::new(Bytes::from(pb::to_vec(call)));
-        let reply = wire::exchange(&self.0, (Method::POST, "/api/v1"), headers, body).await?;
+        let (server, path) = self.0.api();
+        let reply = wire::exchange(server, (Method::POST, &path), headers, body).await?;
         let status = reply.status();
         // Only 200 is a success: 202 means that another container has the id.
         if status == http::StatusCode::OK {
             return Ok(reply.into_body());
         }
-        let text = wire::body(&self.0, reply).await?;
+        let text = wire::body(server, reply).await?;
         let text = String::from_utf8_lossy(&text).trim().to_owned();
-        let (agent, call) = (self.0.clone(), call.r#type().as_str_name());
+        if self.0.relay.is_some() && matches!(status.as_u16(), 401 | 403 | 429 | 502) {
+            return Err(ContainerError::NotRelayed(text));
+        }
+        let (agent, call) = (self.0.agent.clone(), call.r#type().as_str_name());
         Err(ContainerError::Rejected { agent, call, status: status.as_u16(), text })
     }
 
@@ -113,14 +123,15 @@ impl Containers {
         });
         let body = StreamBody::new(futures::stream::iter([first]).chain(rest));
         let headers = [("content-type", RECORDS), ("message-content-type", MESSAGE)];
-        let reply = wire::exchange(&self.0, (Method::POST, "/api/v1"), &headers, body).await?;
+        let (server, path) = self.0.api();
+        let reply = wire::exchange(server, (Method::POST, &path), &headers, body).await?;
         let status = reply.status();
         if status.is_success() {
             return Ok(());
         }
-        let text = wire::body(&self.0, reply).await?;
+        let text = wire::body(server, reply).await?;
         Err(ContainerError::Rejected {
-            agent: self.0.clone(),
+            agent: self.0.agent.clone(),
             call: Type::AttachContainerInput.as_str_name(),
             status: status.as_u16(),
             text: String::from_utf8_lossy(&text).trim().to_owned(),

@@ -107,8 +107,12 @@ where
         .header(http::header::HOST, address.as_str())
         .body(body)
         .map_err(|error| HttpError::Request(address.clone(), error))?;
-    let connect =
-        async { trust::secure(address, TcpStream::connect(address.as_str()).await?).await };
+    let connect = async {
+        let stream = TcpStream::connect(address.as_str()).await?;
+        // Keystrokes and small forwarded packets must not be delayed.
+        stream.set_nodelay(true)?;
+        trust::secure(address, stream).await
+    };
     let stream = timeout(CONNECT_TIMEOUT, connect)
         .await
         .unwrap_or_else(|elapsed| Err(elapsed.into()))

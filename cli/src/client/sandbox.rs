@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal};
 use protocol::v1::ContainerId;
 use tokio::io::{AsyncWrite, AsyncWriteExt, Stderr, Stdout};
 
-use super::address::Address;
+use super::relay::{AgentRoute, AgentTarget};
 use super::sandbox_location::{Location, OutputError, read_file};
 use crate::plain;
 
@@ -16,9 +16,12 @@ const CHUNK_BYTES: u64 = 64 << 10;
 /// A task's output, and how much of it has been copied.
 #[derive(Debug)]
 pub(crate) struct Sandbox {
-    files: Files,
-    /// Set until the directory is found.
-    location: Option<Location>,
+    target: AgentTarget,
+    location: Location,
+    /// Set once the agent was reached.
+    route: Option<AgentRoute>,
+    /// Set once the directory is found.
+    directory: Option<String>,
     is_required: bool,
     stdout: (CopyPosition, Stdout),
     stderr: (CopyPosition, Stderr),
@@ -27,7 +30,7 @@ pub(crate) struct Sandbox {
 /// The files of one sandbox.
 #[derive(Debug)]
 struct Files {
-    agent: Address,
+    agent: AgentRoute,
     directory: String,
 }
 
@@ -54,14 +57,15 @@ impl Sandbox {
     /// Refers to a task's output: its executor's, unless the task has a nested container. A command task's executor has
     /// the task's id.
     pub(crate) fn of_task(
-        agent: Address,
+        target: AgentTarget,
         ids: (&str, &str),
         container: Option<&ContainerId>,
     ) -> Self {
-        let location = Location::new(ids, container);
         Self {
-            files: Files { agent, directory: location.own() },
-            location: Some(location),
+            target,
+            location: Location::new(ids, container),
+            route: None,
+            directory: None,
             is_required: false,
             stdout: (CopyPosition::default(), tokio::io::stdout()),
             stderr: (CopyPosition::default(), tokio::io::stderr()),
@@ -73,16 +77,20 @@ impl Sandbox {
         self.is_required = true;
     }
 
-    /// Finds the directory on the agent, and returns whether it exists.
-    async fn locate(&mut self) -> Result<bool, OutputError> {
-        let Some(location) = &self.location else { return Ok(true) };
-        let agent = &self.files.agent;
-        match location.find(agent).await? {
-            Some(directory) => (self.files.directory, self.location) = (directory, None),
-            None if self.is_required => return Err(OutputError::Missing(agent.clone())),
-            None => {}
+    /// Finds the directory on the agent, and returns its files if it exists.
+    async fn locate(&mut self) -> Result<Option<Files>, OutputError> {
+        if self.directory.is_none() {
+            let agent = match &self.route {
+                Some(route) => route,
+                None => self.route.insert(self.target.reach("access=logs").await?),
+            };
+            self.directory = self.location.find(agent).await?;
+            if self.directory.is_none() && self.is_required {
+                return Err(OutputError::Missing(agent.agent.clone()));
+            }
         }
-        Ok(self.location.is_none())
+        let found = self.route.clone().zip(self.directory.clone());
+        Ok(found.map(|(agent, directory)| Files { agent, directory }))
     }
 
     /// Escapes control characters on streams that are terminals. `copy` is then not cancel safe.
@@ -93,20 +101,16 @@ impl Sandbox {
 
     /// Skips all but the last `lines` lines of each stream.
     pub(crate) async fn seek_tail(&mut self, lines: u64) -> Result<(), OutputError> {
-        if !self.locate().await? {
-            return Ok(());
-        }
-        self.files.seek_tail("stdout", lines, &mut self.stdout.0).await?;
-        self.files.seek_tail("stderr", lines, &mut self.stderr.0).await
+        let Some(files) = self.locate().await? else { return Ok(()) };
+        files.seek_tail("stdout", lines, &mut self.stdout.0).await?;
+        files.seek_tail("stderr", lines, &mut self.stderr.0).await
     }
 
     /// Returns whether [`Self::copy`] has anything to copy.
     pub(crate) async fn has_output(&mut self) -> Result<bool, OutputError> {
-        if !self.locate().await? {
-            return Ok(false);
-        }
+        let Some(files) = self.locate().await? else { return Ok(false) };
         for (name, copied) in [("stdout", &self.stdout.0), ("stderr", &self.stderr.0)] {
-            let Some(chunk) = self.files.read(name, copied.bytes).await? else { continue };
+            let Some(chunk) = files.read(name, copied.bytes).await? else { continue };
             let was_rotated = copied.file.as_ref().is_some_and(|it| *it != chunk.file);
             if was_rotated || chunk.size != copied.bytes {
                 return Ok(true);
@@ -117,11 +121,9 @@ impl Sandbox {
 
     /// Copies new output. Cancel safe: the next call resumes at the same position.
     pub(crate) async fn copy(&mut self) -> Result<(), OutputError> {
-        if !self.locate().await? {
-            return Ok(());
-        }
-        self.files.copy("stdout", &mut self.stdout).await?;
-        self.files.copy("stderr", &mut self.stderr).await
+        let Some(files) = self.locate().await? else { return Ok(()) };
+        files.copy("stdout", &mut self.stdout).await?;
+        files.copy("stderr", &mut self.stderr).await
     }
 }
 

@@ -10,6 +10,7 @@ use protocol::v1::agent::{Call, Response, call};
 
 use super::address::Address;
 use super::http::{self as wire, HttpError};
+use super::relay::{AgentRoute, RouteError};
 
 /// Why output could not be copied.
 #[derive(Debug, thiserror::Error)]
@@ -17,6 +18,8 @@ pub(crate) enum OutputError {
     /// The agent is unreachable; a later read may succeed.
     #[error(transparent)]
     Http(#[from] HttpError),
+    #[error(transparent)]
+    Route(#[from] RouteError),
     #[error("cannot read {path}: agent {agent} returned status {status}: {text}")]
     Rejected { agent: Address, path: String, status: u16, text: String },
     #[error(
@@ -28,6 +31,13 @@ pub(crate) enum OutputError {
     /// This process's stdout or stderr is closed or full.
     #[error("cannot write the task's output")]
     Write(#[source] io::Error),
+}
+
+impl OutputError {
+    /// Returns whether a later read may succeed.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Self::Http(_) | Self::Route(RouteError::Unreachable(_)))
+    }
 }
 
 /// The ids that identify a sandbox.
@@ -57,14 +67,21 @@ impl Location {
     }
 
     /// Returns the path on a Mesolith agent.
-    pub(super) fn own(&self) -> String {
+    fn own(&self) -> String {
         let Self { framework, executor, run, nested } = self;
         let run = run.as_deref().filter(|_| !nested.is_empty()).unwrap_or("latest");
         format!("/framework/{framework}/executor/{executor}/{run}{nested}")
     }
 
     /// Returns the path that exists on this agent, if any.
-    pub(super) async fn find(&self, agent: &Address) -> Result<Option<String>, OutputError> {
+    pub(super) async fn find(&self, agent: &AgentRoute) -> Result<Option<String>, OutputError> {
+        if let Some(relay) = &agent.relay {
+            // A master takes paths relative to the sandbox. Mesos lists a deleted one as empty.
+            let is_listed = |count| count > 0 || !relay.is_apache_mesos;
+            let exists =
+                has_stdout(agent, "").await? || list(agent, "").await?.is_some_and(is_listed);
+            return Ok(exists.then(String::new));
+        }
         if has_stdout(agent, &self.own()).await? || list(agent, &self.own()).await?.is_some() {
             return Ok(Some(self.own()));
         }
@@ -82,7 +99,7 @@ impl Location {
 }
 
 /// Returns the directory of a Mesos agent's sandboxes, unless the principal may not view its flags.
-async fn mesos_root(agent: &Address) -> Option<String> {
+async fn mesos_root(agent: &AgentRoute) -> Option<String> {
     let get =
         |kind| async move { send(agent, "", &of_type(kind)).await.ok().flatten().map(|it| it.1) };
     let flags = get(call::Type::GetFlags).await?.get_flags?.flags;
@@ -91,12 +108,12 @@ async fn mesos_root(agent: &Address) -> Option<String> {
     Some(format!("{}/slaves/{id}", work_dir.trim_end_matches('/')))
 }
 
-async fn has_stdout(agent: &Address, directory: &str) -> Result<bool, OutputError> {
+async fn has_stdout(agent: &AgentRoute, directory: &str) -> Result<bool, OutputError> {
     Ok(read_file(agent, format!("{directory}/stdout"), (0, 1)).await?.is_some())
 }
 
 /// Counts the files of a directory. With a log driver, a sandbox exists without `stdout`.
-async fn list(agent: &Address, directory: &str) -> Result<Option<usize>, OutputError> {
+async fn list(agent: &AgentRoute, directory: &str) -> Result<Option<usize>, OutputError> {
     let list_files = Some(call::ListFiles { path: directory.to_owned() });
     let listed =
         send(agent, directory, &Call { list_files, ..of_type(call::Type::ListFiles) }).await?;
@@ -105,7 +122,7 @@ async fn list(agent: &Address, directory: &str) -> Result<Option<usize>, OutputE
 
 /// Reads part of a file. Returns the agent's identifier of the file with the response, or `None` if it does not exist.
 pub(super) async fn read_file(
-    agent: &Address,
+    agent: &AgentRoute,
     path: String,
     (offset, length): (u64, u64),
 ) -> Result<Option<(String, Response)>, OutputError> {
@@ -122,21 +139,21 @@ fn of_type(kind: call::Type) -> Call {
 }
 
 async fn send(
-    agent: &Address,
+    agent: &AgentRoute,
     path: &str,
     request: &Call,
 ) -> Result<Option<(String, Response)>, OutputError> {
     let media = "application/x-protobuf";
     let headers = [("content-type", media), ("accept", media)];
-    let reply = wire::post(agent, "/api/v1", &headers, pb::to_vec(request)).await?;
+    let (server, reply) = agent.read(&headers, pb::to_vec(request)).await?;
     let status = reply.status();
     let file = reply.headers().get(FILE).and_then(|file| file.to_str().ok());
     let file = file.unwrap_or_default().to_owned();
-    let body = wire::body(agent, reply).await?;
+    let body = wire::body(&server, reply).await?;
     if status == StatusCode::NOT_FOUND {
         return Ok(None);
     }
-    let agent = agent.clone();
+    let agent = agent.agent.clone();
     if !status.is_success() {
         let text = match String::from_utf8_lossy(&body).trim() {
             "" if status == StatusCode::FORBIDDEN => MESOS_FORBIDDEN.to_owned(),

@@ -21,6 +21,11 @@ pub(crate) struct ServiceError {
 }
 
 impl ServiceError {
+    /// Returns whether an error says that the client is not authenticated or not authorized.
+    pub(crate) fn is_denied(error: &anyhow::Error) -> bool {
+        error.downcast_ref::<Self>().is_some_and(|it| matches!(it.status.as_u16(), 401 | 403))
+    }
+
     /// Returns whether an error says that the service, job or deployment does not exist.
     pub(crate) fn is_not_found(error: &anyhow::Error) -> bool {
         error.downcast_ref::<Self>().is_some_and(|it| it.status == StatusCode::NOT_FOUND)

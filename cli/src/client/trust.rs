@@ -86,6 +86,10 @@ struct TrustFlags {
     #[arg(long, global = true, hide = true, env = "MESOLITH_TOKEN", hide_env_values = true)]
     token_text: Option<String>,
 
+    /// Contact agents directly for logs, commands and volumes
+    #[arg(long, global = true, hide = true, env = "MESOLITH_DIRECT", value_parser = clap::builder::FalseyValueParser::new())]
+    direct: bool,
+
     /// The CA certificates in PEM
     #[arg(long, global = true, hide = true, env = "MESOLITH_CA", hide_env_values = true)]
     ca_text: Option<String>,
@@ -138,6 +142,7 @@ pub(crate) struct ClientSecurity;
 impl TrustFlags {
     /// Sets the process-wide settings. Flags and variables take precedence over the context.
     fn install(self, masters: &[MasterSource]) -> anyhow::Result<()> {
+        super::relay::IS_DIRECT.store(self.direct, std::sync::atomic::Ordering::Relaxed);
         let set = |it: Option<String>| it.filter(|it| !it.is_empty());
         let context = context::select(set(self.context_name).as_deref(), masters)?;
         let variables = ssl_prefix::upgrade(&variables());

@@ -1,4 +1,4 @@
-//! Client of an agent's `/volumes/export` and `/volumes/import`.
+//! Exports and imports a persistent volume.
 
 use std::convert::Infallible;
 
@@ -15,13 +15,16 @@ use tokio_util::codec::{BytesCodec, FramedRead};
 
 use super::address::Address;
 use super::http::{self as wire, HttpResponse};
+use super::leader::Leader;
+use super::relay::{AgentRoute, AgentTarget};
 
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// A persistent volume on an agent.
 #[derive(Debug)]
 pub(crate) struct AgentVolume {
-    pub(crate) agent: Address,
+    pub(crate) leader: Leader,
+    pub(crate) agent_id: String,
     pub(crate) role: String,
     pub(crate) persistence_id: String,
 }
@@ -33,13 +36,13 @@ impl AgentVolume {
         is_live: bool,
         mut output: impl AsyncWrite + Unpin,
     ) -> anyhow::Result<()> {
-        let path = format!("/volumes/export?{}&live={is_live}", self.query());
-        let response =
-            wire::exchange(&self.agent, (Method::GET, &path), &[], Full::<Bytes>::default());
-        let mut body = self.accepted(response.await?).await?.into_body();
+        let (route, server, path) = self.reach("export").await?;
+        let path = format!("{path}&live={is_live}");
+        let response = wire::exchange(&server, (Method::GET, &path), &[], Full::<Bytes>::default());
+        let mut body = accepted(&route, response.await?).await?.into_body();
         while let Some(frame) = body.frame().await {
             let frame = frame.with_context(|| {
-                format!("the archive is incomplete; see the log of agent {}", self.agent)
+                format!("the archive is incomplete; see the log of agent {}", route.agent)
             })?;
             let bytes = frame.into_data().unwrap_or_default();
             output.write_all(&bytes).await.context("cannot write the archive")?;
@@ -53,7 +56,8 @@ impl AgentVolume {
         replaces: bool,
         input: impl AsyncRead + Send + 'static,
     ) -> anyhow::Result<()> {
-        let path = format!("/volumes/import?{}&replace={replaces}", self.query());
+        let (route, server, path) = self.reach("import").await?;
+        let path = format!("{path}&replace={replaces}");
         let (failed, mut failure) = mpsc::unbounded_channel();
         // After a read error the stream ends, and the agent rejects the truncated archive.
         let chunks = FramedRead::with_capacity(input, BytesCodec::new(), CHUNK_BYTES);
@@ -63,32 +67,38 @@ impl AgentVolume {
         });
         let headers = [("content-type", "application/x-tar")];
         let body = StreamBody::new(frames);
-        let response = wire::exchange(&self.agent, (Method::POST, &path), &headers, body).await;
+        let response = wire::exchange(&server, (Method::POST, &path), &headers, body).await;
         if let Ok(error) = failure.try_recv() {
             return Err(error).context("cannot read the archive");
         }
-        self.accepted(response?).await.map(drop)
+        accepted(&route, response?).await.map(drop)
     }
 
-    fn query(&self) -> String {
+    /// Returns the route, with the server and the path for `verb`.
+    async fn reach(&self, verb: &str) -> anyhow::Result<(AgentRoute, Address, String)> {
         let [role, id] =
             [&self.role, &self.persistence_id].map(|it| utf8_percent_encode(it, NON_ALPHANUMERIC));
-        format!("role={role}&id={id}")
+        let query = format!("role={role}&id={id}");
+        let target = AgentTarget::volumes(&self.leader, &self.agent_id);
+        let route = target.reach(&format!("{query}&access={verb}")).await?;
+        let (server, prefix) =
+            route.relay.as_ref().map_or((&route.agent, "/volumes"), |it| (&it.master, &it.path));
+        Ok((route.clone(), server.clone(), format!("{prefix}/{verb}?{query}")))
     }
+}
 
-    async fn accepted(&self, response: HttpResponse) -> anyhow::Result<HttpResponse> {
-        let (agent, status) = (&self.agent, response.status());
-        if status == StatusCode::OK {
-            return Ok(response);
-        }
-        if status == StatusCode::PRECONDITION_FAILED {
-            bail!("the volume is not empty; pass --replace to delete its files");
-        }
-        let text = wire::body(agent, response).await?;
-        bail!(
-            "agent {agent} returned status {}: {}",
-            status.as_u16(),
-            String::from_utf8_lossy(&text).trim()
-        )
+async fn accepted(route: &AgentRoute, response: HttpResponse) -> anyhow::Result<HttpResponse> {
+    let (agent, status) = (&route.agent, response.status());
+    if status == StatusCode::OK {
+        return Ok(response);
     }
+    if status == StatusCode::PRECONDITION_FAILED {
+        bail!("the volume is not empty; pass --replace to delete its files");
+    }
+    let text = wire::body(agent, response).await?;
+    bail!(
+        "agent {agent} returned status {}: {}",
+        status.as_u16(),
+        String::from_utf8_lossy(&text).trim()
+    )
 }

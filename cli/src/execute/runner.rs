@@ -15,7 +15,8 @@ use super::waiting::WaitReporter;
 use super::work::Work;
 use super::{exit_status, framework};
 use crate::client::{
-    Address, EventStream, Leader, OutputError, Sandbox, StreamError, Subscription, set_credential,
+    Address, AgentTarget, EventStream, Leader, OutputError, Sandbox, StreamError, Subscription,
+    set_credential,
 };
 use crate::exit;
 use crate::interrupt::Interrupts;
@@ -272,7 +273,8 @@ impl Runner<'_> {
             (Some(_), Some(container)) if container.parent.is_some() => EXECUTOR_ID,
             (Some(_), _) => return,
         };
-        let sandbox = || Sandbox::of_task(agent, (&framework_id.value, executor_id), container);
+        let target = AgentTarget::launched(&self.leader, (&framework_id.value, task_id), agent);
+        let sandbox = || Sandbox::of_task(target, (&framework_id.value, executor_id), container);
         self.sandboxes.entry(task_id.clone()).or_insert_with(sandbox);
     }
 

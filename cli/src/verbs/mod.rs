@@ -102,6 +102,7 @@ pub(crate) enum Verb {
     Execute(Box<execute::Execute>),
     Service(service::Service),
     Job(job::Job),
+    PortForward(service::PortForward),
     Preemption(preemption::Preemption),
     /// List, inspect and kill tasks, read their logs and run commands in their containers
     #[command(subcommand)]
@@ -219,6 +220,7 @@ impl Verb {
             Self::Execute(verb) => verb.run(),
             Self::Service(verb) => verb.run(),
             Self::Job(verb) => verb.run(),
+            Self::PortForward(verb) => verb.run(),
             Self::Preemption(verb) => verb.run(),
             Self::Task(Task::List(verb)) => verb.run(),
             Self::Task(Task::Show(verb)) => verb.run(),

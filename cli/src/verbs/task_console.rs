@@ -93,9 +93,10 @@ impl Console {
             signal(SignalKind::window_change()).context("cannot install signal handlers")?;
         let end = loop {
             tokio::select! {
-                next = written.next() => match next? {
-                    None => break SessionEnd::Ended,
-                    Some(message) => if show(&message).is_err() {
+                next = written.next() => match next {
+                    Err(error) => return Err(agent.0.rejection().await.map_or(error.into(), anyhow::Error::msg)),
+                    Ok(None) => break SessionEnd::Ended,
+                    Ok(Some(message)) => if show(&message).is_err() {
                         break SessionEnd::Interrupted(exit::SIGNALLED + libc::SIGPIPE as u8);
                     },
                 },

@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use super::block_on;
 use super::task_console::{Console, SessionEnd, size};
-use super::task_find::{TaskSelector, address};
-use crate::client::{Address, Containers};
+use super::task_find::TaskSelector;
+use crate::client::{AgentRoute, AgentTarget, Containers};
 use crate::execute::{command_info, variable};
 use crate::exit;
 use crate::say::say;
@@ -84,7 +84,7 @@ impl ExecFlags {
     /// Runs a command in a container on an agent, and returns its exit code.
     pub(super) async fn exec(
         &self,
-        (agent, host): (Address, ContainerId),
+        (agent, host): (AgentRoute, ContainerId),
         command: &[String],
     ) -> anyhow::Result<u8> {
         let agent = Containers(agent);
@@ -132,17 +132,17 @@ impl ExecFlags {
     }
 }
 
-/// Returns a running task's agent address and container id.
+/// Returns the route to a running task's agent, and its container id.
 pub(super) async fn container(
     selector: &mut TaskSelector,
-) -> anyhow::Result<(Address, ContainerId)> {
+) -> anyhow::Result<(AgentRoute, ContainerId)> {
     let leader = selector.leader();
     let (task, has_ended) = selector.find(&leader).await?;
     if has_ended {
         bail!("the task has terminated");
     }
     let id = container_id(&task).context("the task is not running yet")?;
-    Ok((address(&leader, &task.agent_id.value).await?, id))
+    Ok((AgentTarget::task(&leader, &task).reach("access=exec").await?, id))
 }
 
 /// Returns the container of a task that has started.

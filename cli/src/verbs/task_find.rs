@@ -1,16 +1,15 @@
-//! Resolves a task id or prefix to the task and its agent's address.
+//! Resolves a task id or prefix to the task.
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::Args;
+use protocol::v1::Task;
 use protocol::v1::master::call::Type;
-use protocol::v1::master::response::get_agents::Agent;
-use protocol::v1::{AgentId, Task};
 use replay::Unknown;
 
 use super::Masters;
-use crate::client::{Address, Leader};
+use crate::client::Leader;
 
 /// Maximum number of ids listed for an ambiguous name.
 const LISTED_MAX: usize = 10;
@@ -37,25 +36,33 @@ impl TaskSelector {
 
     /// Returns the task and whether it is completed. Later calls find the same task.
     pub(super) async fn find(&mut self, leader: &Leader) -> anyhow::Result<(Task, bool)> {
-        let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
-        let mut all = tasks.tasks.iter().chain(&tasks.completed_tasks);
-        if let Some(name) = &mut self.framework
-            && !all.any(|task| task.framework_id.value == *name)
-        {
-            *name = leader.framework_id(name).await?;
-        }
-        let live = tasks.tasks.into_iter().chain(tasks.unreachable_tasks);
-        let ended = tasks.completed_tasks.into_iter().map(|task| (task, true));
-        let all = live.map(|task| (task, false)).chain(ended);
-        let of_framework = |task: &Task| {
-            let framework = self.framework.as_ref();
-            framework.is_none_or(|requested| *requested == task.framework_id.value)
-        };
-        let found = choose(&self.task, all.filter(|(task, _)| of_framework(task)).collect())?;
+        let found = find(leader, &self.task, self.framework.clone()).await?;
         self.task.clone_from(&found.0.task_id.value);
         self.framework = Some(found.0.framework_id.value.clone());
         Ok(found)
     }
+}
+
+/// Returns the task that a name refers to, and whether it is completed.
+pub(super) async fn find(
+    leader: &Leader,
+    name: &str,
+    mut framework: Option<String>,
+) -> anyhow::Result<(Task, bool)> {
+    let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
+    let mut all = tasks.tasks.iter().chain(&tasks.completed_tasks);
+    if let Some(name) = &mut framework
+        && !all.any(|task| task.framework_id.value == *name)
+    {
+        *name = leader.framework_id(name).await?;
+    }
+    let live = tasks.tasks.into_iter().chain(tasks.unreachable_tasks);
+    let ended = tasks.completed_tasks.into_iter().map(|task| (task, true));
+    let all = live.map(|task| (task, false)).chain(ended);
+    let of_framework = |task: &Task| {
+        framework.as_ref().is_none_or(|requested| *requested == task.framework_id.value)
+    };
+    choose(name, all.filter(|(task, _)| of_framework(task)).collect())
 }
 
 /// Selects the task that a name refers to.
@@ -96,28 +103,6 @@ fn choose(requested: &str, all: Vec<(Task, bool)>) -> anyhow::Result<(Task, bool
     }
     // A task id may be reused after its task has terminated, so take the newest.
     Ok(found.swap_remove(found.len() - 1))
-}
-
-/// Returns an agent's address.
-pub(super) async fn address(leader: &Leader, agent_id: &str) -> anyhow::Result<Address> {
-    let agents = leader.operate(Type::GetAgents).await?.get_agents.unwrap_or_default().agents;
-    let has_id = |id: &AgentId| id.value == agent_id;
-    let agent = agents
-        .into_iter()
-        .find(|agent| agent.agent_info.id.as_ref().is_some_and(has_id))
-        .with_context(|| format!("agent {agent_id} is not registered"))?;
-    listen_address(&agent)
-}
-
-/// Returns the address of a registered agent.
-pub(super) fn listen_address(agent: &Agent) -> anyhow::Result<Address> {
-    // The pid names the address that the agent listens on; its hostname need not resolve here.
-    let pid = agent.pid.as_deref().and_then(|pid| pid.split_once('@'));
-    if let Some(address) = pid.and_then(|(_, address)| address.parse::<Address>().ok()) {
-        return Ok(address.with_hostname(&agent.agent_info.hostname));
-    }
-    let port = u16::try_from(agent.agent_info.port()).context("the agent has an invalid port")?;
-    Ok(Address::new(&agent.agent_info.hostname, port).with_hostname(&agent.agent_info.hostname))
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use protocol::v1::{Task, TaskState};
 use tokio::time::sleep;
 
 use super::block_on;
-use super::task_find::{TaskSelector, address};
-use crate::client::{Address, OutputError, Sandbox};
+use super::task_find::TaskSelector;
+use crate::client::{AgentTarget, Leader, OutputError, Sandbox};
 
 /// Interval between polls of the task's files.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -47,13 +47,17 @@ pub(crate) struct TaskLog {
 }
 
 /// Locates a task's output: in its executor's sandbox, or in that of its nested container.
-pub(super) fn sandbox(agent: Address, task: &Task) -> Sandbox {
+pub(super) fn sandbox(leader: &Leader, task: &Task) -> Sandbox {
     // A command task's executor has the task's id.
     let executor = task.executor_id.as_ref().map_or(&task.task_id.value, |id| &id.value);
     let names = (task.framework_id.value.as_str(), executor.as_str());
     let containers = task.statuses.iter().filter_map(|status| status.container_status.as_ref());
     let ids = containers.filter_map(|status| status.container_id.as_ref());
-    let mut sandbox = Sandbox::of_task(agent, names, ids.max_by_key(|id| id.parent.is_some()));
+    let mut sandbox = Sandbox::of_task(
+        AgentTarget::task(leader, task),
+        names,
+        ids.max_by_key(|id| id.parent.is_some()),
+    );
     if !matches!(task.state(), TaskState::TaskStaging | TaskState::TaskStarting) {
         sandbox.require();
     }
@@ -70,8 +74,7 @@ impl TaskLog {
     async fn show(&mut self) -> anyhow::Result<()> {
         let leader = self.selector.leader();
         let (task, ended) = self.selector.find(&leader).await?;
-        let agent = address(&leader, &task.agent_id.value).await?;
-        let mut sandbox = sandbox(agent, &task);
+        let mut sandbox = sandbox(&leader, &task);
         if let Some(lines) = self.tail {
             sandbox.seek_tail(lines).await?;
         }
@@ -99,7 +102,8 @@ impl TaskLog {
         let began = Instant::now();
         loop {
             match sandbox.copy().await {
-                Err(OutputError::Http(_)) if self.follow && began.elapsed() < AGENT_TIMEOUT => {}
+                Err(error)
+                    if error.is_transient() && self.follow && began.elapsed() < AGENT_TIMEOUT => {}
                 copied => return copied,
             }
             sleep(POLL_INTERVAL).await;

@@ -12,6 +12,7 @@ pub(crate) mod http;
 pub(crate) mod marathon;
 pub(crate) mod mesos_agents;
 pub(crate) mod quorum_auth;
+pub(crate) mod tasks;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transport;

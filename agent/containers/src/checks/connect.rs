@@ -10,10 +10,7 @@ use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use crate::container::namespaces::in_network;
 
 /// Connects from the network namespace at `network`, or from the host network.
-pub(super) async fn connect(
-    network: Option<PathBuf>,
-    address: SocketAddr,
-) -> io::Result<TcpStream> {
+pub async fn connect(network: Option<PathBuf>, address: SocketAddr) -> io::Result<TcpStream> {
     let Some(network) = network else { return TcpStream::connect(address).await };
     // A socket remains in the namespace in which it was created.
     let create_socket =

@@ -11,6 +11,7 @@ use std::time::Duration;
 use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult, LONGEST};
 use tokio::time::sleep;
 
+pub use self::connect::connect;
 use crate::container::CheckContext;
 
 /// Lower bound on the interval between attempts.

@@ -8,7 +8,6 @@ use protocol::v1::master::call::Type;
 use crate::client::{Leader, OutputError, Sandbox};
 use crate::exit;
 use crate::say::{chain, say};
-use crate::verbs::task_find::address;
 use crate::verbs::task_log::sandbox;
 
 /// The position in each task's output.
@@ -74,9 +73,7 @@ impl Logs {
             if let Some(task) =
                 tasks.find(|it| it.framework_id.value == framework && it.task_id.value == *id)
             {
-                found
-                    .insert(sandbox(address(leader, &task.agent_id.value).await?, task))
-                    .protect_terminal();
+                found.insert(sandbox(leader, task)).protect_terminal();
             }
             self.sandboxes.insert((*id).to_owned(), found);
         }

@@ -9,10 +9,9 @@ use protocol::v1::master::response::GetState;
 use protocol::v1::master::response::get_agents::Agent;
 
 use super::preflight::{DIFFERS, FAILS, Finding, UNCHECKED};
-use crate::client::{Address, FlagsError, Leader, MasterSource, read_flags};
+use crate::client::{Address, FlagsError, Leader, MasterSource, listen_address, read_flags};
 use crate::flags::{FlagFinding, RemoteChecker, Verdict};
 use crate::verbs::Arguments;
-use crate::verbs::task_find::listen_address;
 
 /// Maximum number of concurrent requests.
 const REQUESTS_MAX: usize = 64;

@@ -12,7 +12,6 @@ use tokio::fs::File;
 use super::target::ServiceId;
 use crate::client::{AgentVolume, Leader};
 use crate::say::say;
-use crate::verbs::task_find;
 
 /// One volume of a service.
 #[derive(Debug, Args)]
@@ -64,8 +63,12 @@ impl Target {
             (state, _) => bail!("the state of the volume is '{state}'"),
         }
         let persistence_id = volume.persistence_id.context("you may not view the volume's role")?;
-        let agent = task_find::address(leader, &volume.agent_id).await?;
-        Ok(AgentVolume { agent, role: volume.role, persistence_id })
+        Ok(AgentVolume {
+            leader: leader.clone(),
+            agent_id: volume.agent_id,
+            role: volume.role,
+            persistence_id,
+        })
     }
 }
 

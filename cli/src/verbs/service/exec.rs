@@ -4,14 +4,14 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
+use protocol::v1::Task;
 use protocol::v1::master::call::Type;
 use scheduler_api::types::{InstanceState, Service};
 
 use super::target::ServiceId;
-use crate::client::Leader;
+use crate::client::{AgentTarget, Leader};
 use crate::say::say;
 use crate::verbs::task_exec::{ExecFlags, container_id};
-use crate::verbs::task_find::address;
 
 /// Run a command in the container of one instance, as `task exec` does
 ///
@@ -21,13 +21,8 @@ pub(super) struct Exec {
     #[command(flatten)]
     flags: ExecFlags,
 
-    /// Use an instance on the agent with this hostname
-    #[arg(long, value_name = "HOSTNAME")]
-    host: Option<String>,
-
-    /// Use this container of a pod [default: the first]
-    #[arg(long, value_name = "NAME")]
-    container: Option<String>,
+    #[command(flatten)]
+    choice: Choice,
 
     /// Service id
     #[arg(value_name = "SERVICE")]
@@ -43,24 +38,44 @@ pub(super) struct Exec {
     command: Vec<String>,
 }
 
+/// The flags that select one task of a service.
+#[derive(Debug, Args)]
+pub(super) struct Choice {
+    /// Use an instance on the agent with this hostname
+    #[arg(long, value_name = "HOSTNAME")]
+    host: Option<String>,
+
+    /// Use this container of a pod [default: the first]
+    #[arg(long, value_name = "NAME")]
+    container: Option<String>,
+}
+
 impl Exec {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let service = self.id.find(leader).await?;
-        let id = self
-            .choose(&service)
-            .context("no matching task is running; see `mesolith service show`")?;
+        let task = self.choice.task(leader, &service).await?;
+        let id = &task.task_id.value;
         if service.instances.len() > 1 {
             say(&format!("==> {id} <=="));
         }
+        let container =
+            container_id(&task).with_context(|| format!("task {id} has no container"))?;
+        let agent = AgentTarget::task(leader, &task).reach("access=exec").await?;
+        Ok(self.flags.exec((agent, container), &self.command).await?.into())
+    }
+}
+
+impl Choice {
+    /// Returns a running task, preferably of an instance that serves.
+    pub(super) async fn task(&self, leader: &Leader, service: &Service) -> anyhow::Result<Task> {
+        let id = self
+            .choose(service)
+            .context("no matching task is running; see `mesolith service show`")?;
         let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default().tasks;
-        let task = tasks.iter().find(|it| {
+        let task = tasks.into_iter().find(|it| {
             it.task_id.value == id && Some(&it.framework_id.value) == service.framework_id.as_ref()
         });
-        let task = task.with_context(|| format!("task {id} has terminated"))?;
-        let container =
-            container_id(task).with_context(|| format!("task {id} has no container"))?;
-        let agent = address(leader, &task.agent_id.value).await?;
-        Ok(self.flags.exec((agent, container), &self.command).await?.into())
+        task.with_context(|| format!("task {id} has terminated"))
     }
 
     fn choose<'a>(&self, service: &'a Service) -> Option<&'a str> {

@@ -11,6 +11,7 @@ mod follow;
 mod import;
 mod inspect;
 mod logs;
+mod port_forward;
 mod run;
 mod submissions;
 mod target;
@@ -21,6 +22,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 
+pub(crate) use self::port_forward::PortForward;
 use super::{Masters, block_on};
 
 const EXAMPLES: &str = "\

@@ -13,6 +13,10 @@ use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, Head
 /// fail a call if their idle connection has been closed.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
+/// The request header with which a master confines a relayed request to one executor: a query with `framework`,
+/// `executor` and `volumes`.
+pub const TASK_HEADER: &str = "mesolith-task";
+
 /// Keeps only the last value of each repeated content negotiation header, as Mesos does. mesos-go
 /// sends two `Accept` headers and relies on the second.
 pub fn keep_last_headers(headers: &mut HeaderMap) {

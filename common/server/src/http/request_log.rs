@@ -14,6 +14,7 @@ use crate::metrics::exposition::latency_histogram;
 
 /// Values of the `handler` label, longest prefix first. A fixed list bounds the number of series.
 const HANDLERS: &[&str] = &[
+    "/api/tasks",
     "/api/v1/scheduler",
     "/api/v1/executor",
     "/api/v1",
@@ -39,8 +40,15 @@ const HANDLERS: &[&str] = &[
     "/weights",
 ];
 /// Handlers whose requests are so frequent that they are logged at debug level.
-const FREQUENT: &[&str] =
-    &["/api/v1/scheduler", "/api/v1/executor", "/health", "/metrics", "/ready", "/ui"];
+const FREQUENT: &[&str] = &[
+    "/api/tasks",
+    "/api/v1/scheduler",
+    "/api/v1/executor",
+    "/health",
+    "/metrics",
+    "/ready",
+    "/ui",
+];
 /// Further requests in the same second are logged at debug level.
 const LINES_PER_SECOND: u32 = 100;
 /// Longer paths and headers are truncated.

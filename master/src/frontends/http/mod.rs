@@ -38,6 +38,7 @@ use crate::frontends::extensions::prometheus;
 use crate::frontends::extensions::{backup, ready};
 use crate::frontends::extensions::{held, takeover, unhealthy};
 use crate::frontends::marathon;
+use crate::frontends::tasks::{self, Payload};
 use crate::frontends::transport::Upload;
 use crate::frontends::ui;
 use crate::frontends::v1::operator;
@@ -55,7 +56,7 @@ pub(crate) async fn handle(master: Arc<Master>, request: Request<Upload>) -> Res
     let mut response =
         serve(&master, &mut parts, upload).await.unwrap_or_else(ApiError::into_response);
     token::challenge(&master, &parts, &mut response);
-    let mut response = token::limit(&master, &parts, response);
+    let mut response = response.map(|body| token::limit(&master, &parts, body));
     read::mark_now(&master, &mut response);
     cross_site::restrict_reads(&parts, response.headers_mut());
     let mut response = compress::compress(&master, &parts.headers, response).await;
@@ -90,6 +91,9 @@ async fn serve(
             return Err(error);
         }
     };
+    if tasks::is_streamed(route, parts) {
+        return Ok(Box::pin(tasks::handle(master, route, parts, Payload::Arriving(upload))).await);
+    }
     let is_public =
         route.realm(&parts.method).is_none() || route == Route::Ui && ui::is_asset(parts);
     let (body, lease) = receive::body(upload, parts, is_public).await?;
@@ -153,6 +157,9 @@ async fn dispatch(
         }
         Route::Dns => Box::pin(super::dns::http_api::handle(master, parts)).await,
         Route::Auth => Box::pin(super::auth::handle(master, parts, body)).await,
+        Route::Tasks | Route::Volumes => {
+            Ok(Box::pin(tasks::handle(master, route, parts, Payload::Complete(body))).await)
+        }
         Route::Ping => Ok(marathon::ping(parts)),
         Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),
         Route::Files(endpoint) => Box::pin(files::handle(master, endpoint, parts)).await,

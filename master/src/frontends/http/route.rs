@@ -22,6 +22,10 @@ pub(crate) enum Route {
     Backup,
     /// Tokens, sessions and single sign-on.
     Auth,
+    /// Relays to the agent of a task.
+    Tasks,
+    /// Relays to the agent of a volume.
+    Volumes,
     /// The HTTP API of Mesos-DNS.
     Dns,
     /// The APIs of services and jobs.
@@ -78,6 +82,8 @@ const ROUTES: &[(&str, Route)] = &[
     ("api/v1/scheduler", Route::Scheduler),
     ("api/v1", Route::Operator),
     ("api/auth", Route::Auth),
+    ("api/tasks", Route::Tasks),
+    ("api/volumes", Route::Volumes),
     ("api/workloads", Route::Workloads(Api::Workloads)),
     ("metrics/snapshot", Route::Classic(Endpoint::MetricsSnapshot)),
     ("metrics", Route::Prometheus),
@@ -160,7 +166,7 @@ impl Route {
             Self::Ready | Self::Backup | Self::Ping => return None,
             // Its handler authenticates.
             Self::Auth => return None,
-            Self::Workloads(_) => Realm::Services,
+            Self::Workloads(_) | Self::Tasks | Self::Volumes => Realm::Services,
             Self::Prometheus
             | Self::Explain
             | Self::Unhealthy

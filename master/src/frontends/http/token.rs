@@ -104,12 +104,12 @@ pub(crate) fn end(access: &Access, parts: &Parts) -> BoxFuture<'static, TokenErr
     })
 }
 
-/// Aborts a streaming response at the end of its request's token.
-pub(super) fn limit(master: &Master, parts: &Parts, response: Response<Body>) -> Response<Body> {
-    if parts.extensions.get::<Bearer>().is_none() || response.body().size_hint().exact().is_some() {
-        return response;
+/// Aborts a streaming body at the end of its request's token.
+pub(crate) fn limit(master: &Master, parts: &Parts, body: Body) -> Body {
+    if parts.extensions.get::<Bearer>().is_none() || body.size_hint().exact().is_some() {
+        return body;
     }
-    response.map(|body| boxed(Limited { body, end: Some(end(&master.access, parts)) }))
+    boxed(Limited { body, end: Some(end(&master.access, parts)) })
 }
 
 struct Limited {

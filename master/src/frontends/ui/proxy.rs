@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, AUTHORIZATION, HOST, VIA, WWW_AUTHENTICATE};
+use http::header::{ACCEPT, HOST, VIA, WWW_AUTHENTICATE};
 use http::request::{Builder, Parts};
 use http::uri::PathAndQuery;
 use http::{Request, Response};
@@ -19,6 +19,7 @@ use crate::frontends::http::body::{ApiError, Body, boxed, buffered};
 use crate::service::master::Master;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const FLAGS_BYTES_MAX: usize = 1 << 20;
 pub(crate) const JSON: &str = "application/json";
 const FORWARDED: &str = "1.1 mesolith";
@@ -44,16 +45,6 @@ const NOT_FORWARDED: &[&str] = &[
 
 pub(crate) fn trust(master: &Master) -> Option<Trust> {
     master.access.security.connect_options().tls.map(|it| it.trust())
-}
-
-/// Starts a request with the client's method and credentials. The master never lends its own.
-pub(super) fn on_behalf_of(client: &Parts, path: &str) -> Builder {
-    let request = Request::builder().method(&client.method).uri(path);
-    client
-        .headers
-        .get(AUTHORIZATION)
-        .into_iter()
-        .fold(request, |request, it| request.header(AUTHORIZATION, it))
 }
 
 /// Forwards a request of the web UI to the leader, and relays the response.
@@ -99,31 +90,40 @@ pub(crate) async fn send(
     request: Builder,
     body: Bytes,
 ) -> Result<Response<Incoming>, ApiError> {
-    let exchange = async {
-        let request = request.header(HOST, address).body(Full::new(body))?;
-        let (host, _) = protocol::address::split(address).ok_or("invalid address")?;
-        let name = host.to_owned().try_into()?;
-        let stream = TcpStream::connect(address).await?;
-        let stream = match trust {
-            Some(trust) => {
-                let mut secured = trust.connector.connect(name, stream).await;
-                if let Some(hostname) = hostname.filter(|_| secured.is_err()) {
-                    let name = hostname.to_owned().try_into()?;
-                    let stream = TcpStream::connect(address).await?;
-                    secured = trust.connector.connect(name, stream).await;
-                }
-                Either::Right(secured?)
-            }
-            None => Either::Left(stream),
-        };
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
-        Ok::<_, Box<dyn std::error::Error + Send + Sync>>(sender.send_request(request).await?)
-    };
+    let exchange = Box::pin(exchange(address, hostname, trust, request, boxed(Full::new(body))));
     let response =
-        tokio::time::timeout(TIMEOUT, Box::pin(exchange)).await.unwrap_or_else(|it| Err(it.into()));
+        tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|it| Err(it.into()));
     response.map_err(|error| ApiError::Unavailable(format!("no response from {address}: {error}")))
+}
+
+/// Like [`send`], but with a timeout only for the connection.
+pub(crate) async fn exchange(
+    address: &str,
+    hostname: Option<&str>,
+    trust: Option<Trust>,
+    request: Builder,
+    body: Body,
+) -> Result<Response<Incoming>, Box<dyn std::error::Error + Send + Sync>> {
+    let request = request.header(HOST, address).body(body)?;
+    let (host, _) = protocol::address::split(address).ok_or("invalid address")?;
+    let open = || async {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true).map(|()| stream)
+    };
+    let connect = async {
+        let Some(trust) = trust else { return open().await.map(Either::Left) };
+        let name = |host: &str| host.to_owned().try_into().map_err(std::io::Error::other);
+        let mut secured = trust.connector.connect(name(host)?, open().await?).await;
+        if let Some(hostname) = hostname.filter(|_| secured.is_err()) {
+            secured = trust.connector.connect(name(hostname)?, open().await?).await;
+        }
+        secured.map(Either::Right)
+    };
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect).await??;
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    Ok(sender.send_request(request).await?)
 }
 
 /// Reads a successful JSON response of at most `bytes_max`. Mesos passes on text that is not UTF-8.

@@ -1,0 +1,258 @@
+//! The routes below `/api/tasks/{framework}/{task}`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use http::header::{ACCEPT, CONTENT_TYPE};
+use http::request::Parts;
+use http::{Method, Request, Response};
+use protocol::access::{Action, runs_as};
+use protocol::media::{ContentType, RECORDIO};
+use protocol::recordio::Decoder;
+use protocol::v1::agent::Call;
+use protocol::v1::{ContainerId, TaskStatus};
+use scheduler_api::TaskAccess;
+use statemachine::TaskKey;
+use statemachine::task::Task;
+
+use super::agent::{Link, pair};
+use super::authorize::Named;
+use super::calls::{self, Effect};
+use super::relay::{Payload, Relay};
+use crate::auth::Permissions;
+use crate::frontends::http::body::{ApiError, Body};
+use crate::frontends::http::{caller, route};
+use crate::frontends::transport::Upload;
+use crate::quorum::leadership::LeaderStatus;
+use crate::service::master::Master;
+use crate::wire::convert::{decode_own, task};
+
+const PROTOBUF: &str = "application/x-protobuf";
+const NOT_RUNNING: &str = "The task is not running";
+/// The limits on the record that starts an input stream.
+const FIRST_RECORD_BYTES_MAX: usize = 4096;
+const FIRST_RECORD_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a follower waits for a task, or its container, that a client has seen on the leader.
+const CATCH_UP: Duration = Duration::from_secs(1);
+
+/// A request about a task that its client may view.
+struct Target<'a> {
+    master: &'a Master,
+    parts: &'a Parts,
+    permissions: Permissions,
+    framework: &'a str,
+    task: Arc<Task>,
+    user: String,
+    container: Option<ContainerId>,
+}
+
+pub(super) async fn handle(
+    master: &Master,
+    parts: &Parts,
+    ids: (&str, &str),
+    verb: &[&str],
+    payload: Payload,
+) -> Result<Response<Body>, ApiError> {
+    let is_complete = || Target::find(master, parts, ids).is_some_and(|it| it.container.is_some());
+    if verb.is_empty() && !matches!(master.leadership.now(), LeaderStatus::Leading(_)) {
+        let mut applied = master.journal.watch_applied();
+        let _ = tokio::time::timeout(CATCH_UP, applied.wait_for(|_| is_complete())).await;
+    }
+    let unknown = || ApiError::Unknown(format!("Task '{}' does not exist", ids.1));
+    let target = Target::find(master, parts, ids).ok_or_else(unknown)?;
+    match (&parts.method, verb, payload) {
+        (&Method::GET, [], _) => target.probe().await,
+        (&Method::POST, ["agent"], Payload::Complete(body)) => target.call(&body).await,
+        (&Method::POST, ["agent"], Payload::Arriving(upload)) => target.input(upload).await,
+        (&Method::POST, ["port-forward"], Payload::Arriving(upload)) => {
+            target.forward(upload).await
+        }
+        _ => Err(ApiError::NotFound),
+    }
+}
+
+impl<'a> Target<'a> {
+    /// Finds the newest task with these ids.
+    fn find(
+        master: &'a Master,
+        parts: &'a Parts,
+        (framework, id): (&'a str, &str),
+    ) -> Option<Self> {
+        let state = &master.committed.load().state;
+        let mut removed = state.completed_frameworks.iter().rev().map(|it| &*it.framework);
+        let owner = state.framework_by_wire_id(framework).map(|it| &**it);
+        let owner = owner.or_else(|| removed.find(|it| *it.wire_id == *framework))?;
+        let key = TaskKey { framework: owner.id, task: id.into() };
+        let task = state
+            .tasks
+            .get(&key)
+            .or_else(|| owner.completed.iter().rev().find(|it| it.key == key))?
+            .clone();
+        let info = decode_own(&task.payload);
+        let user = task::user(&info).unwrap_or(runs_as(None, &owner.description.user)).to_owned();
+        let mut statuses =
+            task.statuses.iter().rev().map(|it| decode_own::<TaskStatus>(&it.payload));
+        let container = statuses.find_map(|it| it.container_status?.container_id);
+        let permissions = caller::permissions(master, parts);
+        let named = Named { framework, task: id, user: &user };
+        let is_visible = permissions.can_view_framework(owner)
+            && permissions.may(Action::ViewTasks, Some(&user))
+            || named.check_member(master, &permissions, TaskAccess::Read, String::new()).is_ok();
+        is_visible.then_some(Self { master, parts, permissions, framework, task, user, container })
+    }
+
+    fn named(&self) -> Named<'_> {
+        Named { framework: self.framework, task: &self.task.key.task, user: &self.user }
+    }
+
+    /// A command task's executor has the task's id.
+    fn executor(&self) -> &str {
+        self.task.executor.as_deref().unwrap_or(&self.task.key.task)
+    }
+
+    fn is_running(&self) -> bool {
+        self.container.is_some() && !self.task.state.is_terminal()
+    }
+
+    /// Authorizes an effect, and returns the way to the agent.
+    fn link(&self, effect: &Effect) -> Result<Link<'a>, ApiError> {
+        let (named, master, permissions) = (self.named(), self.master, &self.permissions);
+        let has_volumes = match effect {
+            Effect::Reads => named.check_read(master, permissions)?,
+            Effect::Runs(user) => named
+                .check_enter(master, permissions, (&self.task, user.as_deref()))
+                .map(|()| false)?,
+            Effect::Attaches => {
+                named.check_enter(master, permissions, (&self.task, None)).map(|()| false)?
+            }
+        };
+        let link = Link::to(master, self.parts, Some(self.task.agent)).map_err(|_| {
+            let agent = master.committed.load().state.agent_text(self.task.agent);
+            ApiError::BadGateway(format!("agent {agent} is not registered"))
+        })?;
+        Ok(link.confined((self.framework, self.executor()), has_volumes))
+    }
+
+    fn log(&self, action: &str) {
+        let (client, task) = (caller::operator(self.parts), &self.task.key.task);
+        tracing::info!(principal = ?client.principal, origin = ?client.origin, %task, action, "entering a task");
+    }
+
+    /// Reports whether the client may have the `access`, and whether the agent accepts the master's requests.
+    async fn probe(&self) -> Result<Response<Body>, ApiError> {
+        let effect = match route::parameter(self.parts.uri.query().unwrap_or_default(), "access")
+            .as_deref()
+        {
+            None | Some("logs") => Effect::Reads,
+            Some("exec") => Effect::Attaches,
+            Some("port") if self.is_running() => Effect::Attaches,
+            Some("port") => return Err(ApiError::Conflict(NOT_RUNNING.into())),
+            Some(_) => {
+                return Err(ApiError::BadRequest("'access' must be logs, exec or port".into()));
+            }
+        };
+        let link = self.link(&effect)?;
+        let _relay = Relay::open(self.master, self.parts)?;
+        link.confirm().await
+    }
+
+    /// Returns the virtual path of the sandbox.
+    fn sandbox(&self) -> Result<String, ApiError> {
+        let ids = std::iter::successors(self.container.as_ref(), |it| it.parent.as_deref());
+        let mut ids: Vec<_> = ids.map(|it| it.value.as_str()).collect();
+        // An executor can put any container id in its status.
+        if ids.iter().any(|it| it.is_empty() || *it == ".." || it.contains('/')) {
+            return Err(ApiError::Unknown("The task's container id is invalid".into()));
+        }
+        ids.reverse();
+        let run = if ids.is_empty() { "latest".to_owned() } else { ids.join("/containers/") };
+        Ok(format!("/frameworks/{}/executors/{}/runs/{run}", self.framework, self.executor()))
+    }
+
+    async fn call(&self, body: &[u8]) -> Result<Response<Body>, ApiError> {
+        let media_type = self.parts.headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
+        let media_type =
+            media_type.and_then(ContentType::from_header).ok_or(ApiError::UnsupportedMediaType)?;
+        let call =
+            media_type.decode(body).map_err(|error| ApiError::BadRequest(error.to_string()))?;
+        let (mut call, effect) =
+            calls::confine(call, self.container.as_ref()).map_err(ApiError::BadRequest)?;
+        let (link, relay) = (self.link(&effect)?, Relay::open(self.master, self.parts)?);
+        match effect {
+            Effect::Reads => calls::resolve(&mut call, &link.sandbox(&self.sandbox()?).await),
+            Effect::Runs(_) => self.log("exec"),
+            Effect::Attaches if call.wait_container.is_none() => self.log("attach"),
+            Effect::Attaches => {}
+        }
+        let request = || {
+            let accepted = self
+                .parts
+                .headers
+                .iter()
+                .filter(|(name, _)| *name == ACCEPT || *name == "message-accept");
+            let request = Request::post("/api/v1").header(CONTENT_TYPE, PROTOBUF);
+            accepted.fold(request, |request, (name, value)| request.header(name, value))
+        };
+        let sent = link.send(request, protocol::pb::to_vec(&call).into());
+        Ok(relay.respond(if effect == Effect::Reads {
+            link.promptly(sent).await?
+        } else {
+            sent.await?
+        }))
+    }
+
+    /// Relays `ATTACH_CONTAINER_INPUT`.
+    async fn input(&self, mut upload: Upload) -> Result<Response<Body>, ApiError> {
+        let (link, relay) = (self.link(&Effect::Attaches)?, Relay::open(self.master, self.parts)?);
+        let first = tokio::time::timeout(FIRST_RECORD_TIMEOUT, first_record(&mut upload)).await;
+        let (call, received) =
+            first.map_err(|_| ApiError::TooSlow)?.map_err(ApiError::BadRequest)?;
+        calls::check_input(&call, self.container.as_ref()).map_err(ApiError::BadRequest)?;
+        let request = Request::post("/api/v1")
+            .header(CONTENT_TYPE, RECORDIO)
+            .header("message-content-type", PROTOBUF);
+        let response = link.stream(request, relay.upload(received, upload)).await?;
+        Ok(relay.respond(response))
+    }
+
+    /// Relays one TCP connection. The request's body is what the client sends, and the response's what it receives.
+    async fn forward(&self, upload: Upload) -> Result<Response<Body>, ApiError> {
+        let (link, relay) = (self.link(&Effect::Attaches)?, Relay::open(self.master, self.parts)?);
+        let port = route::parameter(self.parts.uri.query().unwrap_or_default(), "port");
+        let port = port.and_then(|it| it.parse::<std::num::NonZeroU16>().ok());
+        let port = port.ok_or_else(|| {
+            ApiError::BadRequest("'port' must be a number from 1 to 65535".into())
+        })?;
+        let container = self.container.as_ref().filter(|_| self.is_running());
+        let ids = std::iter::successors(container, |it| it.parent.as_deref());
+        let id = ids.map(|it| it.value.clone()).reduce(|child, parent| format!("{parent}.{child}"));
+        let id = id.ok_or_else(|| ApiError::Conflict(NOT_RUNNING.into()))?;
+        self.log("port-forward");
+        let request =
+            Request::post(format!("/port-forward?{}&port={port}", pair("container", &id)));
+        let response =
+            link.promptly(link.stream(request, relay.upload(Bytes::new(), upload))).await?;
+        if response.status() == http::StatusCode::NOT_FOUND {
+            let text = format!("agent {} cannot forward ports; upgrade it", link.address());
+            return Err(ApiError::NotImplemented(text));
+        }
+        Ok(relay.respond(response))
+    }
+}
+
+/// Returns the call in the first record, and all bytes that were received with it.
+async fn first_record(upload: &mut Upload) -> Result<(Call, Bytes), String> {
+    let (mut decoder, mut received) =
+        (Decoder::with_limit(FIRST_RECORD_BYTES_MAX), BytesMut::new());
+    while received.len() <= 2 * FIRST_RECORD_BYTES_MAX {
+        let Some(Ok(chunk)) = upload.next().await else { break };
+        decoder.feed(&chunk);
+        received.extend_from_slice(&chunk);
+        if let Some(record) = decoder.next_record().map_err(|error| error.to_string())? {
+            let call = protocol::pb::from_slice(&record).map_err(|error| error.to_string())?;
+            return Ok((call, received.freeze()));
+        }
+    }
+    Err("Expecting a record in protobuf that names a container".into())
+}

@@ -1,0 +1,68 @@
+//! The routes below `/api/volumes/{agent}`, which name a service's volume by the parameters `role` and `id`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use http::{Method, Request, Response};
+use scheduler_core::volumes;
+
+use super::agent::{Link, pair};
+use super::authorize::check_volume;
+use super::relay::{Payload, Relay};
+use crate::frontends::http::body::{ApiError, Body};
+use crate::frontends::http::{caller, route};
+use crate::service::builtin::{self, Snapshot};
+use crate::service::master::Master;
+
+pub(super) async fn handle(
+    master: &Arc<Master>,
+    parts: &Parts,
+    agent: &str,
+    verb: &[&str],
+    payload: Payload,
+) -> Result<Response<Body>, ApiError> {
+    let parameter = |name: &str| {
+        route::parameter(parts.uri.query().unwrap_or_default(), name).unwrap_or_default()
+    };
+    let (agent, role, id) =
+        (master.committed.load().state.parse_agent(agent), parameter("role"), parameter("id"));
+    let is_set = |name: &str| parameter(name) == "true";
+    let query = format!(
+        "{}&{}&live={}&replace={}",
+        pair("role", &role),
+        pair("id", &id),
+        is_set("live"),
+        is_set("replace")
+    );
+    let permissions = caller::permissions(master, parts);
+    let viewer = permissions.clone();
+    let find = move |master: &Master, snapshot: &Snapshot| {
+        let context = snapshot.context(master, &viewer);
+        let mut all = volumes::list(context.state, context.view.cluster).into_iter();
+        all.find(|it| {
+            Some(it.agent) == agent && *it.role == role && it.persistence_id.as_deref() == Some(&id)
+        })
+        .filter(|it| context.may_view_volume(it))
+    };
+    let volume = builtin::read(master, find).await.flatten();
+    let volume = volume.ok_or_else(|| ApiError::Unknown("No service has such a volume".into()))?;
+    check_volume(&permissions, &volume, verb == ["import"] || parameter("access") == "import")?;
+    let (link, relay) = (Link::to(master, parts, agent)?, Relay::open(master, parts)?);
+    let response = match (&parts.method, verb, payload) {
+        (&Method::GET, [], _) => return link.confirm().await,
+        (&Method::GET, ["export"], _) => {
+            link.send(|| Request::get(format!("/volumes/export?{query}")), Bytes::new()).await?
+        }
+        (&Method::POST, ["import"], Payload::Arriving(upload)) => {
+            let request = Request::post(format!("/volumes/import?{query}"))
+                .header(CONTENT_TYPE, "application/x-tar");
+            link.stream(request, relay.upload(Bytes::new(), upload)).await?
+        }
+        _ => return Err(ApiError::NotFound),
+    };
+    let (client, status) = (caller::operator(parts), response.status().as_u16());
+    tracing::info!(principal = ?client.principal, service = %volume.service, ?verb, status, "relaying a volume");
+    Ok(relay.respond(response))
+}
