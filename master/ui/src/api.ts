@@ -2,6 +2,7 @@
 import { createContext } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { encode, type Params, route } from "./router";
+import { sessionHeader } from "./session";
 import type { Status } from "./types";
 
 export const POLL_MS = 2000;
@@ -32,8 +33,8 @@ export function url(endpoint: string, params: Params): string {
   return `${endpoint.startsWith("/") ? "." : "ui/api/"}${endpoint}${encode(params)}`;
 }
 
-async function send(target: string, init: RequestInit): Promise<Response> {
-  const response = await fetch(target, init).catch(() => {
+export async function send(target: string, init: RequestInit): Promise<Response> {
+  const response = await fetch(target, { ...init, headers: { ...sessionHeader(), ...init.headers } }).catch(() => {
     throw new ApiError(0, "Cannot reach the master.");
   });
   if (!response.ok) throw new ApiError(response.status, describe(await response.text()) || response.statusText);

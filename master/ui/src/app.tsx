@@ -2,15 +2,18 @@
 import { Fragment, render, type VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { POLL_MS, StatusContext, useApi } from "./api";
+import { isReturning, SignIn, SignOut } from "./components/signin";
 import { SPANS, Timeline } from "./components/timeline";
 import { CurrentPage, PAGES } from "./pages/routes";
 import { link, route } from "./router";
+import { sessionKey } from "./session";
 import type { Sample, Status } from "./types";
 import "./styles/base.css";
 import "./styles/layout.css";
 import "./styles/components.css";
 import "./styles/timeline.css";
 import "./styles/builtin.css";
+import "./styles/signin.css";
 
 const STATUS_TIMEOUT_MS = 10_000;
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
@@ -41,7 +44,7 @@ function useFailover(isDown: boolean, masters: string[]): void {
   }, [isDown]);
 }
 
-function Sidebar({ status, theme }: { status?: Status; theme: string }): VNode {
+function Sidebar({ status, theme, signIn }: { status?: Status; theme: string; signIn: () => void }): VNode {
   const toggle = (): void => {
     localStorage.setItem("theme", theme === "dark" ? "light" : "dark");
     draw();
@@ -73,6 +76,7 @@ function Sidebar({ status, theme }: { status?: Status; theme: string }): VNode {
             Signed in as <b>{status.principal}</b>
           </span>
         )}
+        {status?.has_form && (sessionKey() ? <SignOut /> : <button onClick={signIn}>Sign in</button>)}
         <button onClick={toggle}>{theme === "dark" ? "Light" : "Dark"} theme</button>
         <span>
           {status?.version} · <a href="ui/licenses.txt">Licenses</a>
@@ -93,12 +97,14 @@ function App({ theme }: { theme: string }): VNode {
   const samples = timeline?.items ?? [];
   const start = Math.max(since, samples[0]?.time ?? now);
   const period = { samples, start, end: Math.max(now, start + 1, samples.at(-1)?.time ?? 0) };
+  const [isSigningIn, setSigningIn] = useState(isReturning);
+  if (isSigningIn || error?.status === 401 || (error?.status === 403 && sessionKey())) return <SignIn rejection={error} />;
   return (
     <StatusContext.Provider value={status}>
       <button class="skip" onClick={() => document.querySelector("main")?.focus()}>
         Skip to content
       </button>
-      <Sidebar status={status} theme={theme} />
+      <Sidebar status={status} theme={theme} signIn={() => setSigningIn(true)} />
       <div class="content">
         <Timeline
           {...period}

@@ -6,6 +6,8 @@ export interface Status {
   leader?: string;
   masters: string[];
   principal?: string;
+  /** Whether the page has its own sign-in form. */
+  has_form?: boolean;
   read_only: boolean;
   now: number;
 }

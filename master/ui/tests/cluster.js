@@ -37,7 +37,7 @@ export async function until(check) {
 // Below the ephemeral range, so that no outgoing connection takes a port before its daemon does.
 let nextPort = 12_000 + (process.pid % 200) * 20;
 
-function freePort() {
+export function freePort() {
   return until(async () => {
     const port = nextPort++;
     const server = createServer().listen(port, "127.0.0.1");

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::{proxy, reads};
 use crate::frontends::extensions::{takeover, unhealthy};
 use crate::frontends::http::body::{self, ApiError, Body};
-use crate::frontends::http::{caller, leader};
+use crate::frontends::http::{caller, leader, token};
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 
@@ -25,6 +25,7 @@ pub(super) fn own(master: &Master, parts: &Parts) -> Response<Body> {
         "leader": leader::leader(master).ok(),
         "masters": master.addresses(),
         "principal": caller::authenticated(parts),
+        "has_form": token::has_form(master),
         "read_only": false,
         "now": master.now(),
     });

@@ -4,6 +4,7 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { url, useApi } from "../api";
 import { bytes } from "../format";
 import { here, type Params, route, update } from "../router";
+import { sessionKey } from "../session";
 import { Card, Empty, Load, Time } from "./basics";
 import { type Column, paging, Table } from "./table";
 
@@ -35,7 +36,7 @@ export function FileView({ owner, path }: FileProps): VNode {
       aside={
         <>
           {route().query.at && "Current content"}
-          <a class="button" download href={url(endpoint(owner, "download"), { ...owner, path })}>
+          <a class="button" download href={url(endpoint(owner, "download"), { ...owner, path, session: sessionKey() })}>
             Download
           </a>
         </>
