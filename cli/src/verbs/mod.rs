@@ -9,6 +9,7 @@ mod agent_load_images;
 mod agent_show;
 mod agent_stop_containers;
 mod completions;
+mod compose;
 mod connection;
 mod definitions;
 mod details;
@@ -100,6 +101,7 @@ pub(crate) enum Verb {
     #[command(flatten)]
     People(people::People),
     Execute(Box<execute::Execute>),
+    Compose(Box<compose::Compose>),
     Service(service::Service),
     Job(job::Job),
     PortForward(service::PortForward),
@@ -218,6 +220,7 @@ impl Verb {
             Self::Status(verb) => verb.run(),
             Self::People(verb) => verb.run(),
             Self::Execute(verb) => verb.run(),
+            Self::Compose(verb) => verb.run(),
             Self::Service(verb) => verb.run(),
             Self::Job(verb) => verb.run(),
             Self::PortForward(verb) => verb.run(),

@@ -32,6 +32,7 @@ const LAYERS: &[(&str, &str)] = &[
          reader intent membership access",
     ),
     ("scheduler/api", "types views routes openapi dispatch change"),
+    ("platform/compose", "node yaml syntax model load translate"),
     ("journal", "runtime types storage reader raft service"),
     ("libmesos", "runtime transport state executor scheduler java"),
     ("master", "config auth telemetry wire views quorum leader sessions service frontends run"),

@@ -99,6 +99,12 @@ impl Container {
         self.info.iter().flat_map(|info| &info.volumes).chain(persistent)
     }
 
+    /// Returns the directory of the image that the persistent volume at this path in the sandbox starts with.
+    pub(crate) fn seed_of(&self, volume: &str) -> Option<&Path> {
+        let seed = self.docker.seeded_volumes.get(volume)?;
+        self.docker.has_root_authority.then_some(seed.as_path())
+    }
+
     /// Returns the path of the sandbox inside the container.
     pub(crate) fn sandbox_inside(&self) -> &Path {
         match self.image {

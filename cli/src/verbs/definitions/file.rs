@@ -9,10 +9,9 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use compose::{plain_scalar, yaml};
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Value};
-
-use super::yaml;
 
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
@@ -73,7 +72,7 @@ fn as_written(raw: &RawValue) -> serde_json::Result<Value> {
             serde_json::from_str::<Vec<&RawValue>>(text)?.into_iter().map(as_written).collect()
         }
         Some(b'"') => serde_json::from_str(text),
-        _ => Ok(yaml::plain_scalar(text)),
+        _ => Ok(plain_scalar(text)),
     }
 }
 

@@ -5,7 +5,6 @@ mod file;
 mod logs;
 mod source;
 mod template;
-mod yaml;
 
 use scheduler_api::template::{Amount, Seconds};
 use scheduler_api::types::Victim;

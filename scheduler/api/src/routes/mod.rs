@@ -3,6 +3,7 @@
 pub(crate) mod adoption;
 mod deployments;
 mod drains;
+mod groups;
 mod jobs;
 mod namespaces;
 mod preemption;
@@ -19,6 +20,7 @@ pub(crate) use self::route::{Handler, Route};
 pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let all = [
         services::routes,
+        groups::routes,
         volumes::routes,
         deployments::routes,
         drains::routes,

@@ -41,6 +41,16 @@ pub struct DefineServices {
     pub services: Vec<ServiceDefinition>,
 }
 
+/// Changes to the services of a group that are deployed together. Ids are absolute, or relative to the group.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct DefineGroup {
+    /// The services to create or replace.
+    pub services: Vec<ServiceDefinition>,
+    /// The services to delete.
+    pub remove: Vec<String>,
+}
+
 /// The new number of instances.
 #[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -35,6 +35,9 @@ pub struct DockerOptions {
     pub(crate) anonymous_volumes: Vec<PathBuf>,
     /// Mount points of named volumes that do not receive the image's files.
     pub(crate) no_copy: Vec<String>,
+    /// The persistent volumes that receive the image's files and keep their owner, by their path in the sandbox, each
+    /// with its directory in the image.
+    pub(crate) seeded_volumes: BTreeMap<String, PathBuf>,
     pub(crate) sysctls: Vec<(String, String)>,
     pub(crate) logging: logging::LogOptions,
     /// The host addresses of published ports, by host port. Other ports are mapped on all addresses.

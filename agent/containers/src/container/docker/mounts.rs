@@ -49,6 +49,10 @@ pub(super) fn apply(
             add_volume(options, info, source, target, flags.split(','))?;
         }
         "mount" => add_mount(options, info, value)?,
+        "seed-volume" => {
+            let (name, target) = value.split_once(':').ok_or("requires VOLUME:PATH")?;
+            options.seeded_volumes.entry(name.into()).or_insert(mount_point(target)?);
+        }
         // Read by `finish`.
         "volume-driver" => {}
         _ => return Ok(false),

@@ -128,6 +128,24 @@ impl Components {
         Ok(())
     }
 
+    /// Copies the image's files into the empty persistent volumes that the parameter `seed-volume` names.
+    pub(super) fn seed_persistent_volumes(
+        &self,
+        container: &Container,
+        spec: &Spec,
+    ) -> Result<(), LaunchError> {
+        let Some(image) = &container.image else { return Ok(()) };
+        for (volume, _) in &spec.volumes {
+            if let Some(path) = container.seed_of(&volume.inside).filter(|_| !volume.is_read_only) {
+                block_in_place(|| self.images.seed_volume(image, path, &volume.directory))
+                    .map_err(|error| {
+                        rejected(format!("cannot seed the volume at {}: {error}", path.display()))
+                    })?;
+            }
+        }
+        Ok(())
+    }
+
     /// Creates or mounts the container's Docker volumes on the host.
     pub(super) async fn acquire_docker_volumes(
         &self,

@@ -50,7 +50,8 @@ impl MesosContainerizer {
                 return Err(LaunchError::Cancelled);
             }
             copied?;
-parts.create_anonymous_volumes(&container, &mut spec)?;
+            parts.create_anonymous_volumes(&container, &mut spec)?;
+            parts.seed_persistent_volumes(&container, &spec)?;
             let fetched = parts.fetch(&container, spec.user.as_ref(), &cancelled).await;
             if cancelled.is_cancelled() {
                 return Err(LaunchError::Cancelled);

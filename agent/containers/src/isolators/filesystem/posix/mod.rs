@@ -83,7 +83,10 @@ impl PersistentVolumes {
         let failed = cannot_use(&volume);
         let (directory, opened) = self.directories.find(&volume).map_err(failed)?;
         // The owner changes only if no other container writes to the volume.
-        if info.mode() == Mode::Rw && self.writers().add(&container.id, &directory) {
+        if info.mode() == Mode::Rw
+            && self.writers().add(&container.id, &directory)
+            && container.seed_of(&info.container_path).is_none()
+        {
             sandbox::set_owner(&opened, owner).map_err(failed)?;
         }
         spec.volumes.extend(self.mounted(resource).zip(inode(&opened)));

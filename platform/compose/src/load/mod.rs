@@ -1,0 +1,209 @@
+//! Finds the files of a project, and loads them.
+
+mod consistency;
+mod documents;
+mod files;
+mod normalize;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use self::documents::{Loader, Scope};
+use self::files::parent;
+use crate::model::{PROJECT, complete, render};
+use crate::node::{Diagnostic, Node, Result};
+use crate::syntax::dotenv::Variables;
+use crate::syntax::paths::{clean, resolve};
+
+/// The names that are searched for, in the order of preference.
+const FILE_NAMES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+const OVERRIDE_NAMES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
+const SECTIONS: [&str; 4] = ["networks", "volumes", "secrets", "configs"];
+
+/// The flags that select a project, and the environment of the command.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// Absolute.
+    pub current_directory: String,
+    pub environment: BTreeMap<String, String>,
+    /// `-` is standard input.
+    pub files: Vec<String>,
+    pub name: Option<String>,
+    pub project_directory: Option<String>,
+    pub env_files: Vec<String>,
+    pub profiles: Vec<String>,
+    /// The services that the command names. Their profiles are enabled.
+    pub services: Vec<String>,
+    /// Keeps only those services and their dependencies.
+    pub omits_others: bool,
+}
+
+/// A loaded project.
+#[derive(Clone, Debug)]
+pub struct Project {
+    pub name: String,
+    /// What relative paths started from.
+    pub directory: String,
+    /// The enabled services and what they use, in the long syntax.
+    pub model: Node,
+    /// The names of all services, including those that are not enabled.
+    pub service_names: BTreeSet<String>,
+    /// The environment, with the variables of `.env`.
+    pub variables: BTreeMap<String, String>,
+    pub warnings: Vec<Diagnostic>,
+}
+
+impl Project {
+    /// Loads a project. It only reads files.
+    pub fn load(options: &Options) -> Result<Self, Diagnostic> {
+        let mut loader = Loader::new(options);
+        let (files, mut scope) = locate(&mut loader, options)?;
+        let name = project_name(&mut loader, options, &files, &scope)?;
+        scope.variables.insert("COMPOSE_PROJECT_NAME".into(), name.clone());
+        let mut model = loader.project(&files, &scope)?;
+        complete(&mut model, PROJECT)?;
+        *model.entry("name") = model.place.text(&name);
+        normalize::normalize(&mut model, &scope.variables);
+        let service_names = model.entries_of("services").map(|(it, _)| it.to_owned()).collect();
+        enable_profiles(&mut model, options, &scope.variables)?;
+        consistency::check(&model, &service_names)?;
+        if options.omits_others {
+            select(&mut model, &options.services);
+        }
+        normalize::read_files(&mut model, &mut loader, &scope.variables)?;
+        remove_unused(&mut model);
+        complete(&mut model, PROJECT)?;
+        let Scope { directory, variables } = scope;
+        Ok(Self { name, directory, model, service_names, variables, warnings: loader.warnings })
+    }
+
+    /// Returns what `docker compose config --format json` prints.
+    pub fn to_json(&self) -> serde_json::Value {
+        let mut model = self.model.clone();
+        model.remove("models");
+        render(&model, PROJECT)
+    }
+}
+
+/// Returns the Compose files, and their directory and variables.
+fn locate(loader: &mut Loader<'_>, options: &Options) -> Result<(Vec<String>, Scope)> {
+    let here = &options.current_directory;
+    let absolute = |path: &str| if path == "-" { path.into() } else { clean(&resolve(here, path)) };
+    let directory_of = |files: &[String]| {
+        let first = files.iter().find(|it| *it != "-").map_or(here.as_str(), |it| parent(it));
+        absolute(options.project_directory.as_deref().unwrap_or(first))
+    };
+    let mut env_files = options.env_files.clone();
+    if let (true, Some(list)) = (env_files.is_empty(), options.environment.get("COMPOSE_ENV_FILES"))
+    {
+        env_files = list.split(',').filter(|it| !it.is_empty()).map(Into::into).collect();
+    }
+    let env_files: Vec<String> = env_files.iter().map(|it| absolute(it)).collect();
+    let mut files: Vec<String> = options.files.iter().map(|it| absolute(it)).collect();
+    let mut variables = options.environment.clone();
+    variables.entry("PWD".into()).or_insert_with(|| here.clone());
+    let start = directory_of(&files);
+    loader.add_variables(&mut variables, &env_files, &start)?;
+    if files.is_empty() {
+        files = match variables.get("COMPOSE_FILE").filter(|it| !it.is_empty()) {
+            Some(list) => {
+                let separator = variables.get("COMPOSE_PATH_SEPARATOR").filter(|it| !it.is_empty());
+                list.split(separator.map_or(":", String::as_str)).map(absolute).collect()
+            }
+            None => search(&start)?,
+        };
+    }
+    let directory = directory_of(&files);
+    if directory != start {
+        loader.add_variables(&mut variables, &env_files, &directory)?;
+    }
+    Ok((files, Scope { directory, variables }))
+}
+
+/// Finds the nearest Compose file in a directory or above it, with its override file.
+fn search(start: &str) -> Result<Vec<String>> {
+    for directory in Path::new(start).ancestors() {
+        let find = |names: [&str; 4]| {
+            let found = names.into_iter().map(|it| directory.join(it)).find(|it| it.exists());
+            found.map(|it| it.to_string_lossy().into_owned())
+        };
+        if let Some(file) = find(FILE_NAMES) {
+            return Ok([file].into_iter().chain(find(OVERRIDE_NAMES)).collect());
+        }
+    }
+    Err(Diagnostic::general(format!(
+        "there is no compose.yaml in {start} or above it; name a file with -f"
+    )))
+}
+
+fn project_name(
+    loader: &mut Loader<'_>,
+    options: &Options,
+    files: &[String],
+    scope: &Scope,
+) -> Result<String> {
+    let normalize = |text: &str| {
+        let is_allowed = |it: &char| it.is_ascii_alphanumeric() || "_-".contains(*it);
+        let kept: String = text.to_lowercase().chars().filter(is_allowed).collect();
+        kept.trim_start_matches(['_', '-']).to_owned()
+    };
+    let given = [options.name.as_ref(), scope.variables.get("COMPOSE_PROJECT_NAME")];
+    if let Some(name) = given.into_iter().flatten().find(|it| !it.is_empty()) {
+        return Some(normalize(name)).filter(|it| it == name).ok_or_else(|| {
+            Diagnostic::general(format!(
+                "invalid project name '{name}': use lowercase letters, digits, - and _, and start with a letter or digit"
+            ))
+        });
+    }
+    let declared = loader.declared_name(files, &scope.variables)?;
+    let candidates = [&declared, scope.directory.rsplit('/').next().unwrap_or_default()];
+    let name = candidates.into_iter().map(normalize).find(|it| !it.is_empty());
+    name.ok_or_else(|| Diagnostic::general("the directory gives the project no name; pass -p NAME"))
+}
+
+/// Removes the services whose profiles are not active.
+fn enable_profiles(model: &mut Node, options: &Options, variables: &Variables) -> Result<()> {
+    let mut active: BTreeSet<String> = options.profiles.iter().cloned().collect();
+    if let (true, Some(list)) = (active.is_empty(), variables.get("COMPOSE_PROFILES")) {
+        active.extend(list.split(',').map(|it| it.trim().to_owned()));
+    }
+    let services = model.entry("services");
+    for name in &options.services {
+        let service = services
+            .get(name)
+            .ok_or_else(|| services.error(format!("there is no service '{name}'")))?;
+        active.extend(service.items_of("profiles").iter().map(|it| it.as_str().to_owned()));
+    }
+    services.make_map().retain(|_, service| {
+        let own = service.items_of("profiles");
+        own.is_empty() || active.contains("*") || own.iter().any(|it| active.contains(it.as_str()))
+    });
+    Ok(())
+}
+
+/// Keeps only the named services, if there are any, and what they depend on.
+fn select(model: &mut Node, names: &[String]) {
+    let services = model.entry("services");
+    let (mut pending, mut kept) = (names.to_vec(), BTreeSet::new());
+    while let Some(name) = pending.pop() {
+        if let Some(service) = services.get(&name).filter(|_| kept.insert(name)) {
+            pending.extend(service.entries_of("depends_on").map(|(it, _)| it.to_owned()));
+        }
+    }
+    services.make_map().retain(|name, _| names.is_empty() || kept.contains(name));
+}
+
+fn remove_unused(model: &mut Node) {
+    for section in SECTIONS {
+        let services = model.entries_of("services");
+        let used = services.flat_map(|(_, it)| consistency::references(it, section));
+        let used: BTreeSet<String> = used.map(|(name, _)| name.to_owned()).collect();
+        model.entry(section).make_map().retain(|name, _| used.contains(name));
+    }
+}

@@ -1,0 +1,91 @@
+//! What a translation takes and returns.
+
+use crate::node::{Diagnostic, Place};
+
+/// Where a project is deployed, and which part of it.
+#[derive(Clone, Debug, Default)]
+pub struct Target {
+    /// The namespace that contains the project's group.
+    pub namespace: Option<String>,
+    /// All enabled services if empty.
+    pub services: Vec<String>,
+    pub one_off: Option<OneOff>,
+    /// The persistent volumes that exist, each as the id of its service and its name.
+    pub volumes: Vec<(String, String)>,
+}
+
+/// A copy of a service that runs once.
+#[derive(Clone, Debug, Default)]
+pub struct OneOff {
+    pub service: String,
+    /// The name of the copy.
+    pub name: String,
+    pub command: Vec<String>,
+    pub entrypoint: Option<String>,
+    pub environment: Vec<(String, String)>,
+    pub user: Option<String>,
+    pub working_directory: Option<String>,
+    pub skips_dependencies: bool,
+}
+
+/// A translated project.
+#[derive(Clone, Debug)]
+pub struct Application {
+    /// Each comes after those that it needs.
+    pub workloads: Vec<Workload>,
+    pub secrets: Vec<Secret>,
+    /// The harmless keys that have no effect.
+    pub warnings: Vec<Diagnostic>,
+    /// What becomes of each local bind mount.
+    pub notes: Vec<Diagnostic>,
+}
+
+/// A service of the Compose file.
+#[derive(Clone, Debug)]
+pub struct Workload {
+    pub name: String,
+    /// The id of its service, or the name of its job.
+    pub id: String,
+    pub place: Place,
+    pub kind: Kind,
+    /// A service or job of the typed API, without the mounts of `uploads`.
+    pub definition: serde_json::Value,
+    pub uploads: Vec<Upload>,
+    /// The names of its direct and indirect dependencies.
+    pub needs: Vec<String>,
+}
+
+/// How a [`Workload`] runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Service,
+    /// A job that must succeed before the workloads that need it are deployed.
+    Step,
+    /// A job with a schedule.
+    Scheduled,
+}
+
+/// Content that is mounted read-only.
+#[derive(Clone, Debug)]
+pub struct Upload {
+    pub source: Source,
+    pub target: String,
+    pub mode: Option<u32>,
+    pub place: Place,
+}
+
+/// A secret to store.
+#[derive(Clone, Debug)]
+pub struct Secret {
+    pub name: String,
+    pub source: Source,
+    pub place: Place,
+}
+
+/// Where content comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A local file or directory.
+    Path(String),
+    Content(String),
+}

@@ -1,0 +1,250 @@
+//! The state of a translation: the project, the service at hand, and the diagnostics so far.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::application::{Application, Kind, Secret, Target, Upload, Workload};
+use super::names::Names;
+use crate::load::Project;
+use crate::node::{Diagnostic, Node};
+use crate::syntax::units;
+
+/// The key of Mesolith's own settings, in a service, a mount or a volume.
+pub(super) const EXTENSION: &str = "x-mesolith";
+
+pub(super) struct Context<'a> {
+    pub(super) project: &'a Project,
+    pub(super) target: &'a Target,
+    pub(super) names: Names,
+    pub(super) services: BTreeMap<&'a str, &'a Node>,
+    pub(super) secrets: BTreeMap<String, Secret>,
+    pub(super) notes: Vec<Diagnostic>,
+    /// The services whose success another one waits for.
+    steps: BTreeSet<&'a str>,
+    errors: Vec<Diagnostic>,
+    warnings: Vec<Diagnostic>,
+}
+
+/// A service that is being translated.
+pub(super) struct Draft<'a> {
+    pub(super) name: &'a str,
+    pub(super) node: &'a Node,
+    pub(super) kind: Kind,
+    /// The keys that no part has taken yet.
+    pub(super) keys: BTreeMap<&'a str, &'a Node>,
+    pub(super) definition: Value,
+    pub(super) container: Value,
+    /// Flags of `docker run`.
+    pub(super) parameters: Vec<(&'static str, String)>,
+    pub(super) mounts: Vec<Value>,
+    pub(super) uploads: Vec<Upload>,
+    /// Whether an old and a new instance would compete for files or ports of the host.
+    pub(super) is_exclusive: bool,
+}
+
+impl<'a> Context<'a> {
+    pub(super) fn new(project: &'a Project, model: &'a Node, target: &'a Target) -> Self {
+        let services: BTreeMap<_, _> = model.entries_of("services").collect();
+        let dependencies = services.values().copied().flat_map(|it| it.entries_of("depends_on"));
+        let steps = dependencies
+            .filter(|(_, it)| it.str_of("condition") == "service_completed_successfully");
+        Self {
+            project,
+            target,
+            names: Names::new(target.namespace.as_deref(), &project.name),
+            steps: steps.map(|(name, _)| name).collect(),
+            services,
+            secrets: BTreeMap::new(),
+            notes: Vec::new(),
+            errors: Vec::new(),
+            warnings: Vec::new(),
+        }
+    }
+
+    pub(super) fn error(&mut self, node: &Node, message: impl Into<String>) {
+        self.errors.push(node.error(message));
+    }
+
+    pub(super) fn warn(&mut self, node: &Node, message: impl Into<String>) {
+        self.warnings.push(node.error(message));
+    }
+
+    /// Warns that these keys of a mapping have no effect.
+    pub(super) fn ignore(&mut self, node: &Node, keys: &[&str], reason: &str) {
+        for it in keys.iter().filter_map(|key| node.get(key)) {
+            self.warn(it, format!("ignored: {reason}"));
+        }
+    }
+
+    /// Rejects every key of a mapping except these, and the extensions of other tools.
+    pub(super) fn only(&mut self, node: &Node, keys: &[&str]) {
+        for (_, it) in
+            node.entries().filter(|(key, _)| !keys.contains(key) && !key.starts_with("x-"))
+        {
+            self.error(it, "not supported; remove it");
+        }
+    }
+
+    /// Returns Mesolith's own settings in a mapping, and rejects those that are not among `keys`.
+    pub(super) fn extension(&mut self, node: &'a Node, keys: &[&str]) -> Option<&'a Node> {
+        let extension = node.get(EXTENSION)?;
+        self.settings(extension, keys);
+        Some(extension)
+    }
+
+    /// Checks that a value is a mapping with only these keys.
+    pub(super) fn settings(&mut self, node: &Node, keys: &[&str]) {
+        let unknown = node.entries().filter(|(key, _)| !keys.contains(key)).map(|(_, it)| it);
+        for it in unknown.chain(Some(node).filter(|it| !it.is_map())) {
+            self.error(it, format!("expected a mapping with the keys {}", keys.join(", ")));
+        }
+    }
+
+    /// Parses one of Mesolith's own settings, which the loader has not checked.
+    pub(super) fn setting<T>(
+        &mut self,
+        owner: Option<&Node>,
+        (key, expected): (&str, &str),
+        parse: fn(&str) -> Option<T>,
+    ) -> Option<T> {
+        let node = owner?.get(key)?;
+        let value = parse(node.as_str());
+        if value.is_none() {
+            self.error(node, format!("expected {expected}"));
+        }
+        value
+    }
+
+    pub(super) fn flag(&mut self, owner: Option<&Node>, key: &str) -> Option<bool> {
+        self.setting(owner, (key, "true or false"), |it| it.parse().ok())
+    }
+
+    /// Returns an entry of `volumes`, `networks`, `secrets` or `configs`.
+    pub(super) fn resource(&self, section: &str, name: &str) -> Option<&'a Node> {
+        self.project.model.get(section)?.get(name)
+    }
+
+    pub(super) fn kind(&self, name: &str) -> Kind {
+        let Some(service) = self.services.get(name) else { return Kind::Service };
+        let setting = |key| service.get(EXTENSION).and_then(|it| it.get(key));
+        if setting("schedule").is_some() {
+            Kind::Scheduled
+        } else if self.steps.contains(name)
+            || setting("job").is_some_and(|it| it.as_str() == "true")
+            || service.get("deploy").is_some_and(|it| it.str_of("mode") == "replicated-job")
+        {
+            Kind::Step
+        } else {
+            Kind::Service
+        }
+    }
+
+    /// Returns these services and what they depend on, each after its dependencies.
+    pub(super) fn in_order(&self, roots: &[String]) -> Vec<&'a str> {
+        let (mut order, mut visited) = (Vec::new(), BTreeSet::new());
+        let mut pending: Vec<(&str, bool)> =
+            roots.iter().rev().map(|it| (it.as_str(), false)).collect();
+        while let Some((name, is_expanded)) = pending.pop() {
+            let Some((&name, &service)) = self.services.get_key_value(name) else { continue };
+            if is_expanded {
+                order.push(name);
+            } else if visited.insert(name) {
+                pending.push((name, true));
+                pending.extend(service.entries_of("depends_on").map(|(it, _)| (it, false)));
+            }
+        }
+        order
+    }
+
+    pub(super) fn finish(self, workloads: Vec<Workload>) -> Result<Application, Vec<Diagnostic>> {
+        // Services that use the same anchor, volume or network report the same thing.
+        let [errors, warnings, notes] = [self.errors, self.warnings, self.notes].map(|mut all| {
+            all.sort();
+            all.dedup();
+            all
+        });
+        if !errors.is_empty() {
+            return Err(errors);
+        }
+        Ok(Application {
+            workloads,
+            secrets: self.secrets.into_values().collect(),
+            warnings,
+            notes,
+        })
+    }
+}
+
+impl<'a> Draft<'a> {
+    pub(super) fn new(name: &'a str, node: &'a Node, kind: Kind) -> Self {
+        Self {
+            name,
+            node,
+            kind,
+            keys: node
+                .entries()
+                .filter(|(key, it)| !it.is_null() && !key.starts_with("x-"))
+                .collect(),
+            definition: json!({}),
+            container: json!({}),
+            parameters: Vec::new(),
+            mounts: Vec::new(),
+            uploads: Vec::new(),
+            is_exclusive: false,
+        }
+    }
+
+    pub(super) fn take(&mut self, key: &str) -> Option<&'a Node> {
+        self.keys.remove(key)
+    }
+
+    pub(super) fn take_items(&mut self, key: &str) -> &'a [Node] {
+        self.take(key).map_or(&[], Node::items)
+    }
+
+    /// Returns a value below `deploy`.
+    pub(super) fn deployed(&self, path: &[&str]) -> Option<&'a Node> {
+        path.iter().try_fold(self.node.get("deploy")?, |it, key| it.get(key))
+    }
+
+    pub(super) fn instances(&self) -> u32 {
+        let given = self.node.get("scale").or(self.deployed(&["replicas"]));
+        given.and_then(|it| it.as_str().parse().ok()).unwrap_or(1)
+    }
+
+    pub(super) fn is_global(&self) -> bool {
+        self.deployed(&["mode"]).is_some_and(|it| it.as_str() == "global")
+    }
+
+    pub(super) fn is_stateful(&self) -> bool {
+        self.definition["template"]["volumes"].is_array()
+    }
+
+    pub(super) fn constrain(&mut self, field: &str, operator: &str, value: &str) {
+        let value = Some(value).filter(|it| !it.is_empty());
+        let rule = json!({"field": field, "operator": operator, "value": value});
+        add(&mut self.definition["placement"]["constraints"], rule);
+    }
+}
+
+/// Adds an item to a list that may be absent, unless it has that item.
+pub(super) fn add(list: &mut Value, item: Value) {
+    match list.as_array_mut() {
+        Some(items) if items.contains(&item) => {}
+        Some(items) => items.push(item),
+        None => *list = json!([item]),
+    }
+}
+
+pub(super) fn number(node: &Node) -> f64 {
+    node.as_str().parse().unwrap_or_default()
+}
+
+pub(super) fn seconds(text: &str) -> Option<f64> {
+    units::duration(text).map(|it| it as f64 / 1e9)
+}
+
+pub(super) fn megabytes(bytes: f64) -> f64 {
+    (bytes / f64::from(1 << 20)).ceil()
+}

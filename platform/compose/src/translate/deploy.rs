@@ -1,0 +1,223 @@
+//! Translates health checks, dependencies, restart policies, placement and update settings.
+
+use serde_json::json;
+
+use super::application::Kind;
+use super::context::{Context, Draft, EXTENSION, number, seconds};
+use crate::node::Node;
+
+/// Docker's default interval and timeout of a health check.
+const CHECK_SECONDS: f64 = 30.0;
+/// Docker never kills a container that starts slowly, so failures within this time replace no instance.
+const STARTUP_SECONDS: f64 = 300.0;
+/// The time that an update with `failure_action` has to pull an image and start an instance.
+const DEADLINE_SECONDS: f64 = 60.0;
+/// The retries of a job whose restart policy names no number.
+const RETRIES: u32 = 10;
+
+pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    draft.take("deploy");
+    draft.take("scale");
+    dependencies(context, draft);
+    restart(context, draft);
+    placement(context, draft);
+    let modes =
+        ["replicated", "replicated-job", if draft.kind == Kind::Service { "global" } else { "" }];
+    if let Some(it) = draft.deployed(&["mode"]).filter(|it| !modes.contains(&it.as_str())) {
+        context.error(it, "not supported; use replicated, replicated-job, or for a service global");
+    }
+    if let Some(it) = draft.deployed(&["endpoint_mode"]).filter(|it| it.as_str() != "vip") {
+        context.warn(it, format!("ignored: tasks.{} resolves to the instances", draft.name));
+    }
+    if let Some(it) = draft.deployed(&["rollback_config"]) {
+        context
+            .warn(it, "ignored: a rollback uses the update_config of the version that it restores");
+    }
+    let check = draft.take("healthcheck").filter(|it| !is_disabled(it));
+    if draft.kind != Kind::Service {
+        draft.definition["count"] = draft.instances().into();
+        for it in check.into_iter().chain(draft.deployed(&["update_config"])) {
+            context.warn(it, "ignored: the service runs as a job; remove it");
+        }
+        return;
+    }
+    if draft.is_global() {
+        draft.definition["perAgent"] = true.into();
+    } else {
+        draft.definition["instances"] = draft.instances().into();
+    }
+    let startup = check.map_or(0.0, |it| health_check(context, draft, it));
+    update(context, draft, startup);
+}
+
+fn is_disabled(check: &Node) -> bool {
+    check.is_set("disable")
+        || check.items_of("test").first().is_some_and(|it| it.as_str() == "NONE")
+}
+
+/// Returns the time after which Docker would call an instance unhealthy that never passes the check.
+fn health_check(context: &mut Context<'_>, draft: &mut Draft<'_>, check: &Node) -> f64 {
+    let command = match check.items_of("test").iter().map(Node::as_str).collect::<Vec<_>>()[..] {
+        ["CMD", program, ref arguments @ ..] => {
+            json!({"exec": {"program": program, "arguments": arguments}})
+        }
+        ["CMD-SHELL", text, ..] => json!({"shell": text}),
+        _ => {
+            context.warn(check, "ignored: the image's HEALTHCHECK does not run; add `test`");
+            return 0.0;
+        }
+    };
+    let time = |key: &str| seconds(check.str_of(key)).filter(|it| *it > 0.0);
+    let (interval, start) =
+        (time("interval").unwrap_or(CHECK_SECONDS), time("start_period").unwrap_or(0.0));
+    let retries = check.str_of("retries").parse::<u32>().ok().filter(|it| *it > 0).unwrap_or(3);
+    context.ignore(check, &["start_interval"], "the check always runs at `interval`; shorten that");
+    // Killing a database would only start its recovery again.
+    let (grace, failures) = if draft.is_stateful() || draft.is_exclusive {
+        (start, 0)
+    } else {
+        (start.max(STARTUP_SECONDS), retries)
+    };
+    draft.container["healthChecks"] = json!([{
+        "probe": {"command": command},
+        "delay": interval.min(1.0),
+        "interval": interval,
+        "timeout": time("timeout").unwrap_or(CHECK_SECONDS),
+        "gracePeriod": grace,
+        "maxFailures": failures,
+    }]);
+    start + interval * f64::from(retries)
+}
+
+fn dependencies<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    for (name, it) in draft.take("depends_on").into_iter().flat_map(Node::entries) {
+        let Some(&other) = context.services.get(name) else { continue };
+        let has_check =
+            other.get("healthcheck").is_some_and(|it| it.get("test").is_some() && !is_disabled(it));
+        if context.kind(name) == Kind::Scheduled {
+            context.error(it, "nothing can wait for a scheduled job; remove the dependency");
+        } else if it.str_of("condition") == "service_healthy" && !has_check {
+            context.warn(
+                it,
+                format!("it waits only until '{name}' runs; give that service a `healthcheck`"),
+            );
+        }
+        // A link implies the key.
+        if draft.node.get("links").is_none() {
+            context.ignore(it, &["restart"], "the dependency keeps its address when it restarts");
+        }
+    }
+}
+
+fn restart<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    let (short, long) = (draft.take("restart"), draft.deployed(&["restart_policy"]));
+    let (condition, attempts) = match (long, short.map_or("", Node::as_str)) {
+        (Some(it), _) => {
+            (it.get("condition").map_or("any", Node::as_str), it.str_of("max_attempts"))
+        }
+        (None, text) => text.split_once(':').unwrap_or((text, "")),
+    };
+    let Some(node) = long.or(short) else { return };
+    let delay = seconds(node.str_of("delay"));
+    context.ignore(node, &["window"], "the delay between restarts grows instead");
+    match (draft.kind, condition) {
+        (Kind::Service, "any" | "always" | "unless-stopped") if attempts.is_empty() => {}
+        (Kind::Service, "any" | "no" | "none" | "on-failure") => context.warn(
+            node,
+            format!("a service restarts whenever it exits; to run it once, set `job: true` in {EXTENSION}"),
+        ),
+        (_, "no" | "none") => {}
+        (_, "any" | "always" | "unless-stopped" | "on-failure") => {
+            draft.definition["retries"] = attempts.parse().unwrap_or(RETRIES).into();
+            draft.definition["retryDelay"] = delay.unwrap_or(1.0).into();
+        }
+        _ => context.error(node, "expected no, always, unless-stopped or on-failure"),
+    }
+    if let Some(delay) = delay.filter(|_| draft.kind == Kind::Service) {
+        draft.definition["backoff"] = json!({"initial": delay, "maximum": delay.max(300.0)});
+    }
+}
+
+fn placement<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    let Some(placement) = draft.deployed(&["placement"]) else { return };
+    let field = |name: &'a str| match name.trim() {
+        "node.hostname" => Some("hostname"),
+        other => other.strip_prefix("node.labels.").or(other.strip_prefix("engine.labels.")),
+    };
+    for it in placement.items_of("constraints") {
+        let Some((name, value)) = it.as_str().split_once("==").or(it.as_str().split_once("!="))
+        else {
+            context.error(it, "expected FIELD == VALUE or FIELD != VALUE");
+            continue;
+        };
+        let escape =
+            |it: char| if it.is_alphanumeric() { it.to_string() } else { format!("\\{it}") };
+        match (field(name), name.trim(), value.trim()) {
+            (Some(field), _, value) if it.as_str().contains("==") => {
+                draft.constrain(field, "IS", value)
+            }
+            (Some(field), _, value) => {
+                draft.constrain(field, "UNLIKE", &value.chars().map(escape).collect::<String>())
+            }
+            (None, "node.role" | "node.platform.os", _) => {
+                context.warn(
+                    it,
+                    "ignored: every agent is a Linux worker; use node.hostname or node.labels",
+                );
+            }
+            _ => context.error(it, "not supported; use node.hostname or node.labels.ATTRIBUTE"),
+        }
+    }
+    for it in placement.items_of("preferences") {
+        match field(it.str_of("spread")) {
+            Some(field) => draft.constrain(field, "GROUP_BY", ""),
+            None => context.error(it, "not supported; use node.hostname or node.labels.ATTRIBUTE"),
+        }
+    }
+    if let Some(it) = placement.get("max_replicas_per_node") {
+        draft.constrain("hostname", "MAX_PER", it.as_str());
+        // A new instance may find no agent until an old one has stopped.
+        draft.is_exclusive = true;
+    }
+}
+
+fn update<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, startup: f64) {
+    let config = draft.deployed(&["update_config"]);
+    let get = |key: &str| config?.get(key);
+    let count = f64::from(draft.instances().max(1));
+    let must_stop = draft.is_stateful() || draft.is_exclusive;
+    let order = get("order").map(|it| (it, it.as_str() == "stop-first"));
+    if let Some((it, false)) = order.filter(|_| draft.is_stateful()) {
+        context.warn(it, "ignored: an instance with a volume stops before its successor starts");
+    }
+    let stops_first = draft.is_stateful() || order.map_or(must_stop, |(_, it)| it);
+    let default = if stops_first || config.is_some() { 1.0 } else { count };
+    let batch = get("parallelism").map_or(default, number);
+    let share = if batch > 0.0 { (batch / count).min(1.0) } else { 1.0 };
+    // The scheduler rounds the minimum up and the surge down, in millionths.
+    let share = (share * 1e6).ceil() / 1e6;
+    let update = &mut draft.definition["update"];
+    update["minimumHealthy"] = if stops_first { 1.0 - share } else { 1.0 }.into();
+    update["maximumSurge"] = if stops_first { 0.0 } else { share }.into();
+    let times = ["delay", "monitor"].into_iter().filter_map(|key| seconds(get(key)?.as_str()));
+    let ready = times.reduce(f64::max);
+    if let Some(ready) = ready {
+        update["minimumReady"] = ready.into();
+    }
+    match get("failure_action").map(|it| (it, it.as_str())) {
+        Some((_, action @ ("rollback" | "pause"))) => {
+            update["deadline"] = (DEADLINE_SECONDS + startup + ready.unwrap_or(0.0)).into();
+            update["autoRollback"] = (action == "rollback").into();
+        }
+        Some((it, _)) => context
+            .warn(it, "ignored: an update waits for healthy instances; use pause or rollback"),
+        None => {}
+    }
+    if let Some(it) = config {
+        context.ignore(
+            it,
+            &["max_failure_ratio"],
+            "an update waits for healthy instances; remove it",
+        );
+    }
+}

@@ -1,0 +1,123 @@
+//! Translates a project to the definitions of the typed API. It reports every key that it does not honour.
+
+mod application;
+mod context;
+mod deploy;
+mod extension;
+mod mounts;
+mod names;
+mod network;
+mod process;
+mod resources;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::json;
+
+pub use self::application::{Application, Kind, OneOff, Secret, Source, Target, Upload, Workload};
+use self::context::{Context, Draft};
+pub use self::names::Names;
+use crate::load::Project;
+use crate::node::{Diagnostic, Node};
+
+/// Translates some keys of a service, and removes them from the draft.
+type Part = for<'a> fn(&mut Context<'a>, &mut Draft<'a>);
+
+/// A later part may depend on what an earlier one has set.
+const PARTS: [Part; 9] = [
+    process::image,
+    process::command,
+    process::settings,
+    mounts::volumes,
+    mounts::files,
+    network::translate,
+    resources::translate,
+    deploy::translate,
+    extension::translate,
+];
+
+impl Project {
+    /// Translates the selected services and their dependencies. It reads no file's content.
+    pub fn translate(&self, target: &Target) -> Result<Application, Vec<Diagnostic>> {
+        let mut model = self.model.clone();
+        if let Some(run) = &target.one_off {
+            add_one_off(&mut model, run);
+        }
+        let mut context = Context::new(self, &model, target);
+        let all = context.services.keys().map(|it| (*it).to_owned());
+        let roots = match &target.one_off {
+            Some(run) => vec![run.name.clone()],
+            None if target.services.is_empty() => all.collect(),
+            None => target.services.clone(),
+        };
+        let (mut workloads, mut ids) = (Vec::new(), BTreeMap::new());
+        for name in context.in_order(&roots) {
+            let node = context.services[name];
+            if let Some(other) = ids.insert(context.names.service(name), name) {
+                context
+                    .error(node, format!("'{other}' has the same name on the cluster; rename one"));
+            }
+            workloads.push(workload(&mut context, name, node));
+        }
+        context.finish(workloads)
+    }
+}
+
+/// Adds the copy of a service that `run` starts.
+fn add_one_off(model: &mut Node, run: &OneOff) {
+    let Some(mut copy) = model.entry("services").get(&run.service).cloned() else { return };
+    let place = copy.place.clone();
+    let dropped =
+        ["ports", "healthcheck", "scale", "restart", "container_name", "tty", "stdin_open"];
+    copy.make_map().retain(|key, _| !dropped.contains(&key.as_str()));
+    if let Some(deploy) = copy.get_mut("deploy") {
+        deploy.make_map().retain(|key, _| key == "resources" || key == "placement");
+    }
+    let extension = copy.entry(context::EXTENSION).make_map();
+    extension.retain(|key, _| key == "constraints" || key == "priority");
+    extension.insert("job".into(), place.plain(true));
+    let list = |all: &[String]| place.list(all.iter().map(|it| place.text(it)));
+    if let Some(entrypoint) = &run.entrypoint {
+        *copy.entry("entrypoint") = list(std::slice::from_ref(entrypoint));
+    }
+    if run.entrypoint.is_some() || !run.command.is_empty() {
+        *copy.entry("command") = list(&run.command);
+    }
+    for (key, value) in [("user", &run.user), ("working_dir", &run.working_directory)] {
+        copy.make_map().extend(value.as_ref().map(|it| (key.to_owned(), place.text(it))));
+    }
+    for (name, value) in &run.environment {
+        *copy.entry("environment").entry(name) = place.text(value);
+    }
+    if run.skips_dependencies {
+        copy.remove("depends_on");
+    }
+    *model.entry("services").entry(&run.name) = copy;
+}
+
+fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Workload {
+    let mut draft = Draft::new(name, node, context.kind(name));
+    for part in PARTS {
+        part(context, &mut draft);
+    }
+    for (key, it) in std::mem::take(&mut draft.keys) {
+        process::report_remaining(context, key, it);
+    }
+    let Draft { kind, mut definition, mut container, parameters, mounts, uploads, .. } = draft;
+    let parameter = |(key, value): (&str, String)| json!({"key": key, "value": value});
+    container["image"]["parameters"] = parameters.into_iter().map(parameter).collect();
+    container["mounts"] = mounts.into();
+    definition["template"]["containers"] = json!([container]);
+    let needs: Vec<&str> =
+        context.in_order(&[name.to_owned()]).into_iter().filter(|it| *it != name).collect();
+    let id =
+        if kind == Kind::Service { context.names.service(name) } else { context.names.job(name) };
+    if kind == Kind::Service {
+        let services = needs.iter().filter(|it| context.kind(it) == Kind::Service);
+        definition["dependencies"] =
+            json!(services.map(|it| context.names.service(it)).collect::<BTreeSet<_>>());
+    }
+    definition[if kind == Kind::Service { "id" } else { "name" }] = id.as_str().into();
+    let needs = needs.into_iter().map(Into::into).collect();
+    Workload { name: name.into(), id, place: node.place.clone(), kind, definition, uploads, needs }
+}

@@ -1,0 +1,65 @@
+//! The names of a project's objects on the cluster.
+
+/// The names that routes use after a service's id.
+const RESERVED: [&str; 3] = ["restart", "tasks", "versions"];
+
+/// Derives names from the path of a project's group.
+#[derive(Clone, Debug)]
+pub struct Names {
+    segments: Vec<String>,
+}
+
+/// Turns a name of a Compose file into a segment of an id.
+pub(super) fn label(name: &str) -> String {
+    let label = name.to_ascii_lowercase().replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+    match label.trim_matches('-') {
+        "" => "service".into(),
+        reserved if RESERVED.contains(&reserved) => format!("{reserved}-service"),
+        other => other.into(),
+    }
+}
+
+impl Names {
+    /// Places a project in the root group, or in a namespace. In the namespace of its own name, it is that group.
+    pub fn new(namespace: Option<&str>, project: &str) -> Self {
+        let mut segments: Vec<String> = namespace.into_iter().chain([project]).map(label).collect();
+        segments.dedup();
+        Self { segments }
+    }
+
+    /// Returns an id such as `/shop`.
+    pub fn group(&self) -> String {
+        format!("/{}", self.segments.join("/"))
+    }
+
+    /// Returns an id such as `/shop/web`.
+    pub fn service(&self, name: &str) -> String {
+        format!("{}/{}", self.group(), label(name))
+    }
+
+    /// Returns a name such as `shop.migrate`.
+    pub fn job(&self, name: &str) -> String {
+        format!("{}.{}", self.segments.join("."), label(name))
+    }
+
+    /// Returns the last part of the id of a service, if it is directly in the group.
+    pub fn of_service<'a>(&self, id: &'a str) -> Option<&'a str> {
+        id.rsplit_once('/').filter(|(group, _)| *group == self.group()).map(|(_, it)| it)
+    }
+
+    /// Returns the last part of the name of a job, if it is directly in the group.
+    pub fn of_job<'a>(&self, name: &'a str) -> Option<&'a str> {
+        name.rsplit_once('.')
+            .filter(|(group, _)| *group == self.segments.join("."))
+            .map(|(_, it)| it)
+    }
+
+    pub(super) fn secret(&self, name: &str) -> String {
+        format!("{}/{name}", self.segments.join("/"))
+    }
+
+    /// Returns the name of a volume that is no persistent volume.
+    pub(super) fn volume(&self, name: &str) -> String {
+        format!("{}_{name}", self.segments.join("_"))
+    }
+}

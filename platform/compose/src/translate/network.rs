@@ -1,0 +1,155 @@
+//! Translates networks, names and published ports.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::application::Kind;
+use super::context::{Context, Draft, EXTENSION, add};
+use super::names::label;
+use crate::node::Node;
+
+pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    let (ports, networks) = (draft.take_items("ports"), draft.take("networks"));
+    let mut segments: Vec<&str> =
+        networks.into_iter().flat_map(Node::entries).map(|(it, _)| it).collect();
+    draft.take("links");
+    draft.take("container_name");
+    match draft.take("network_mode").map(|it| (it, it.as_str())) {
+        None => {}
+        Some((_, "host")) => {
+            draft.definition["template"]["network"] = "host".into();
+            draft.is_exclusive = true;
+            return context.ignore(
+                draft.node,
+                &["ports"],
+                "the host network needs no published ports; remove them",
+            );
+        }
+        Some((_, "bridge" | "default")) => segments.push("default"),
+        Some((it, _)) => context.error(it, "not supported; use `networks`, or the mode host"),
+    }
+    for (name, attachment) in networks.into_iter().flat_map(Node::entries) {
+        check_network(context, name, attachment);
+    }
+    let mut cluster = json!({"segments": segments});
+    if draft.kind == Kind::Service {
+        cluster["aliases"] = json!(aliases(context, draft));
+        for port in ports {
+            publish(context, draft, port, &mut cluster);
+        }
+    } else {
+        context.ignore(draft.node, &["ports"], "a job publishes no ports; remove them");
+    }
+    draft.definition["template"]["network"] = json!({"cluster": cluster});
+}
+
+fn check_network(context: &mut Context<'_>, name: &str, attachment: &Node) {
+    context.ignore(
+        attachment,
+        &["priority", "gw_priority"],
+        "a container has one interface; remove it",
+    );
+    for it in ["ipv4_address", "ipv6_address"].iter().filter_map(|key| attachment.get(key)) {
+        context
+            .error(it, "the cluster assigns the addresses; remove it, and use the service's name");
+    }
+    context
+        .only(attachment, &["aliases", "priority", "gw_priority", "ipv4_address", "ipv6_address"]);
+    let Some(network) = context.resource("networks", name) else { return };
+    if let Some(it) =
+        network.get("driver").filter(|it| !["bridge", "overlay"].contains(&it.as_str()))
+    {
+        context.error(it, "not supported; remove it, or use `network_mode: host`");
+    }
+    if let Some(it) = network.get("internal") {
+        context.error(it, "the cluster cannot block outgoing connections; remove it");
+    }
+    if let Some(it) = network.get("ipam").filter(|it| it.entries().next().is_some()) {
+        context.warn(it, "ignored: the cluster assigns the addresses; remove it");
+    }
+    let unused = ["driver_opts", "enable_ipv4", "enable_ipv6", "labels"];
+    context.ignore(network, &unused, "all services are on the cluster's IPv4 network; remove it");
+    let is_named = network.str_of("name") != format!("{}_{name}", context.project.name);
+    if let Some(it) = network.get("external").or(network.get("name").filter(|_| is_named)) {
+        context.warn(it, format!("the network joins only this project's services; admit others with `allow` in {EXTENSION}"));
+    }
+}
+
+/// Returns the names that a service asks for, apart from its own.
+fn claims<'a>(context: &Context<'a>, name: &str, service: &'a Node) -> Vec<(String, &'a Node)> {
+    let own = ["container_name", "hostname"].into_iter().filter_map(|key| service.get(key));
+    let attached = service.entries_of("networks").flat_map(|(_, it)| it.items_of("aliases"));
+    let mut all: Vec<_> =
+        own.chain(attached).map(|it| (it.as_str().to_ascii_lowercase(), it)).collect();
+    for link in context.services.values().copied().flat_map(|it| it.items_of("links")) {
+        let alias = link.as_str().split_once(':').filter(|(target, _)| *target == name);
+        all.extend(alias.map(|(_, it)| (it.to_ascii_lowercase(), link)));
+    }
+    all
+}
+
+/// Returns the further names of a service. A name belongs to the service that has it, or else to the first that asks.
+fn aliases<'a>(context: &mut Context<'a>, draft: &Draft<'a>) -> BTreeSet<String> {
+    let mut aliases = BTreeSet::from([draft.name.to_ascii_lowercase()]);
+    for (alias, node) in claims(context, draft.name, draft.node) {
+        let services = || context.services.iter().map(|(name, it)| (*name, *it));
+        let named =
+            services().find(|(it, _)| it.eq_ignore_ascii_case(&alias) || label(it) == alias);
+        let mut serving = services().filter(|(it, _)| context.kind(it) == Kind::Service);
+        let first =
+            || serving.find(|(name, it)| claims(context, name, it).iter().any(|it| it.0 == alias));
+        match named.or_else(first) {
+            Some((other, _)) if other != draft.name => {
+                context.warn(
+                    node,
+                    format!("the name resolves only to the service '{other}'; choose another"),
+                );
+            }
+            _ => drop(aliases.insert(alias)),
+        }
+    }
+    aliases.remove(&label(draft.name));
+    aliases
+}
+
+fn publish(context: &mut Context<'_>, draft: &Draft<'_>, port: &Node, cluster: &mut Value) {
+    let (published, protocol) = (port.str_of("published"), port.str_of("protocol"));
+    let (first, last) = published.split_once('-').unwrap_or((published, published));
+    if first.is_empty() || first == "0" {
+        return context
+            .warn(port, "only other services reach the port; publish it as HOST_PORT:PORT");
+    }
+    let (Ok(number), Ok(target @ 1..)) =
+        (first.parse::<u16>(), port.str_of("target").parse::<u16>())
+    else {
+        return context.error(port, "expected ports from 1 to 65535");
+    };
+    let is_loopback = match port.str_of("host_ip") {
+        "" | "0.0.0.0" | "::" => false,
+        "127.0.0.1" | "::1" => true,
+        _ => {
+            return context.error(
+                port,
+                "a port is published on all addresses or on 127.0.0.1; remove the address",
+            );
+        }
+    };
+    if !["tcp", "udp"].contains(&protocol) {
+        return context.error(port, "the protocol is not supported; use tcp or udp");
+    }
+    let has_routes = draft.node.get(EXTENSION).is_some_and(|it| it.get("ingress").is_some());
+    if has_routes && protocol == "tcp" && [80, 443].contains(&number) {
+        return context.warn(port, "not published, because the ingress listens on that port");
+    }
+    if first != last {
+        context.warn(port, format!("only port {first} is published, and it reaches all instances"));
+    }
+    if let Some(it) = port.get("mode").filter(|it| it.as_str() != "ingress") {
+        context.warn(it, "ignored: the port reaches all instances; use `network_mode: host`");
+    }
+    add(
+        &mut cluster["published"],
+        json!({"port": number, "target": target, "protocol": protocol, "loopback": is_loopback}),
+    );
+}

@@ -1,0 +1,65 @@
+//! Translates reservations and limits. A service requests little, and has no limit that Docker would not set.
+
+use serde_json::json;
+
+use super::context::{Context, Draft, megabytes, number};
+use crate::node::Node;
+
+const DEFAULT_CPUS: f64 = 0.05;
+const DEFAULT_MEGABYTES: f64 = 64.0;
+/// The smallest amount that the scheduler represents.
+const AMOUNT_MIN: f64 = 0.001;
+
+pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    let [limits, reservations] =
+        ["limits", "reservations"].map(|it| draft.deployed(&["resources", it]));
+    let of = |owner: Option<&'a Node>, key: &str| owner?.get(key);
+    let cpus = (of(reservations, "cpus"), draft.take("cpus").or(of(limits, "cpus")));
+    let memory = (
+        draft.take("mem_reservation").or(of(reservations, "memory")),
+        draft.take("mem_limit").or(of(limits, "memory")),
+    );
+    for (name, (request, limit), default) in
+        [("cpus", cpus, DEFAULT_CPUS), ("mem", memory, DEFAULT_MEGABYTES)]
+    {
+        let amount = |node: Option<&Node>| {
+            let given = node.map(number).filter(|it| *it > 0.0)?;
+            Some(if name == "mem" { megabytes(given) } else { given.max(AMOUNT_MIN) })
+        };
+        let maximum = amount(limit);
+        let requested = amount(request).unwrap_or(default.min(maximum.unwrap_or(default)));
+        if let Some(it) = request.filter(|_| maximum.is_some_and(|it| it < requested)) {
+            context.error(it, "it exceeds the limit; lower it");
+        }
+        draft.container["resources"][name] = requested.into();
+        draft.container["limits"][name] =
+            maximum.map_or(json!("unlimited"), |it| json!({"atMost": it}));
+    }
+    if let Some(it) = of(limits, "pids").filter(|_| draft.node.get("pids_limit").is_none()) {
+        draft.parameters.push(("pids-limit", it.as_str().into()));
+    }
+    if let Some(it) = reservations {
+        context.only(it, &["cpus", "memory", "devices"]);
+    }
+    gpus(context, draft, of(reservations, "devices").map_or(&[], Node::items));
+}
+
+fn gpus<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, devices: &'a [Node]) {
+    let (mut count, requests) = (0_u32, draft.take_items("gpus"));
+    let is_gpu = |it: &Node| it.items_of("capabilities").iter().any(|it| it.as_str() == "gpu");
+    for it in devices.iter().filter(|it| !is_gpu(it)) {
+        context.error(it, "only GPUs can be reserved; use `devices` for others");
+    }
+    for it in requests.iter().chain(devices) {
+        context.only(it, &["capabilities", "count", "driver"]);
+        count = count.saturating_add(it.str_of("count").parse().unwrap_or_else(|_| {
+            context.warn(it, "it gets one GPU, because the scheduler allocates them; set `count`");
+            1
+        }));
+    }
+    if draft.node.str_of("runtime") == "nvidia" {
+        draft.take("runtime");
+        count = count.max(1);
+    }
+    draft.container["resources"]["gpus"] = count.into();
+}

@@ -1,0 +1,112 @@
+//! Errors name the file, line and key, and every expansion is bounded.
+
+use std::fmt::Write;
+
+use compose::Project;
+
+use crate::project;
+
+fn error(files: &[(&str, &str)]) -> String {
+    let (_root, options) = project(files);
+    Project::load(&options).expect_err("invalid").to_string()
+}
+
+fn lines(count: usize, line: impl Fn(usize) -> String) -> String {
+    (1..=count).fold(String::new(), |mut text, it| {
+        let _ = writeln!(text, "{}", line(it));
+        text
+    })
+}
+
+#[test]
+fn errors_name_the_file_line_and_key() {
+    for (line, expected) in [
+        ("port: [80]", "port: unknown key; did you mean 'ports'?"),
+        ("ports: [80, '1:a']", "ports[1]: invalid port '1:a'"),
+        ("ports:", "ports: expected a list, found no value"),
+        ("user: 1000", "user: expected a string; put the value in quotes"),
+        ("user: ${NAME:?ask}", "user: the required variable NAME has no value: ask"),
+        ("image: b", "the mapping repeats the key 'image'"),
+        ("volumes: ['data:/a']", "volumes[0]: 'data' is not defined"),
+        ("depends_on: [web]", "depends_on[0]: the dependencies form a cycle: web -> web"),
+        ("env_file: absent", "env_file: cannot read absent"),
+        ("extends: web", "extends: `extends` forms a cycle"),
+        ("command: a 'b", "command: cannot split the command"),
+        ("healthcheck: {interval: 5}", "healthcheck.interval: expected a duration"),
+    ] {
+        let error =
+            error(&[("compose.yaml", &format!("services:\n  web:\n    image: a\n    {line}\n"))]);
+        assert!(
+            error.starts_with("compose.yaml:4: services.web") && error.contains(expected),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn an_error_is_reported_in_the_file_that_has_it() {
+    let main = ("compose.yaml", "include: [a/b.yaml]\nservices: {web: {image: a}}");
+    let included = ("a/b.yaml", "services:\n  db:\n    image: a\n    networks: [absent]");
+    assert!(error(&[main, included]).starts_with("a/b.yaml:4: services.db.networks[0]: "));
+    assert!(error(&[main]).starts_with("compose.yaml:1: include[0]: cannot read a/b.yaml"));
+    assert!(error(&[main, (".env", "A=1\n\nB='x\n")]).starts_with(".env:3: B: the closing '"));
+    assert!(error(&[main, ("a/b.yaml", "include: [../compose.yaml]")]).contains("includes itself"));
+}
+
+#[test]
+fn a_byte_order_mark_and_crlf_are_accepted() {
+    let (_root, options) = project(&[
+        ("compose.yaml", "\u{feff}services:\r\n  web:\r\n    image: $A\r\n"),
+        (".env", "\u{feff}A=b\r\n"),
+    ]);
+    assert_eq!(Project::load(&options).expect("valid").to_json()["services"]["web"]["image"], "b");
+}
+
+#[test]
+fn expansions_are_bounded() {
+    let aliases =
+        lines(30, |it| format!("x-{it}: &a{it} [{}]", format!("*a{},", it - 1).repeat(9)));
+    assert!(
+        error(&[("compose.yaml", &format!("x-0: &a0 x\n{aliases}"))]).contains("aliases expand")
+    );
+    let doubling = format!("A0=a\n{}", lines(64, |it| format!("A{it}=$A{0}$A{0}", it - 1)));
+    assert!(
+        error(&[("compose.yaml", "name: a"), (".env", &doubling)]).contains("variables expand")
+    );
+    let nested = format!("name: '{}{}'", "${A:-".repeat(1000), "}".repeat(1000));
+    assert!(error(&[("compose.yaml", &nested)]).contains("nested"));
+    for (count, copies, expected) in [(40, 1, "nested more than"), (20, 2, "more than 1000 times")]
+    {
+        let name = |it: usize| if it == 0 { "compose.yaml".into() } else { format!("{it}.yaml") };
+        let include = |it: usize| format!("include: [{}]", vec![name(it + 1); copies].join(", "));
+        let mut files: Vec<_> = (0..count).map(|it| (name(it), include(it))).collect();
+        files.push((name(count), "services: {}".into()));
+        let error = error(&files.iter().map(|(name, it)| (&**name, &**it)).collect::<Vec<_>>());
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_typo_in_any_value_loads_or_gives_its_line() {
+    let (_root, options) = project(&[("compose.yaml", "")]);
+    let mut loaded = 0;
+    for (key, values) in include_str!("keys.txt").lines().filter_map(|it| it.split_once(": ")) {
+        for value in values.split(" | ") {
+            for at in 0..value.len() {
+                let changed =
+                    format!("{}{}", &value[..at], ["", "é"][at % 2].to_owned() + &value[at + 1..]);
+                let text =
+                    format!("services:\n  web:\n    <<: {{image: a}}\n    {key}: {changed}\n");
+                std::fs::write(format!("{}/compose.yaml", options.current_directory), text)
+                    .expect("written");
+                match Project::load(&options) {
+                    Ok(_) => loaded += 1,
+                    Err(error) => {
+                        assert!(error.file == "compose.yaml" && error.line > 0, "{error}")
+                    }
+                }
+            }
+        }
+    }
+    assert!(loaded > 100, "{loaded}");
+}

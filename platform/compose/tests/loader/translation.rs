@@ -1,0 +1,247 @@
+//! What the keys of a project become on the cluster.
+
+use compose::{Application, Kind, Names, OneOff, Project, Source, Target};
+use serde_json::{Value, json};
+
+use crate::project;
+
+fn translate(text: &str, target: &Target) -> Result<Application, String> {
+    let files = [("compose.yaml", text), ("site/index.html", "a"), ("empty/.gitkeep", "")];
+    let (_root, options) = project(&files);
+    let result = Project::load(&options).expect("it loads").translate(target);
+    result.map_err(|all| all.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
+}
+
+/// Translates a service `web` with further keys, which start in line 4.
+fn web(keys: &str) -> Result<Application, String> {
+    let keys = keys.replace('\n', "\n    ");
+    let text = format!(
+        "services:\n  web:\n    image: a\n    {keys}\nvolumes: {{data: , pinned: {{x-mesolith: {{host: one}}}}}}"
+    );
+    translate(&text, &Target::default())
+}
+
+fn definition(keys: &str) -> Value {
+    web(keys).expect("valid").workloads.remove(0).definition
+}
+
+fn container(keys: &str) -> Value {
+    definition(keys)["template"]["containers"][0].take()
+}
+
+#[test]
+fn a_service_requests_little_and_has_only_its_own_limits() {
+    let plain = container("");
+    assert_eq!(plain["resources"], json!({"cpus": 0.05, "mem": 64.0, "gpus": 0}));
+    assert_eq!(plain["limits"], json!({"cpus": "unlimited", "mem": "unlimited"}));
+    let limited = container("mem_limit: 32m\ndeploy: {resources: {reservations: {cpus: 2}}}");
+    assert_eq!(limited["resources"], json!({"cpus": 2.0, "mem": 32.0, "gpus": 0}));
+    assert_eq!(limited["limits"], json!({"cpus": "unlimited", "mem": {"atMost": 32.0}}));
+}
+
+#[test]
+fn the_entrypoint_precedes_the_command() {
+    let own = container("entrypoint: sh -c\ncommand: [echo $$A]\nenvironment: [A=1, ABSENT]");
+    assert_eq!(own["image"]["parameters"], json!([{"key": "entrypoint", "value": "sh"}]));
+    assert_eq!(own["command"], json!({"entrypoint": ["-c", "echo $A"]}));
+    assert_eq!(own["environment"], json!({"A": "1"}));
+}
+
+#[test]
+fn names_networks_and_ports_reach_the_cluster_network() {
+    let text = "services:\n  My_db: {image: a, container_name: store, networks: [back], ports: ['127.0.0.1:1:2/udp']}\n  \
+                web: {image: a, links: ['My_db:sql'], hostname: store, ports: ['80:3000'], x-mesolith: {ingress: A.org/b}}\n\
+                networks: {back: }";
+    let target = Target { namespace: Some("team".into()), ..Target::default() };
+    let Application { workloads, warnings, .. } = translate(text, &target).expect("valid");
+    let [db, web] = [0, 1].map(|it| &workloads[it].definition);
+    assert_eq!(
+        (&db["id"], &web["dependencies"]),
+        (&json!("/team/shop/my-db"), &json!(["/team/shop/my-db"]))
+    );
+    let published = json!([{"port": 1, "target": 2, "protocol": "udp", "loopback": true}]);
+    let expected =
+        json!({"aliases": ["my_db", "sql", "store"], "segments": ["back"], "published": published});
+    assert_eq!(db["template"]["network"]["cluster"], expected);
+    assert_eq!(
+        web["template"]["network"]["cluster"],
+        json!({"aliases": [], "segments": ["default"]})
+    );
+    let route = &web["template"]["routes"][0];
+    assert_eq!([&route["host"], &route["path"], &route["port"]], ["a.org", "/b", "port-3000"]);
+    assert_eq!(
+        warnings.iter().map(|it| &it.key).collect::<Vec<_>>(),
+        ["services.web.hostname", "services.web.ports[0]"]
+    );
+}
+
+#[test]
+fn only_direct_members_belong_to_a_project() {
+    let names = Names::new(Some("shop"), "shop");
+    assert_eq!(
+        (names.service("tasks"), names.job("a.b")),
+        ("/shop/tasks-service".into(), "shop.a-b".into())
+    );
+    assert_eq!(
+        ["/shop/web", "/shop/blog/web", "/shops/web"].map(|it| names.of_service(it)),
+        [Some("web"), None, None]
+    );
+    assert_eq!(
+        ["shop.a", "shop.blog.a", "shop"].map(|it| names.of_job(it)),
+        [Some("a"), None, None]
+    );
+}
+
+#[test]
+fn a_local_mount_is_uploaded_unless_it_holds_data() {
+    for (mount, is_upload) in [
+        ("./site:/app", true),
+        ("./site/index.html:/data/a", true),
+        ("./site:/data:ro", true),
+        ("./site:/var/lib/db", false),
+        ("./empty:/app", false),
+        ("../absent:/app", false),
+        ("{type: bind, source: ./site, target: /data, x-mesolith: {upload: true}}", true),
+    ] {
+        let Application { workloads, notes, .. } =
+            web(&format!("volumes:\n- {mount}")).expect("valid");
+        assert_eq!(workloads[0].uploads.len(), usize::from(is_upload), "{mount}");
+        assert_eq!(workloads[0].definition["template"]["volumes"].is_null(), is_upload, "{mount}");
+        assert_eq!(notes[0].message.contains("uploaded"), is_upload, "{mount}");
+    }
+}
+
+#[test]
+fn existing_data_is_never_replaced_by_an_upload_or_an_empty_volume() {
+    let target = |service: &str, name: &str| Target {
+        volumes: vec![(service.into(), name.into())],
+        ..Target::default()
+    };
+    let bound = translate(
+        "services: {web: {image: a, volumes: ['./site:/app']}}",
+        &target("/shop/web", "app.bind"),
+    );
+    assert_eq!(
+        bound.expect("valid").workloads[0].definition["template"]["volumes"][0]["name"],
+        "app.bind"
+    );
+    let named = |volume| {
+        format!(
+            "services: {{web: {{image: a, volumes: ['data:/a']}}}}\nvolumes: {{data: {volume}}}"
+        )
+    };
+    assert!(translate(&named("{}"), &target("/shop/web", "data")).is_ok());
+    assert!(translate(&named("{}"), &target("/other/db", "data")).is_ok());
+    assert!(
+        translate(&named("{}"), &target("/shop/old", "data"))
+            .expect_err("renamed")
+            .contains("move-volumes")
+    );
+    let pinned = translate(&named("{x-mesolith: {host: a}}"), &target("/shop/web", "data"));
+    assert!(pinned.expect_err("another kind of volume").contains("export-volume"));
+}
+
+#[test]
+fn the_users_of_a_pinned_volume_run_on_its_host_and_stop_first() {
+    let own = definition("volumes: ['pinned:/a']\nscale: 3");
+    assert_eq!(
+        own["placement"]["constraints"],
+        json!([{"field": "hostname", "operator": "IS", "value": "one"}])
+    );
+    assert_eq!(
+        own["template"]["containers"][0]["mounts"][0]["source"]["external"]["name"],
+        "shop_pinned"
+    );
+    let minimum = own["update"]["minimumHealthy"].as_f64().expect("a share");
+    assert_eq!(
+        (json!((minimum * 3.0).ceil()), &own["update"]["maximumSurge"]),
+        (json!(2.0), &json!(0.0))
+    );
+}
+
+#[test]
+fn a_service_that_another_awaits_is_a_step_also_when_selected_alone() {
+    let text = "services:\n  web: {build: ., depends_on: {migrate: {condition: service_completed_successfully}}}\n  \
+                migrate: {image: a, depends_on: [db], restart: 'on-failure:2', secrets: [key]}\n  db: {image: a}\n\
+                secrets: {key: {environment: SET}}";
+    let selected = Target { services: vec!["migrate".into()], ..Target::default() };
+    let Application { workloads, secrets, .. } =
+        translate(text, &selected).expect("web is not translated");
+    let kinds: Vec<_> = workloads.iter().map(|it| (it.id.as_str(), it.kind)).collect();
+    assert_eq!(kinds, [("/shop/db", Kind::Service), ("shop.migrate", Kind::Step)]);
+    assert_eq!(workloads[1].definition["retries"], 2);
+    assert_eq!(
+        (secrets[0].name.as_str(), &secrets[0].source),
+        ("shop/key", &Source::Content("outer".into()))
+    );
+    let run = OneOff {
+        service: "db".into(),
+        name: "run-1".into(),
+        command: vec!["ls".into()],
+        ..OneOff::default()
+    };
+    let once = translate(text, &Target { one_off: Some(run), ..Target::default() })
+        .expect("valid")
+        .workloads;
+    assert_eq!((once.len(), once[0].id.as_str(), once[0].kind), (1, "shop.run-1", Kind::Step));
+    assert_eq!(
+        once[0].definition["template"]["containers"][0]["command"],
+        json!({"entrypoint": ["ls"]})
+    );
+}
+
+#[test]
+fn what_cannot_be_honoured_is_an_error_with_its_line() {
+    for (keys, cause) in [
+        ("volumes: ['/var/run/docker.sock:/a']", "no Docker daemon"),
+        ("volumes: ['./absent:/a:ro']", "does not exist"),
+        ("volumes: ['data:/a']\nscale: 2", "several instances"),
+        ("network_mode: none", "not supported"),
+        ("ports: ['10.0.0.1:80:80']", "remove the address"),
+        ("mac_address: a", "not supported"),
+        ("x-mesolith: {ingres: a}", "expected a mapping with the keys"),
+        ("x-mesolith: {ingress: a.org}", "needs `host`, and `port`"),
+        ("x-mesolith: {canaries: some}", "expected a whole number"),
+    ] {
+        let error = web(keys).expect_err(keys);
+        assert!(
+            error.starts_with("compose.yaml:4: services.web.") && error.contains(cause),
+            "{error}"
+        );
+    }
+}
+
+/// Each value must change the result, which includes the diagnostics.
+#[test]
+fn no_key_is_dropped_silently() {
+    let result = |line: &str| {
+        let text = format!(
+            "services:\n  base: {{image: a}}\n  web:\n    <<: {{image: a}}\n    {line}\nvolumes: {{data: , outside: }}\n\
+             networks: {{front: , back: }}\nsecrets: {{token: {{file: a}}, key: {{file: a}}}}\nconfigs: {{site: {{content: a}}}}"
+        );
+        let translated = translate(&text, &Target::default()).ok()?;
+        let web = translated.workloads.into_iter().find(|it| it.name == "web")?;
+        Some((web.definition, web.uploads.len(), web.needs, translated.warnings))
+    };
+    let (plain, mut unchanged) = (result(""), Vec::new());
+    for (key, values) in include_str!("keys.txt").lines().filter_map(|it| it.split_once(": ")) {
+        let lines =
+            values.split(" | ").filter(|_| key != "env_file").map(|it| format!("{key}: {it}"));
+        unchanged.extend(lines.filter(|it| result(it) == plain));
+    }
+    let defaults = [
+        "command: \"\"",
+        "command: []",
+        "command: null",
+        "ports: []",
+        "expose: [80, \"81/udp\"]",
+        "expose: [\"80\", 90-91]",
+        "healthcheck: {disable: true}",
+        "healthcheck: {test: [NONE], start_interval: 1h500ms}",
+        "restart: always",
+        "read_only: false",
+        "pull_policy: if_not_present",
+        "x-note: {a: 1}",
+    ];
+    assert_eq!(unchanged, defaults);
+}
