@@ -1,5 +1,6 @@
 //! Builds trees from the events of a YAML parser, which has the text of each scalar.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
@@ -9,6 +10,8 @@ use crate::node::{Diagnostic, Directive, Node, Place, Result, Value};
 const DEPTH_MAX: usize = 100;
 /// The maximum memory for the copies that anchors and aliases cause.
 const COPIED_BYTES_MAX: usize = 128 << 20;
+/// The maximum total of the attempts to parse one Compose file.
+const REPARSED_BYTES_MAX: usize = 16 << 20;
 /// The approximate memory of a value without its text, and of a mapping without its entries.
 const VALUE_BYTES: usize = 64;
 const MAPPING_BYTES: usize = 512;
@@ -19,8 +22,34 @@ pub fn parse(text: &str) -> Result<Vec<serde_json::Value>, Diagnostic> {
 }
 
 /// Parses all documents, which may use the tags `!reset` and `!override`.
+///
+/// Docker Compose accepts any indentation within brackets and quotes, where it has no meaning, but YAML does not. So
+/// each line that the parser rejects for that reason is indented, and the text is parsed again.
 pub(crate) fn parse_compose(text: &str, file: &str) -> Result<Vec<Node>> {
-    Reader::new(text, true).documents(file)
+    let mut lines: Vec<Cow<'_, str>> = text.split('\n').map(Cow::from).collect();
+    let (mut repaired, mut parsed_bytes) = (None::<Diagnostic>, 0);
+    loop {
+        let text = lines.join("\n");
+        parsed_bytes += text.len();
+        let error = match Reader::new(&text, true).documents(file) {
+            Ok(documents) => return Ok(documents),
+            Err(error) => error,
+        };
+        let first = match error.message.as_str() {
+            "invalid indentation" | "invalid indentation in flow construct" => {
+                error.line.saturating_sub(1)
+            }
+            "invalid indentation in quoted scalar" => error.line,
+            _ => lines.len(),
+        };
+        let line = lines.iter_mut().skip(first).find(|it| matches!(it, Cow::Borrowed(_)));
+        let Some(line) = line.filter(|_| parsed_bytes <= REPARSED_BYTES_MAX) else {
+            // After a bracket or quote that is never closed, the first error is the nearest to it.
+            return Err(repaired.filter(|it| error.key.starts_with(&it.key)).unwrap_or(error));
+        };
+        *line = format!("{:DEPTH_MAX$}{line}", "").into();
+        repaired = repaired.filter(|it| error.key.starts_with(&it.key)).or(Some(error));
+    }
 }
 
 struct Reader<'a> {

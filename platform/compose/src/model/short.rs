@@ -177,9 +177,6 @@ pub(super) fn mount(node: &Node) -> Long {
             _ => {}
         }
     }
-    if !is_bind && let Some(bind) = long.get_mut("bind") {
-        *bind.entry("create_host_path") = place.plain(false);
-    }
     Ok(Some(long))
 }
 

@@ -54,6 +54,19 @@ fn an_error_is_reported_in_the_file_that_has_it() {
 }
 
 #[test]
+fn an_unclosed_bracket_or_quote_is_reported_where_it_is() {
+    for value in ["[a", "'a"] {
+        let text =
+            format!("services:\n  web:\n    command: {value}\n    image: a\n  db:\n    image: b\n");
+        let error = error(&[("compose.yaml", &text)]);
+        assert!(
+            ["compose.yaml:3:", "compose.yaml:4:"].iter().any(|it| error.starts_with(it)),
+            "{error}"
+        );
+    }
+}
+
+#[test]
 fn a_byte_order_mark_and_crlf_are_accepted() {
     let (_root, options) = project(&[
         ("compose.yaml", "\u{feff}services:\r\n  web:\r\n    image: $A\r\n"),

@@ -29,6 +29,14 @@ volumes: {data: , outside: {external: {name: other}}, unused: {}}
 networks: {front: {internal: true}, back: {name: b, ipam: {config: [{subnet: 10.0.0.0/24}]}}}
 secrets: {token: {file: ./token}, key: {environment: SET}}
 configs: {site: {content: 'a $SET $$b'}}
+x-loose:
+  list: [
+  a, 'b',
+  ]
+  text: 'a
+  b
+
+  c'
 ";
 const DOTENV: &str = "\u{feff}# a\r\nDOT=from file # b\r\nexport QUOTED=\"a\\n\\$b $DOT\"\r\nSET=inner\r\nTAG: '$x'\r\n";
 
