@@ -15,6 +15,7 @@ mod operator;
 mod port_forward;
 mod reply;
 mod request;
+mod routes;
 mod v0;
 mod view_filter;
 mod views;
@@ -312,6 +313,17 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
     if api.config.access.operators.firewall_rules.as_ref().is_some_and(|it| it.disables(&path)) {
         return reply::text(StatusCode::FORBIDDEN, "This endpoint is disabled by --firewall-rules");
     }
+    let config = &api.config;
+    if !config.access.operators.authenticate_http_readonly
+        && let Err(cause) = protocol_server::http::rebinding::check(
+            config.ip,
+            config.hostname.as_deref(),
+            request.uri(),
+            request.headers(),
+        )
+    {
+        return reply::text(StatusCode::FORBIDDEN, cause);
+    }
     let path = path.strip_prefix("/slave(1)").unwrap_or(&path).to_owned();
     let query = request::Query::of(&request);
     let is = |prefix: &str| {
@@ -336,6 +348,8 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         Err(rejection) => return *rejection,
     };
     let reply = match () {
+        () if !routes::PREFIXES.iter().any(|it| is(it)) => reply::not_found(),
+        () if is("/routes") => routes::list(&caller, &query).unwrap_or_else(|error| *error),
         () if is("/api/v1/executor") => return executor::handle(api, &caller, request).await,
         () if is("/api/v1/resource_provider") && request.method() != Method::POST => {
             reply::only_post(request.method())

@@ -26,6 +26,7 @@ mod maintenance;
 mod man;
 mod master;
 mod migrate;
+mod namespace;
 mod outcome;
 mod people;
 mod preemption;
@@ -106,6 +107,8 @@ pub(crate) enum Verb {
     Job(job::Job),
     PortForward(service::PortForward),
     Preemption(preemption::Preemption),
+    Namespace(namespace::Namespace),
+    Admin(namespace::Admin),
     /// List, inspect and kill tasks, read their logs and run commands in their containers
     #[command(subcommand)]
     Task(Task),
@@ -225,6 +228,8 @@ impl Verb {
             Self::Job(verb) => verb.run(),
             Self::PortForward(verb) => verb.run(),
             Self::Preemption(verb) => verb.run(),
+            Self::Namespace(verb) => verb.run(),
+            Self::Admin(verb) => verb.run(),
             Self::Task(Task::List(verb)) => verb.run(),
             Self::Task(Task::Show(verb)) => verb.run(),
             Self::Task(Task::Kill(verb)) => verb.run(),

@@ -76,9 +76,20 @@ struct Set {
 }
 
 /// Amounts by name, written as `cpus:4;mem:1024`.
-type Quantities = BTreeMap<String, Scalar>;
+pub(super) type Quantities = BTreeMap<String, Scalar>;
 
-fn quantities(text: &str) -> Result<Quantities, String> {
+/// Replaces the limits of a role's quota, and keeps its guarantees.
+pub(super) async fn set_limits(
+    leader: &Leader,
+    role: &str,
+    limits: Quantities,
+) -> anyhow::Result<()> {
+    let (role, limit) = (role.to_owned(), Some(limits));
+    let set = Set { role, weight: None, guarantee: None, limit, no_quota: false, force: false };
+    set.apply(leader).await
+}
+
+pub(super) fn quantities(text: &str) -> Result<Quantities, String> {
     let parts = text.split(';').map(str::trim).filter(|part| !part.is_empty());
     let quantity = |part: &str| {
         let form = || format!("'{part}' is not of the form name:amount");

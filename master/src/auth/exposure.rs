@@ -19,6 +19,12 @@ impl Access {
         }
         let anonymous = Permissions(Rights::new(self.security.acls(), None));
         let mut exposed = Vec::new();
+        if !self.requires(Realm::Scheduler) && anonymous.may_any(Action::RunTasks) {
+            exposed.push((
+                "run commands on every agent",
+                "set --credentials and --authenticate-frameworks, or create the cluster with `mesolith init`",
+            ));
+        }
         if self.security.connect_options().credential.is_none()
             && !self.requires_any()
             && anonymous.may(Action::ChangeQuorum, None)

@@ -2,6 +2,7 @@
 
 pub(crate) mod committed;
 mod exposure;
+mod grants;
 pub(crate) mod permissions;
 pub(crate) mod rate_limit;
 pub(crate) mod tokens;
@@ -29,6 +30,7 @@ pub(crate) struct Access {
     agents: Authenticators,
     authorizer: Option<Authorizer>,
     committed: Arc<OnceLock<Weak<dyn committed::Committed>>>,
+    strict_acls: grants::StrictAcls,
 }
 
 /// Mesos's authentication realms.
@@ -170,11 +172,6 @@ impl Access {
     /// Returns the credentials that are currently accepted.
     pub(crate) fn credentials(&self) -> Arc<Credentials> {
         self.security.credentials()
-    }
-
-    /// Returns a principal's permissions under the current ACLs.
-    pub(crate) fn permissions(&self, principal: Option<&Principal>) -> Permissions {
-        Permissions(access::Rights::new(self.acls(principal), principal.map(|it| it.0.clone())))
     }
 
     /// Returns the ACLs that apply to a principal.

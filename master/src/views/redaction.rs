@@ -1,14 +1,17 @@
 //! View filtering: omits the objects that a principal's ACLs do not allow it to view.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use platform_state::namespaces::{prefix_of, prefix_of_task};
+use prost::Message;
 use protocol::access::{Action, runs_as, user_of};
-use protocol::v1::ExecutorInfo;
 use protocol::v1::master::Event;
 use protocol::v1::master::response::get_agents;
+use protocol::v1::{ExecutorInfo, FrameworkInfo};
 use statemachine::agent::{Agent, Lingering};
-use statemachine::framework::{CompletedFramework, Framework};
+use statemachine::framework::{CompletedFramework, Description, Framework};
+use statemachine::framework_capability::EVACUATES_TASKS;
 use statemachine::offer::Offer;
 use statemachine::resources::Resources;
 use statemachine::task::{Executor, Task};
@@ -43,11 +46,13 @@ impl Permissions {
             return visible;
         }
         let mut hidden: BTreeMap<AgentId, Vec<(Role, Resources)>> = BTreeMap::new();
-        let known = |id: FrameworkId| {
-            state.frameworks.get(&id).filter(|framework| self.can_view_framework(framework))
-        };
+        let known = |id: FrameworkId| state.frameworks.get(&id);
+        // A definition from before its namespace can have any role.
+        let mut serving = BTreeSet::new();
         for task in state.tasks.values() {
-            if !known(task.key.framework).is_some_and(|it| self.can_view_task(it, task)) {
+            if known(task.key.framework).is_some_and(|it| self.can_view_task(it, task)) {
+                serving.insert(task.key.framework);
+            } else {
                 visible.tasks.remove(&task.key);
                 let held = task.holds().then(|| (task.role.clone(), task.resources.clone()));
                 hidden.entry(task.agent).or_default().extend(held);
@@ -61,11 +66,18 @@ impl Permissions {
                 hidden.entry(key.agent).or_default().extend(held);
             }
         }
-        for key in state.operations.keys().filter(|key| known(key.framework).is_none()) {
+        for key in state
+            .operations
+            .keys()
+            .filter(|key| known(key.framework).is_none_or(|it| !self.can_view_framework(it)))
+        {
             visible.operations.remove(key);
         }
         for (id, framework) in &state.frameworks {
-            if known(*id).is_some() {
+            if self.can_view_framework(framework)
+                || self.serves_member(framework)
+                || serving.contains(id)
+            {
                 visible.frameworks.insert(*id, Arc::new(self.redacted_framework(framework)));
             } else {
                 visible.frameworks.remove(id);
@@ -102,8 +114,7 @@ impl Permissions {
         let known = |id: &FrameworkId| operator::framework_of(state, *id);
         let is_visible = match message {
             OperatorMessage::TaskAdded(task) | OperatorMessage::TaskUpdated(task, _) => {
-                known(&task.key.framework)
-                    .is_some_and(|it| self.can_view_framework(it) && self.can_view_task(it, task))
+                known(&task.key.framework).is_some_and(|it| self.can_view_task(it, task))
             }
             OperatorMessage::FrameworkAdded(id) | OperatorMessage::FrameworkUpdated(id) => {
                 known(id).is_some_and(|it| self.can_view_framework(it))
@@ -123,15 +134,29 @@ impl Permissions {
         self.may(Action::ViewFrameworks, Some(runs_as(None, &framework.description.user)))
     }
 
+    /// Checks whether a framework has the role of one of the principal's namespaces.
+    fn serves_member(&self, framework: &Framework) -> bool {
+        framework.description.roles.iter().any(|it| self.is_member_of(prefix_of(it)))
+    }
+
+    /// Checks whether a task or executor belongs to one of the principal's namespaces. The framework is one that the
+    /// built-in scheduler runs, or ran.
+    fn is_own(&self, framework: &Framework, id: &str) -> bool {
+        framework.description.capabilities.has(EVACUATES_TASKS)
+            && prefix_of_task(id).is_some_and(|it| self.is_member_of(it))
+    }
+
     fn can_view_task(&self, framework: &Framework, task: &Task) -> bool {
         let user = || task::user(&decode_own(&task.payload)).map(str::to_owned);
-        self.can_view_as(Action::ViewTasks, framework, user)
+        self.is_own(framework, &task.key.task)
+            || self.can_view_as(Action::ViewTasks, framework, user)
     }
 
     fn can_view_executor(&self, framework: &Framework, executor: &Executor) -> bool {
         let command = || decode_own::<ExecutorInfo>(&executor.payload).command;
         let user = || user_of(command().as_ref()).map(str::to_owned);
-        self.can_view_as(Action::ViewExecutors, framework, user)
+        self.is_own(framework, &executor.key.executor)
+            || self.can_view_as(Action::ViewExecutors, framework, user)
     }
 
     /// Authorizes viewing an object that runs as `user`, or by default as its framework's user.
@@ -142,13 +167,39 @@ impl Permissions {
         user: impl FnOnce() -> Option<String>,
     ) -> bool {
         let of_framework = || runs_as(None, &framework.description.user).to_owned();
-        self.may_all(action) || self.may(action, Some(&user().unwrap_or_else(of_framework)))
+        self.can_view_framework(framework)
+            && (self.may_all(action)
+                || self.may(action, Some(&user().unwrap_or_else(of_framework))))
     }
 
     fn redacted_framework(&self, framework: &Framework) -> Framework {
         let completed =
             framework.completed.iter().filter(|task| self.can_view_task(framework, task));
-        Framework { completed: completed.cloned().collect(), ..framework.clone() }
+        let mut visible =
+            Framework { completed: completed.cloned().collect(), ..framework.clone() };
+        if !self.can_view_framework(framework) {
+            self.hide_roles(&mut visible);
+        }
+        visible
+    }
+
+    /// Removes the names of other namespaces from a framework that only a membership shows.
+    #[expect(deprecated, reason = "legacy frameworks have only the field `role`")]
+    fn hide_roles(&self, framework: &mut Framework) {
+        let is_own = |role: &str| self.is_member_of(prefix_of(role));
+        let mut info: FrameworkInfo = decode_own(&framework.description.payload);
+        info.roles.retain(|it| is_own(it));
+        info.role.take_if(|it| !is_own(it));
+        (info.offer_filters, info.labels) = Default::default();
+        framework.description = Arc::new(Description {
+            roles: framework.description.roles.iter().filter(|it| is_own(it)).cloned().collect(),
+            minimums: BTreeMap::new(),
+            payload: info.encode_to_vec().into(),
+            ..Description::clone(&framework.description)
+        });
+        framework.suppressed =
+            framework.suppressed.iter().filter(|it| is_own(it)).cloned().collect();
+        (framework.constraints, framework.unheard, framework.outcomes) = Default::default();
     }
 
     /// Returns an agent without the reservations of hidden roles. `hidden` holds the resources of its hidden tasks and
@@ -195,7 +246,6 @@ impl Permissions {
 
 #[cfg(test)]
 mod tests {
-    use prost::Message;
     use protocol::access;
     use protocol::v1::{CommandInfo, TaskInfo};
     use statemachine::offer::Operation;

@@ -16,7 +16,7 @@ pub(crate) const PORT_MIN: u16 = 1024;
 const PARAMETERS: &str = "add-host annotation cap-drop cpus dns dns-option dns-search domainname \
     entrypoint expose group-add health-cmd health-interval health-retries health-start-period \
     health-timeout hostname init interactive label memory no-healthcheck pids-limit pull read-only \
-    rm shm-size stop-signal stop-timeout tmpfs tty user workdir";
+    rm seed-volume shm-size stop-signal stop-timeout tmpfs tty user workdir";
 /// Docker's default capabilities, apart from `NET_RAW` and `MKNOD`.
 const CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE \
     SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
@@ -96,6 +96,8 @@ fn is_harmless(Parameter { key, value }: &Parameter) -> bool {
     match key.as_str() {
         // Without a value, a variable would come from the agent's environment.
         "env" => name.is_some(),
+        // Without a source, the volume is anonymous.
+        "volume" => !value.contains(':'),
         "cap-add" => is_listed(CAPABILITIES, value.to_ascii_uppercase().trim_start_matches("CAP_")),
         "ulimit" => name.is_some_and(|it| is_listed(ULIMITS, it)),
         "sysctl" => name.is_some_and(|it| it.starts_with("net.") && !it.contains('/')),

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use scheduler_admission::json::Fields;
 use scheduler_core::template::{
-    Amount, Artifact, Command, Container, ExternalVolume, Image, Labels, Mount, MountSource,
-    NamedNetwork, Network, Parameter, Resources, Runtime, Seconds, Template, Variable,
+    Amount, Artifact, CLUSTER_NETWORK, ClusterNetwork, Command, Container, ExternalVolume, Image,
+    Labels, Mount, MountSource, NamedNetwork, Network, Parameter, Resources, Runtime, Seconds,
+    Template, Variable,
 };
 use serde_json::Value;
 
@@ -149,6 +150,9 @@ fn network(container: &Value) -> Network {
     let first = first.map(|name| NamedNetwork { name, labels: Labels::new() });
     let named: Vec<NamedNetwork> = first.into_iter().chain(others).collect();
     match container["network"].text() {
+        _ if matches!(&named[..], [it] if it.name == CLUSTER_NETWORK) => {
+            Network::Cluster(ClusterNetwork::default())
+        }
         "USER" => Network::Named(named),
         _ if container["type"] == "MESOS" && !named.is_empty() => Network::Named(named),
         "BRIDGE" => Network::Bridge { labels: Labels::new() },

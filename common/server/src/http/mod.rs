@@ -2,6 +2,7 @@
 
 pub mod gzip;
 pub mod query;
+pub mod rebinding;
 pub mod request_log;
 
 use std::time::Duration;

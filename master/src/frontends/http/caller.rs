@@ -12,6 +12,9 @@ use crate::leader::Caller;
 use crate::service::caller::cut;
 use crate::service::master::Master;
 
+/// The header in which a follower passes its client's IP address to the leader.
+pub(crate) const CLIENT: &str = "mesolith-client";
+
 /// The client's IP address. The server adds it to the extensions of each request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer(pub(crate) IpAddr);
@@ -25,6 +28,11 @@ pub(crate) fn authenticated(parts: &Parts) -> Option<&Principal> {
     parts.extensions.get::<Authenticated>().map(|Authenticated(principal)| principal)
 }
 
+/// Returns the address of a request's connection.
+pub(crate) fn peer(parts: &Parts) -> Option<IpAddr> {
+    parts.extensions.get::<Peer>().map(|Peer(address)| address.to_canonical())
+}
+
 /// Returns the permissions of a request's sender.
 pub(crate) fn permissions(master: &Master, parts: &Parts) -> Permissions {
     master.access.permissions(authenticated(parts))
@@ -32,12 +40,15 @@ pub(crate) fn permissions(master: &Master, parts: &Parts) -> Permissions {
 
 /// Identifies an operator by the user name in its Basic credentials, if any, and by its address.
 pub(crate) fn operator(parts: &Parts) -> Caller {
-    let origin = parts.extensions.get::<Peer>().map(|Peer(address)| address.to_canonical());
+    let client = parts.headers.get(CLIENT).and_then(|it| it.to_str().ok()?.parse::<IpAddr>().ok());
+    // Any client can send the header, so the address of the connection is recorded as well.
+    let origin = peer(parts)
+        .map(|peer| client.map_or_else(|| peer.to_string(), |it| format!("{it} via {peer}")));
     let named = || user(authorization(&parts.headers)).map(|name| Principal::from(cut(&name)));
     Caller {
         principal: authenticated(parts).cloned().or_else(named),
         is_proven: authenticated(parts).is_some(),
-        origin: origin.map(|address| address.to_string().into()),
+        origin: origin.map(Into::into),
     }
 }
 

@@ -7,11 +7,13 @@ mod compress;
 mod cross_site;
 pub(crate) mod document;
 pub(crate) mod leader;
+mod members;
 pub(crate) mod misspelled;
 pub(crate) mod outcome;
 pub(crate) mod read;
 mod receive;
 pub(crate) mod route;
+mod routes;
 pub(crate) mod token;
 
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{Method, Request, Response};
 use hyper::body::Body as _;
+use protocol_server::http::rebinding;
 use protocol_server::http::request_log::RequestLog;
 
 use body::ApiError;
@@ -29,6 +32,7 @@ use caller::Authenticated;
 pub(crate) use caller::Peer;
 use route::Route;
 
+use crate::auth::Realm;
 use crate::frontends::classic;
 use crate::frontends::classic::files;
 use crate::frontends::extensions::events;
@@ -59,7 +63,8 @@ pub(crate) async fn handle(master: Arc<Master>, request: Request<Upload>) -> Res
     let mut response = response.map(|body| token::limit(&master, &parts, body));
     read::mark_now(&master, &mut response);
     cross_site::restrict_reads(&parts, response.headers_mut());
-    let mut response = compress::compress(&master, &parts.headers, response).await;
+    let response = compress::compress(&master, &parts.headers, response).await;
+    let mut response = members::while_authorized(&master, &parts, response);
     if is_head {
         strip_body(&mut response);
     }
@@ -128,6 +133,11 @@ async fn admit(master: &Master, parts: &mut Parts) -> Result<Route, ApiError> {
         && let Some(principal) = master.access.authenticate(realm, &parts.headers).await?
     {
         parts.extensions.insert(Authenticated(principal));
+        members::admit(master, realm, parts)?;
+    } else if !master.access.requires(Realm::ReadOnly) {
+        let (ip, hostname) = (master.config.ip, master.config.hostname.as_deref());
+        rebinding::check(ip, hostname, &parts.uri, &parts.headers)
+            .map_err(|cause| ApiError::Forbidden(cause.into()))?;
     }
     cross_site::check(parts)?;
     Ok(route)
@@ -160,6 +170,7 @@ async fn dispatch(
         Route::Tasks | Route::Volumes => {
             Ok(Box::pin(tasks::handle(master, route, parts, Payload::Complete(body))).await)
         }
+        Route::Routes => routes::handle(master, parts),
         Route::Ping => Ok(marathon::ping(parts)),
         Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),
         Route::Files(endpoint) => Box::pin(files::handle(master, endpoint, parts)).await,

@@ -26,6 +26,8 @@ pub(crate) enum Route {
     Tasks,
     /// Relays to the agent of a volume.
     Volumes,
+    /// The list of routes.
+    Routes,
     /// The HTTP API of Mesos-DNS.
     Dns,
     /// The APIs of services and jobs.
@@ -78,7 +80,7 @@ pub(crate) enum Endpoint {
 }
 
 /// The routed paths, without the optional `/master` prefix.
-const ROUTES: &[(&str, Route)] = &[
+pub(super) const ROUTES: &[(&str, Route)] = &[
     ("api/v1/scheduler", Route::Scheduler),
     ("api/v1", Route::Operator),
     ("api/auth", Route::Auth),
@@ -95,6 +97,7 @@ const ROUTES: &[(&str, Route)] = &[
     ("events", Route::Events),
     ("ready", Route::Ready),
     ("backup", Route::Backup),
+    ("routes", Route::Routes),
     ("scheduler", Route::Workloads(Api::Chronos)),
     ("v1/scheduler", Route::Workloads(Api::Chronos)),
     ("v1/hosts", Route::Dns),
@@ -168,6 +171,7 @@ impl Route {
             Self::Auth => return None,
             Self::Workloads(_) | Self::Tasks | Self::Volumes => Realm::Services,
             Self::Prometheus
+            | Self::Routes
             | Self::Explain
             | Self::Unhealthy
             | Self::Events

@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio_util::either::Either;
 
 use crate::frontends::http::body::{ApiError, Body, boxed, buffered};
+use crate::frontends::http::caller;
 use crate::service::master::Master;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -33,6 +34,7 @@ const NOT_FORWARDED: &[&str] = &[
     "expect",
     "host",
     "keep-alive",
+    caller::CLIENT,
     "origin",
     "referer",
     "sec-fetch-site",
@@ -74,6 +76,9 @@ pub(crate) async fn forward(
         .uri(path)
         .header(VIA, FORWARDED)
         .header(ACCEPT, JSON);
+    if let Some(address) = caller::peer(client) {
+        request = request.header(caller::CLIENT, address.to_string());
+    }
     for (name, value) in &client.headers {
         if !NOT_FORWARDED.contains(&name.as_str()) {
             request = request.header(name, value);

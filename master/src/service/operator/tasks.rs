@@ -5,13 +5,16 @@ use std::time::Duration;
 use protocol::access::Action;
 use protocol::pb;
 use protocol::v1::{DurationInfo, KillPolicy};
+use scheduler_api::TaskAccess;
 use statemachine::TaskKey;
 use statemachine::task::Kill;
 
 use super::{Change, OperatorError};
+use crate::service::builtin::Snapshot;
 use crate::service::master::Master;
 
-/// Kills a task as its scheduler would. Requires permission to tear down its framework.
+/// Kills a task as its scheduler would. Requires permission to tear down its framework, or to operate its
+/// namespace.
 pub(crate) async fn kill(
     master: &Master,
     change: &Change,
@@ -23,7 +26,14 @@ pub(crate) async fn kill(
     let state = master.committed.state();
     let framework = state.framework_by_wire_id(framework_id).ok_or_else(unknown)?;
     let principal = framework.description.principal.as_deref().unwrap_or_default();
-    change.check(Action::TeardownFrameworks, Some(principal))?;
+    let is_operator = change.permissions.namespaces().next().is_some() && {
+        let snapshot = Snapshot::latest(master);
+        let context = snapshot.context(master, &change.permissions);
+        context.authorize_task(framework.id, task_id, TaskAccess::Kill).is_ok()
+    };
+    if !is_operator {
+        change.check(Action::TeardownFrameworks, Some(principal))?;
+    }
     let key = TaskKey { framework: framework.id, task: task_id.into() };
     if !state.tasks.contains_key(&key) {
         return Err(unknown());

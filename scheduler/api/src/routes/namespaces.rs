@@ -82,8 +82,8 @@ fn level(given: MemberLevel) -> Result<Level, Error> {
 fn check_not_caller(context: Context<'_>, member: &str) -> Result<(), Error> {
     check_administrator(context.permissions).map_err(Error::Forbidden)?;
     let platform = &context.state.platform;
-    let is_lasting = platform.nodes != platform_state::nodes::State::default()
-        || platform.namespaces.is_administrator(member, [""; 0]);
+    let is_lasting =
+        platform.nodes.is_managed() || platform.namespaces.is_administrator(member, [""; 0]);
     if context.permissions.principal() == Some(member) && !is_lasting {
         return Err(Error::Conflict(format!(
             "'{member}' could lose its other permissions; run `mesolith admin add {member}` first"
@@ -122,7 +122,7 @@ fn set_member(
 fn administrators(context: Context<'_>, _: &str) -> Result<Administrators, Error> {
     check_administrator(context.permissions).map_err(Error::Forbidden)?;
     let platform = &context.state.platform;
-    let managed = platform.nodes != platform_state::nodes::State::default();
+    let managed = platform.nodes.is_managed();
     let added = platform.namespaces.administrators().map(|it| &**it);
     let all: std::collections::BTreeSet<&str> =
         added.chain(managed.then_some(FIRST_ADMINISTRATOR)).collect();

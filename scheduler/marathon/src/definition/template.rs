@@ -3,9 +3,9 @@
 use scheduler_admission::json::Fields;
 use scheduler_core::model::Kind;
 use scheduler_core::template::{
-    Amount, Artifact, Command, Container, Disk, ExternalVolume, Image, Ipc, IpcMode, Labels, Limit,
-    Limits, Linux, Mount, MountSource, NamedNetwork, Network, Parameter, Pod, Port, Resources,
-    Rule, Runtime, Seccomp, Seconds, Template, Variable, Volume,
+    Amount, Artifact, CLUSTER_NETWORK, ClusterNetwork, Command, Container, Disk, ExternalVolume,
+    Image, Ipc, IpcMode, Labels, Limit, Limits, Linux, Mount, MountSource, NamedNetwork, Network,
+    Parameter, Pod, Port, Resources, Rule, Runtime, Seccomp, Seconds, Template, Variable, Volume,
 };
 use serde_json::Value;
 
@@ -132,6 +132,13 @@ fn network(networks: &[Value]) -> Network {
     let named =
         |it: &Value| NamedNetwork { name: it["name"].text().into(), labels: labels(&it["labels"]) };
     match networks.first() {
+        Some(it)
+            if networks.len() == 1
+                && it["mode"] == "container"
+                && it["name"] == CLUSTER_NETWORK =>
+        {
+            Network::Cluster(ClusterNetwork::default())
+        }
         Some(it) if it["mode"] == "container" => {
             Network::Named(networks.iter().map(named).collect())
         }

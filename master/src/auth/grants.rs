@@ -1,0 +1,103 @@
+//! Derives a principal's permissions from the ACLs, its memberships, and whether the cluster is managed.
+
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+
+use platform_state::namespaces::{FIRST_ADMINISTRATOR, Level, is_node};
+use protocol::access::{Acls, Action, Rights};
+use statemachine::Principal;
+
+use super::{Access, Permissions};
+
+static NOTHING: LazyLock<Arc<Acls>> =
+    LazyLock::new(|| Arc::new(r#"{"permissive":false}"#.parse().expect("these ACLs are valid")));
+
+/// The latest ACLs of `--acls`, and the same without a permissive default.
+#[derive(Clone, Debug, Default)]
+pub(super) struct StrictAcls(Arc<Mutex<Option<[Arc<Acls>; 2]>>>);
+
+/// What the replicated state says about a principal.
+enum Standing {
+    /// The cluster is not managed, and the principal never was a member. Only the ACLs apply.
+    Unknown,
+    Administrator,
+    Node,
+    /// It has only what an entry of the ACLs or one of these memberships grants.
+    Limited(Vec<(Arc<str>, bool)>),
+}
+
+impl StrictAcls {
+    fn of(&self, acls: Arc<Acls>) -> Arc<Acls> {
+        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.take_if(|[given, _]| !Arc::ptr_eq(given, &acls));
+        let [_, strict] = cached.get_or_insert_with(|| {
+            let strict = Arc::new(acls.denying_by_default());
+            [acls, strict]
+        });
+        strict.clone()
+    }
+}
+
+impl Access {
+    /// Returns a principal's current permissions.
+    pub(crate) fn permissions(&self, principal: Option<&Principal>) -> Permissions {
+        let with = |acls| Rights::new(acls, principal.map(|it| it.0.clone()));
+        Permissions(match self.standing(principal) {
+            Standing::Unknown => with(self.acls(principal)),
+            Standing::Administrator => with(None),
+            Standing::Node => with(Some(NOTHING.clone())),
+            Standing::Limited(namespaces) => {
+                let acls = match self.acls(principal) {
+                    // A module decides for each principal, so its default is deliberate.
+                    Some(acls) if self.authorizer.is_some() => acls,
+                    Some(acls) => self.strict_acls.of(acls),
+                    None => NOTHING.clone(),
+                };
+                with(Some(acls)).with_namespaces(namespaces)
+            }
+        })
+    }
+
+    /// Returns whether the principal's permissions depend on the replicated state.
+    pub(crate) fn has_standing(&self, principal: &Principal) -> bool {
+        !matches!(self.standing(Some(principal)), Standing::Unknown)
+    }
+
+    fn standing(&self, principal: Option<&Principal>) -> Standing {
+        let platform = self.platform();
+        let is_managed = platform.as_ref().is_some_and(|it| it.nodes.is_managed());
+        let stranger = if is_managed { Standing::Limited(Vec::new()) } else { Standing::Unknown };
+        match (principal, platform) {
+            (Some(name), _) if is_managed && is_node(name) => Standing::Node,
+            (Some(name), _) if is_managed && &**name == FIRST_ADMINISTRATOR => {
+                Standing::Administrator
+            }
+            (Some(name), Some(platform)) => {
+                let (namespaces, groups) = (&platform.namespaces, platform.people.groups_of(name));
+                if namespaces.is_administrator(name, groups) {
+                    return Standing::Administrator;
+                }
+                namespaces.memberships_of(name, groups).map_or(stranger, |all| {
+                    let operates = |(name, level)| (name, level == Level::Operator);
+                    Standing::Limited(all.into_iter().map(operates).collect())
+                })
+            }
+            _ => stranger,
+        }
+    }
+}
+
+impl Permissions {
+    /// Returns whether the ACLs allow the principal any action.
+    pub(crate) fn has_actions(&self) -> bool {
+        Action::all().any(|it| self.may_any(it))
+    }
+
+    /// Returns whether these permissions include the memberships and the administration of earlier ones.
+    pub(crate) fn retains(&self, earlier: &Self) -> bool {
+        let administers = |it: &Self| scheduler_api::permissions::is_administrator(it);
+        let is_kept = |(name, operates): (&str, bool)| {
+            if operates { self.is_operator_of(name) } else { self.is_member_of(name) }
+        };
+        administers(self) || !administers(earlier) && earlier.namespaces().all(is_kept)
+    }
+}
