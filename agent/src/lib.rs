@@ -31,6 +31,7 @@ pub use agent_config::{
     Config, Flags, Masters, Options, ReconfigurationPolicy, accept_underscores,
 };
 pub use agent_containers::images::load::load as load_images;
+pub use agent_containers::isolators::network_helper_main;
 pub use agent_shim::allocator::ExceptInShims;
 pub use agent_shim::entry::shim_main;
 pub use agent_shim::huge_pages::disable as disable_huge_pages;

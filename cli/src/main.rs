@@ -32,6 +32,9 @@ fn main() -> ExitCode {
     if words.get(1).is_some_and(|verb| verb == "shim") {
         return ExitCode::from(agent::shim_main(&words.split_off(2)) as u8);
     }
+    if words.get(1).is_some_and(|verb| verb == network::host::helper::VERB) {
+        return ExitCode::from(agent::network_helper_main(&words.split_off(2)) as u8);
+    }
     if let (Some(git_sha), Some(time)) =
         (option_env!("MESOLITH_COMMIT"), option_env!("MESOLITH_COMMIT_TIME"))
         && let Ok(time) = time.parse()

@@ -47,6 +47,7 @@ from scenarios import (
     module_kinds,
     module_priority,
     monitoring,
+    network,
     operators,
     package,
     package_build,
@@ -120,6 +121,7 @@ SCENARIOS = {
     "discovery": discovery.run,
     "dns": dns.run,
     "dns-api": dns_api.run,
+    "network": network.run,
     "services": services.run,
     "availability": availability.run,
     "etcd": etcd.run,
@@ -167,6 +169,7 @@ SCENARIOS = {
 }
 # These are slow, or need root or software that CI does not install. They run only when named.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
+ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
 
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)

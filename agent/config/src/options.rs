@@ -63,6 +63,11 @@ pub struct Options {
     )]
     pub allow_agent_host_paths: bool,
 
+    /// Stay off the cluster network, even if the masters have turned it on. Services and jobs on that network then run
+    /// on other agents
+    #[arg(long, env = "MESOLITH_NO_CLUSTER_NETWORK", help_heading = "Service discovery")]
+    pub no_cluster_network: bool,
+
     /// Name resolution in containers.
     #[command(flatten)]
     pub cluster_dns: ClusterDnsFlags,

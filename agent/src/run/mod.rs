@@ -3,6 +3,7 @@
 mod address;
 pub(crate) mod check;
 mod cluster_dns;
+mod cluster_network;
 pub(crate) mod error;
 pub(crate) mod host_shutdown;
 mod listen;
@@ -83,6 +84,9 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let isolation =
         Isolation::choose(&config, &cgroups, startup::raise_open_files(), Arc::clone(&volumes))?;
     let (_resolver, known_masters) = cluster_dns::start(&config, &config.options.cluster_dns)?;
+    let member = Arc::clone(&isolation.network);
+    let networking = Arc::clone(&member)
+        .run(cluster_network::config(&config, address.ip(), &isolation)?, feed.clone());
     let containerizer = Arc::new(startup::containerizer(&config, address, isolation, &modules)?);
     let oversubscription =
         oversubscription.with_modules(&config.oversubscription, &modules, containerizer.clone())?;
@@ -159,10 +163,17 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         () = pruned => Ok(()),
         () = saved => Ok(()),
         () = saving_feed => Ok(()),
+        () = networking => Ok(()),
         () = health.monitor() => Ok(()),
         () = estimates => Ok(()),
         () = stop.cancelled() => Ok(()),
     };
+    // An agent that has left the cluster has no containers. One that only stops leaves their network running.
+    if !stop.is_cancelled()
+        && matches!(ended, Ok(()) | Err(RunError::Removed(_) | RunError::Gone(_)))
+    {
+        member.leave();
+    }
     if let Ok(cgroups) = cgroups {
         cgroups.leave();
     }

@@ -15,6 +15,7 @@ mod http;
 mod leader;
 mod login;
 mod names;
+mod network;
 mod operator;
 mod pinning;
 mod port_forward;

@@ -91,7 +91,8 @@ impl Plan {
         let quorum: Vec<String> = masters.iter().map(|p| localhost(*p).to_string()).collect();
         let quorum = OsString::from(quorum.join(","));
         let masters = masters.iter().enumerate().map(|(at, port)| {
-            let own = vec!["--masters".into(), quorum.clone()];
+            let own =
+                vec!["--masters".into(), quorum.clone(), "--cluster-network=on-demand".into()];
             member(work_dir, Kind::Master, at, *port, own)
         });
         let agents = agents.iter().enumerate().map(|(at, port)| {
@@ -100,6 +101,8 @@ impl Plan {
             if nix::unistd::geteuid().is_root() {
                 own.push("--containerizers=docker,mesos".into());
             }
+            // A host has one tunnel.
+            own.extend((at > 0).then(|| "--no-cluster-network".into()));
             member(work_dir, Kind::Agent, at, *port, own)
         });
         let members = masters.chain(agents).collect();

@@ -27,6 +27,7 @@ mod man;
 mod master;
 mod migrate;
 mod namespace;
+mod network;
 mod outcome;
 mod people;
 mod preemption;
@@ -106,6 +107,7 @@ pub(crate) enum Verb {
     Service(service::Service),
     Job(job::Job),
     PortForward(service::PortForward),
+    Network(network::Network),
     Preemption(preemption::Preemption),
     Namespace(namespace::Namespace),
     Admin(namespace::Admin),
@@ -227,6 +229,7 @@ impl Verb {
             Self::Service(verb) => verb.run(),
             Self::Job(verb) => verb.run(),
             Self::PortForward(verb) => verb.run(),
+            Self::Network(verb) => verb.run(),
             Self::Preemption(verb) => verb.run(),
             Self::Namespace(verb) => verb.run(),
             Self::Admin(verb) => verb.run(),

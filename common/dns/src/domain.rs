@@ -14,20 +14,13 @@ pub struct Domain(Name);
 
 impl Domain {
     /// Returns the part of `name` before this domain, in lower case, or `None` if the name is outside it.
-    ///
-    /// Bytes that no published label has become `?`, so that a dot inside a label never acts as a separator.
     pub(crate) fn strip_from(&self, name: &Name) -> Option<String> {
         let count = name.iter().count().checked_sub(self.0.iter().count())?;
         let mut suffix = name.iter().skip(count).zip(self.0.iter());
         if !suffix.all(|(label, expected)| label.eq_ignore_ascii_case(expected)) {
             return None;
         }
-        let character = |byte: &u8| match byte.to_ascii_lowercase() {
-            byte @ (b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'*') => char::from(byte),
-            _ => '?',
-        };
-        let labels = name.iter().take(count).map(|label| label.iter().map(character).collect());
-        Some(labels.collect::<Vec<String>>().join("."))
+        Some(text(name.iter().take(count)))
     }
 
     /// Appends this domain to a relative name. Returns `None` if the result is not a valid name.
@@ -38,6 +31,16 @@ impl Domain {
     pub(crate) fn name(&self) -> &Name {
         &self.0
     }
+}
+
+/// Joins labels in lower case. Bytes that no published label has become `?`, so that a dot inside a label never acts as a
+/// separator.
+pub(crate) fn text<'a>(labels: impl Iterator<Item = &'a [u8]>) -> String {
+    let character = |byte: &u8| match byte.to_ascii_lowercase() {
+        byte @ (b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'*') => char::from(byte),
+        _ => '?',
+    };
+    labels.map(|label| label.iter().map(character).collect()).collect::<Vec<String>>().join(".")
 }
 
 impl FromStr for Domain {

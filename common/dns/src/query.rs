@@ -114,6 +114,11 @@ impl Query {
         domain.strip_from(self.question().name())
     }
 
+    /// Returns the whole queried name, in lower case and without the final dot.
+    pub fn name(&self) -> String {
+        crate::domain::text(self.question().name().iter())
+    }
+
     /// Returns the requested record type.
     pub fn kind(&self) -> RecordKind {
         match self.question().query_type() {

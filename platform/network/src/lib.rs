@@ -1,4 +1,16 @@
 //! A host's part of the cluster network.
+//!
+//! The leader describes the network in the [`feed`], with the types of [`model`]. Each agent reads it into a
+//! [`directory`], and its [`host::Member`] configures the [`kernel`] accordingly.
+#![forbid(unsafe_code)]
 
+pub mod directory;
+pub mod explain;
 pub mod feed;
+pub mod host;
+pub mod kernel;
 pub mod model;
+pub mod names;
+pub mod policy;
+#[cfg(test)]
+mod testing;

@@ -26,6 +26,12 @@ pub const FINDINGS_TOPIC: &str = "network-findings";
 pub const NAME: &str = "mesolith-cluster";
 /// The label of a `NetworkInfo` that names the container's workload.
 pub const WORKLOAD_LABEL: &str = "mesolith.workload";
+/// The UDP port of the VXLAN tunnels.
+pub const VXLAN_PORT: u16 = 8473;
+/// The UDP port of the WireGuard tunnels.
+pub const WIREGUARD_PORT: u16 = 51_873;
+/// The port of the name server on a host's gateway address. Containers reach it as port 53.
+pub const DNS_PORT: u16 = 8453;
 
 /// What all hosts share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,6 +171,8 @@ pub struct Status {
     pub error: Option<String>,
     /// What works only in part, such as a published port that is in use.
     pub warnings: Vec<String>,
+    /// The published ports that a host program uses.
+    pub blocked: Vec<HostPort>,
 }
 
 /// A request that an agent tests connections.

@@ -25,11 +25,12 @@ impl Context<'_> {
     /// Returns whether a definition with an image is on the cluster network unless it names another.
     pub fn is_network_default(&self) -> bool {
         let platform = &self.state.platform;
-        match self.options.network {
-            NetworkMode::On => true,
-            NetworkMode::OnDemand => false,
-            NetworkMode::Off => platform.network.settings.is_some(),
-        }
+        platform.nodes.is_managed()
+            || match self.options.network {
+                NetworkMode::On => true,
+                NetworkMode::OnDemand => false,
+                NetworkMode::Off => platform.network.settings.is_some(),
+            }
     }
 
     /// Completes a template that names no network. A workload that is on the host network stays there.

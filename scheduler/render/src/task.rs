@@ -38,6 +38,10 @@ pub(crate) fn render(
         linux,
     } = of;
     generated.retain(|name, _| !environment.contains_key(name));
+    // Programs bind to `HOST`, and no port of the agent leads to a container on the cluster network.
+    if shared.template.network.cluster().is_some() {
+        generated.remove("HOST");
+    }
     let generated = generated.into_iter().map(|(name, value)| plain(name, value));
     let variables = generated.chain(environment.iter().map(variable)).collect();
     let limit = |(name, limit): (&str, Limit)| {

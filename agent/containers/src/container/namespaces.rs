@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 
 use agent_sys::kernel::open_process;
+pub(crate) use network::kernel::in_network;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::statfs::{NSFS_MAGIC, statfs};
@@ -72,19 +73,6 @@ pub(crate) fn persist(file: &Path, kind: &str, flag: CloneFlags) -> io::Result<(
         .join()
         .map_err(|_| io::Error::other("the thread creating the namespace panicked"))?
         .map_err(Into::into)
-}
-
-/// Runs `work` on a temporary thread in the network namespace at `namespace`.
-pub(crate) fn in_network<T: Send>(
-    namespace: &Path,
-    work: impl FnOnce() -> io::Result<T> + Send,
-) -> io::Result<T> {
-    let enter_and_run = || {
-        setns(File::open(namespace)?, CloneFlags::CLONE_NEWNET)?;
-        work()
-    };
-    let done = std::thread::scope(|scope| scope.spawn(enter_and_run).join());
-    done.map_err(|_| io::Error::other("the thread entering the network namespace panicked"))?
 }
 
 /// Returns whether a namespace is mounted at `file`.

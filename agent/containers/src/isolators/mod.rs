@@ -29,6 +29,7 @@ use protocol::v1;
 
 pub use self::linux::seccomp::{default_seccomp_profile_error, seccomp_profile_errors};
 pub use self::network::cluster_dns::Resolver;
+pub use self::network::helper::network_helper_main;
 use crate::container::{Container, RunningParent};
 
 /// Enforces one limit or namespace. Every method must be idempotent, because it may be called again after an agent

@@ -9,6 +9,7 @@ use agent_config::docker::{DockerFlags, DockerUser};
 use agent_config::isolation::{IsolatorKind, LauncherKind};
 use agent_shim::cgroups::{Cgroups, Subsystem, files};
 use agent_sys::rlimit::Limit;
+use network::host::Member;
 
 use super::Isolator;
 use super::cgroups::TrackingCgroups;
@@ -163,6 +164,8 @@ pub struct Isolation {
     pub optional: Vec<IsolatorKind>,
     /// The directories that are hidden from tasks.
     pub hidden: AgentDirectories,
+    /// Attaches containers to the cluster network.
+    pub network: Arc<Member>,
     /// Present if containers can have mount namespaces.
     pub(crate) docker: Option<DockerSupport>,
     /// Why containers cannot have mount namespaces, although the flags imply them.
@@ -211,6 +214,7 @@ impl Isolation {
             volumes,
             enabled: Vec::new(),
         };
+        let network = Arc::new(Member::new(&config.work_dir));
         let wanted = [config.isolation.wanted(), config.implied_isolators()].concat();
         let (mut isolators, mut mounts_error) = (Vec::new(), None);
         for entry in ISOLATORS {
@@ -226,7 +230,7 @@ impl Isolation {
                     };
                     let built = match requires.filter(|it| !is_met(it)) {
                         Some(missing) => Err(format!("requires the isolator {missing}")),
-                        None => build_optional(kind, config, cgroups, &hidden),
+                        None => build_optional(kind, config, cgroups, (&hidden, &network)),
                     };
                     match built {
                         Ok(isolator) => {
@@ -265,7 +269,7 @@ impl Isolation {
         tracing::info!(isolators = names.join(","), "isolators enabled");
         let docker =
             context.enabled.contains(&IsolatorKind::FileSystem).then(|| DockerSupport::new(config));
-        Ok(Self { isolators, optional: context.enabled, hidden, docker, mounts_error })
+        Ok(Self { isolators, optional: context.enabled, hidden, network, docker, mounts_error })
     }
 
     pub(crate) fn has(&self, kind: IsolatorKind) -> bool {
@@ -330,7 +334,7 @@ fn build_optional(
     kind: IsolatorKind,
     config: &Flags,
     cgroups: &Result<Arc<Cgroups>, String>,
-    hidden: &AgentDirectories,
+    (hidden, network): (&AgentDirectories, &Arc<Member>),
 ) -> Result<Box<dyn Isolator>, String> {
     kernel_support::check(kind)?;
     let flags = &config.isolation;
@@ -339,7 +343,9 @@ fn build_optional(
         IsolatorKind::FileSystem => Box::new(LinuxFilesystem::new(config, hidden)?),
         IsolatorKind::Strict => Box::new(Strict { work_dir: config.work_dir.clone() }),
         IsolatorKind::OwnIpc => Box::new(IpcNamespace::new(&config.linux, &config.work_dir)?),
-        IsolatorKind::Network => Box::new(Networks::new(&config.network, &config.work_dir)?),
+        IsolatorKind::Network => {
+            Box::new(Networks::new(&config.network, &config.work_dir, Arc::clone(network))?)
+        }
         IsolatorKind::Ports => Box::new(Ports::new(config)),
         IsolatorKind::PortMapping => Box::new(PortMapping::new(config)?),
         IsolatorKind::Devices => Box::new(Devices::new(cgroups?, config.linux.allowed_devices())?),

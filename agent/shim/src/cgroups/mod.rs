@@ -27,6 +27,7 @@ use std::path::{Path, PathBuf};
 use agent_model::container_id;
 use agent_sys::directory_id;
 
+pub use self::systemd::leave as leave_service;
 use self::tree::Tree;
 
 /// A cgroup subsystem (controller).

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 const MOUNT: &str = "/sys/fs/cgroup";
 
 /// Moves a process, and so its future children, out of its systemd service, if it is in one.
-pub(crate) fn leave(pid: u32) -> io::Result<()> {
+pub fn leave(pid: u32) -> io::Result<()> {
     let mount = Path::new(MOUNT);
     let is_unified = mount.join("cgroup.controllers").exists();
     let cgroups = fs::read_to_string(format!("/proc/{pid}/cgroup"))?;

@@ -3,6 +3,7 @@
 mod differences;
 mod file;
 mod logs;
+pub(super) mod network;
 mod source;
 mod template;
 

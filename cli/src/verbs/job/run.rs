@@ -13,6 +13,7 @@ use super::apply::print;
 use super::control::start;
 use super::target::find;
 use crate::client::Leader;
+use crate::verbs::definitions::network::NetworkFlag;
 use crate::verbs::definitions::{amount, container, number, pair, placement, seconds};
 
 /// Create or replace a job without a file
@@ -109,6 +110,9 @@ pub(super) struct Define {
     #[arg(long)]
     user: Option<String>,
 
+    #[command(flatten)]
+    network: NetworkFlag,
+
     /// Print the number of the run instead of waiting for it
     #[arg(long, short)]
     detach: bool,
@@ -132,10 +136,11 @@ impl Define {
                 "it has a schedule or parents, which this would remove; use `job start`, or another name"
             );
         }
-        let (path, body) = (
+        let (path, mut body) = (
             format!("jobs?dryRun={}", self.dry_run),
             DefineJobs { jobs: vec![self.definition()?] },
         );
+        self.network.apply(leader, &mut body.jobs[0].template).await?;
         let response = leader.change_workloads(Method::PUT, &path, &body).await?;
         if self.runs_now() && !self.dry_run {
             start(leader, &self.name, "", self.detach).await

@@ -124,6 +124,7 @@ impl fmt::Display for Report {
                 ("Command", &outline.command),
                 ("Image", if images.is_empty() { &outline.image } else { &images }),
                 ("Resources", &outline.resources),
+                ("Network", &network_of(&self.0)),
                 ("Role", &service.role),
                 ("Version", &service.version),
                 ("Deployment", service.deployment.as_deref().unwrap_or_default()),
@@ -136,6 +137,24 @@ impl fmt::Display for Report {
         )?;
         section(f, &self.0.instances)
     }
+}
+
+/// Describes how clients reach a service on the cluster network.
+fn network_of(service: &Service) -> String {
+    let (Some(address), Some(settings)) = (&service.address, service.template.network.cluster())
+    else {
+        return String::new();
+    };
+    let name = format!("{} ({address})", network::names::full_name(&service.summary.id));
+    let published = settings.published.iter().map(|it| {
+        format!(
+            "port {} published at {}{}",
+            it.target,
+            if it.loopback { "127.0.0.1:" } else { "" },
+            it.name()
+        )
+    });
+    std::iter::once(name).chain(published).collect::<Vec<_>>().join(", ")
 }
 
 impl List {

@@ -16,6 +16,7 @@ use super::deploy::{DeployFlags, Submission};
 use super::target::ServiceId;
 use super::volumes::VolumeFlag;
 use crate::client::Leader;
+use crate::verbs::definitions::network::ServiceNetworkFlags;
 use crate::verbs::definitions::{amount, container, pair, placement, seconds};
 
 const EXAMPLES: &str = "\
@@ -59,7 +60,7 @@ pub(super) struct Run {
     #[arg(long)]
     image: Option<String>,
 
-    /// Named port; repeatable. With a container port, the service runs on the bridge [default: one port]
+    /// Named port; repeatable. Off the cluster network, a container port selects the bridge [default: one port]
     #[arg(long, value_name = "NAME[:CONTAINER_PORT]")]
     port: Vec<String>,
 
@@ -109,6 +110,9 @@ pub(super) struct Run {
     deadline: Seconds,
 
     #[command(flatten)]
+    network: ServiceNetworkFlags,
+
+    #[command(flatten)]
     flags: DeployFlags,
 
     /// Shell command. Several words are joined with spaces
@@ -118,8 +122,12 @@ pub(super) struct Run {
 
 impl Run {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let body = DefineServices { services: vec![self.definition()?] };
-        self.flags.deploy(leader, &[Submission::new(Method::PUT, "services".into(), &body)]).await
+        let mut body = DefineServices { services: vec![self.definition()?] };
+        self.network.apply(leader, &mut body.services[0].template).await?;
+        let submission = Submission::new(Method::PUT, "services".into(), &body);
+        let code = self.flags.deploy(leader, &[submission]).await?;
+        self.network.report_blocked_ports(leader, &self.id.0).await;
+        Ok(code)
     }
 
     fn definition(&self) -> anyhow::Result<ServiceDefinition> {

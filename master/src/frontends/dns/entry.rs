@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use protocol::v1::container_info::docker_info;
 use protocol::v1::{self, ContainerInfo, FrameworkInfo, TaskInfo, TaskStatus};
 use statemachine::framework::Framework;
 use statemachine::resources::{Name, Value};
@@ -13,6 +14,8 @@ use crate::wire::convert::{self, decode_own};
 /// Bounds the records of a task that is allocated a large range of ports.
 const PORTS_MAX: usize = 100;
 const ADDRESSES_MAX: usize = 16;
+/// The default bridges of the agent and of Marathon, which have the same subnet on every host.
+const BRIDGES: [&str; 2] = ["bridge", "mesos-bridge"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Protocol {
@@ -40,6 +43,10 @@ pub(super) struct TaskEntry {
     pub(super) has_health_check: bool,
     /// The container's addresses, if it reported any.
     pub(super) addresses: Vec<IpAddr>,
+    /// Whether the container is on a bridge, whose addresses lead elsewhere on every other host.
+    pub(super) is_on_bridge: bool,
+    /// The addresses that only clients on its own host receive.
+    pub(super) local_addresses: Vec<IpAddr>,
     /// The discovery ports, or else the allocated ports.
     pub(super) ports: Vec<Port>,
     /// The allocated ports, named after the discovery ports that they are or map to.
@@ -56,7 +63,11 @@ impl TaskEntry {
         let dotted = labels::dotted(discovery.name()).filter(|dotted| *dotted != label);
         let instance = labels::instance(&label, &task.key.task, task.agent);
         let declared = discovery.ports.unwrap_or_default().ports;
-        let (ports, agent_ports) = ports(task, &declared, &info.container.unwrap_or_default());
+        let container = info.container.unwrap_or_default();
+        let (ports, agent_ports) = ports(task, &declared, &container);
+        let (addresses, is_on_bridge) = addresses(task);
+        let is_docker_bridge =
+            container.docker.is_some_and(|it| it.network() == docker_info::Network::Bridge);
         Some(Self {
             names: [label]
                 .into_iter()
@@ -66,21 +77,39 @@ impl TaskEntry {
             instance: format!("{instance}.{framework}"),
             task_name: info.name.clone(),
             has_health_check: info.health_check.is_some(),
-            addresses: addresses(task),
+            addresses,
+            is_on_bridge: is_on_bridge || is_docker_bridge,
+            local_addresses: Vec::new(),
             ports,
             agent_ports,
         })
     }
+
+    /// Publishes the agent's address and ports instead of the container's.
+    pub(super) fn keep_addresses_local(&mut self) {
+        self.local_addresses = std::mem::take(&mut self.addresses);
+        self.ports.clone_from(&self.agent_ports);
+    }
 }
 
-fn addresses(task: &Task) -> Vec<IpAddr> {
+/// Returns the container's addresses, and whether they are on a bridge. Those of other networks take precedence.
+fn addresses(task: &Task) -> (Vec<IpAddr>, bool) {
     let mut statuses = task.statuses.iter().rev().map(|it| decode_own::<TaskStatus>(&it.payload));
     let container =
         statuses.find_map(|it| it.container_status.filter(|it| !it.network_infos.is_empty()));
-    let networks = container.unwrap_or_default().network_infos;
+    let (bridges, others): (Vec<_>, Vec<_>) = container
+        .unwrap_or_default()
+        .network_infos
+        .into_iter()
+        .partition(|it| BRIDGES.contains(&it.name()));
+    let is_on_bridge = others.is_empty() && !bridges.is_empty();
+    let networks = if is_on_bridge { bridges } else { others };
     let reported = networks.iter().flat_map(|network| &network.ip_addresses);
     let addresses = reported.filter_map(|it| it.ip_address().parse::<IpAddr>().ok());
-    addresses.filter(|address| !address.is_unspecified()).take(ADDRESSES_MAX).collect()
+    (
+        addresses.filter(|address| !address.is_unspecified()).take(ADDRESSES_MAX).collect(),
+        is_on_bridge,
+    )
 }
 
 fn ports(task: &Task, declared: &[v1::Port], container: &ContainerInfo) -> (Vec<Port>, Vec<Port>) {

@@ -45,6 +45,8 @@ pub(super) struct Group {
     members: Vec<Member>,
     /// Sorted and distinct.
     pub(super) addresses: Vec<IpAddr>,
+    /// The sorted addresses on bridges, by the address of their host.
+    pub(super) local: HashMap<IpAddr, Vec<IpAddr>>,
     /// Built by the first SRV query.
     endpoints: Option<HashMap<ServiceName, Vec<Endpoint>>>,
 }
@@ -52,7 +54,17 @@ pub(super) struct Group {
 impl Group {
     pub(super) fn new(scope: Scope, members: Vec<Member>) -> Self {
         let addresses = sorted(members.iter().flat_map(|it| it.addresses(scope)).copied());
-        Self { scope, members, addresses, endpoints: None }
+        let mut local = HashMap::<_, Vec<_>>::new();
+        for member in members.iter().filter(|it| !it.entry.local_addresses.is_empty()) {
+            for host in &member.agent {
+                local
+                    .entry(*host)
+                    .or_default()
+                    .extend(member.entry.local_addresses.iter().copied());
+            }
+        }
+        local.values_mut().for_each(|it: &mut Vec<IpAddr>| it.sort_unstable());
+        Self { scope, members, addresses, local, endpoints: None }
     }
 
     /// Returns the names that have SRV records.

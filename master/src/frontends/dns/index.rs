@@ -66,6 +66,9 @@ impl Index {
             framework.and_then(|framework| TaskEntry::new(task, &framework.name))
         {
             entry.addresses = self.sources.select(task, &entry.addresses);
+            if entry.is_on_bridge && !self.sources.has_routed_bridges() {
+                entry.keep_addresses_local();
+            }
             self.names.extend(name_keys(&entry, &task.key));
             self.tasks.insert(task.key.clone(), Arc::new(entry));
         }

@@ -23,6 +23,14 @@ impl Default for IpSources {
 }
 
 impl IpSources {
+    /// Returns whether the operator asks for the addresses of Docker's bridge, as with flannel, which routes them.
+    pub(super) fn has_routed_bridges(&self) -> bool {
+        self.0
+            .iter()
+            .take_while(|source| **source != IpSource::Host)
+            .any(|it| *it == IpSource::Docker)
+    }
+
     /// Returns the task's own addresses, given those of its networks. Without any, its name has the agent's.
     pub(super) fn select(&self, task: &Task, of_networks: &[IpAddr]) -> Vec<IpAddr> {
         let sources = self.0.iter().take_while(|source| **source != IpSource::Host);

@@ -124,10 +124,12 @@ impl Discovery {
         view.updated_at.is_some().then_some(view)
     }
 
-    fn answer(&self, query: &Query, name: &str) -> Response {
+    fn answer(&self, query: &Query, name: &str, client: IpAddr) -> Response {
         let Some(mut view) = self.current() else { return query.fail() };
         let began = Instant::now();
-        let answer = view.zone.lookup(name, query.kind(), query.records_max());
+        let (kind, count) = (query.kind(), query.records_max());
+        let answer = view.zone.lookup_local(client, name, kind, count);
+        let answer = answer.or_else(|| view.zone.lookup(name, kind, count));
         view.lookup_time = view.lookup_time.max(began.elapsed());
         query.answer(&self.flags.dns_domain, self.flags.dns_ttl.as_secs() as u32, answer)
     }
@@ -179,8 +181,10 @@ impl Handler for Discovery {
     fn handle(&self, query: &Query, client: IpAddr) -> Action {
         let forwards = self.flags.forwards_for(client);
         match query.name_in(&self.flags.dns_domain) {
-            Some(name) if forwards => Action::Respond(self.answer(query, &name).with_recursion()),
-            Some(name) => Action::Respond(self.answer(query, &name)),
+            Some(name) if forwards => {
+                Action::Respond(self.answer(query, &name, client).with_recursion())
+            }
+            Some(name) => Action::Respond(self.answer(query, &name, client)),
             None if forwards => Action::Forward(Arc::clone(&self.resolvers)),
             None => Action::Respond(query.refuse()),
         }

@@ -137,6 +137,19 @@ impl Zone {
             .or_else(|| self.is_ancestor(on_agent.unwrap_or(name)).then(Answer::default))
     }
 
+    /// Returns the addresses of the tasks with this name that are on a bridge of the client's own host, if there are any.
+    pub(super) fn lookup_local(
+        &mut self,
+        client: IpAddr,
+        name: &str,
+        kind: RecordKind,
+        count: usize,
+    ) -> Option<Answer> {
+        let addresses =
+            select(self.group(Scope::Container, name)?.local.get(&client)?, kind, count);
+        Some(Answer { addresses, services: Vec::new() })
+    }
+
     fn lookup_tasks(
         &mut self,
         scope: Scope,

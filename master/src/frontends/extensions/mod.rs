@@ -5,6 +5,7 @@ pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod held;
 pub(crate) mod kill_task;
+pub(crate) mod network;
 pub(crate) mod prometheus;
 pub(crate) mod ready;
 pub(crate) mod takeover;

@@ -157,6 +157,7 @@ async fn dispatch(
         Route::Unhealthy => Box::pin(unhealthy::handle(master, parts)).await,
         Route::Takeover => Box::pin(takeover::handle(master, parts, &body)).await,
         Route::KillTask => Box::pin(kill_task::handle(master, parts, &body)).await,
+        Route::Network => Box::pin(super::extensions::network::handle(master, parts, &body)).await,
         Route::Explain => Box::pin(explain::handle(master, parts)).await,
         Route::Prometheus => Box::pin(prometheus::handle(master, parts)).await,
         Route::Ready => Box::pin(ready::handle(master)).await,

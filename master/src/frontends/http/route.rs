@@ -17,6 +17,8 @@ pub(crate) enum Route {
     Unhealthy,
     Takeover,
     KillTask,
+    /// The cluster network.
+    Network,
     Events,
     Ready,
     Backup,
@@ -86,6 +88,7 @@ pub(super) const ROUTES: &[(&str, Route)] = &[
     ("api/auth", Route::Auth),
     ("api/tasks", Route::Tasks),
     ("api/volumes", Route::Volumes),
+    ("api/network", Route::Network),
     ("api/workloads", Route::Workloads(Api::Workloads)),
     ("metrics/snapshot", Route::Classic(Endpoint::MetricsSnapshot)),
     ("metrics", Route::Prometheus),
@@ -169,7 +172,7 @@ impl Route {
             Self::Ready | Self::Backup | Self::Ping => return None,
             // Its handler authenticates.
             Self::Auth => return None,
-            Self::Workloads(_) | Self::Tasks | Self::Volumes => Realm::Services,
+            Self::Network | Self::Workloads(_) | Self::Tasks | Self::Volumes => Realm::Services,
             Self::Prometheus
             | Self::Routes
             | Self::Explain

@@ -94,6 +94,7 @@ fn is_needed(master: &Master, machines: &Machines) -> bool {
     };
     machines.cluster.state.cluster.feature_level >= FeatureLevel::WORKLOADS
         && match master.config.options.services.network() {
+            _ if state.platform.nodes.is_managed() => true,
             NetworkMode::On => true,
             NetworkMode::OnDemand => is_used(),
             NetworkMode::Off => false,

@@ -53,6 +53,7 @@ impl States<'_> {
     pub(super) fn service(self, service: &Service) -> Option<Described> {
         let (id, platform) = (service.id.as_str(), &self.scheduler.platform);
         let mut workload = Workload {
+            namespace: platform.namespaces.namespace_of(id).map(ToString::to_string),
             address: platform.network.addresses.get(id).copied(),
             is_replicated: !matches!(service.current.scale, Scale::Count(0 | 1)),
             ..workload(id.to_owned(), settings_of(service)?)
@@ -77,7 +78,7 @@ impl States<'_> {
 
     pub(super) fn job(self, job: &Job) -> Option<Described> {
         let path = format!("/{}", job.name.replace('.', "/"));
-        let namespace = None::<&str>;
+        let namespace = self.scheduler.platform.namespaces.namespace_of_job(&job.name);
         let mut workload = Workload {
             namespace: namespace.map(ToString::to_string),
             ..workload(path, job.spec.task.template.network.cluster()?)

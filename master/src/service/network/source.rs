@@ -8,12 +8,12 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use network::feed::Table;
 use network::model::{HOSTS, Host, MASTERS, PROBES, SETTINGS, Settings, WORKLOADS};
-use scheduler_core::State;
 use scheduler_core::model::{JobName, Path};
-use statemachine::agent::Agent;
+use scheduler_core::{State, ingress};
 
 use super::endpoints::{Described, States};
 use crate::quorum::replica::Machines;
+use crate::service::builtin::Snapshot;
 use crate::service::feed_source::Source;
 use crate::service::master::Master;
 
@@ -56,7 +56,7 @@ impl NetworkSource {
         let (old, new) = (&before.platform, &after.platform);
         let has_lost_host = changed(&old.network.hosts, &new.network.hosts)
             .any(|it| !new.network.hosts.contains_key(&it));
-        if has_lost_host || old.namespaces != new.namespaces {
+        if has_lost_host || !old.namespaces.names().eq(new.namespaces.names()) {
             self.services.extend(after.services.keys().cloned());
             self.jobs.extend(after.jobs.keys().cloned());
         }
@@ -99,6 +99,8 @@ pub(super) fn changed<'a, K: Ord + Clone, V: PartialEq>(
 }
 
 fn update_hosts(master: &Master, states: States<'_>, table: &mut Table) {
+    let (constraints, snapshot) =
+        (ingress::constraints(states.scheduler), Snapshot::latest(master));
     let hosts = states.scheduler.platform.network.hosts.iter().map(|(id, host)| {
         let agent = states.cluster.agents.get(id);
         let host = Host {
@@ -106,7 +108,8 @@ fn update_hosts(master: &Master, states: States<'_>, table: &mut Table) {
             address: host.address,
             subnet: host.subnet,
             public_key: host.public_key.as_deref().map(str::to_owned),
-            publishes: agent.is_some_and(|it| publishes(states.scheduler, it)),
+            publishes: agent
+                .is_some_and(|it| ingress::selects_by(&constraints, snapshot.view(), it)),
         };
         (id.0, host)
     });
@@ -115,11 +118,6 @@ fn update_hosts(master: &Master, states: States<'_>, table: &mut Table) {
     let hosts = addresses.iter().filter_map(|it| protocol::address::split(it));
     let masters: BTreeSet<Ipv4Addr> = hosts.filter_map(|(host, _)| host.parse().ok()).collect();
     table.set(MASTERS, &masters);
-}
-
-/// Returns whether an agent serves published ports.
-fn publishes(_: &State, _: &Agent) -> bool {
-    true
 }
 
 /// Replaces all keys with a prefix.

@@ -130,6 +130,8 @@ body! {
         #[serde(flatten)]
         pub summary: ServiceSummary,
         pub framework_id: Option<String>,
+        /// Its stable address on the cluster network.
+        pub address: Option<String>,
         pub template: Template,
         /// The current version as `PUT services` takes it.
         pub spec: ServiceDefinition,

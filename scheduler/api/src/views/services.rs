@@ -109,6 +109,7 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service 
     types::Service {
         summary: summary(context, service, &mut 1),
         framework_id: context.framework().map(|it| it.wire_id.to_string()),
+        address: state.platform.network.addresses.get(service.id.as_str()).map(ToString::to_string),
         template: Template::clone(&current.spec.template),
         spec: ServiceDefinition::of(&service.id, &current.spec, current.scale),
         definition: marathon::with_instances(&service.id, &current.spec, current.scale),

@@ -90,12 +90,17 @@ impl FromStr for Route {
 }
 
 impl super::Template {
-    /// Returns it without its routes.
+    /// Returns it without its routes and its settings on the cluster network, which running tasks do not depend on.
     pub fn unrouted(&self) -> Cow<'_, Self> {
-        if self.routes.is_empty() {
+        let plain = self
+            .network
+            .cluster()
+            .map(|_| super::Network::Cluster(super::ClusterNetwork::default()));
+        if self.routes.is_empty() && plain.is_none() {
             return Cow::Borrowed(self);
         }
-        Cow::Owned(Self { routes: Vec::new(), ..self.clone() })
+        let network = plain.unwrap_or_else(|| self.network.clone());
+        Cow::Owned(Self { routes: Vec::new(), network, ..self.clone() })
     }
 
     /// Returns the position among all ports of the TCP port that a route names.

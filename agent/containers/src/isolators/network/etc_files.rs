@@ -65,7 +65,7 @@ impl EtcFiles {
         }
         let mut resolv_conf = read(&source("resolv.conf"))?;
         let nameservers = settings.nameservers.iter().map(ToString::to_string).collect();
-        let dns = Dns {
+        let mut dns = Dns {
             nameservers,
             search: settings.search,
             options: settings.options,
@@ -73,6 +73,13 @@ impl EtcFiles {
         };
         if dns != Dns::default() {
             let defaults = resolver::parse(&String::from_utf8_lossy(&resolv_conf));
+            if resolver::is_on_cluster_network(&defaults) {
+                dns.nameservers.clear();
+                if !dns.search.is_empty() {
+                    dns.search.retain(|it| it != ".");
+                    dns.search.insert(0, defaults.search[0].clone());
+                }
+            }
             resolv_conf = resolver::format(&resolver::or(dns, defaults)).into_bytes();
         }
         let files =

@@ -4,6 +4,7 @@ pub(crate) mod bandwidth;
 pub(crate) mod cluster_dns;
 pub(crate) mod cni;
 pub(crate) mod etc_files;
+pub(super) mod helper;
 mod kernel;
 pub(crate) mod port_mapping;
 pub(crate) mod ports;

@@ -32,6 +32,11 @@ pub(super) fn on_loopback() -> Option<Ipv4Addr> {
     of_host().nameservers.iter().filter_map(|it| it.parse().ok()).find(Ipv4Addr::is_loopback)
 }
 
+/// Returns whether these are the settings of the cluster network, whose name server forwards all other names.
+pub(super) fn is_on_cluster_network(dns: &Dns) -> bool {
+    dns.search.first().is_some_and(|it| it == network::names::SEARCH_DOMAIN)
+}
+
 /// Fills the empty fields of `dns` from `defaults`.
 pub(super) fn or(dns: Dns, defaults: Dns) -> Dns {
     let list = |own: Vec<String>, default| if own.is_empty() { default } else { own };

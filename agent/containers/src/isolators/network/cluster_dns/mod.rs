@@ -45,6 +45,9 @@ impl ClusterDns {
         };
         let current = etc_files::read(&current.unwrap_or(resolver::HOST_FILE.into()))?;
         let dns = resolver::parse(&String::from_utf8_lossy(&current));
+        if resolver::is_on_cluster_network(&dns) {
+            return Ok(None);
+        }
         let gateway = spec.network.as_deref().and_then(cni::gateway);
         // Only the host routes the resolver's address, and only its own addresses can be bound.
         if gateway.is_some_and(|gateway| UdpSocket::bind((gateway, 0)).is_err()) {

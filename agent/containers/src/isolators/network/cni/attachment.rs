@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::config::{Network, maps_ports};
 use super::host_ports::{Port, Ports};
 use super::plugin::{self, PluginError};
-use super::{bridge, port_mapper};
+use super::{bridge, cluster, port_mapper};
 use crate::container::namespaces;
 use crate::isolators::network::kernel::conntrack;
 use crate::isolators::network::kernel::links::Links;
@@ -48,6 +48,7 @@ pub(super) enum Mapped {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PluginContext<'a> {
     pub(super) plugins: &'a [PathBuf],
+    pub(super) cluster: &'a network::host::Member,
     pub(super) container_id: &'a str,
     /// Path of the container's network namespace.
     pub(super) namespace: &'a Path,
@@ -177,6 +178,10 @@ impl Attachment {
             (bridge::PLUGIN, _) => {
                 bridge::delete(context.namespace, &self.interface).map(unchanged)
             }
+            (cluster::PLUGIN, "ADD") => {
+                cluster::add(context.cluster, &config, context.namespace, &self.interface)
+            }
+            (cluster::PLUGIN, _) => context.cluster.detach(context.namespace).map(unchanged),
             (port_mapper::PLUGIN, "ADD") => {
                 port_mapper::add(&config, &owner, &self.addresses()).map(unchanged)
             }
@@ -263,6 +268,7 @@ mod tests {
         let lock = File::create_new(directory.path().join("lock")).expect("a file");
         attachment.add(PluginContext {
             plugins: &plugins,
+            cluster: &network::host::Member::default(),
             container_id: "c",
             namespace,
             lock: &lock,

@@ -6,6 +6,7 @@
 
 mod attachment;
 mod bridge;
+mod cluster;
 mod config;
 mod detach;
 mod host_ports;
@@ -34,6 +35,7 @@ use agent_model::layout::NETWORKS;
 use agent_shim::container::spec::Spec;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use network::host::Member;
 use nix::sched::CloneFlags;
 use protocol::v1;
 use rustix::fs::{FlockOperation, flock};
@@ -61,6 +63,7 @@ pub(crate) struct Networks {
     directory: PathBuf,
     plugins: Vec<PathBuf>,
     flags: Arc<NetworkFlags>,
+    cluster: Arc<Member>,
     /// See [`Self::container_lock`].
     locks: Arc<Mutex<HashMap<String, Weak<Mutex<()>>>>>,
     ports: Arc<HostPorts>,
@@ -72,13 +75,18 @@ pub(crate) struct Networks {
 
 impl Networks {
     /// Fails if network namespaces are unavailable.
-    pub(crate) fn new(flags: &NetworkFlags, work_dir: &Path) -> Result<Self, String> {
+    pub(crate) fn new(
+        flags: &NetworkFlags,
+        work_dir: &Path,
+        cluster: Arc<Member>,
+    ) -> Result<Self, String> {
         namespaces::check("net")?;
         let plugins = std::env::split_paths(&flags.network_cni_plugins_dir).collect();
         Ok(Self {
             directory: work_dir.join(NETWORKS),
             plugins,
             flags: Arc::new(flags.clone()),
+            cluster,
             locks: Arc::default(),
             ports: Arc::default(),
             failures: Arc::default(),
@@ -102,7 +110,13 @@ impl Networks {
         namespace: &'a Path,
         lock: &'a File,
     ) -> PluginContext<'a> {
-        PluginContext { plugins: &self.plugins, container_id: id, namespace, lock }
+        PluginContext {
+            plugins: &self.plugins,
+            cluster: &self.cluster,
+            container_id: id,
+            namespace,
+            lock,
+        }
     }
 
     /// Returns whether the attachment is complete: `hosts` is written last, and a reboot destroys the namespace.
@@ -171,6 +185,7 @@ impl Networks {
         let mut named = BTreeSet::new();
         for (number, info) in requested.iter().enumerate() {
             let network = match self.find(info.name()) {
+                _ if info.name() == network::model::NAME => cluster::network(info, container),
                 Err(_) if info.name() == bridge::NETWORK => self.default_bridge()?,
                 Err(_) if info.name() == NONE && info.port_mappings.is_empty() => continue,
                 found => found?,

@@ -12,16 +12,16 @@
   when: mesolith_deb | length > 0
 
 # The package only recommends these, and Ansible installs no recommendations with it.
-- name: Install what agents need for bridge networks and image pulls
+- name: Install what agents need for networks and image pulls
   when: _mesolith_is_agent | bool
   block:
-    - name: Install iptables and CA certificates
+    - name: Install iptables, nftables and CA certificates
       ansible.builtin.apt:
-        name: [iptables, ca-certificates]
+        name: [iptables, nftables, ca-certificates]
   rescue:
     - name: Retry with current package lists
       ansible.builtin.apt:
-        name: [iptables, ca-certificates]
+        name: [iptables, nftables, ca-certificates]
         update_cache: true
 
 - name: Copy the certificates

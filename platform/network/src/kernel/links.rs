@@ -18,67 +18,71 @@ use netlink_packet_route::route::{
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage as Message};
 
+use super::in_network;
 use super::netlink::Netlink;
-use crate::container::namespaces::in_network;
 
-pub(super) const CREATE: u16 = NLM_F_CREATE | NLM_F_EXCL;
-pub(super) const REPLACE: u16 = NLM_F_CREATE | NLM_F_REPLACE;
+/// The flags of a request that fails if the object exists.
+pub const CREATE: u16 = NLM_F_CREATE | NLM_F_EXCL;
+/// The flags of a request that replaces an existing object.
+pub const REPLACE: u16 = NLM_F_CREATE | NLM_F_REPLACE;
 const ETHERNET_MTU: u32 = 1500;
 
 /// The interfaces of one network namespace.
 #[derive(Debug)]
-pub(crate) struct Links(pub(super) Netlink);
+pub struct Links(pub Netlink);
 
 /// A veth pair between the host and a container.
 #[derive(Debug)]
-pub(crate) struct Veth<'a> {
+pub struct Veth<'a> {
     /// The start of the host end's name, which ends with the container's address.
-    pub(crate) prefix: &'a str,
-    pub(crate) namespace: &'a Path,
+    pub prefix: &'a str,
+    /// The path of the container's network namespace.
+    pub namespace: &'a Path,
     /// The name of the container's end.
-    pub(crate) interface: &'a str,
-    pub(crate) mtu: u32,
+    pub interface: &'a str,
+    /// The MTU of both ends.
+    pub mtu: u32,
 }
 
 impl Links {
-    pub(crate) fn of_host() -> io::Result<Self> {
+    /// Opens the calling thread's network namespace.
+    pub fn of_host() -> io::Result<Self> {
         Netlink::open(None).map(Self)
     }
 
-    pub(crate) fn of(namespace: &Path) -> io::Result<Self> {
+    /// Opens the network namespace that is mounted at a path.
+    pub fn of(namespace: &Path) -> io::Result<Self> {
         in_network(namespace, Self::of_host)
     }
 
-    pub(super) fn change(&self, flags: u16, message: Message) -> io::Result<()> {
+    /// Sends a change, and waits for its acknowledgement.
+    pub fn change(&self, flags: u16, message: Message) -> io::Result<()> {
         self.0.request(NLM_F_ACK | flags, message, drop)
     }
 
-    pub(super) fn index(&self, name: &str) -> io::Result<u32> {
+    /// Returns the index of an interface.
+    pub fn index(&self, name: &str) -> io::Result<u32> {
         self.0.interface_index(name)
     }
 
-    pub(crate) fn set_up(&self, name: &str) -> io::Result<()> {
+    /// Brings an interface up.
+    pub fn set_up(&self, name: &str) -> io::Result<()> {
         let mut message = link(name, []);
         (message.header.flags, message.header.change_mask) = (LinkFlags::Up, LinkFlags::Up);
         self.change(0, Message::SetLink(message))
     }
 
     /// Creates an interface unless it exists, and brings it up.
-    pub(crate) fn ensure(
-        &self,
-        name: &str,
-        kind: InfoKind,
-        setting: LinkAttribute,
-    ) -> io::Result<()> {
+    pub fn ensure(&self, name: &str, kind: InfoKind, setting: LinkAttribute) -> io::Result<()> {
         let kind = LinkAttribute::LinkInfo(vec![LinkInfo::Kind(kind)]);
         is_new(self.change(CREATE, Message::NewLink(link(name, [kind, setting]))))?;
         self.set_up(name)
     }
 
     /// Deletes an interface if it exists.
-    pub(crate) fn delete(&self, name: &str) -> io::Result<()> {
+    pub fn delete(&self, name: &str) -> io::Result<()> {
         match self.change(0, Message::DelLink(link(name, []))) {
-            Err(error) if error.raw_os_error() == Some(libc::ENODEV) => Ok(()),
+            Err(error) if error.raw_os_error() == Some(nix::libc::ENODEV) => Ok(()),
             result => result,
         }
     }
@@ -86,7 +90,7 @@ impl Links {
     /// Creates a veth pair for the first free address, and returns the address and the host end's name.
     ///
     /// Interface names are unique, so the pair itself reserves the address among all agents of the host.
-    pub(crate) fn claim_address(
+    pub fn claim_address(
         &self,
         veth: &Veth<'_>,
         candidates: impl Iterator<Item = Ipv4Addr>,
@@ -112,7 +116,7 @@ impl Links {
     }
 
     /// Adds an interface to a bridge, in hairpin mode so that a container can reach its own host ports.
-    pub(crate) fn join_bridge(&self, name: &str, bridge: &str) -> io::Result<()> {
+    pub fn join_bridge(&self, name: &str, bridge: &str) -> io::Result<()> {
         let controller = LinkAttribute::Controller(self.index(bridge)?);
         self.change(0, Message::SetLink(link(name, [controller])))?;
         let hairpin = InfoPortData::BridgePort(vec![InfoBridgePort::HairpinMode(true)]);
@@ -121,12 +125,7 @@ impl Links {
     }
 
     /// Assigns the address `local`, with a route to `peers`.
-    pub(crate) fn add_address(
-        &self,
-        name: &str,
-        local: Ipv4Addr,
-        peers: Ipv4Net,
-    ) -> io::Result<()> {
+    pub fn add_address(&self, name: &str, local: Ipv4Addr, peers: Ipv4Net) -> io::Result<()> {
         let mut message = AddressMessage::default();
         message.header.family = AddressFamily::Inet;
         message.header.prefix_len = peers.prefix_len();
@@ -141,7 +140,7 @@ impl Links {
     }
 
     /// Returns the first IPv4 address of an interface, if both exist.
-    pub(crate) fn address(&self, name: &str) -> io::Result<Option<Ipv4Net>> {
+    pub fn address(&self, name: &str) -> io::Result<Option<Ipv4Net>> {
         let Ok(index) = self.index(name) else { return Ok(None) };
         let mut found = None;
         self.0.request(NLM_F_DUMP, Message::GetAddress(AddressMessage::default()), |message| {
@@ -156,13 +155,13 @@ impl Links {
     }
 
     /// Selects the source address of connections to the local address `destination`.
-    pub(crate) fn set_local_source(
+    pub fn set_local_source(
         &self,
         name: &str,
         destination: Ipv4Addr,
         source: Ipv4Addr,
     ) -> io::Result<()> {
-        let mut message = route(libc::RT_TABLE_LOCAL, RouteType::Local);
+        let mut message = route(nix::libc::RT_TABLE_LOCAL, RouteType::Local);
         (message.header.scope, message.header.destination_prefix_length) = (RouteScope::Host, 32);
         message.attributes = vec![
             RouteAttribute::Destination(RouteAddress::Inet(destination)),
@@ -173,8 +172,8 @@ impl Links {
     }
 
     /// Adds a default route unless there is one.
-    pub(crate) fn add_default_route(&self, gateway: Ipv4Addr, source: Ipv4Addr) -> io::Result<()> {
-        let mut message = route(libc::RT_TABLE_MAIN, RouteType::Unicast);
+    pub fn add_default_route(&self, gateway: Ipv4Addr, source: Ipv4Addr) -> io::Result<()> {
+        let mut message = route(nix::libc::RT_TABLE_MAIN, RouteType::Unicast);
         message.attributes = vec![
             RouteAttribute::Gateway(RouteAddress::Inet(gateway)),
             RouteAttribute::PrefSource(RouteAddress::Inet(source)),
@@ -184,12 +183,12 @@ impl Links {
 }
 
 /// Derives a MAC address from an IP address, so that ARP caches stay valid when the IP address is reused.
-pub(crate) fn mac_address(address: Ipv4Addr) -> LinkAttribute {
+pub fn mac_address(address: Ipv4Addr) -> LinkAttribute {
     LinkAttribute::Address([[0x02, 0x6d].as_slice(), &address.octets()].concat())
 }
 
 /// Lists the destinations and interfaces of the host's main IPv4 routing table.
-pub(crate) fn routes() -> Vec<(Ipv4Net, String)> {
+pub fn routes() -> Vec<(Ipv4Net, String)> {
     let table = fs::read_to_string("/proc/thread-self/net/route").unwrap_or_default();
     let parse = |line: &str| {
         let columns: Vec<_> = line.split_whitespace().collect();
@@ -202,33 +201,33 @@ pub(crate) fn routes() -> Vec<(Ipv4Net, String)> {
 }
 
 /// Reads a numeric sysfs property of the named interface, or else of the one with the default route.
-pub(crate) fn uplink_property(name: Option<&str>, property: &str) -> Option<u32> {
+pub fn uplink_property(name: Option<&str>, property: &str) -> Option<u32> {
     let default = || Some(routes().into_iter().find(|(to, _)| to.prefix_len() == 0)?.1);
     let name = name.map(str::to_owned).or_else(default)?;
     fs::read_to_string(format!("/sys/class/net/{name}/{property}")).ok()?.trim().parse().ok()
 }
 
 /// Returns the MTU for container interfaces: the uplink's, at most that of Ethernet.
-pub(crate) fn container_mtu(uplink: Option<&str>) -> u32 {
+pub fn container_mtu(uplink: Option<&str>) -> u32 {
     uplink_property(uplink, "mtu").map_or(ETHERNET_MTU, |mtu| mtu.min(ETHERNET_MTU))
 }
 
 /// Converts the result of an exclusive creation to whether the object was created.
-pub(super) fn is_new(result: io::Result<()>) -> io::Result<bool> {
+pub fn is_new(result: io::Result<()>) -> io::Result<bool> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
         result => result.map(|()| true),
     }
 }
 
-fn link(name: &str, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
+pub(super) fn link(name: &str, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
     let mut message = LinkMessage::default();
     message.attributes.push(LinkAttribute::IfName(name.to_owned()));
     message.attributes.extend(attributes);
     message
 }
 
-fn route(table: u8, kind: RouteType) -> RouteMessage {
+pub(super) fn route(table: u8, kind: RouteType) -> RouteMessage {
     let mut message = RouteMessage::default();
     message.header.address_family = AddressFamily::Inet;
     message.header.protocol = RouteProtocol::Boot;

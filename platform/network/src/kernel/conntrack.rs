@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP};
 use netlink_packet_netfilter::conntrack::{
-    ConntrackAttribute, ConntrackMessage, IPTuple, ProtoTuple, Protocol, Tuple,
+    ConntrackAttribute, ConntrackMessage, IPTuple, ProtoTuple, Protocol, Status, Tuple,
 };
 use netlink_packet_netfilter::{
     NetfilterHeader, NetfilterMessage, NetfilterMessageInner, NetfilterProtoFamily,
@@ -17,20 +17,22 @@ use super::netlink::Netlink;
 
 /// One direction of a tracked flow.
 #[derive(Debug, Default)]
-struct Direction {
-    is_datagram: bool,
-    source: Option<IpAddr>,
-    destination: Option<IpAddr>,
-    port: u64,
+pub(super) struct Direction {
+    pub(super) is_datagram: bool,
+    /// Whether a packet has passed in this direction. Set only for the reply.
+    pub(super) is_seen: bool,
+    pub(super) source: Option<IpAddr>,
+    pub(super) destination: Option<IpAddr>,
+    pub(super) port: u64,
 }
 
 /// Deletes the flows that are forwarded from these port ranges to a container with these addresses.
-pub(crate) fn flush_forwarded(ports: &[(u64, u64)], addresses: &[IpAddr]) {
+pub fn flush_forwarded(ports: &[(u64, u64)], addresses: &[IpAddr]) {
     flush(ports, |_, reply| reply.source.is_some_and(|it| addresses.contains(&it)));
 }
 
 /// Deletes the flows that reached these port ranges of the host before they were forwarded.
-pub(crate) fn flush_host_ports(ports: &[(u64, u64)]) {
+pub fn flush_host_ports(ports: &[(u64, u64)]) {
     let is_local = |address| std::net::UdpSocket::bind((address, 0)).is_ok();
     flush(ports, |original, reply| {
         original.destination == reply.source && original.destination.is_some_and(is_local)
@@ -50,7 +52,7 @@ fn flush(ports: &[(u64, u64)], is_stale: impl Fn(&Direction, &Direction) -> bool
     }
 }
 
-fn delete(is_selected: &dyn Fn(&Direction, &Direction) -> bool) -> io::Result<()> {
+pub(super) fn delete(is_selected: &dyn Fn(&Direction, &Direction) -> bool) -> io::Result<()> {
     let socket = Netlink::open(Some(NETFILTER))?;
     let request = |family, inner: ConntrackMessage| {
         NetfilterMessage::new(NetfilterHeader::new(family, 0, 0), inner)
@@ -70,6 +72,7 @@ fn delete(is_selected: &dyn Fn(&Direction, &Direction) -> bool) -> io::Result<()
                 _ => {}
             }
         }
+        reply.is_seen = flow.iter().any(|it| matches!(it, ConntrackAttribute::CtaStatus(status) if status.contains(Status::SeenReply)));
         if is_selected(&original, &reply) {
             flow.retain(|part| matches!(part, ConntrackAttribute::CtaTupleOrig(_)));
             found.push(request(message.header.family, ConntrackMessage::Delete(flow)));

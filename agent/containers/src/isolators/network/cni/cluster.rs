@@ -1,0 +1,50 @@
+//! The built-in plugin behind the cluster network, which the agent's [`network::host::Member`] implements.
+
+use std::io;
+use std::net::IpAddr;
+
+use network::host::{Attached, Container};
+use network::model::{NAME, WORKLOAD_LABEL};
+use network::names::SEARCH_DOMAIN;
+use protocol::v1;
+use serde_json::{Value, json};
+
+use super::config::Network;
+use crate::container::docker_dns::DockerDns;
+use crate::isolators::network::resolver;
+
+pub(super) const PLUGIN: &str = "mesolith-cluster";
+
+/// Describes the network for one container.
+pub(super) fn network(info: &v1::NetworkInfo, container: &crate::container::Container) -> Network {
+    let mut labels = info.labels.iter().flat_map(|it| &it.labels);
+    let workload = labels.find(|it| it.key == WORKLOAD_LABEL).map(v1::Label::value);
+    // An invalid parameter fails the launch elsewhere.
+    let servers = DockerDns::of(container.info.as_ref()).unwrap_or_default().nameservers;
+    let plugins = vec![json!({ "type": PLUGIN, "workload": workload, "nameServers": servers })];
+    Network { name: NAME.to_owned(), version: "1.0.0".to_owned(), plugins }
+}
+
+/// Connects a namespace, and returns the CNI result.
+pub(super) fn add(
+    member: &network::host::Member,
+    config: &Value,
+    namespace: &std::path::Path,
+    interface: &str,
+) -> io::Result<Value> {
+    let servers = serde_json::from_value::<Vec<IpAddr>>(config["nameServers"].clone());
+    let container = Container {
+        namespace: namespace.to_owned(),
+        workload: config["workload"].as_str().map(str::to_owned),
+        name_servers: servers.unwrap_or_default(),
+        ..Container::default()
+    };
+    let Attached { address, gateway } = member.attach(container, interface)?;
+    let host = resolver::of_host();
+    let domains = [SEARCH_DOMAIN.to_owned(), host.domain].into_iter().chain(host.search);
+    let search: Vec<_> = domains.filter(|it| !["", "."].contains(&it.as_str())).collect();
+    Ok(json!({
+        "ips": [{ "address": format!("{address}/32"), "gateway": gateway }],
+        "dns": { "nameservers": [gateway], "search": search, "options": host.options },
+    }))
+}

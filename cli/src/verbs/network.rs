@@ -1,0 +1,169 @@
+//! `mesolith network`: shows and configures the cluster network, and explains a failed connection.
+
+use std::fmt;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use network::explain::{Configuration, HostOverview, Overview, ServiceOverview, Step};
+use serde::Serialize;
+
+use super::details::section;
+use super::{Masters, block_on};
+use crate::exit;
+use crate::plain::plain;
+use crate::table::{self, Row, or_dash};
+
+/// Show and configure the network between containers, and explain a failed connection
+#[derive(Debug, Args)]
+pub(crate) struct Network {
+    #[command(flatten)]
+    masters: Masters,
+
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Show the settings, the hosts with their problems, and the services with their addresses
+    Show {
+        /// Print JSON instead of text
+        #[arg(long)]
+        json: bool,
+    },
+    /// Turn the network on, or change its settings
+    Configure {
+        /// Addresses of all services and containers, from /8 to /20. It can change only while no container is on the
+        /// network [default: the current one, or 10.208.0.0/12]
+        #[arg(long, value_name = "CIDR")]
+        range: Option<ipnet::Ipv4Net>,
+
+        /// Prefix length of each agent's subnet [default: 22, or 24 in a range below /14]
+        #[arg(long, value_name = "BITS")]
+        subnet_prefix: Option<u8>,
+
+        /// Encrypt the traffic between hosts with WireGuard. Every agent then needs `wg` [default: unchanged, or off]
+        #[arg(long, value_parser = ["on", "off"])]
+        encryption: Option<String>,
+    },
+    /// Check the name, the policy, the endpoints, the tunnels and the port of a connection; exit with 1 if one fails
+    Explain {
+        /// Service or job that connects
+        from: String,
+
+        /// Name that it connects to, or a service's id. With a TCP port, a connection is opened
+        #[arg(value_name = "TO[:PORT]")]
+        to: String,
+
+        /// Print JSON instead of text
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+impl Network {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let leader = &self.masters.leader();
+        block_on(Box::pin(async {
+            match self.verb {
+                Verb::Show { json } => {
+                    let overview =
+                        leader.network_overview().await.context("cannot show the network")?;
+                    table::print_report(&Report(overview), json)?;
+                }
+                Verb::Configure { range, subnet_prefix, encryption } => {
+                    let settings = Configuration {
+                        range,
+                        subnet_prefix,
+                        encryption: encryption.map(|it| it == "on"),
+                    };
+                    leader
+                        .configure_network(&settings)
+                        .await
+                        .context("cannot change the network")?;
+                }
+                Verb::Explain { from, to, json } => {
+                    let explained = leader.explain_connection(&from, &to).await;
+                    let steps = explained.context("cannot explain the connection")?.steps;
+                    table::print(&steps, json)?;
+                    if steps.iter().any(|it| !it.ok) {
+                        return Ok(exit::FAILED.into());
+                    }
+                }
+            }
+            Ok(ExitCode::SUCCESS)
+        }))
+    }
+}
+
+fn optional(value: Option<impl ToString>) -> String {
+    or_dash(&value.map(|it| it.to_string()).unwrap_or_default())
+}
+
+impl Row for Step {
+    const HEADINGS: &'static [&'static str] = &["CHECK", "RESULT", "DETAIL"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.subject.clone(),
+            if self.ok { "ok" } else { "FAILED" }.into(),
+            self.detail.clone(),
+        ]
+    }
+}
+
+impl Row for HostOverview {
+    const HEADINGS: &'static [&'static str] = &["HOST", "ADDRESS", "SUBNET", "MTU"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.name.clone(), optional(self.address), optional(self.subnet), optional(self.mtu)]
+    }
+}
+
+impl Row for ServiceOverview {
+    const HEADINGS: &'static [&'static str] = &["SERVICE", "ADDRESS", "ENDPOINTS", "PUBLISHED"];
+
+    fn cells(&self) -> Vec<String> {
+        let blocked = self.blocked.iter().map(|it| format!("({it})"));
+        let published =
+            or_dash(&self.published.iter().cloned().chain(blocked).collect::<Vec<_>>().join(" "));
+        vec![self.id.clone(), optional(self.address), self.endpoints.len().to_string(), published]
+    }
+}
+
+#[derive(Serialize)]
+struct Report(Overview);
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Overview { is_available, range, encryption, hosts, services, .. } = &self.0;
+        match range {
+            Some(range) => write!(
+                f,
+                "Range {range}, through {}",
+                if *encryption { "WireGuard" } else { "VXLAN" }
+            )?,
+            None if *is_available => {
+                f.write_str("The cluster network starts when a service or job needs it")?
+            }
+            None => {
+                f.write_str("The cluster network is off; `mesolith network configure` turns it on")?
+            }
+        }
+        section(f, hosts)?;
+        section(f, services)?;
+        let problems =
+            hosts.iter().flat_map(|host| host.problems.iter().map(move |it| (&host.name, it)));
+        for (index, (host, problem)) in problems.enumerate() {
+            write!(
+                f,
+                "{}\n{}: {}",
+                if index == 0 { "\n" } else { "" },
+                plain(host),
+                plain(problem)
+            )?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,257 @@
+//! `/api/network`: shows and configures the cluster network, and explains a failed connection.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use http::request::Parts;
+use http::{Method, Response, StatusCode};
+use network::directory::Directory;
+use network::explain::{Configuration, Explanation, HostOverview, Overview, ServiceOverview};
+use network::model::{FINDINGS_TOPIC, Finding, Probe, STATUS_TOPIC, Status, Workload};
+use platform_state::network::{Command, Settings};
+use scheduler_api::Context;
+use scheduler_api::permissions::{check_administrator, is_administrator};
+use scheduler_core::model::Path;
+use serde::Serialize;
+use statemachine::AgentId;
+
+use crate::frontends::http::body::{self, ApiError, Body};
+use crate::frontends::http::{caller, leader, route};
+use crate::service::builtin::{self, Snapshot, decide_platform};
+use crate::service::master::Master;
+
+/// How long the agents may take to test connections.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(7);
+/// The maximum number of probes that run at a time.
+const PROBES_MAX: usize = 64;
+/// The maximum length of a name in a query.
+const NAME_BYTES_MAX: usize = 300;
+
+pub(crate) async fn handle(
+    master: &std::sync::Arc<Master>,
+    parts: &Parts,
+    body: &[u8],
+) -> Result<Response<Body>, ApiError> {
+    let term = leader::leading(master, &parts.uri)?;
+    let permissions = caller::permissions(master, parts);
+    let stopping = || ApiError::Unavailable("This master is shutting down".into());
+    let query = parts.uri.query().unwrap_or_default().to_owned();
+    let path = route::decode(parts.uri.path());
+    let rest = path.split_once("/api/network").map_or("", |(_, rest)| rest.trim_matches('/'));
+    match (rest, &parts.method) {
+        ("", &Method::GET) => {
+            let is_brief = route::parameter(&query, "brief").is_some();
+            let read = move |master: &Master, snapshot: &Snapshot| {
+                overview(master, snapshot.context(master, &permissions), is_brief)
+            };
+            Ok(json(&builtin::read(master, read).await.ok_or_else(stopping)?))
+        }
+        ("", &Method::PUT) => {
+            check_administrator(&permissions).map_err(ApiError::Forbidden)?;
+            let command = configuration(master, body)?.into();
+            let decided = decide_platform(master, term, caller::operator(parts), command).await;
+            let decided = decided.map_err(|_| ApiError::OutcomeUnknown)?;
+            decided.map_err(|it| ApiError::BadRequest(it.to_string()))?;
+            Ok(body::status(StatusCode::NO_CONTENT))
+        }
+        ("explain", &Method::GET) => {
+            let read = move |master: &Master, snapshot: &Snapshot| {
+                examine(master, snapshot.context(master, &permissions), &query)
+            };
+            let (mut explanation, directory, probes) =
+                builtin::read(master, read).await.ok_or_else(stopping)??;
+            for (probe, findings) in run(master, probes).await? {
+                explanation.conclude(&directory, &probe, findings.as_deref());
+            }
+            Ok(json(&explanation))
+        }
+        ("", method) => Err(ApiError::MethodNotAllowed("GET, PUT", method.to_string())),
+        ("explain", method) => Err(ApiError::MethodNotAllowed("GET", method.to_string())),
+        _ => Err(ApiError::NotFound),
+    }
+}
+
+fn json(value: &impl Serialize) -> Response<Body> {
+    body::json(serde_json::to_vec(value).unwrap_or_default())
+}
+
+/// Decodes what the agents receive.
+fn directory(master: &Master) -> Directory {
+    let (table, mut directory) =
+        (master.feed.published.borrow().table.clone(), Directory::default());
+    directory.update(&table);
+    directory
+}
+
+fn may_view(context: Context<'_>, service: &Workload) -> bool {
+    service.path.parse::<Path>().is_ok_and(|id| context.any_service(&id).is_ok())
+}
+
+fn overview(master: &Master, context: Context<'_>, is_brief: bool) -> Overview {
+    let network = &context.state.platform.network;
+    let mut overview = Overview {
+        is_available: context.has_network(),
+        is_default: context.is_network_default(),
+        range: network.settings.map(|it| it.range),
+        encryption: network.settings.is_some_and(|it| it.is_encrypted),
+        ..Overview::default()
+    };
+    if is_brief || network.settings.is_none() {
+        return overview;
+    }
+    let agents =
+        context.view.cluster.agents.values().filter(|_| is_administrator(context.permissions));
+    overview.hosts.extend(agents.map(|agent| {
+        let silent = Status {
+            error: Some("the agent is disconnected, or of an older release".into()),
+            ..Status::default()
+        };
+        let status = master.feed.report(agent.id, STATUS_TOPIC).unwrap_or(silent);
+        let host = network.hosts.get(&agent.id);
+        HostOverview {
+            name: agent.description.hostname.to_string(),
+            address: host.map(|it| it.address),
+            subnet: host.map(|it| it.subnet),
+            mtu: status.mtu,
+            problems: status.error.into_iter().chain(status.warnings).collect(),
+        }
+    }));
+    let (directory, statuses) = (directory(master), master.feed.reports::<Status>(STATUS_TOPIC));
+    let services = directory
+        .workloads
+        .iter()
+        .filter(|(key, it)| key.starts_with('/') && may_view(context, it));
+    overview.services.extend(services.map(|(_, it)| service_overview(it, &statuses)));
+    overview
+}
+
+fn service_overview(service: &Workload, statuses: &[(AgentId, Status)]) -> ServiceOverview {
+    let published = service.published.iter().map(|it| {
+        let address = if it.is_loopback { "127.0.0.1:" } else { "" };
+        format!("{address}{}:{}/{}", it.port.number, it.target, it.port.protocol())
+    });
+    let blocked = service.published.iter().filter_map(|published| {
+        let count = statuses.iter().filter(|(_, it)| it.blocked.contains(&published.port)).count();
+        (count > 0)
+            .then(|| format!("{}: in use on {count} of {} hosts", published.port, statuses.len()))
+    });
+    ServiceOverview {
+        id: service.path.clone(),
+        address: service.address,
+        endpoints: service.endpoints().collect(),
+        published: published.collect(),
+        blocked: blocked.collect(),
+    }
+}
+
+fn configuration(master: &Master, body: &[u8]) -> Result<Command, ApiError> {
+    let Configuration { range, subnet_prefix, encryption } = serde_json::from_slice(body)
+        .map_err(|error| ApiError::BadRequest(format!("Invalid settings: {error}")))?;
+    let current =
+        master.committed.machines().scheduler.platform.network.settings.unwrap_or_default();
+    let range = range.unwrap_or(current.range);
+    let default_prefix = if range == current.range {
+        current.subnet_prefix
+    } else {
+        Settings::default_prefix(range)
+    };
+    let subnet_prefix = subnet_prefix.unwrap_or(default_prefix);
+    if (range, subnet_prefix) != (current.range, current.subnet_prefix)
+        && let Some(user) = directory(master).workloads.values().find(|it| !it.instances.is_empty())
+    {
+        return Err(ApiError::Conflict(format!(
+            "The containers of {} would lose their addresses; stop all workloads on the network first",
+            user.path
+        )));
+    }
+    let is_encrypted = encryption.unwrap_or(current.is_encrypted);
+    Ok(Command::Configure { settings: Settings { range, subnet_prefix, is_encrypted } })
+}
+
+/// Checks everything that the masters know, and returns the probes for the rest.
+fn examine(
+    master: &Master,
+    context: Context<'_>,
+    query: &str,
+) -> Result<(Explanation, Directory, Vec<Probe>), ApiError> {
+    let parameter = |name: &str| {
+        let value =
+            route::parameter(query, name).filter(|it| (1..=NAME_BYTES_MAX).contains(&it.len()));
+        value.ok_or_else(|| {
+            ApiError::BadRequest(format!(
+                "The parameter '{name}' must have 1 to {NAME_BYTES_MAX} bytes"
+            ))
+        })
+    };
+    let (from, to) = (parameter("from")?, parameter("to")?);
+    let invalid = || ApiError::BadRequest("The port must be a number from 1 to 65535".into());
+    let target = match to.split_once(':') {
+        Some((name, port)) => {
+            (name, Some(port.parse::<u16>().ok().filter(|it| *it != 0).ok_or_else(invalid)?))
+        }
+        None => (&to[..], None),
+    };
+    let key = match from.parse::<Path>().ok().filter(|id| context.any_service(id).is_ok()) {
+        Some(id) => id.to_string(),
+        None if context.job(&from).is_ok() => format!("job:{from}"),
+        None => return Err(ApiError::Unknown(format!("No service or job is named '{from}'"))),
+    };
+    let (directory, mut explanation) = (directory(master), Explanation::default());
+    let probes = if let Some(client) = directory.workloads.get(&key) {
+        explanation.examine(&directory, client, target, &|it| may_view(context, it))
+    } else {
+        let detail =
+            format!("{from} is not on the cluster network; define it with `--network cluster`");
+        explanation.push("client", false, detail);
+        Vec::new()
+    };
+    Ok((explanation, directory, probes))
+}
+
+/// The probes of one request. Dropping them takes them out of the feed.
+struct Running<'a>(&'a Master, BTreeMap<String, Probe>);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.feed.probes.send_modify(|all| all.retain(|id, _| !self.1.contains_key(id)));
+        self.0.feed.wake();
+    }
+}
+
+/// Asks the agents to run probes, and returns the findings that arrive in time.
+async fn run(
+    master: &Master,
+    probes: Vec<Probe>,
+) -> Result<Vec<(Probe, Option<Vec<Finding>>)>, ApiError> {
+    if master.feed.probes.borrow().len() + probes.len() > PROBES_MAX {
+        return Err(ApiError::TooMany(
+            PROBE_TIMEOUT,
+            "Too many connections are being tested".into(),
+        ));
+    }
+    let running = Running(
+        master,
+        probes.into_iter().map(|it| (uuid::Uuid::new_v4().to_string(), it)).collect(),
+    );
+    let (mut reported, mut found) =
+        (master.feed.reported(), BTreeMap::<String, Vec<Finding>>::new());
+    master.feed.probes.send_modify(|all| all.extend(running.1.clone()));
+    master.feed.wake();
+    let collect = async {
+        while found.len() < running.1.len() && reported.changed().await.is_ok() {
+            let reports =
+                master.feed.reports::<BTreeMap<String, Option<Vec<Finding>>>>(FINDINGS_TOPIC);
+            let own = reports
+                .into_iter()
+                .flat_map(|(_, it)| it)
+                .filter(|(id, _)| running.1.contains_key(id));
+            found.extend(own.filter_map(|(id, findings)| Some((id, findings?))));
+        }
+    };
+    // A missing result is itself a finding.
+    let _ = tokio::time::timeout(PROBE_TIMEOUT, collect).await;
+    let mut results: Vec<_> =
+        running.1.iter().map(|(id, probe)| (probe.clone(), found.remove(id))).collect();
+    results.sort_by_key(|(probe, _)| probe.from);
+    Ok(results)
+}

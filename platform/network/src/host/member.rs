@@ -1,0 +1,201 @@
+//! The agent's handle to the network.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use ipnet::Ipv4Net;
+
+use super::containers::{self, Container};
+use super::plane::{Config, Plane};
+use super::{DIRECTORY, probe};
+use crate::feed::Feed;
+use crate::kernel::veth;
+use crate::model::{FINDINGS_TOPIC, Finding, Probe, STATUS_TOPIC, Workload, gateway};
+
+/// How often the kernel is checked for changes by other programs, while the network is on.
+const INSPECTION_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a container waits for the network, and how often it checks.
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
+const ATTACH_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The addresses of a container that has joined.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Attached {
+    /// Its own.
+    pub address: Ipv4Addr,
+    /// Its router and name server.
+    pub gateway: Ipv4Addr,
+}
+
+/// One agent on the network. It changes nothing on the host until the feed says that the network is on.
+#[derive(Debug, Default)]
+pub struct Member {
+    work_dir: PathBuf,
+    plane: Mutex<Option<Plane>>,
+    containers: Mutex<BTreeMap<Ipv4Addr, Container>>,
+    /// Whether `containers` has changed since the plane read it. Concurrent launches share one update of the rules.
+    has_other_containers: AtomicBool,
+    last_address: Mutex<Option<Ipv4Addr>>,
+    /// `None` for a probe that is running.
+    findings: Mutex<BTreeMap<String, Option<Vec<Finding>>>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Member {
+    /// Recovers the containers of an earlier agent process.
+    pub fn new(work_dir: &Path) -> Self {
+        let containers = containers::read_all(&work_dir.join(DIRECTORY));
+        Self {
+            work_dir: work_dir.to_owned(),
+            last_address: Mutex::new(containers.keys().next_back().copied()),
+            containers: Mutex::new(containers),
+            ..Self::default()
+        }
+    }
+
+    /// Follows the feed. Never completes, and leaves the kernel as it is when it is dropped.
+    pub async fn run(self: Arc<Self>, config: Config, feed: Feed) {
+        let mut views = feed.subscribe();
+        *lock(&self.plane) = Some(Plane::new(&self.work_dir, config, feed.subscribe()));
+        loop {
+            views.mark_unchanged();
+            let (own, feed) = (Arc::clone(&self), feed.clone());
+            let is_on = tokio::task::spawn_blocking(move || own.step(&feed)).await.unwrap_or(true);
+            tokio::select! {
+                _ = views.changed() => {}
+                () = tokio::time::sleep(INSPECTION_INTERVAL), if is_on => {}
+            }
+        }
+    }
+
+    /// Updates the kernel and the reports, and returns whether the network is on.
+    fn step(self: &Arc<Self>, feed: &Feed) -> bool {
+        let mut plane = lock(&self.plane);
+        let Some(plane) = plane.as_mut() else { return false };
+        // A change of the view comes first, because clients wait for it.
+        self.reconcile(plane);
+        plane.inspect();
+        if plane.is_stale {
+            self.reconcile(plane);
+        }
+        if plane.directory.settings.is_none() {
+            return false;
+        }
+        feed.report(STATUS_TOPIC, &plane.status);
+        let mut findings = lock(&self.findings);
+        findings.retain(|id, _| plane.directory.probes.contains_key(id));
+        for (id, probe) in &plane.directory.probes {
+            if !findings.contains_key(id) && self.start_probe(plane, id, probe) {
+                findings.insert(id.clone(), None);
+            }
+        }
+        feed.report(FINDINGS_TOPIC, &*findings);
+        true
+    }
+
+    fn reconcile(&self, plane: &mut Plane) {
+        plane.is_stale |= self.has_other_containers.swap(false, Ordering::AcqRel);
+        plane.reconcile(&|| lock(&self.containers).clone());
+    }
+
+    /// Starts a probe if it concerns one of this host's containers.
+    fn start_probe(self: &Arc<Self>, plane: &Plane, id: &str, probe: &Probe) -> bool {
+        let Some(namespace) =
+            lock(&self.containers).get(&probe.from).map(|it| it.namespace.clone())
+        else {
+            return false;
+        };
+        let remote = |to: &Ipv4Addr| {
+            let host = plane.directory.host_of(*to).filter(|it| !it.subnet.contains(&probe.from));
+            (*to, host.map(|it| gateway(it.subnet)))
+        };
+        let targets: Vec<_> = probe.to.iter().map(remote).collect();
+        let (own, id, port, mtu) =
+            (Arc::clone(self), id.to_owned(), probe.port, plane.status.mtu.unwrap_or(0));
+        let run = move || {
+            let namespace = &namespace;
+            let found = std::thread::scope(|scope| {
+                let start = |(to, gateway)| {
+                    scope.spawn(move || probe::run(namespace, (to, port), gateway, mtu))
+                };
+                let threads: Vec<_> = targets.into_iter().map(start).collect();
+                threads.into_iter().map(|it| it.join().ok()).collect::<Option<Vec<_>>>()
+            });
+            lock(&own.findings).insert(id, found);
+        };
+        std::thread::Builder::new().name("probe".into()).spawn(run).is_ok()
+    }
+
+    /// Connects a container through a new `interface`, and returns once the rules admit it. Blocks.
+    pub fn attach(&self, mut container: Container, interface: &str) -> io::Result<Attached> {
+        let began = Instant::now();
+        let (subnet, mtu) = loop {
+            match self.prepare(&mut container) {
+                Ok(found) => break found,
+                Err(cause) if began.elapsed() > ATTACH_TIMEOUT => {
+                    return Err(io::Error::other(cause));
+                }
+                Err(_) => std::thread::sleep(ATTACH_INTERVAL),
+            }
+        };
+        let last = *lock(&self.last_address);
+        let address = veth::connect((&container.namespace, interface), (subnet, mtu), last)?;
+        *lock(&self.last_address) = Some(address);
+        containers::write(&self.work_dir.join(DIRECTORY), address, &container)?;
+        lock(&self.containers).insert(address, container);
+        self.has_other_containers.store(true, Ordering::Release);
+        if let Some(plane) = lock(&self.plane).as_mut() {
+            self.reconcile(plane);
+            plane.readiness().map_err(io::Error::other)?;
+        }
+        Ok(Attached { address, gateway: gateway(subnet) })
+    }
+
+    /// Records the container's workload, and returns the subnet and the MTU. The feed can lag behind a launch.
+    fn prepare(&self, container: &mut Container) -> Result<(Ipv4Net, u32), String> {
+        let plane = lock(&self.plane);
+        let plane = plane.as_ref().ok_or("the agent is starting")?;
+        let ready = plane.readiness()?;
+        container.initial = match &container.workload {
+            None => Workload::default(),
+            Some(key) => {
+                let found = plane.directory.workloads.get(key);
+                let found = found.filter(|it| it.address.is_some() || !key.starts_with('/'));
+                let found = found
+                    .ok_or_else(|| format!("the masters have not sent the address of {key}"))?;
+                Workload { instances: Vec::new(), ..found.clone() }
+            }
+        };
+        Ok(ready)
+    }
+
+    /// Disconnects the container whose network namespace is mounted at `namespace`, if there is one.
+    pub fn detach(&self, namespace: &Path) -> io::Result<()> {
+        let found = lock(&self.containers)
+            .iter()
+            .find(|(_, it)| it.namespace == namespace)
+            .map(|(it, _)| *it);
+        let Some(address) = found else { return Ok(()) };
+        // The interface reserves the address, so it goes last.
+        let removed = lock(&self.containers).remove(&address);
+        containers::remove(&self.work_dir.join(DIRECTORY), address);
+        self.has_other_containers.store(true, Ordering::Release);
+        veth::disconnect(address)
+            .inspect_err(|_| lock(&self.containers).extend(removed.map(|it| (address, it))))
+    }
+
+    /// Removes the network from this host, for an agent that has left the cluster. Blocks.
+    pub fn leave(&self) {
+        if let Some(mut plane) = lock(&self.plane).take() {
+            plane.leave();
+        }
+    }
+}

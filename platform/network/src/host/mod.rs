@@ -1,0 +1,19 @@
+//! An agent's part of the network: it follows the feed, attaches containers, and keeps a helper process running.
+
+mod containers;
+pub mod helper;
+mod lock;
+mod member;
+mod plane;
+mod ports;
+mod probe;
+mod resolver;
+mod supervisor;
+
+pub use containers::Container;
+pub use member::{Attached, Member};
+pub use plane::Config;
+pub use resolver::{Reply, Resolver};
+
+/// The directory below an agent's work directory that holds the network's state.
+const DIRECTORY: &str = "cluster-network";

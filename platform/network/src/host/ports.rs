@@ -1,0 +1,102 @@
+//! Reserves published ports with sockets, so that neither the network nor a host program takes over the other's port.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::os::fd::OwnedFd;
+use std::time::{Duration, Instant};
+
+use rustix::net::sockopt::set_socket_reuseaddr;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
+
+use crate::directory::Directory;
+use crate::model::HostPort;
+
+/// A port that was in use must have been free for this long, so that its program can restart.
+const FREE_DELAY: Duration = Duration::from_secs(10);
+
+/// A port, and whether it is reserved only on 127.0.0.1.
+type Binding = (HostPort, bool);
+
+#[derive(Debug)]
+enum Reservation {
+    Held { _socket: OwnedFd },
+    Blocked { cause: String, seen_at: Instant },
+}
+
+/// The published ports of one host, each with its service.
+#[derive(Debug, Default)]
+pub(super) struct Ports(BTreeMap<Binding, (String, Reservation)>);
+
+impl Ports {
+    /// Reserves the ports that are new, and releases those that are no longer published.
+    pub(super) fn update(&mut self, directory: &Directory, publishes: bool) {
+        let mut wanted = BTreeMap::new();
+        for workload in directory.workloads.values() {
+            for it in workload.published.iter().filter(|it| publishes || it.is_loopback) {
+                wanted.entry(it.port).or_insert((it.is_loopback, &workload.path));
+            }
+        }
+        self.0.retain(|(port, is_loopback), _| {
+            wanted.get(port).is_some_and(|it| it.0 == *is_loopback)
+        });
+        for (port, (is_loopback, service)) in wanted {
+            let entry = self.0.entry((port, is_loopback));
+            let (owner, _) = entry.or_insert_with(|| (String::new(), reserve((port, is_loopback))));
+            owner.clone_from(service);
+        }
+    }
+
+    /// Tries the blocked ports again, and returns whether one is now reserved.
+    pub(super) fn retry(&mut self) -> bool {
+        let mut has_changed = false;
+        for (binding, (_, reservation)) in &mut self.0 {
+            let Reservation::Blocked { seen_at, .. } = *reservation else { continue };
+            let attempt = reserve(*binding);
+            let is_free = matches!(attempt, Reservation::Held { .. });
+            if !is_free || seen_at.elapsed() >= FREE_DELAY {
+                (*reservation, has_changed) = (attempt, has_changed || is_free);
+            }
+        }
+        has_changed
+    }
+
+    pub(super) fn held(&self) -> BTreeSet<HostPort> {
+        let held = self.0.iter().filter(|(_, (_, it))| matches!(it, Reservation::Held { .. }));
+        held.map(|((port, _), _)| *port).collect()
+    }
+
+    pub(super) fn blocked(&self) -> Vec<HostPort> {
+        let blocked =
+            self.0.iter().filter(|(_, (_, it))| matches!(it, Reservation::Blocked { .. }));
+        blocked.map(|((port, _), _)| *port).collect()
+    }
+
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        self.0.iter().filter_map(|((port, _), (service, reservation))| match reservation {
+            Reservation::Blocked { cause, .. } => Some(format!(
+                "cannot publish port {port} of {service}: {cause}; stop the program that uses it, or publish another port"
+            )),
+            Reservation::Held { .. } => None,
+        })
+    }
+}
+
+fn reserve(binding: Binding) -> Reservation {
+    match open(binding) {
+        Ok(socket) => Reservation::Held { _socket: socket },
+        Err(error) => Reservation::Blocked { cause: error.to_string(), seen_at: Instant::now() },
+    }
+}
+
+/// Binds a socket without listening, so that connections are refused while the service has no endpoint.
+fn open((port, is_loopback): Binding) -> io::Result<OwnedFd> {
+    let kind = if port.is_udp { SocketType::DGRAM } else { SocketType::STREAM };
+    let socket = socket_with(AddressFamily::INET, kind, SocketFlags::CLOEXEC, None)?;
+    let address = if is_loopback { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+    // The option ignores closed connections. While it is set, other programs could bind the port too.
+    set_socket_reuseaddr(&socket, !port.is_udp)?;
+    bind(&socket, &SocketAddrV4::new(address, port.number))?;
+    set_socket_reuseaddr(&socket, false)?;
+    Ok(socket)
+}

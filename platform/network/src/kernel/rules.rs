@@ -1,0 +1,249 @@
+//! Derives the nftables rules of a host. A connection costs a few lookups in hash tables, however many services exist.
+//!
+//! The policy is enforced on the client's host, which knows a container's workload before the container starts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::Ipv4Addr;
+
+use super::ruleset::{Ruleset, Term};
+use crate::directory::Directory;
+use crate::model::{DNS_PORT, Host, HostPort, Settings, VXLAN_PORT, Workload, gateway};
+use crate::policy;
+
+/// The bit of the conntrack mark that tells the [guard](super::guard) that these rules have accepted a connection.
+pub(super) const APPROVED: &str = "0x00100000";
+/// The ports of the ingress, which every container may connect to.
+const INGRESS_PORTS: [u16; 2] = [80, 443];
+
+/// The sets, maps and base chains. They come before those of iptables, so that their verdict on a rejection counts.
+pub(super) const DECLARATIONS: &str = "
+    map services { type ipv4_addr : verdict; }
+    map endpoints { typeof ip daddr . numgen random mod 1 : ip daddr; }
+    map ports { type inet_proto . inet_service : verdict; }
+    map loopback_ports { type inet_proto . inet_service : verdict; }
+    map zones { type ipv4_addr : mark; }
+    set allowed { type ipv4_addr . mark; }
+    set sources { type ifname . ipv4_addr; }
+    set hairpins { type ipv4_addr . ipv4_addr; }
+    set confined { type ipv4_addr; }
+    set hosts { type ipv4_addr; }
+    set peers { type ipv4_addr; }
+    set public { type inet_proto . inet_service; }
+    chain verify { type filter hook prerouting priority -301; }
+    chain prerouting { type nat hook prerouting priority -101; }
+    chain output { type nat hook output priority -101; }
+    chain postrouting { type nat hook postrouting priority 99; }
+    chain input { type filter hook input priority -2; }
+    chain forward { type filter hook forward priority -2; }
+    chain from_host { type filter hook output priority -2; }
+    chain stamp { }
+";
+
+/// What a host's kernel is to do.
+#[derive(Clone, Copy, Debug)]
+pub struct Desired<'a> {
+    /// The other hosts, and all workloads.
+    pub directory: &'a Directory,
+    /// The settings in the directory.
+    pub settings: Settings,
+    /// This host.
+    pub own: &'a Host,
+    /// The workload of each container on this host.
+    pub containers: &'a BTreeMap<Ipv4Addr, &'a Workload>,
+    /// The published ports that this host has reserved.
+    pub ports: &'a BTreeSet<HostPort>,
+}
+
+impl Desired<'_> {
+    /// Iterates over the hosts at the other ends of the tunnel.
+    pub(super) fn peers(&self) -> impl Iterator<Item = &Host> {
+        let others = self.directory.hosts.values().filter(|it| it.address != self.own.address);
+        others.filter(|it| it.subnet != self.own.subnet)
+    }
+
+    pub(super) fn ruleset(&self) -> Ruleset {
+        let mut ruleset = Ruleset::default();
+        let chains = self.filters().into_iter().chain(self.translations());
+        ruleset.chains.extend(chains.map(|(name, rules)| (name.to_owned(), rules)));
+        let hosts = self.directory.hosts.values().map(|it| it.address);
+        for address in hosts.chain(self.directory.masters.iter().copied()) {
+            ruleset.add("hosts", Term::Address(address), None);
+        }
+        for peer in self.peers() {
+            ruleset.add("peers", Term::Address(peer.address), None);
+        }
+        for number in INGRESS_PORTS {
+            ruleset.add("public", Term::Port(HostPort { number, is_udp: false }), None);
+        }
+        for (address, workload) in self.containers {
+            ruleset.add("sources", Term::Source(*address), None);
+            ruleset.add("hairpins", Term::Twice(*address), None);
+            if workload.namespace.is_some() {
+                ruleset.add("confined", Term::Address(*address), None);
+            }
+        }
+        for workload in self.directory.workloads.values() {
+            add_service(&mut ruleset, workload);
+            self.add_ports(&mut ruleset, workload);
+        }
+        self.add_policy(&mut ruleset);
+        ruleset
+    }
+
+    fn translations(&self) -> [(&'static str, String); 3] {
+        let (range, subnet, gateway) =
+            (self.settings.range, self.own.subnet, gateway(self.own.subnet));
+        let prerouting = format!(
+            r#"{}
+            iifname "mslv*" ip daddr vmap @services
+            ip daddr != 127.0.0.0/8 fib daddr type local meta l4proto . th dport vmap @ports"#,
+            redirect_dns(gateway)
+        );
+        let output = "ip daddr vmap @services
+            fib daddr type local meta l4proto . th dport vmap @ports
+            ip daddr 127.0.0.1 meta l4proto . th dport vmap @loopback_ports";
+        // An instance on this host sees the address of an outside client. Others must respond through this host.
+        let postrouting = format!(
+            r#"ip saddr . ip daddr @hairpins snat to {gateway}
+            oifname "mslv*" ip saddr 127.0.0.0/8 snat to {gateway}
+            oifname "msl-*" ip saddr != {range} snat to {gateway}
+            ip saddr {subnet} ip daddr != {range} masquerade"#
+        );
+        [("prerouting", prerouting), ("output", output.to_owned()), ("postrouting", postrouting)]
+    }
+
+    fn filters(&self) -> [(&'static str, String); 7] {
+        let Settings { range, services, .. } = self.settings;
+        // `route_localnet` would otherwise expose the host's loopback services.
+        let verify = format!(
+            r#"iifname "mslv*" iifname . ip saddr != @sources drop
+            iifname "msl*" ip daddr 127.0.0.0/8 drop
+            iifname "msl-*" ip saddr != {range} drop
+            iifname != "msl*" iifname != "lo" ip daddr {range} drop
+            iifname != "msl*" iifname != "lo" ip saddr {range} drop"#
+        );
+        let input = format!(
+            r#"udp dport {VXLAN_PORT} ip saddr != @peers drop
+            iifname != "mslv*" accept
+            ct state established,related accept
+            ip saddr != @confined goto approve
+            meta l4proto icmp goto approve
+            ip daddr {range} meta l4proto {{ tcp, udp }} th dport {DNS_PORT} goto approve
+            tcp dport {{ 80, 443 }} goto approve
+            goto refuse"#
+        );
+        let forward = r#"ct state established,related accept
+            iifname "msl*" ct state invalid drop
+            iifname "mslv*" goto from_container
+            iifname "msl-*" oifname "mslv*" goto approve
+            iifname "msl-*" drop
+            oifname "msl*" ct status dnat goto approve
+            oifname "msl*" drop"#;
+        // A destination among the services' addresses means that the service has no endpoint.
+        let from_container = format!(
+            "ip daddr {services} goto refuse
+            ip daddr {range} ct status dnat ct original ip daddr != {services} goto approve
+            ip daddr {range} meta mark set ip daddr map @zones ip saddr . meta mark @allowed meta mark set 0 goto approve
+            ip daddr {range} goto refuse
+            udp dport {VXLAN_PORT} ip daddr @hosts drop
+            ip saddr != @confined goto approve
+            ip daddr 169.254.0.0/16 goto refuse
+            ct status dnat goto refuse
+            ip daddr != @hosts goto approve
+            meta l4proto . th dport @public goto approve
+            goto refuse"
+        );
+        [
+            ("verify", verify),
+            ("input", input),
+            ("forward", forward.to_owned()),
+            ("from_container", from_container),
+            ("from_host", format!("ip daddr {services} ct state new goto refuse")),
+            ("approve", format!("ct mark set ct mark | {APPROVED}\naccept")),
+            ("refuse", "meta l4proto tcp reject with tcp reset\nreject".to_owned()),
+        ]
+    }
+
+    fn add_ports(&self, ruleset: &mut Ruleset, workload: &Workload) {
+        for published in &workload.published {
+            let (port, verdict) = (published.port, Term::Forward(published.port));
+            if !published.is_loopback {
+                ruleset.add("public", Term::Port(port), None);
+            }
+            let endpoints = workload.endpoints().enumerate();
+            let endpoints: Vec<_> =
+                endpoints.map(|(index, it)| format!("{index} : {it}")).collect();
+            // Without a rule, the socket that reserves the port refuses connections.
+            if endpoints.is_empty()
+                || !self.ports.contains(&port)
+                || ruleset.chains.contains_key(&verdict.chain())
+            {
+                continue;
+            }
+            let rule = format!(
+                "meta l4proto {} dnat to numgen random mod {} map {{ {} }} : {}",
+                port.protocol(),
+                endpoints.len(),
+                endpoints.join(", "),
+                published.target
+            );
+            ruleset.chains.insert(verdict.chain(), rule);
+            let map = if published.is_loopback { "loopback_ports" } else { "ports" };
+            ruleset.add(map, Term::Port(port), Some(verdict));
+        }
+    }
+
+    /// Groups the workloads into zones that the policy treats alike, and lists the zones that each container may reach.
+    fn add_policy(&self, ruleset: &mut Ruleset) {
+        let clients = self.containers.values();
+        let segmented: BTreeSet<&str> =
+            clients.filter(|it| !it.segments.is_empty()).map(|it| it.group()).collect();
+        let mut zones = BTreeMap::<_, Vec<&Workload>>::new();
+        for it in self.directory.workloads.values().filter(|it| !it.instances.is_empty()) {
+            let group = Some(it.group())
+                .filter(|group| !it.segments.is_empty() || segmented.contains(group));
+            zones.entry((&it.namespace, group, &it.segments, &it.allow)).or_default().push(it);
+        }
+        let mut numbers = BTreeSet::new();
+        for (key, members) in zones {
+            // A hash keeps the numbers of other zones when one is added.
+            let mut hasher = DefaultHasher::new();
+            key.hash(&mut hasher);
+            let mut zone = hasher.finish() as u32;
+            while !numbers.insert(zone) {
+                zone = zone.wrapping_add(1);
+            }
+            for instance in members.iter().flat_map(|it| &it.instances) {
+                ruleset.add("zones", Term::Address(instance.address), Some(Term::Number(zone)));
+            }
+            for (address, client) in self.containers {
+                if policy::check(client, members[0]).is_ok() {
+                    ruleset.add("allowed", Term::Numbered(*address, zone), None);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the rule that leads to the name server. It leaves port 53 to the host's programs.
+pub(super) fn redirect_dns(gateway: Ipv4Addr) -> String {
+    format!(
+        r#"iifname "mslv*" ip daddr {gateway} meta l4proto {{ tcp, udp }} th dport 53 dnat to {gateway}:{DNS_PORT}"#
+    )
+}
+
+/// Balances a service's address. All services with the same number of endpoints share one chain.
+fn add_service(ruleset: &mut Ruleset, workload: &Workload) {
+    let Some(address) = workload.address else { return };
+    let mut count = 0;
+    for endpoint in workload.endpoints() {
+        ruleset.add("endpoints", Term::Numbered(address, count), Some(Term::Address(endpoint)));
+        count += 1;
+    }
+    if count > 0 {
+        let rule = || format!("dnat to ip daddr . numgen random mod {count} map @endpoints");
+        ruleset.chains.entry(Term::Pick(count).chain()).or_insert_with(rule);
+        ruleset.add("services", Term::Address(address), Some(Term::Pick(count)));
+    }
+}

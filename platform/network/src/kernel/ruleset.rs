@@ -1,0 +1,132 @@
+//! The contents of the nftables table, and the script that turns one version into another.
+//!
+//! Elements are numbers and addresses, so no text of a definition can reach a script.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write};
+use std::net::Ipv4Addr;
+
+use super::veth;
+use crate::model::HostPort;
+
+/// The family and name of the table.
+pub(super) const TABLE: &str = "ip mesolith";
+
+/// The key of an element, or its value in a map.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Term {
+    Address(Ipv4Addr),
+    Number(u32),
+    Numbered(Ipv4Addr, u32),
+    /// An address as both source and destination.
+    Twice(Ipv4Addr),
+    /// A container's interface with its address.
+    Source(Ipv4Addr),
+    Port(HostPort),
+    /// The verdict that picks one of this many endpoints.
+    Pick(u32),
+    /// The verdict that forwards a published port.
+    Forward(HostPort),
+}
+
+impl Term {
+    /// Returns the name of the chain that a verdict leads to.
+    pub(super) fn chain(self) -> String {
+        match self {
+            Self::Pick(count) => format!("pick_{count}"),
+            Self::Forward(port) => format!("port_{}_{}", port.protocol(), port.number),
+            _ => String::new(),
+        }
+    }
+}
+
+impl fmt::Display for Term {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Address(address) => address.fmt(f),
+            Self::Number(number) => number.fmt(f),
+            Self::Numbered(address, number) => write!(f, "{address} . {number}"),
+            Self::Twice(address) => write!(f, "{address} . {address}"),
+            Self::Source(address) => write!(f, "\"{}\" . {address}", veth::name(address)),
+            Self::Port(port) => write!(f, "{} . {}", port.protocol(), port.number),
+            Self::Pick(_) | Self::Forward(_) => write!(f, "goto {}", self.chain()),
+        }
+    }
+}
+
+/// The elements of a set, or with values of a map.
+pub(super) type Elements = BTreeMap<Term, Option<Term>>;
+
+/// The chains and elements of the table.
+#[derive(Debug, Default)]
+pub(super) struct Ruleset {
+    /// The rules of each chain, one per line.
+    pub(super) chains: BTreeMap<String, String>,
+    pub(super) sets: BTreeMap<&'static str, Elements>,
+}
+
+impl Ruleset {
+    pub(super) fn add(&mut self, set: &'static str, key: Term, value: Option<Term>) {
+        self.sets.entry(set).or_default().insert(key, value);
+    }
+
+    /// Returns the commands that turn `old` into this ruleset.
+    pub(super) fn script_since(&self, old: &Self) -> String {
+        let mut script = String::new();
+        // Writing to a string cannot fail.
+        let _ = self.write_since(old, &mut script);
+        script
+    }
+
+    fn write_since(&self, old: &Self, script: &mut String) -> fmt::Result {
+        let changed =
+            || self.chains.iter().filter(|(name, rules)| old.chains.get(*name) != Some(*rules));
+        for (name, _) in changed() {
+            let verb = if old.chains.contains_key(name) { "flush" } else { "add" };
+            writeln!(script, "{verb} chain {TABLE} {name}")?;
+        }
+        for (name, rules) in changed() {
+            for rule in rules.lines().map(str::trim).filter(|it| !it.is_empty()) {
+                writeln!(script, "add rule {TABLE} {name} {rule}")?;
+            }
+        }
+        for (name, elements) in &old.sets {
+            let keys = missing(elements, self.sets.get(name)).map(|(key, _)| key.to_string());
+            write_elements(script, ("delete", name), &keys.collect::<Vec<_>>())?;
+        }
+        for (name, elements) in &self.sets {
+            let added = missing(elements, old.sets.get(name)).map(|(key, value)| match value {
+                Some(value) => format!("{key} : {value}"),
+                None => key.to_string(),
+            });
+            write_elements(script, ("add", name), &added.collect::<Vec<_>>())?;
+        }
+        for name in old.chains.keys().filter(|it| !self.chains.contains_key(*it)) {
+            writeln!(script, "flush chain {TABLE} {name}\ndelete chain {TABLE} {name}")?;
+        }
+        Ok(())
+    }
+}
+
+/// Iterates over the elements that `other` lacks, or has with another value.
+fn missing<'a>(
+    elements: &'a Elements,
+    other: Option<&'a Elements>,
+) -> impl Iterator<Item = (&'a Term, &'a Option<Term>)> {
+    let mut others = other.into_iter().flatten().peekable();
+    elements.iter().filter(move |(key, value)| {
+        while others.next_if(|(it, _)| it < key).is_some() {}
+        others.peek() != Some(&(*key, *value))
+    })
+}
+
+fn write_elements(
+    script: &mut String,
+    (verb, set): (&str, &str),
+    elements: &[String],
+) -> fmt::Result {
+    if elements.is_empty() {
+        return Ok(());
+    }
+    writeln!(script, "{verb} element {TABLE} {set} {{ {} }}", elements.join(", "))
+}

@@ -1,0 +1,342 @@
+//! Tests the data plane between network namespaces: two hosts, their containers, and a client outside.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{ErrorKind, Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
+use std::os::fd::AsRawFd;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use tempfile::TempDir;
+
+use super::guard::Guard;
+use super::*;
+use crate::directory::Directory;
+use crate::model::{Host, HostPort, Instance, Published, Settings, Workload, gateway};
+use crate::testing::{texts, workload};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const PORT: u16 = 7000;
+
+struct Namespace(File);
+
+impl Namespace {
+    fn new() -> Self {
+        let create = || {
+            nix::sched::unshare(CloneFlags::CLONE_NEWNET).expect("a namespace");
+            Self(File::open("/proc/thread-self/ns/net").expect("its file"))
+        };
+        let created = std::thread::spawn(create).join().expect("a namespace");
+        created.sh("ip link set lo up");
+        created
+    }
+
+    fn path(&self) -> PathBuf {
+        format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd()).into()
+    }
+
+    fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        in_network(&self.path(), || Ok(work())).expect("a result")
+    }
+
+    fn sh(&self, script: &str) {
+        let output =
+            self.run(|| Command::new("sh").args(["-ec", script]).output()).expect("a shell");
+        assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    /// Greets each TCP client with `name` and the client's address, and then echoes. UDP clients get `name`.
+    fn serve(&self, name: &'static str) {
+        let (tcp, udp) =
+            self.run(|| (TcpListener::bind(("0.0.0.0", PORT)), UdpSocket::bind(("0.0.0.0", PORT))));
+        let (tcp, udp) = (tcp.expect("a port"), udp.expect("a port"));
+        std::thread::spawn(move || {
+            while let Ok((mut stream, peer)) = tcp.accept() {
+                let _ = write!(stream, "{:32}", format!("{name} {}", peer.ip()));
+                std::thread::spawn(move || io::copy(&mut &stream, &mut &stream));
+            }
+        });
+        std::thread::spawn(move || {
+            while let Ok((_, peer)) = udp.recv_from(&mut [0; 8]) {
+                let _ = udp.send_to(name.as_bytes(), peer);
+            }
+        });
+    }
+
+    fn connect(&self, address: Ipv4Addr, port: u16) -> Result<(TcpStream, String), ErrorKind> {
+        let connected = self.run(|| TcpStream::connect_timeout(&(address, port).into(), TIMEOUT));
+        let (mut stream, mut greeting) = (connected.map_err(|it| it.kind())?, [0; 32]);
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+        stream.read_exact(&mut greeting).map_err(|it| it.kind())?;
+        Ok((stream, String::from_utf8_lossy(&greeting).trim().to_owned()))
+    }
+
+    /// Returns the name of the server that accepts a connection.
+    fn reach(&self, address: Ipv4Addr, port: u16) -> Result<String, ErrorKind> {
+        self.connect(address, port).map(|(_, it)| it.split(' ').take(1).collect())
+    }
+}
+
+struct Node {
+    namespace: Namespace,
+    host: Host,
+    kernel: Kernel,
+    state: TempDir,
+}
+
+struct Cluster {
+    outside: Namespace,
+    nodes: Vec<Node>,
+    directory: Directory,
+}
+
+impl Cluster {
+    /// Returns `None` without the privileges or the tools.
+    fn new(is_encrypted: bool) -> Option<Self> {
+        let tools = if is_encrypted {
+            &["nft", "iptables", "wg", "wireguard-go"][..]
+        } else {
+            &["nft", "iptables"]
+        };
+        if !nix::unistd::geteuid().is_root() || tools.iter().any(|it| tool::find(it).is_none()) {
+            let _ = writeln!(io::stderr(), "SKIPPED: the cluster network needs root and {tools:?}");
+            return None;
+        }
+        let (outside, mut directory) = (Namespace::new(), Directory::default());
+        // The name of a WireGuard interface, and so of its socket, follows from the subnet.
+        let octet = if is_encrypted { std::process::id() % 200 + 20 } else { 9 };
+        let net = |text: String| text.parse().expect("a network");
+        let (range, services) =
+            (net(format!("10.{octet}.0.0/16")), net(format!("10.{octet}.0.0/20")));
+        directory.settings = Some(Settings { range, services, is_encrypted });
+        outside.sh(
+            "ip link add lan type bridge; ip address add 192.0.2.254/24 dev lan; ip link set lan up",
+        );
+        let node = |number: u8| {
+            let (namespace, state) = (Namespace::new(), tempfile::tempdir().expect("a directory"));
+            let path = namespace.path();
+            outside.sh(&format!(
+                "ip link add h{number} mtu 1400 type veth peer eth0 mtu 1400 netns {}; ip link set h{number} master lan up",
+                path.display()
+            ));
+            namespace.sh(&format!(
+                "ip address add 192.0.2.{number}/24 dev eth0; ip link set eth0 up; iptables -P FORWARD DROP"
+            ));
+            let host = Host {
+                name: number.to_string(),
+                address: [192, 0, 2, number].into(),
+                subnet: net(format!("10.{octet}.{}.0/24", 16 + number)),
+                public_key: is_encrypted
+                    .then(|| wireguard::public_key(state.path()).expect("a key")),
+                publishes: true,
+            };
+            Node { namespace, host, kernel: Kernel::new(state.path()), state }
+        };
+        let nodes = vec![node(1), node(2)];
+        directory.hosts.extend(nodes.iter().map(|it| (it.host.name.clone(), it.host.clone())));
+        let mut cluster = Self { outside, nodes, directory };
+        cluster.apply();
+        Some(cluster)
+    }
+
+    fn apply(&mut self) {
+        let directory = &self.directory;
+        let ports =
+            directory.workloads.values().flat_map(|it| &it.published).map(|it| it.port).collect();
+        for Node { namespace, host, kernel, .. } in &mut self.nodes {
+            let all = directory
+                .workloads
+                .values()
+                .flat_map(|of| of.instances.iter().map(move |it| (it.address, of)));
+            let containers: BTreeMap<_, _> =
+                all.filter(|(it, _)| host.subnet.contains(it)).collect();
+            let settings = directory.settings.expect("settings");
+            let desired =
+                Desired { directory, settings, own: host, containers: &containers, ports: &ports };
+            namespace.run(|| kernel.needs_repair());
+            namespace.run(|| kernel.apply(&desired)).expect("a configured kernel");
+        }
+    }
+
+    /// Defines a service, and returns its address.
+    fn define(&mut self, service: Workload) -> Ipv4Addr {
+        let mut addresses = self.directory.settings.expect("settings").services.hosts();
+        let address = addresses.nth(self.directory.workloads.len()).expect("an address");
+        self.directory
+            .workloads
+            .insert(service.path.clone(), Workload { address: Some(address), ..service });
+        address
+    }
+
+    fn service(&mut self, path: &str) -> &mut Workload {
+        self.directory.workloads.get_mut(path).expect("a service")
+    }
+
+    fn start(&mut self, path: &str, node: usize, name: &'static str) -> (Namespace, Ipv4Addr) {
+        let (container, Node { namespace, host, kernel, .. }) =
+            (Namespace::new(), &self.nodes[node]);
+        assert!(matches!(kernel.mtu(), Some(1350 | 1340)));
+        let place = (host.subnet, kernel.mtu().expect("an MTU"));
+        let address = namespace
+            .run(|| veth::connect((&container.path(), "eth0"), place, None))
+            .expect("an address");
+        container.serve(name);
+        self.service(path).instances.push(Instance { address, is_ready: true, index: None });
+        self.apply();
+        (container, address)
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for Node { namespace, kernel, .. } in &mut self.nodes {
+            let _ = namespace.run(|| kernel.clear());
+        }
+    }
+}
+
+fn echo(mut stream: &TcpStream) {
+    let (sent, mut received) = ([7; 20_000].to_vec(), vec![0; 20_000]);
+    stream.write_all(&sent).expect("an open connection");
+    stream.read_exact(&mut received).expect("an open connection");
+    assert_eq!(sent, received);
+}
+
+fn wait_for(mut condition: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !condition() {
+        assert!(began.elapsed() < TIMEOUT, "timed out");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+const REFUSED: Result<String, ErrorKind> = Err(ErrorKind::ConnectionRefused);
+
+fn check_balancing(is_encrypted: bool) {
+    let Some(mut cluster) = Cluster::new(is_encrypted) else { return };
+    let web = cluster.define(workload("/web", None));
+    let ((a, own), (_b, _)) = (cluster.start("/web", 0, "a"), cluster.start("/web", 1, "b"));
+    for client in [&a, &cluster.nodes[0].namespace] {
+        let reached: BTreeSet<_> =
+            (0..40).map(|_| client.reach(web, PORT).expect("a connection")).collect();
+        assert_eq!(reached, texts(&["a", "b"]).into_iter().collect());
+    }
+    cluster.service("/web").instances[0].is_ready = false;
+    cluster.apply();
+    let (session, greeting) = a.connect(web, PORT).expect("a connection");
+    assert_eq!(greeting, format!("b {own}"));
+    let udp = a.run(|| UdpSocket::bind("0.0.0.0:0")).expect("a socket");
+    udp.set_read_timeout(Some(Duration::from_millis(200))).expect("a timeout");
+    let responds = |name: u8| {
+        let mut response = [0];
+        udp.send_to(b"?", (web, PORT)).and_then(|_| udp.recv(&mut response)).is_ok()
+            && response == [name]
+    };
+    wait_for(|| responds(b'b'));
+    cluster.service("/web").instances.iter_mut().for_each(|it| it.is_ready = !it.is_ready);
+    wait_for(|| {
+        cluster.apply();
+        responds(b'a')
+    });
+    cluster.service("/web").instances[0].is_ready = false;
+    cluster.apply();
+    assert_eq!(a.reach(web, PORT), REFUSED);
+    assert_eq!(cluster.nodes[0].namespace.reach(web, PORT), REFUSED);
+    echo(&session);
+}
+
+#[test]
+fn a_service_address_balances_over_the_ready_instances() {
+    check_balancing(false);
+}
+
+#[test]
+fn wireguard_carries_the_same_traffic() {
+    check_balancing(true);
+}
+
+#[test]
+fn the_policy_isolates_namespaces_segments_and_hosts() {
+    let Some(mut cluster) = Cluster::new(false) else { return };
+    cluster.define(workload("/shop/web", Some("shop")));
+    cluster.define(workload("/tool", None));
+    let db = cluster
+        .define(Workload { segments: texts(&["back"]), ..workload("/shop/db", Some("shop")) });
+    let api = cluster.define(workload("/pay/api", Some("pay")));
+    let (web, tool) = (cluster.start("/shop/web", 0, "web").0, cluster.start("/tool", 0, "tool"));
+    let (_db, remote) = (cluster.start("/shop/db", 0, "db"), cluster.start("/pay/api", 1, "api"));
+    for address in [db, api, remote.1, tool.1] {
+        assert_eq!(web.reach(address, PORT), REFUSED, "{address}");
+    }
+    cluster.service("/shop/web").segments = texts(&["back"]);
+    cluster.service("/pay/api").allow = texts(&["/shop"]);
+    cluster.apply();
+    assert_eq!((web.reach(db, PORT), web.reach(api, PORT)), (Ok("db".into()), Ok("api".into())));
+    assert_eq!(tool.0.reach(api, PORT), REFUSED);
+
+    cluster.outside.serve("outside");
+    let (_, greeting) = web.connect([192, 0, 2, 254].into(), PORT).expect("a connection");
+    assert_eq!(greeting, "outside 192.0.2.1");
+    for Node { namespace, host, .. } in &cluster.nodes {
+        namespace.serve("host");
+        assert_eq!(tool.0.reach(host.address, PORT), Ok("host".into()));
+        assert_eq!(web.reach(host.address, PORT), REFUSED);
+        assert_eq!(web.reach(gateway(host.subnet), PORT), REFUSED);
+    }
+}
+
+#[test]
+fn a_published_port_answers_on_every_host() {
+    let Some(mut cluster) = Cluster::new(false) else { return };
+    let port = |number, is_loopback| Published {
+        port: HostPort { number, is_udp: false },
+        target: PORT,
+        is_loopback,
+    };
+    cluster.define(Workload {
+        published: vec![port(8080, false), port(8081, true)],
+        ..workload("/a/web", Some("a"))
+    });
+    cluster.define(workload("/b/web", Some("b")));
+    let (web, other) = (cluster.start("/a/web", 0, "web").0, cluster.start("/b/web", 1, "other").0);
+    let (_, greeting) =
+        cluster.outside.connect(cluster.nodes[0].host.address, 8080).expect("a connection");
+    assert_eq!(greeting, "web 192.0.2.254");
+    for Node { namespace, host, .. } in &cluster.nodes {
+        for client in [&cluster.outside, namespace, &web, &other] {
+            echo(&client.connect(host.address, 8080).expect("a connection").0);
+            assert_eq!(client.reach(host.address, 8081), REFUSED);
+        }
+        for port in [8080, 8081] {
+            assert_eq!(namespace.reach(Ipv4Addr::LOCALHOST, port), Ok("web".into()));
+        }
+    }
+    cluster.service("/a/web").published.clear();
+    cluster.apply();
+    assert_eq!(cluster.outside.reach(cluster.nodes[0].host.address, 8080), REFUSED);
+}
+
+#[test]
+fn connections_survive_a_flush_and_a_restart() {
+    let Some(mut cluster) = Cluster::new(false) else { return };
+    let db = cluster.define(workload("/db", None));
+    cluster.define(workload("/web", None));
+    let (_db, web) = (cluster.start("/db", 1, "db"), cluster.start("/web", 0, "web").0);
+    let services = cluster.directory.settings.expect("settings").services;
+    let Node { namespace, host, kernel, state } = &mut cluster.nodes[0];
+    let _guard = namespace.run(|| Guard::start(gateway(host.subnet), services)).expect("a guard");
+    wait_for(|| namespace.run(|| nft::list("tables")).expect("tables").contains("mesolith_guard"));
+    let (session, _) = web.connect(db, PORT).expect("a connection");
+    assert!(!namespace.run(|| kernel.needs_repair()));
+    namespace.sh("nft flush ruleset");
+    echo(&session);
+    let unapproved =
+        web.run(|| TcpStream::connect_timeout(&(db, PORT).into(), Duration::from_millis(100)));
+    assert_eq!(unapproved.map(drop).map_err(|it| it.kind()), Err(ErrorKind::TimedOut));
+    assert!(namespace.run(|| kernel.needs_repair()));
+    *kernel = Kernel::new(state.path());
+    cluster.apply();
+    echo(&session);
+    assert_eq!(web.reach(db, PORT), Ok("db".into()));
+}

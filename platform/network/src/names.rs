@@ -1,0 +1,165 @@
+//! Resolves the names of services for one container.
+
+use std::net::Ipv4Addr;
+
+use crate::directory::Directory;
+use crate::model::Workload;
+use crate::policy;
+
+/// The domain of full names, such as `db.shop.cluster.internal`.
+pub const DOMAIN: &str = "cluster.internal";
+/// The first search domain of a container. Its names depend on the container's group.
+pub const SEARCH_DOMAIN: &str = "group.internal";
+
+/// Which addresses of a service a name stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Selection {
+    /// The stable address.
+    Service,
+    /// Those of the healthy instances.
+    Tasks,
+    /// That of the stateful instance with this number, whether or not it is healthy.
+    Index(u32),
+}
+
+/// The result of a lookup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Lookup {
+    /// The name exists, and has these addresses.
+    Found(Vec<Ipv4Addr>),
+    /// The name is in the network's domains, and does not exist for this client.
+    Missing,
+    /// The host's name servers are responsible.
+    Foreign,
+}
+
+/// Returns the full name of a service.
+pub fn full_name(path: &str) -> String {
+    let labels = path.rsplit('/').filter(|it| !it.is_empty());
+    labels.chain([DOMAIN]).collect::<Vec<_>>().join(".")
+}
+
+fn relative_to<'a>(name: &'a str, domain: &str) -> Option<&'a str> {
+    let rest = name.strip_suffix(domain)?;
+    rest.strip_suffix('.').or(rest.is_empty().then_some(rest))
+}
+
+/// Finds the service that a lowercase name means to `client`, among those that pass `is_visible`.
+pub fn find<'a>(
+    directory: &'a Directory,
+    client: &Workload,
+    name: &str,
+    is_visible: &dyn Fn(&Workload) -> bool,
+) -> Option<(&'a Workload, Selection)> {
+    let full = relative_to(name, DOMAIN);
+    let name = full.or_else(|| relative_to(name, SEARCH_DOMAIN)).unwrap_or(name);
+    let service = |name: &str| {
+        if full.is_some() {
+            return by_full_name(directory, name).filter(|it| is_visible(it));
+        }
+        let parent = |it: &&'_ str| it.rfind('/').map(|end| &client.path[..end]);
+        // A name with dots may be public, so only the client's own group can take it over.
+        let depth = if name.contains('.') { 1 } else { usize::MAX };
+        let groups = std::iter::successors(Some(client.group()), parent).take(depth);
+        groups.filter_map(|it| directory.service(&format!("{it}/{name}"))).find(|it| is_visible(it))
+    };
+    if let Some(found) = service(name) {
+        return Some((found, Selection::Service));
+    }
+    let (first, rest) = name.split_once('.')?;
+    let selection =
+        if first == "tasks" { Selection::Tasks } else { Selection::Index(first.parse().ok()?) };
+    Some((service(rest)?, selection))
+}
+
+/// Finds a service by its reversed path. A segment of a path can contain dots itself.
+fn by_full_name<'a>(directory: &'a Directory, name: &str) -> Option<&'a Workload> {
+    let path: String = name.rsplit('.').flat_map(|it| ["/", it]).collect();
+    directory.service(&path).or_else(|| {
+        let full = format!("{name}.{DOMAIN}");
+        let mut dotted = directory.workloads.values().filter(|it| it.path.contains('.'));
+        dotted.find(|it| it.address.is_some() && full_name(&it.path) == full)
+    })
+}
+
+/// Resolves a lowercase name for the container of `client` that has the address `own`.
+pub fn resolve(directory: &Directory, client: &Workload, own: Ipv4Addr, name: &str) -> Lookup {
+    let Some((service, selection)) =
+        find(directory, client, name, &|it| policy::check(client, it).is_ok())
+    else {
+        let is_ours = [DOMAIN, SEARCH_DOMAIN].iter().any(|it| relative_to(name, it).is_some());
+        return if is_ours || is_reverse(directory, name) {
+            Lookup::Missing
+        } else {
+            Lookup::Foreign
+        };
+    };
+    // Programs bind to their own name, and health checks connect to it before the instance is healthy.
+    let means_itself = service.path == client.path
+        && !(service.is_replicated && service.endpoints().any(|it| it == own));
+    Lookup::Found(match selection {
+        Selection::Service if means_itself => vec![own],
+        Selection::Service => Vec::from_iter(service.address),
+        Selection::Tasks => service.endpoints().collect(),
+        Selection::Index(index) => service
+            .instances
+            .iter()
+            .filter(|it| it.index == Some(index))
+            .map(|it| it.address)
+            .collect(),
+    })
+}
+
+/// Returns whether a name is the reverse name of one of the network's addresses. Servers look up their clients, and would
+/// wait for the host's name servers.
+fn is_reverse(directory: &Directory, name: &str) -> bool {
+    let reversed = relative_to(name, "in-addr.arpa").and_then(|it| it.parse::<Ipv4Addr>().ok());
+    let address = reversed.map(|it| Ipv4Addr::from_bits(it.to_bits().swap_bytes()));
+    directory.settings.zip(address).is_some_and(|(it, address)| it.range.contains(&address))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{directory, service, texts};
+
+    #[test]
+    fn names_resolve_within_the_group_and_the_policy() {
+        let web = service("/shop/eu/web", Some("shop"), 1);
+        let all = directory(&[
+            web.clone(),
+            Workload {
+                aliases: texts(&["My_DB", "db.local"]),
+                ..service("/shop/eu/db", Some("shop"), 2)
+            },
+            service("/shop/db", Some("shop"), 3),
+            service("/shop/cache.v2", Some("shop"), 4),
+            service("/shop/queue", Some("shop"), 5),
+            service("/pay/db", Some("pay"), 6),
+            Workload { allow: texts(&["/shop"]), ..service("/pay/api", Some("pay"), 7) },
+        ]);
+        let found = |address: [u8; 4]| Lookup::Found(vec![address.into()]);
+        for (name, expected) in [
+            ("db", found([10, 0, 0, 2])),
+            ("db.group.internal", found([10, 0, 0, 2])),
+            ("my_db", found([10, 0, 0, 2])),
+            ("db.local", found([10, 0, 0, 2])),
+            ("queue", found([10, 0, 0, 5])),
+            ("tasks.db", found([10, 1, 0, 2])),
+            ("0.db.shop.cluster.internal", found([10, 1, 0, 3])),
+            ("1.db", Lookup::Found(Vec::new())),
+            ("web", found([10, 1, 0, 1])),
+            ("cache.v2.shop.cluster.internal", found([10, 0, 0, 4])),
+            ("cache.v2", Lookup::Foreign),
+            ("api.pay.cluster.internal", found([10, 0, 0, 7])),
+            ("db.pay.cluster.internal", Lookup::Missing),
+            ("api.group.internal", Lookup::Missing),
+            ("cluster.internal", Lookup::Missing),
+            ("db.shop", Lookup::Foreign),
+            ("mycluster.internal", Lookup::Foreign),
+            ("", Lookup::Foreign),
+        ] {
+            assert_eq!(resolve(&all, &web, [10, 1, 0, 1].into(), name), expected, "{name}");
+        }
+    }
+}

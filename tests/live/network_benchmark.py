@@ -1,0 +1,177 @@
+"""Measures the cluster network on three hosts in network namespaces. Needs root, iperf3 and a C compiler."""
+
+import argparse
+import concurrent.futures
+import contextlib
+import ctypes
+import json
+import socket
+import statistics
+import subprocess
+import threading
+import time
+from collections.abc import Callable
+from typing import Any
+
+from daemons import wait
+from docker_run.images import save_all
+from managed import CLONE_NEWNET, Host, Hosts, ip
+from overlay import HERE, define, overview, service, wait_joined
+
+ROUNDS = 7
+BATCH = 500
+
+
+def within(namespace: str, work: Callable[[], Any]) -> concurrent.futures.Future:
+    """Runs a function on a new thread in a network namespace."""
+
+    def enter() -> Any:
+        with open(namespace) as file:
+            assert ctypes.CDLL(None).setns(file.fileno(), CLONE_NEWNET) == 0
+        return work()
+
+    pool = concurrent.futures.ThreadPoolExecutor(1)
+    future = pool.submit(enter)
+    pool.shutdown(wait=False)
+    return future
+
+
+def namespace_of(host: Host, name: str) -> str:
+    """Returns the network namespace of a service's container. The measuring programs run there, outside its cgroups."""
+    records = (json.loads(it.read_text()) for it in (host.work_dir / "agent/cluster-network/containers").glob("*"))
+    return next((it["namespace"] for it in records if it["workload"] == name), "")
+
+
+def enter(namespace: str) -> list[str]:
+    return ["nsenter", f"--net={namespace}"]
+
+
+def compare(measurements: dict[str, Callable[[], float]]) -> dict[str, float]:
+    """Takes the measurements in alternation, and returns their medians."""
+    rounds = [{name: measure() for name, measure in measurements.items()} for _ in range(ROUNDS)]
+    return {name: statistics.median(it[name] for it in rounds) for name in measurements}
+
+
+def throughput(client: str, server: str, address: str, plain: list[Host]) -> None:
+    for number, (own, other) in enumerate((plain, plain[::-1]), 1):
+        link = f"link add manual type vxlan id 7 dstport 4789 local {own.ip} remote {other.ip} dev eth0 udpcsum"
+        ip(f"{link}; address add 10.78.0.{number}/24 dev manual; link set manual up", *own.enter)
+    for namespace in (server, plain[1].netns):
+        subprocess.Popen([*enter(namespace), "iperf3", "--server"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+    def iperf(namespace: str, target: str) -> float:
+        command = [*enter(namespace), "iperf3", "--client", target, "--time=2", "--json"]
+        report = wait("iperf3", lambda: json.loads(subprocess.run(command, capture_output=True, check=False).stdout)["end"])
+        return report["sum_received"]["bits_per_second"] / 1e9
+
+    ours, manual = compare({"ours": lambda: iperf(client, address), "manual": lambda: iperf(plain[0].netns, "10.78.0.2")}).values()
+    print(f"iperf3: {ours:.2f} Gbit/s between containers, {manual:.2f} between the ends of a manual link: {ours / manual:.0%}")
+
+
+def connection_rate(hosts: Hosts, client: str, server: str, address: str) -> None:
+    """The other services have no instances, so their entries are added to the client's host directly."""
+    program, host = hosts.directory / "connections", hosts.all[0]
+    subprocess.run(["cc", "-O2", "-o", program, HERE / "connections.c"], check=True)
+    subprocess.Popen([*enter(server), program])
+    idle = [it["address"] for it in overview(hosts)["services"] if it["id"].startswith("/idle/")]
+    fake = [f"10.223.{index // 250}.{index % 250}" for index in range(len(idle))]
+    elements = {
+        "services": [(it, "goto pick_1") for it in idle],
+        "endpoints": [(f"{it} . 0", endpoint) for it, endpoint in zip(idle, fake, strict=True)],
+        "zones": [(it, "1") for it in fake],
+    }
+
+    def change(verb: str, text: Callable[[tuple], str]) -> None:
+        lines = (f"{verb} element ip mesolith {name} {{ {', '.join(map(text, pairs))} }}\n" for name, pairs in elements.items())
+        host.run("nft", "-f", "-", input="".join(lines))
+
+    def rate() -> float:
+        return float(wait("the server", lambda: subprocess.run([*enter(client), program, address], capture_output=True, check=False).stdout))
+
+    def with_all() -> float:
+        change("add", " : ".join)
+        measured = rate()
+        change("delete", lambda pair: pair[0])
+        return measured
+
+    one, many = compare({"one": rate, "many": with_all}).values()
+    print(f"new connections a second: {many:.0f} with {len(idle)} further services, {one:.0f} without: {many / one:.0%}")
+
+
+class Health:
+    """Responds to a container's HTTP health check, and accepts and closes other connections."""
+
+    def __init__(self, namespace: str) -> None:
+        self.is_healthy, self.passed_at = True, 0.0
+        for port, handle in ((8080, self.respond), (8081, lambda _: None)):
+            listener = within(namespace, lambda port=port: socket.create_server(("", port))).result()
+            threading.Thread(target=self.serve, args=(listener, handle), daemon=True).start()
+
+    @staticmethod
+    def serve(listener: socket.socket, handle: Callable[[socket.socket], None]) -> None:
+        while True:
+            with contextlib.suppress(OSError), listener.accept()[0] as connection:
+                handle(connection)
+
+    def respond(self, connection: socket.socket) -> None:
+        connection.recv(4096)
+        is_healthy = self.is_healthy
+        if is_healthy and not self.passed_at:
+            self.passed_at = time.monotonic()
+        connection.sendall(b"HTTP/1.0 %d X\r\n\r\n" % (200 if is_healthy else 500))
+
+
+def propagation(hosts: Hosts, health: Health, address: str, samples: int) -> None:
+    def until(is_reachable: bool) -> float:
+        """Returns the time at which the last host got this result."""
+
+        def poll() -> float:
+            while True:
+                with socket.socket() as connection:
+                    connection.settimeout(1)
+                    if (connection.connect_ex((address, 8081)) == 0) == is_reachable:
+                        return time.monotonic()
+                time.sleep(0.002)
+
+        return max(it.result(60) for it in [within(host.netns, poll) for host in hosts.all[:3]])
+
+    delays = []
+    for _ in range(samples):
+        health.is_healthy = False
+        until(False)
+        health.passed_at, health.is_healthy = 0.0, True
+        delays.append(1000 * (until(True) - health.passed_at))
+    p99 = statistics.quantiles(delays, n=100, method="inclusive")[98]
+    print(f"healthy to reachable from all hosts: median {statistics.median(delays):.0f} ms, p99 {p99:.0f} ms")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("mesolith", help="the binary")
+    parser.add_argument("--services", type=int, default=5000)
+    parser.add_argument("--samples", type=int, default=200)
+    arguments = parser.parse_args()
+    with Hosts(arguments.mesolith, 5) as hosts:
+        a, b, c, *plain = hosts
+        save_all(hosts.registry)
+        token, _ = a.init()
+        b.join(token)
+        c.join(token)
+        wait_joined(hosts)
+        check = {"probe": {"http": {"port": {"number": 8080}, "path": "/"}}, "interval": 0.1, "timeout": 5, "gracePeriod": 300, "maxFailures": 0}
+        define(hosts, service(hosts, "/client", "sleep 1d", on=a), service(hosts, "/server", "sleep 1d", on=b))
+        hosts.request("PUT", "/api/workloads/services", {"services": [service(hosts, "/checked", "sleep 1d", on=c, healthChecks=[check])]})
+        health = Health(wait("the container", lambda: namespace_of(c, "/checked")))
+        for first in range(0, arguments.services, BATCH):
+            numbers = range(first, min(first + BATCH, arguments.services))
+            define(hosts, *(service(hosts, f"/idle/s{it}", "true", instances=0) for it in numbers))
+        wait("the addresses", lambda: sum(bool(it["address"]) for it in overview(hosts)["services"]) == arguments.services + 3)
+        address = {it["id"]: it["address"] for it in overview(hosts)["services"]}
+        client, server = namespace_of(a, "/client"), namespace_of(b, "/server")
+        throughput(client, server, address["/server"], plain)
+        connection_rate(hosts, client, server, address["/server"])
+        propagation(hosts, health, address["/checked"], arguments.samples)
+
+
+if __name__ == "__main__":
+    main()
