@@ -46,6 +46,15 @@ impl Wire for BuiltinWire {
         description
     }
 
+    fn framework_name(&self, framework: &statemachine::framework::Framework) -> String {
+        convert::framework::write(framework).name
+    }
+
+    fn checks(&self, task: &Task) -> (bool, bool) {
+        let info = convert::task::write_grouped(task);
+        (info.health_check.is_some(), info.check.is_some())
+    }
+
     fn attribute(&self, agent: &Agent, name: &str) -> Option<String> {
         let mut attribute =
             convert::agent::info(agent).attributes.into_iter().find(|it| it.name == name)?;

@@ -79,6 +79,12 @@ pub trait Wire: Debug + Sync {
     /// Describes the scheduler's framework.
     fn framework(&self, name: &str, user: &str, roles: &[Role]) -> Description;
 
+    /// Returns the name of a framework.
+    fn framework_name(&self, framework: &statemachine::framework::Framework) -> String;
+
+    /// Returns whether a task was launched with a health check, and with a readiness check.
+    fn checks(&self, task: &Task) -> (bool, bool);
+
     /// Formats an attribute of an agent whose value is not text.
     fn attribute(&self, agent: &Agent, name: &str) -> Option<String>;
 

@@ -149,6 +149,19 @@ pub(super) fn absorb(state: &State, command: &Command, effects: &mut Vec<Effect>
     effects.extend(acknowledgement);
 }
 
+/// Asks an agent that has just registered to repeat the updates that a restore may have lost.
+pub(super) fn request_repeats(
+    (state, scheduler): (&State, &Scheduler),
+    (command, reply): (&Command, &Reply),
+    effects: &mut Vec<Effect>,
+) {
+    let (Command::AdmitAgent(admit), Reply::Registered(to)) = (command, reply) else { return };
+    for (framework, tasks) in scheduler.doubtful_tasks(state, &admit.register.tasks) {
+        let directive = Directive::Reconcile { framework, tasks };
+        effects.push(Effect::Agent { to: *to, session: admit.register.session, directive });
+    }
+}
+
 fn acknowledge_untracked(state: &State, update: &Update) -> Option<Effect> {
     let (framework, task) = (update.framework.clone(), update.task.clone());
     let key = TaskKey { framework: state.framework_by_wire_id(&framework)?.id, task: task.clone() };

@@ -334,6 +334,8 @@ impl<T> Core<T> {
         });
         let decided = decision.and_then(|mut decision| {
             builtin::absorb(&self.state, command, &mut decision.effects);
+            let states = (&self.state, &self.scheduler);
+            builtin::request_repeats(states, (command, &decision.reply), &mut decision.effects);
             let cause = command.cause().to_owned();
             let Caller { principal, origin, .. } = caller;
             let record = Record { cause, principal, origin, events: decision.events };

@@ -43,7 +43,7 @@ pub(crate) fn volume(context: Context<'_>, volume: &Listed) -> types::Volume {
 pub(crate) fn undefined(context: Context<'_>) -> Vec<Undefined> {
     let mut groups: BTreeMap<Option<Workload>, Undefined> = BTreeMap::new();
     if context.may_view_strays() {
-        for it in stray_tasks(context.state, context.view.cluster) {
+        for it in stray_tasks(context.state, context.view) {
             groups.entry(it.workload).or_default().tasks.push(it.task.key.task.to_string());
         }
     }

@@ -1,8 +1,9 @@
-//! Takes the leader's reports of silent agents, and records what they mean for instances and for placement.
+//! Handles agents that fall silent or return, and records what that means for instances and for placement.
 
 use std::collections::BTreeMap;
 
-use statemachine::{AgentId, Session, Time};
+use statemachine::agent::TaskReport;
+use statemachine::{AgentId, FrameworkId, Session, TaskId, TaskKey, TaskState, Time};
 
 use super::{Scheduler, Step};
 use crate::model::{Path, Workload};
@@ -23,6 +24,29 @@ impl Scheduler {
             self.agenda.note_agent(&self.state, cluster, *agent);
         }
         self.agenda.workloads.extend(self.agenda.waiting.keys().cloned());
+    }
+
+    /// Lists the tasks of a registering agent whose latest update a restore may have lost. Agents report only changes,
+    /// so such a task would look unstarted or unhealthy forever.
+    pub fn doubtful_tasks(
+        &self,
+        cluster: &statemachine::State,
+        reports: &[TaskReport],
+    ) -> BTreeMap<FrameworkId, Vec<(TaskId, TaskState)>> {
+        let mut doubtful: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for report in reports.iter().filter(|it| it.state == TaskState::Running) {
+            let Some(framework) = cluster.framework_by_wire_id(&report.framework) else { continue };
+            let key = TaskKey { framework: framework.id, task: report.task.clone() };
+            let Some(task) = cluster.tasks.get(&key) else { continue };
+            let own = self.state.framework.filter(|it| *it == key.framework);
+            let instance = own.and_then(|_| self.state.instance_of(&key.task));
+            let is_unready =
+                instance.is_some_and(|(_, it)| it.stopping.is_none() && !it.is_ready());
+            if is_unready || matches!(task.state, TaskState::Staging | TaskState::Starting) {
+                doubtful.entry(key.framework).or_default().push((key.task, task.state));
+            }
+        }
+        doubtful
     }
 }
 

@@ -9,7 +9,8 @@ use crate::model::{Images, StopCause, Stopping};
 impl Step<'_> {
     /// Records the digest that a starting task reports, or stops its instance if the version has another.
     pub(super) fn check_image(&mut self, task: &TaskId, status: &Status) {
-        if let Some(event) = self.image_event(task, status) {
+        let event = self.image_event(task, status).filter(|_| !crate::planted("DigestIgnored"));
+        if let Some(event) = event {
             self.record(&event);
         }
     }

@@ -82,8 +82,11 @@ impl Step<'_> {
         let job = state.jobs.get(&name)?;
         let run = job.active.get(&number)?;
         let attempt = run.running.get(&index)?;
+        // The agent's time tells whether the history that a restore lost may have seen this end.
+        let is_earlier =
+            state.restored_at.is_some_and(|it| attempt.launched_at.max(status.at) < it);
         let ending = Ending {
-            at: view.now,
+            at: if is_earlier { attempt.launched_at.max(status.at) } else { view.now },
             state: status.state,
             reason: status.reason,
             message: truncated(status.message.as_deref().unwrap_or_default()),

@@ -16,6 +16,7 @@ use crate::model::{
 use crate::services::{
     Hold, Plan, RECONNECT_GRACE_MS, current_failure, plan, reverse, status, withdrawal,
 };
+use crate::volumes::former_tasks;
 
 impl Step<'_> {
     pub(super) fn advance_deployment(&mut self, id: Uuid) {
@@ -126,6 +127,11 @@ impl Step<'_> {
                 self.kill(task);
             }
         }
+        let former = former_tasks(&self.scheduler.state, self.host.view(), service).into_iter();
+        let former = former.filter(|it| it.kill.is_none() && !self.spares(&it.key.task));
+        for key in former.map(|it| it.key.clone()).collect::<Vec<_>>() {
+            self.kill_any(key);
+        }
     }
 
     /// Records a rollout's progress, completion or failure. Returns its deadline, if one runs.
@@ -150,7 +156,7 @@ impl Step<'_> {
             self.record(&Event::RolloutProgressed { deployment, service: id, healthy });
             return None;
         }
-        if plan.hold == Some(Hold::Promotion) || healthy + plan.unconfirmed >= plan.desired {
+        if plan.awaits_promotion || healthy + plan.unconfirmed >= plan.desired {
             return None;
         }
         // Agents report what happened without a leader only after they have reconnected.

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use statemachine::Time;
 use statemachine::agent::Agent;
+use statemachine::task::Acknowledge;
 
 use super::Step;
 use crate::event::Event;
 use crate::model::{Instance, Retained, Workload};
-use crate::volumes::{found_on, instance_of_task, locate};
+use crate::volumes::{former_frameworks, found_on, instance_of_task, locate, resembles};
 
 impl Step<'_> {
     pub(super) fn survey_agents(&mut self) {
@@ -35,6 +36,7 @@ impl Step<'_> {
             let agent = self.host.view().cluster.agents.get(&id).cloned();
             if let Some(agent) = agent.filter(|_| self.host.view().has_workloads_level()) {
                 self.survey_adoption(&agent);
+                self.acknowledge_former(&agent);
                 self.survey_volumes(&agent);
             }
         }
@@ -51,8 +53,8 @@ impl Step<'_> {
         self.scheduler.agenda.survey.has_adoptions = true;
         self.resume_framework(agent);
         let (state, cluster) = (&self.scheduler.state, self.host.view().cluster);
-        let own = agent.tasks.iter().filter(|it| Some(it.framework) == state.framework);
-        let services = own.filter_map(|it| instance_of_task(&it.task)).map(|it| it.0);
+        let services = agent.tasks.iter().filter_map(|it| instance_of_task(&it.task));
+        let services = services.map(|it| it.0).filter(|it| state.services.contains_key(it));
         self.scheduler.agenda.workloads.extend(services.map(Workload::Service));
         // A copy of a data directory is recognized only by the agents that are ahead of it.
         let epoch = cluster.cluster.epoch_that_skipped(adoption.position);
@@ -67,17 +69,29 @@ impl Step<'_> {
             return;
         }
         let (view, name) = (self.host.view(), &self.scheduler.options.framework_name);
-        let frameworks =
+        let mut frameworks =
             agent.tasks.iter().filter_map(|it| view.cluster.frameworks.get(&it.framework));
-        let own = frameworks.filter(|it| !it.connection.is_connected()).find(|framework| {
-            let found = &framework.description;
-            let expected = view.wire.framework(name, &found.user, &found.roles);
-            (&found.payload, &found.principal, found.failover_timeout_ms)
-                == (&expected.payload, &None, expected.failover_timeout_ms)
-        });
+        let own = frameworks.find(|it| resembles(view, name, it));
         if let Some(framework) = own.map(|it| it.id) {
             self.record(&Event::SchedulerRegistered { framework });
             self.scheduler.agenda.subscription = true;
+        }
+    }
+
+    /// Acknowledges the updates of the scheduler's former frameworks, which nothing else would.
+    fn acknowledge_former(&mut self, agent: &Agent) {
+        let view = self.host.view();
+        let mut calls = Vec::new();
+        for framework in former_frameworks(&self.scheduler.state, view) {
+            for key in agent.tasks.iter().filter(|it| it.framework == framework) {
+                let pending = view.cluster.tasks.get(key).and_then(|it| it.pending.as_ref());
+                let (agent, task) = (Some(agent.id), key.task.clone());
+                let update = pending.and_then(|it| it.update);
+                calls.extend(update.map(|update| Acknowledge { framework, agent, task, update }));
+            }
+        }
+        for call in calls {
+            self.send(call);
         }
     }
 

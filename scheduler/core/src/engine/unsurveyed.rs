@@ -55,6 +55,13 @@ impl Survey {
             ClusterEvent::AgentDisconnected(it) => it.id,
             ClusterEvent::AgentUnreachable(it) => it.id,
             ClusterEvent::ResourcesConverted(it) => it.agent,
+            // The task may belong to a framework that the scheduler had in the history that a restore lost.
+            ClusterEvent::TaskUpdated(it) if self.has_adoptions => {
+                let framework = cluster.frameworks.get(&it.key.framework);
+                let task = framework.filter(|it| !it.connection.is_connected());
+                let Some(task) = task.and_then(|_| cluster.tasks.get(&it.key)) else { return };
+                task.agent
+            }
             ClusterEvent::AgentForgotten(_)
             | ClusterEvent::AgentUnregistered(_)
             | ClusterEvent::AgentGone(_) => return self.has_removals |= !state.is_unused(),

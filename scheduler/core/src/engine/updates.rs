@@ -10,7 +10,7 @@ use super::failures::Incident;
 use crate::event::Event;
 use crate::model::{Backoff, Failure, Instance, Service, StopCause, Stopping, Workload};
 use crate::placement::reserved_by;
-use crate::services::{Condition, condition, health_failures};
+use crate::services::{Condition, condition, health_failures, passes_checks};
 
 /// The minimum delay after the master rejected a launch. Without it, one step would retry forever.
 const REJECTION_DELAY_MS: u64 = 1000;
@@ -85,17 +85,10 @@ impl Step<'_> {
         let (state, view) = (&self.scheduler.state, self.host.view());
         let Some((service, instance)) = state.instance_of(task) else { return };
         let spec = &service.version_of(instance).spec;
-        let is_healthy = instance.tasks.iter().zip(&spec.tasks).all(|(task, policy)| {
-            policy.max_health_failures.is_none()
-                || task.ended.is_some()
-                || task.health.as_ref().is_some_and(|it| it.failures == 0)
-        });
-        let mut tasks = instance.tasks.iter().filter_map(|it| state.task(view.cluster, &it.id));
         let is_ready = instance.ready_at.is_none()
             && instance.stopping.is_none()
-            && (is_healthy || crate::planted("HealthIgnored"))
             && condition(state, view.cluster, instance) == Condition::Running
-            && (!spec.has_readiness_check || tasks.any(|task| view.wire.is_ready(spec, task)));
+            && passes_checks(state, view, spec, instance);
         let (service, instance) = (service.id.clone(), instance.id);
         if is_ready {
             self.record(&Event::InstanceReady { service, instance });

@@ -10,7 +10,7 @@ use crate::event::Event;
 use crate::model::{Instance, Path, Scale, Service, StopCause, Version, Workload};
 use crate::services::{is_discarded, is_unfenced, launched_version, return_order};
 use crate::volumes::{
-    Resize, adoptions, excess, instance_of_task, is_lost, locate, retention, strays,
+    Resize, adoptions, excess, former_tasks, instance_of_task, is_lost, locate, retention, strays,
 };
 
 impl Step<'_> {
@@ -63,6 +63,7 @@ impl Step<'_> {
         let mut tasks = Vec::new();
         if target.spec.is_exclusive && !target.spec.needs.is_stateful() {
             tasks.extend(strays(state, view.cluster, &service.id));
+            tasks.extend(former_tasks(state, view, &service.id));
         }
         for instance in return_order(view, service) {
             let holding = locate(view.cluster, instance).into_iter();

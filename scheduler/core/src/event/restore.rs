@@ -21,7 +21,8 @@ impl State {
         }
     }
 
-    /// A task from before the restore that is gone, or whose agent is, may have finished, and its successors too.
+    /// A task from before the restore that is gone, or whose agent is, may have finished, and its successors too. So may
+    /// those of a task that had already terminated: the lost history may have recorded that.
     pub(super) fn note_lost_end(
         &mut self,
         job: &JobName,
@@ -31,9 +32,14 @@ impl State {
         let attempt = self.jobs.get(job)?.active.get(&run)?.running.get(&index)?;
         let is_unknown = matches!(
             end.state,
-            TaskState::Gone | TaskState::GoneByOperator | TaskState::Lost | TaskState::Unreachable
+            TaskState::Gone
+                | TaskState::GoneByOperator
+                | TaskState::Lost
+                | TaskState::Dropped
+                | TaskState::Unreachable
         );
-        (is_unknown && attempt.launched_at < self.restored_at?).then_some(())?;
+        let restored_at = self.restored_at?;
+        (attempt.launched_at < restored_at && (is_unknown || end.at < restored_at)).then_some(())?;
         self.interrupt(job, run)
     }
 

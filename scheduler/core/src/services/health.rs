@@ -1,7 +1,42 @@
-//! Compares the consecutive failures of each health check with its own limit.
+//! Evaluates the checks of an instance: whether it has become ready, and whether a health check has reached its limit.
+
+use statemachine::TaskState;
 
 use crate::host::View;
-use crate::model::{Instance, Service, State};
+use crate::model::{Instance, Service, Spec, State};
+
+/// The limit for an adopted task with a health check that its service's definition lacks. It is the default of the APIs.
+const ADOPTED_FAILURES_MAX: u32 = 3;
+
+/// Returns whether a running instance may receive traffic. An adopted instance may have other checks than `spec`.
+pub(crate) fn passes_checks(
+    state: &State,
+    view: View<'_>,
+    spec: &Spec,
+    instance: &Instance,
+) -> bool {
+    let (mut needs_readiness, mut has_readiness) = (false, false);
+    for (own, policy) in instance.tasks.iter().zip(&spec.tasks).filter(|it| it.0.ended.is_none()) {
+        let Some(task) = state.task(view.cluster, &own.id) else { return false };
+        let (has_health_check, has_readiness_check) = if instance.is_adopted {
+            view.wire.checks(task)
+        } else {
+            (policy.max_health_failures.is_some(), true)
+        };
+        let is_healthy = !has_health_check
+            || own.health.as_ref().is_some_and(|it| it.failures == 0)
+            || crate::planted("HealthIgnored");
+        // The state can be ahead of the updates, and discovery needs the address in the update.
+        if !is_healthy || !task.statuses.iter().any(|it| it.state == TaskState::Running) {
+            return false;
+        }
+        if spec.has_readiness_check && has_readiness_check {
+            needs_readiness = true;
+            has_readiness |= view.wire.is_ready(spec, task);
+        }
+    }
+    has_readiness || !needs_readiness
+}
 
 /// Returns whether a health check of an instance has reached its limit.
 pub(super) fn exceeds_health_failures(
@@ -36,7 +71,8 @@ pub(crate) fn health_failures(
             each.into_iter().zip(checks.iter().map(|it| it.max_failures)).collect()
         } else {
             let limit = spec.tasks.get(index).and_then(|it| it.max_health_failures);
-            vec![(task.health_failures(), limit.unwrap_or_default())]
+            let fallback = if instance.is_adopted { ADOPTED_FAILURES_MAX } else { 0 };
+            vec![(task.health_failures(), limit.unwrap_or(fallback))]
         };
     counts.retain(|(_, limit)| *limit > 0);
     counts

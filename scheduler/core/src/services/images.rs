@@ -15,6 +15,7 @@ pub(super) fn inherited(
     restores: Option<Time>,
 ) -> Images {
     let current = &service.current;
+    let restores = restores.filter(|_| !crate::planted("RollbackResolvesTag"));
     let earlier = restores.and_then(|it| service.versions.get(&it));
     let is_replaced =
         current.spec.fingerprint != spec.fingerprint || current.restarted_at != restarted_at;

@@ -29,7 +29,7 @@ pub use command::{
 pub(crate) use contact::Contacts;
 pub use contact::{RECONNECT_GRACE_MS, is_serving};
 pub use decide::decide;
-pub(crate) use health::health_failures;
+pub(crate) use health::{health_failures, passes_checks};
 pub use plan::Hold;
 pub(crate) use plan::{Plan, plan};
 pub use routes::host_owner;

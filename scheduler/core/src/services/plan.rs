@@ -34,6 +34,8 @@ pub(crate) struct Plan {
     pub(crate) unconfirmed: usize,
     /// Whether an update can proceed only by launching, because the minimum keeps all old instances running.
     pub(crate) is_at_minimum: bool,
+    /// Whether the canaries are healthy, even if `hold` concerns the old instances.
+    pub(crate) awaits_promotion: bool,
     /// The number of instances that wait for an agent or for the launch delay.
     pub(crate) waiting: usize,
     /// The number of instances that must leave their agent.
@@ -163,7 +165,9 @@ impl<'a> Planner<'a> {
             && self.standing(Standing::Outdated) > 0
             && self.standing(Standing::Leaving) == 0
             && self.standing(Standing::Current) == self.plan.healthy;
-        if canaries.is_some_and(|canaries| self.plan.healthy + self.plan.unconfirmed >= canaries) {
+        self.plan.awaits_promotion =
+            canaries.is_some_and(|canaries| self.plan.healthy + self.plan.unconfirmed >= canaries);
+        if self.plan.awaits_promotion {
             self.plan.hold.get_or_insert(Hold::Promotion);
         }
         // An unreachable instance of a per-agent service cannot be replaced, so it delays no deployment.
@@ -286,7 +290,10 @@ impl<'a> Planner<'a> {
             let unhealthy = self.select(|it| it.standing == Standing::Unhealthy);
             self.withdraw(&unhealthy, StopCause::Unhealthy);
         }
-        let minimum = if self.is_blocked { floor } else { desired };
+        // An update that may not surge any further can replace an old instance only by stopping it first.
+        let is_capped = matches!(self.plan.hold, Some(Hold::Ceiling(_)))
+            && self.service.active_rollout().is_some();
+        let minimum = if self.is_blocked || is_capped { floor } else { desired };
         let mut capacity = Capacity::new(&self.members, minimum);
         for member in self.select(|it| matches!(it.standing, Standing::Evacuating(_))) {
             let Standing::Evacuating(deadline) = member.standing else { continue };
@@ -314,6 +321,8 @@ impl<'a> Planner<'a> {
         let (current, outdated) =
             (self.standing(Standing::Current), self.standing(Standing::Outdated));
         let existing = self.count(|it| !matches!(it.standing, Standing::Lost | Standing::Stopped));
+        let is_evacuating =
+            self.members.iter().any(|it| matches!(it.standing, Standing::Evacuating(_)));
         let previous =
             canaries.and_then(|_| self.service.versions.get(&self.service.rollout?.previous?));
         let mut version = self.target;
@@ -338,17 +347,17 @@ impl<'a> Planner<'a> {
                 Scale::Count(count) if !is_rescaled(self.target) => desired.min(count as usize),
                 _ => desired,
             };
+            let paused = outdated.max(kept) + current.max(canaries) + usize::from(is_evacuating);
+            let room = ceiling.max(paused).saturating_sub(existing);
             // Canaries go first, because they may correct a version that cannot run.
             if current < canaries {
-                canaries - current
+                room.min(canaries - current)
             } else {
                 version = previous;
-                kept.saturating_sub(outdated)
+                room.min(kept.saturating_sub(outdated))
             }
         } else {
             let missing = desired.saturating_sub(current);
-            let is_evacuating =
-                self.members.iter().any(|it| matches!(it.standing, Standing::Evacuating(_)));
             let ceiling = match (self.service.active_rollout(), is_evacuating) {
                 (Some(_), _) => ceiling,
                 (None, true) => ceiling.max(desired + 1),
@@ -359,6 +368,15 @@ impl<'a> Planner<'a> {
             }
             missing.min(ceiling.saturating_sub(existing))
         };
+        self.launch(version, missing, vacant);
+    }
+
+    fn launch(
+        &mut self,
+        version: &Arc<Version>,
+        missing: usize,
+        vacant: Option<BTreeSet<AgentId>>,
+    ) {
         self.plan.waiting = missing;
         if missing == 0 {
             return;

@@ -8,7 +8,7 @@ use super::survey::{Condition, Member, Standing, Timer};
 use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
-use crate::volumes::{Lack, Resize, host_ports, is_lost, is_taken, locate, strays};
+use crate::volumes::{Lack, Resize, former_tasks, host_ports, is_lost, is_taken, locate, strays};
 
 /// The time after a restore in which agents that the backup lacks can register.
 const RESTORE_GRACE_MS: u64 = 10_000;
@@ -264,7 +264,8 @@ fn fresh_hold(
     let (spec, owner) = (&version.spec, service.owner.as_ref());
     if spec.is_exclusive {
         // The kill of an unreachable task means that an operator has fenced it.
-        let mut writers = strays(state, view.cluster, &service.id);
+        let former = former_tasks(state, view, &service.id);
+        let mut writers = strays(state, view.cluster, &service.id).chain(former);
         if let Some(it) = writers.find(|it| it.state != TaskState::Unreachable || it.kill.is_none())
         {
             return Some(DataHold::Writer { instance: None, agent: it.agent });

@@ -39,6 +39,15 @@ impl Wire for PlainWire {
         }
     }
 
+    fn framework_name(&self, _framework: &statemachine::framework::Framework) -> String {
+        String::new()
+    }
+
+    /// Assumes a health check once a status has a result.
+    fn checks(&self, task: &Task) -> (bool, bool) {
+        (task.statuses.iter().any(|it| it.healthy.is_some()), false)
+    }
+
     fn attribute(&self, _agent: &Agent, _name: &str) -> Option<String> {
         None
     }

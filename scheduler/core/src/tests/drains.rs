@@ -58,3 +58,33 @@ fn a_job_that_a_cancelled_drain_killed_runs_again() {
     harness.report(&task, TaskState::Killed, None);
     assert!(matches!(&harness.job_tasks("a")[..], [again] if *again != task));
 }
+
+#[test]
+fn an_update_without_surge_replaces_an_old_instance_on_a_draining_agent() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.deploy("web", spec(1), Scale::Count(2));
+    harness.run(1, |_| ());
+    harness.add_agent(AGENT, &[]);
+    let mut updated = spec(2);
+    (updated.update.minimum_healthy_ppm, updated.update.maximum_surge_ppm) = (500_000, 0);
+    harness.deploy("web", updated, Scale::Count(2));
+    harness.call(DrainAgent { agent: FIRST, max_grace_ns: None, mark_gone: false });
+    harness.run(15, |it| assert!(it.serving("web") >= 1 && it.instances("web").len() <= 2));
+    assert_eq!(super::fingerprints(&harness, "web"), [2, 2]);
+}
+
+#[test]
+fn a_drain_beside_canaries_starts_one_replacement_at_a_time() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.deploy("web", spec(1), Scale::Count(3));
+    harness.run(1, |_| ());
+    let mut updated = spec(2);
+    (updated.update.canaries, updated.update.maximum_surge_ppm) = (1, 0);
+    harness.deploy("web", updated, Scale::Count(3));
+    harness.run(1, |_| ());
+    harness.add_agent(AGENT, &[]);
+    harness.call(DrainAgent { agent: FIRST, max_grace_ns: None, mark_gone: false });
+    harness.run(30, |it| assert!(it.serving("web") >= 3 && it.instances("web").len() <= 5));
+    assert_eq!(super::fingerprints(&harness, "web"), [1, 1, 1, 2]);
+    assert!(harness.instances("web").iter().all(|it| it.agent != FIRST));
+}

@@ -166,3 +166,47 @@ fn services_that_already_share_a_dns_name_can_change() {
             .expect(id);
     }
 }
+
+#[test]
+fn a_failure_of_an_old_instance_does_not_fail_canaries_that_wait_for_promotion() {
+    let mut harness = running(spec(1), 2);
+    let old = harness.instances("web")[0].tasks[0].id.clone();
+    let mut updated = with_canary(2);
+    updated.update.deadline_ms = Some(5000);
+    let deployment = harness.deploy("web", updated, Scale::Count(2));
+    harness.run(20, |_| ());
+    harness.report(&old, TaskState::Failed, None);
+    harness.run(5, |_| ());
+    assert_eq!(
+        (outcome(&harness, deployment), fingerprints(&harness, "web")),
+        (None, vec![1, 1, 2])
+    );
+}
+
+#[test]
+fn an_instance_is_ready_only_with_the_update_that_carries_its_address() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.deploy("web", spec(1), Scale::Count(1));
+    let task = harness.cluster().tasks.values().next().expect("a task").clone();
+    let status = statemachine::Status {
+        update: Some(statemachine::UpdateId([7; 16])),
+        ..statemachine::Status::by_master(
+            TaskState::Starting,
+            statemachine::Reason(0),
+            "",
+            harness.host.world.now,
+        )
+    };
+    harness.call(statemachine::task::Update {
+        agent: task.agent,
+        session: harness.cluster().agents[&task.agent].session().expect("connected"),
+        framework: harness.cluster().frameworks[&task.key.framework].wire_id.clone(),
+        task: task.key.task.clone(),
+        executor: None,
+        status: status.into(),
+        latest: TaskState::Running,
+    });
+    assert_eq!(harness.serving("web"), 0);
+    harness.report(&task.key.task, TaskState::Running, None);
+    assert_eq!(harness.serving("web"), 1);
+}

@@ -1,13 +1,16 @@
 //! The scheduler after its masters are restored from a backup.
 
+use std::sync::Arc;
+
+use statemachine::task::Update;
 use statemachine::testing::Restore;
-use statemachine::{AgentId, TaskId, TaskState};
+use statemachine::{AgentId, Reason, Status, TaskId, TaskState, UpdateId};
 
 use super::AGENT;
 use super::data::{assert_reason, ids, states};
 use super::stateful::{database, running};
 use crate::jobs::parse_interval;
-use crate::model::{JobSpec, Missed, RunOutcome, Scale, Spec, Trigger, Workload};
+use crate::model::{JobSpec, Missed, RetryPolicy, RunOutcome, Scale, Spec, Trigger, Workload};
 use crate::testing::{Harness, job_spec, path, spec};
 use crate::volumes::{VolumeState, stray_tasks};
 
@@ -57,7 +60,7 @@ fn a_service_that_the_backup_lacks_is_listed_and_gets_its_data_back() {
         let (before, volumes) = (tasks(&harness), ids(&harness));
         let restore = harness.restore(&backup, true);
         reconnect(&mut harness, &restore, 0..2);
-        let strays = stray_tasks(harness.state(), harness.cluster());
+        let strays = stray_tasks(harness.state(), crate::Host::view(&harness.host));
         let named: Vec<_> = strays.into_iter().filter_map(|it| it.workload).collect();
         assert_eq!(named, vec![Workload::Service(path("db")); 2]);
 
@@ -129,4 +132,125 @@ fn a_job_that_is_defined_after_a_restore_gets_its_overdue_slot() {
     harness.define_job("new", JobSpec { trigger, missed: Missed::Latest, ..job_spec() });
     let totals = &harness.state().jobs["new"].totals;
     assert_eq!((totals.runs, totals.missed), (1, 0));
+}
+
+#[test]
+fn a_task_that_ended_before_the_restore_has_no_successor() {
+    for state in [TaskState::Dropped, TaskState::Failed, TaskState::Finished] {
+        let mut harness = Harness::new(&[AGENT]);
+        let retry = RetryPolicy { retries: 3, delay_ms: Some(0), factor_permille: 1000 };
+        harness.start_job("array", JobSpec { count: 2, retry, ..job_spec() });
+        harness.run(1, |_| ());
+        let (backup, task) = (harness.backup(), tasks(&harness).remove(0));
+        let ended_at = harness.host.world.now;
+        let restore = harness.restore(&backup, true);
+        reconnect(&mut harness, &restore, [0]);
+        // The agent reports a task that it has already pruned with the current time.
+        let at = if state == TaskState::Dropped { harness.host.world.now } else { ended_at };
+        let known = harness.state().task(harness.cluster(), &task).expect("a task").clone();
+        let status = Status::by_master(state, Reason::RECONCILIATION, "", at);
+        harness.call(Update {
+            agent: known.agent,
+            session: harness.cluster().agents[&known.agent].session().expect("connected"),
+            framework: harness.cluster().frameworks[&known.key.framework].wire_id.clone(),
+            task,
+            executor: None,
+            status: Arc::new(Status { update: Some(UpdateId([7; 16])), ..status }),
+            latest: state,
+        });
+        harness.run(5, |it| assert_eq!(it.job_tasks("array"), [], "{state:?}"));
+        assert!(harness.state().jobs["array"].active.is_empty());
+    }
+}
+
+#[test]
+fn a_task_that_fails_after_the_restore_is_retried() {
+    let mut harness = Harness::new(&[AGENT]);
+    let retry = RetryPolicy { retries: 1, delay_ms: Some(0), factor_permille: 1000 };
+    harness.start_job("report", JobSpec { retry, ..job_spec() });
+    harness.run(1, |_| ());
+    let (backup, task) = (harness.backup(), tasks(&harness).remove(0));
+    let restore = harness.restore(&backup, true);
+    reconnect(&mut harness, &restore, [0]);
+    harness.run(1, |_| ());
+    harness.report(&task, TaskState::Failed, None);
+    harness.run(15, |_| ());
+    assert!(matches!(&harness.job_tasks("report")[..], [again] if *again != task));
+}
+
+fn checked(fingerprint: u64) -> Spec {
+    let mut checked = spec(fingerprint);
+    checked.tasks[0].max_health_failures = Some(3);
+    checked
+}
+
+#[test]
+fn updates_that_a_restore_may_have_lost_are_requested_again() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.deploy("ready", spec(1), Scale::Count(1));
+    harness.deploy("web", checked(1), Scale::Count(1));
+    harness.run(1, |_| ());
+    harness.start_job("staging", job_spec());
+    let backup = harness.backup();
+    harness.run(1, |_| ());
+    let restore = harness.restore(&backup, true);
+    let hello = restore.hello(&mut harness.host.world, AgentId(0));
+    let doubtful = harness.scheduler.doubtful_tasks(harness.cluster(), &hello.register.tasks);
+    let named: Vec<_> = doubtful.into_values().flatten().map(|it| it.0).collect();
+    let web = harness.instances("web")[0].tasks[0].id.clone();
+    assert_eq!(named, [harness.job_tasks("staging").remove(0), web]);
+}
+
+#[test]
+fn an_adopted_instance_is_judged_by_the_checks_that_it_has() {
+    let adopted = |in_backup: Spec| {
+        let mut harness = Harness::new(&[AGENT]);
+        harness.deploy("web", in_backup, Scale::Count(1));
+        harness.run(1, |_| ());
+        let backup = harness.backup();
+        harness.deploy("web", spec(2), Scale::Count(1));
+        harness.run(5, |_| ());
+        let (task, restore) = (tasks(&harness).remove(0), harness.restore(&backup, true));
+        reconnect(&mut harness, &restore, [0]);
+        harness.run(1, |_| ());
+        assert_eq!((harness.serving("web"), &tasks(&harness)[0]), (1, &task));
+        (harness, task)
+    };
+    adopted(checked(1));
+    let (mut harness, task) = adopted(spec(1));
+    for _ in 0..3 {
+        harness.report(&task, TaskState::Running, Some(false));
+    }
+    harness.run(10, |_| ());
+    assert_eq!(harness.serving("web"), 1);
+    assert!(!tasks(&harness).contains(&task));
+}
+
+#[test]
+fn tasks_of_a_framework_that_the_restore_lost_are_listed_and_replaced() {
+    let mut harness = Harness::new(&[AGENT]);
+    let backup = harness.backup();
+    let exclusive = Spec { is_exclusive: true, ..spec(1) };
+    harness.deploy("web", spec(1), Scale::Count(1));
+    harness.deploy("db", exclusive.clone(), Scale::Count(1));
+    harness.run(1, |_| ());
+    let (earlier, restore) = (tasks(&harness), harness.restore(&backup, true));
+    harness.add_agent(AGENT, &[]);
+    harness.deploy("web", spec(1), Scale::Count(1));
+    harness.run(15, |_| ());
+    reconnect(&mut harness, &restore, [0]);
+    assert_eq!(harness.cluster().frameworks.len(), 2);
+    let strays = stray_tasks(harness.state(), crate::Host::view(&harness.host));
+    let named: Vec<_> = strays.into_iter().filter_map(|it| it.workload).collect();
+    assert_eq!(named, [Workload::Service(path("db"))]);
+
+    harness.deploy("db", exclusive, Scale::Count(1));
+    harness.run(3, |it| assert_eq!(it.instances("db"), [], "the earlier task still writes"));
+    let killed = harness.cluster().tasks.values().filter(|it| it.kill.is_some());
+    for task in killed.cloned().collect::<Vec<_>>() {
+        harness.report_task(&task, TaskState::Killed, None);
+    }
+    harness.run(3, |_| ());
+    assert_eq!((harness.serving("web"), harness.serving("db")), (1, 1));
+    assert!(tasks(&harness).iter().all(|it| !earlier.contains(it)));
 }

@@ -6,8 +6,10 @@ use statemachine::resources::{Resource, Scalar};
 use statemachine::task::Task;
 use statemachine::{AgentId, Principal, Role};
 
+use super::former::former_frameworks;
 use super::holding::locate;
 use super::name::instance_of_task;
+use crate::host::View;
 use crate::model::{Instance, Needs, Path, Retained, Service, State, StopCause, Uuid, Workload};
 use crate::placement::{match_volumes, size, volume_name};
 
@@ -80,8 +82,9 @@ pub fn persistence_ids(
 }
 
 /// Lists the tasks that were launched after a backup, and that nothing has adopted or is killing.
-pub fn stray_tasks<'a>(state: &State, cluster: &'a statemachine::State) -> Vec<Stray<'a>> {
-    let tasks = state.framework.into_iter().flat_map(|it| cluster.tasks_of(it));
+pub fn stray_tasks<'a>(state: &State, view: View<'a>) -> Vec<Stray<'a>> {
+    let frameworks = state.framework.into_iter().chain(former_frameworks(state, view));
+    let tasks = frameworks.flat_map(|it| view.cluster.tasks_of(it));
     let unowned = tasks.filter(|it| !state.owners.contains_key(&it.key.task));
     let stray = |task: &'a Task| {
         let id = &task.key.task;

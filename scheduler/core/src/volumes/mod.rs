@@ -5,6 +5,7 @@
 
 mod adopt;
 mod external;
+mod former;
 mod holding;
 mod listing;
 mod name;
@@ -12,6 +13,7 @@ mod resize;
 
 pub(crate) use adopt::{adoptions, found_on, retention, strays};
 pub(crate) use external::is_taken;
+pub(crate) use former::{former_frameworks, former_tasks, resembles};
 pub(crate) use holding::{Holding, free_index, is_lost, locate};
 pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, stray_tasks};
 pub(crate) use name::{instance_of_task, persistence_id};

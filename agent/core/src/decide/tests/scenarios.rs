@@ -208,6 +208,31 @@ fn health_failures_in_the_grace_period_are_ignored() {
 }
 
 #[test]
+fn the_latest_update_is_repeated_on_request_once_it_is_acknowledged() {
+    let mut world = checked();
+    world.find(CheckKind::Health, CheckResult::Exit(0));
+    let reconcile = |world: &mut World| {
+        world.direct(to_agent::Message::Reconcile(agents::Reconcile {
+            tasks: vec![v1::TaskStatus { task_id: "t".into(), ..Default::default() }],
+            framework_id: super::FRAMEWORK.to_owned(),
+            partition_aware: true,
+        }));
+        world.newest("t").clone()
+    };
+    let original = world.newest("t").clone();
+    assert_eq!(reconcile(&mut world), original);
+    for _ in 0..3 {
+        world.run(&Step::Acknowledge(0));
+    }
+    let repeated = reconcile(&mut world);
+    assert_ne!(repeated.uuid, original.uuid);
+    assert_eq!(
+        (repeated.state(), repeated.healthy, repeated.reason()),
+        (TaskRunning, Some(true), Reason::Reconciliation)
+    );
+}
+
+#[test]
 fn check_results_survive_an_agent_restart() {
     let mut world = checked();
     world.find(CheckKind::General, CheckResult::Exit(4));
