@@ -187,6 +187,10 @@ bugs! {
     SlotsRepeatedAfterRestore: "a finished run is not repeated";
     /// Every other slot of a schedule vanishes.
     SlotDropped: "no slot runs twice";
+    /// A version does not record the digest of its image.
+    DigestIgnored: "a version runs one image";
+    /// A rollback resolves the tag of its image again.
+    RollbackResolvesTag: "a version runs one image";
     /// A repeated request with the same key is applied again.
     ReceiptForgotten: "one request starts one run";
     /// Waiting work evicts tasks regardless of their priority.

@@ -37,6 +37,7 @@ fn wait(after_ms: u64) -> (u64, Action) {
 fn service_steps(bug: Bug) -> Option<Steps> {
     let good = Definition::of(Kind::Stateless, 2);
     let unhealthy = Definition { release: Release::Unhealthy, health_failures: 3, ..good };
+    let pulled = Definition { image_is_forced: Some(true), ..good };
     Some(match bug {
         Bug::MinimumCapacityIgnored | Bug::HealthIgnored => vec![deploy(good), deploy(unhealthy)],
         Bug::SurgeExceeded => {
@@ -56,6 +57,12 @@ fn service_steps(bug: Bug) -> Option<Steps> {
             deploy(Definition { instances: 3, ..good }),
             (SETTLE_MS, Action::RebootAgent { pick: 0, down_ms: 15_000 }),
             wait(12_000),
+        ],
+        Bug::DigestIgnored => vec![deploy(pulled), change(ServiceChange::Scale { instances: 3 })],
+        Bug::RollbackResolvesTag => vec![
+            deploy(pulled),
+            deploy(Definition { release: Release::Unhealthy, minimum_percent: 0, ..pulled }),
+            change(ServiceChange::RollBack),
         ],
         Bug::KillNotSent | Bug::UpdateNotAcknowledged => vec![deploy(good), deploy(good)],
         Bug::AgendaLostAtFailover => {

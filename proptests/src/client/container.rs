@@ -57,6 +57,8 @@ pub struct Container {
     pub(super) process_state: ProcessState,
     /// From when its health check passes; never once it has become unhealthy.
     pub(super) healthy_at: Option<u64>,
+    /// The digest that the tag of its image resolved to.
+    pub(super) image_digest: Option<String>,
     pub(super) awaited: Option<Awaited>,
     /// Thousandths of non-revocable CPUs, by running task.
     pub(super) cpus: BTreeMap<String, i64>,

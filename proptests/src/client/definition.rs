@@ -58,7 +58,21 @@ pub(super) fn document(definition: Definition, program: &Program) -> Value {
         "autoRollback": definition.deadline_rolls_back,
     });
     specialize(&mut document, definition, &program.workload);
+    if let Some(is_forced) = definition.image_is_forced {
+        add_image(&mut document, kind, is_forced);
+    }
     document
+}
+
+fn add_image(document: &mut Value, kind: Kind, is_forced: bool) {
+    const NAME: &str = "app:latest";
+    if kind == Kind::Pod {
+        document["containers"][0]["image"] =
+            json!({"kind": "DOCKER", "id": NAME, "forcePull": is_forced});
+    } else {
+        document["container"]["type"] = "MESOS".into();
+        document["container"]["docker"] = json!({"image": NAME, "forcePullImage": is_forced});
+    }
 }
 
 fn health_checks(failures: u8) -> Vec<Value> {

@@ -65,6 +65,7 @@ impl Deployer {
                 forced("PATCH", path, env).body(json!({"instances": instances}))
             }
             ServiceChange::Restart => {
+                env.oracle.workloads.restarted(id);
                 forced("POST", format!("/mesolith/services{id}/restart"), env)
             }
             ServiceChange::KillTasks { wipe } => {

@@ -26,7 +26,7 @@ pub mod volumes;
 pub mod workloads;
 
 use journal::Committed;
-use statemachine::{Event, State, TaskKey, Time, UpdateId};
+use statemachine::{Event, FrameworkId, State, TaskKey, Time, UpdateId};
 
 use self::check::require;
 use crate::cluster::{EPOCH_MS, Node, Output};
@@ -230,6 +230,8 @@ impl Oracle {
             let finding = self.services.event((entry.index, batch.at), event, [&initial, &after]);
             self.record(finding);
         }
+        let own = self.services.state().framework.and_then(|it| after.frameworks.get(&it));
+        self.updates.builtin.extend(own.map(|it| it.wire_id.clone()));
         let level = after.cluster.feature_level;
         let finding =
             self.view.entry(index, (batch.at, level), &decoded.scheduler, self.services.state());
@@ -241,11 +243,18 @@ impl Oracle {
         after
     }
 
+    /// Returns whether a framework is the built-in scheduler's, or was in a history that a restore lost.
+    fn is_builtin(&self, state: &State, framework: FrameworkId) -> bool {
+        let known = state.frameworks.get(&framework);
+        Some(framework) == self.services.state().framework
+            || known.is_some_and(|it| self.updates.builtin.contains(&it.wire_id))
+    }
+
     fn event(&mut self, transition: &Transition<'_>, index: usize) {
         self.events += 1;
         self.updates.event(transition, index);
         if let Event::TaskAcknowledged(it) = transition.event
-            && Some(it.key.framework) == self.services.state().framework
+            && self.is_builtin(transition.before, it.key.framework)
         {
             self.updates.confirmed(it.update);
         }

@@ -65,12 +65,7 @@ impl Services {
 
     fn launched(&self, service: &Service, clusters: Clusters<'_>) -> Result<(), Violation> {
         let Some((_, ceiling)) = limits(service) else { return Ok(()) };
-        // Canaries run beside all old instances, even if the update also scales down.
-        let is_paused = service.active_rollout().is_some_and(|it| !it.is_promoted);
-        let canaries = service.current.spec.update.canaries as usize;
-        let old = service.instances.values().filter(|it| service.is_outdated(it, &service.current));
-        let ceiling =
-            if is_paused && canaries > 0 { ceiling.max(old.count() + canaries) } else { ceiling };
+        let ceiling = ceiling.max(paused_size(service, clusters[1]));
         let is_reachable =
             |it: &&_| self.is_always(it, clusters, |it| it != TaskState::Unreachable);
         let existing = service.instances.values().map(|it| &**it).filter(is_reachable).count();
@@ -118,6 +113,25 @@ fn limits(service: &Service) -> Option<(usize, usize)> {
     let (update, is_stateful) = (target.spec.update, target.spec.needs.is_stateful());
     let (floor, _) = update.limits(count as usize, is_stateful || target.spec.is_exclusive);
     Some((floor, update.limits(count as usize, is_stateful).1))
+}
+
+/// Returns the number of instances beside unpromoted canaries, or 0 without any.
+///
+/// That state can last, so it is treated like a deployed service: the old version runs at the requested scale, and a
+/// drain starts one replacement before it stops an instance.
+fn paused_size(service: &Service, cluster: &statemachine::State) -> usize {
+    let canaries = service.current.spec.update.canaries as usize;
+    let is_paused = service.active_rollout().is_some_and(|it| !it.is_promoted) && canaries > 0;
+    let (true, Scale::Count(count)) = (is_paused, service.current.scale) else { return 0 };
+    let instances = || service.instances.values();
+    let old = instances().filter(|it| service.is_outdated(it, &service.current)).count();
+    let new = instances().filter(|it| it.stopping.is_none());
+    let new = new.filter(|it| !service.is_outdated(it, &service.current)).count();
+    let is_evacuating = instances().any(|it| {
+        cluster.unavailability(it.agent).is_some()
+            || cluster.agents.get(&it.agent).is_some_and(|it| it.drain.is_some())
+    });
+    old.max(count as usize) + new.max(canaries) + usize::from(is_evacuating)
 }
 
 fn stays(

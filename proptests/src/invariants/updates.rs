@@ -3,6 +3,7 @@
 //! that frameworks sent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use statemachine::task::Task;
 use statemachine::{Event, FrameworkMessage, Reason, State, TaskKey, UpdateId};
@@ -16,6 +17,8 @@ use crate::sim_event::{TaskName, ToClient};
 pub struct Updates {
     made: BTreeMap<(u8, TaskName), Vec<UpdateId>>,
     confirmed: BTreeSet<UpdateId>,
+    /// The wire ids that the built-in scheduler has had.
+    pub(super) builtin: BTreeSet<Arc<str>>,
     /// The entry that recorded each acknowledgement, and its task.
     pub(super) acknowledged: BTreeMap<UpdateId, (usize, TaskKey)>,
 }

@@ -62,6 +62,8 @@ pub struct Definition {
     pub inactive_after_s: u8,
     /// Added to the memory and to the size of a persistent volume, in MB.
     pub extra_mb: u8,
+    /// Whether it runs an image whose tag moves, and if so whether it has `forcePullImage`.
+    pub image_is_forced: Option<bool>,
 }
 
 impl Kind {
@@ -119,6 +121,7 @@ impl Definition {
                 .map(|it| it == 1),
             inactive_after_s: one_of(&[0, 0, 1, 10]),
             extra_mb: one_of(&[0, 0, 0, 8]),
+            image_is_forced: None,
         }
     }
 }

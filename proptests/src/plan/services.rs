@@ -48,7 +48,20 @@ impl Plan {
             let action = Action::HoldFeatureLevel { pick: 0, level, for_ms };
             self.steps.insert(0, Step { after_ms: 0, action });
         }
+        self.add_images(&mut rng);
         self
+    }
+
+    /// Gives about half of the services an image.
+    fn add_images(&mut self, rng: &mut Rng) {
+        let images = [(); 8].map(|()| rng.chance(500).then(|| rng.chance(500)));
+        for step in &mut self.steps {
+            if let Action::ChangeService { pick, change: ServiceChange::Deploy(definition) } =
+                &mut step.action
+            {
+                definition.image_is_forced = images[usize::from(*pick) % images.len()];
+            }
+        }
     }
 }
 

@@ -103,6 +103,7 @@ impl Agent {
             user: launch.user.clone(),
             process_state: ProcessState::Starting,
             healthy_at: None,
+            image_digest: None,
             awaited: Some(Awaited::Start),
             cpus: BTreeMap::new(),
             unacknowledged: call::Subscribe::default(),
@@ -135,7 +136,7 @@ impl Agent {
                     container_id,
                     process: PROCESS,
                     networks: Vec::new(),
-                    image_digest: None,
+                    image_digest: container.image_digest.clone(),
                 }
             }
             (Some(Awaited::Exit), ProcessState::Ended(exit)) => {

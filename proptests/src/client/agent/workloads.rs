@@ -15,6 +15,8 @@ use crate::plan::Release;
 use crate::sim_event::{Generation, SimEvent};
 
 const PROBE_INTERVAL_MS: u64 = 700;
+/// The interval at which the tag of every image moves. Instances that start together can get different images.
+const PUSH_INTERVAL_MS: u64 = 200;
 
 impl Agent {
     /// Returns whether its disk has a reservation with these encoded labels.
@@ -41,7 +43,14 @@ impl Agent {
         container.healthy_at = (!crashes && !is_unhealthy).then_some(env.now + startup_ms);
         let mounts = task.container.iter().flat_map(|it| &it.volumes);
         let external = mounts.filter_map(|it| it.source.as_ref()?.docker_volume.as_ref());
+        let image = task.container.as_ref().and_then(|it| it.mesos.as_ref()?.image.as_ref());
+        let name = image.and_then(|it| it.docker.as_ref()).map(|it| it.name.as_str());
+        let pinned = name.and_then(|it| it.split_once('@')).map(|it| it.1.to_owned());
+        let latest = format!("sha256:{:064x}", env.now / PUSH_INTERVAL_MS);
+        // An agent that is down when the process starts never learns the digest.
+        container.image_digest = (name.is_some() && pinned.is_none() && self.up).then_some(latest);
         let start = Start {
+            digest: pinned.or_else(|| container.image_digest.clone()),
             framework: container.executor.framework_id.clone(),
             host: self.number,
             agent: self.state.agent_id().to_owned(),

@@ -1,5 +1,6 @@
 //! A serving process is killed only if its service has enough others, or a user asked for that.
 
+use scheduler_core::Event;
 use scheduler_core::model::{Scale, Service, StopCause, Version};
 
 use super::process::Process;
@@ -8,9 +9,11 @@ use crate::invariants::{Violation, require};
 
 /// Notes which condemned processes their services can do without now. A kill cannot be revoked, so a later failure of
 /// a replacement is no violation.
-pub(super) fn cover(all: &mut Workloads, states: States<'_>) {
+pub(super) fn cover(all: &mut Workloads, states: States<'_>, events: &[Event]) {
     let open = all.processes.values().filter(|it| it.is_condemned && !it.is_covered);
-    let spare = open.filter(|it| is_excused(it, states) || is_spare(all, it, states));
+    let spare = open.filter(|it| {
+        is_excused(it, states) || is_requested(it, events) || is_spare(all, it, states)
+    });
     for task in spare.map(|it| it.task.clone()).collect::<Vec<_>>() {
         all.processes.entry(task).and_modify(|it| it.is_covered = true);
     }
@@ -51,6 +54,15 @@ fn is_excused(process: &Process, states: States<'_>) -> bool {
         Some(StopCause::Evacuated | StopCause::Surplus) => has_volume(&service.current),
         _ => false,
     }
+}
+
+/// Returns whether a user's request stops it in this entry. An unreachable instance is removed in the same entry.
+fn is_requested(process: &Process, events: &[Event]) -> bool {
+    events.iter().any(|event| {
+        matches!(event, Event::InstanceWithdrawn { instance, stopping, .. }
+            if matches!(stopping.cause, StopCause::Requested | StopCause::Wiped)
+                && process.task.contains(&instance.to_string()))
+    })
 }
 
 fn is_spare(all: &Workloads, process: &Process, states: States<'_>) -> bool {

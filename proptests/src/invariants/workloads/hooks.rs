@@ -1,6 +1,7 @@
 //! Passes the events of hosts, operators and the journal to the checks of workloads.
 
 use statemachine::Command;
+use statemachine::cluster::FeatureLevel;
 
 use super::process::{Process, Start};
 use super::{States, capacity, discovery};
@@ -9,8 +10,10 @@ use crate::invariants::{Oracle, require};
 
 impl Oracle {
     /// Checks a process that starts.
-    pub fn started(&mut self, task: &str, start: Start, now: u64) {
+    pub fn started(&mut self, task: &str, mut start: Start, now: u64) {
         let (cluster, all) = (self.agreement.state(), &mut self.workloads);
+        // Below this level the masters cannot record a digest.
+        start.digest.take_if(|_| cluster.cluster.feature_level < FeatureLevel::WORKLOADS);
         let process = Process::new(task, start);
         let largest = all.largest.get(&process.start.program.workload).copied().unwrap_or_default();
         let record = process.record(cluster);
@@ -73,10 +76,15 @@ impl Oracle {
         let states = States { cluster: self.agreement.state(), scheduler: self.services.state() };
         let all = &mut self.workloads;
         all.root.observe(states.cluster);
+        let mut exact = Ok(());
         for process in all.processes.values_mut() {
+            let had_served = process.has_served;
             process.observe(states, now);
+            if process.has_served && !had_served {
+                exact = exact.and(all.images.served(process, all.restores));
+            }
         }
-        capacity::cover(all, states);
+        capacity::cover(all, states, &self.scheduled.1);
         all.processes.retain(|_, process| {
             let is_over = process.end.is_some() && process.record(states.cluster).is_none();
             if is_over {
@@ -87,6 +95,7 @@ impl Oracle {
         });
         let is_election = self.newest.contains(&"LeaderElected");
         let findings = [
+            exact,
             all.outages.entry(self.scheduled.0, is_election, &self.scheduled.1),
             all.retries.evicted(&self.scheduled.1),
         ];

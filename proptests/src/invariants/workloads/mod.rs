@@ -6,6 +6,7 @@ mod capacity;
 mod data;
 mod discovery;
 mod hooks;
+mod images;
 mod outages;
 mod process;
 mod retries;
@@ -48,6 +49,7 @@ pub struct Workloads {
     processes: BTreeMap<String, Process>,
     /// The highest instance count that was ever requested for each service.
     largest: BTreeMap<String, usize>,
+    images: images::Images,
     retries: retries::Retries,
     runs: runs::Runs,
 }
@@ -59,6 +61,11 @@ impl Workloads {
         if destroys {
             self.data.destroy_requested(workload, now);
         }
+    }
+
+    /// Records that a user requests a restart of a service.
+    pub fn restarted(&mut self, service: &str) {
+        self.images.restart_requested(service);
     }
 
     /// Records an instance count that a user requests.

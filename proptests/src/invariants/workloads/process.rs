@@ -19,6 +19,8 @@ pub struct Start {
     pub agent: String,
     /// Its command.
     pub program: Program,
+    /// The digest of its image, if it has one and its agent can know it.
+    pub digest: Option<String>,
     /// The ids of its persistent volumes.
     pub volumes: Vec<String>,
     /// The names of its external volumes.

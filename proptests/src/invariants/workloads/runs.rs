@@ -58,7 +58,9 @@ impl Runs {
         let earlier = self.streaks.remove(&index).filter(|it| it.0 == host).map_or(0, |it| it.1);
         let is_idle_elsewhere = cluster.agents.values().any(|it| {
             let free = it.total.without(&it.used).scalar(&statemachine::resources::Name::Cpus);
-            it.is_active() && free.0 >= 2_000 && cluster.agent_text(it.id) != process.start.agent
+            // An agent that a new leader still awaits counts as active, but gets no launches.
+            let is_usable = it.is_active() && it.connection.is_connected();
+            is_usable && free.0 >= 2_000 && cluster.agent_text(it.id) != process.start.agent
         });
         if process.end == Some(End::Failure) && is_idle_elsewhere {
             self.streaks.insert(index, (host, earlier + 1));

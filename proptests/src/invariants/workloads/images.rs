@@ -1,0 +1,37 @@
+//! All instances of a definition that receive traffic run one image, although its tag moves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::process::Process;
+use crate::invariants::{Violation, require};
+
+/// The images that have served.
+#[derive(Debug, Default)]
+pub(super) struct Images {
+    /// The digests of each definition, by its service and the time at which the user wrote it.
+    served: BTreeMap<(String, u64), BTreeSet<String>>,
+    /// The number of restarts that a user has requested for each service. Each may resolve the tag again.
+    restarts: BTreeMap<String, usize>,
+}
+
+impl Images {
+    pub(super) fn restart_requested(&mut self, service: &str) {
+        *self.restarts.entry(service.to_owned()).or_default() += 1;
+    }
+
+    /// Checks a process that has received traffic. Each restore may have lost a digest.
+    pub(super) fn served(&mut self, process: &Process, restores: u32) -> Result<(), Violation> {
+        let (Some(digest), program) = (&process.start.digest, &process.start.program) else {
+            return Ok(());
+        };
+        let digests =
+            self.served.entry((program.workload.clone(), program.written_at)).or_default();
+        digests.insert(digest.clone());
+        let restarts = self.restarts.get(&program.workload).copied().unwrap_or_default();
+        require(
+            digests.len() <= 1 + restarts + restores as usize,
+            "a version runs one image",
+            || format!("{} runs {digest}, one of {} images", process.task, digests.len()),
+        )
+    }
+}
