@@ -13,6 +13,7 @@ import time
 import urllib.parse
 import urllib.request
 
+MNT_DETACH = 2
 PR_SET_CHILD_SUBREAPER = 36
 START_SECONDS = 60
 STOP_SECONDS = 30
@@ -91,6 +92,7 @@ class Cluster:
             reap()
             time.sleep(0.05)
         remove_cgroups(self.cgroups)
+        unmount_secrets(self.directory)
 
     def addresses(self):
         return [member["address"] for member in self.masters.values()]
@@ -201,6 +203,15 @@ def remove_cgroups(root):
                     if time.monotonic() > deadline:
                         raise
                     time.sleep(0.05)
+
+
+def unmount_secrets(directory):
+    """Unmounts the memory directories of the containers that were killed with their agent."""
+    with open("/proc/self/mountinfo") as mounts:
+        points = [line.split()[4] for line in mounts]
+    for point in points:
+        if point.startswith(f"{directory}/") and point.endswith("/memory"):
+            ctypes.CDLL(None).umount2(point.encode(), MNT_DETACH)
 
 
 def descendants(root=None):

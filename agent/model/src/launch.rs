@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::allocation::Allocation;
 use crate::exit::Exit;
+use crate::keys::TaskKey;
 
 /// A request to launch a task, executor or standalone container.
 #[derive(Debug, Clone, Default)]
@@ -17,6 +18,8 @@ pub struct ContainerLaunch {
     pub sandbox: PathBuf,
     /// Whether it is a standalone container.
     pub is_standalone: bool,
+    /// The task that it runs, unless it is an executor or a client's container.
+    pub task: Option<TaskKey>,
     /// The parent, if it is nested in a default executor.
     pub parent: Option<ParentExecutor>,
     pub command: v1::CommandInfo,

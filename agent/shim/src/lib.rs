@@ -9,6 +9,7 @@ pub mod exec_in_container;
 pub mod executable;
 pub mod fork_server;
 pub mod huge_pages;
+pub mod memory_directory;
 pub mod runtime_directory;
 mod supervisor;
 pub mod switchboard;

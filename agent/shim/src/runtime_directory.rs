@@ -3,6 +3,7 @@
 //! | file | writer | content |
 //! |---|---|---|
 //! | `spec` | agent | the [`Spec`] to run |
+//! | `memory/` | agent | secrets and files, and the `environment` of a spec that has secrets |
 //! | `control` | agent | a FIFO of commands, one per line |
 //! | `claim` | shim | the shim's [`Process`]; the first writer runs the container |
 //! | | | at byte 128 the container's first [`Process`]; at byte 256 its [`Exit`] |
@@ -24,6 +25,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::container::spec::{Inode, MountedVolume, Spec};
+use crate::memory_directory;
+
+/// The file in the memory directory that holds a spec's variables.
+const ENVIRONMENT: &str = "environment";
 
 /// The process that owns a container.
 #[derive(Debug, Serialize, Deserialize)]
@@ -183,7 +188,16 @@ impl RuntimeDirectory {
     }
 
     pub fn write_spec(&self, spec: &Spec) -> io::Result<()> {
-        replace(&self.spec(), spec, Durability::Volatile)
+        if !spec.has_secrets {
+            return replace(&self.spec(), spec, Durability::Volatile);
+        }
+        let environment = memory_directory::create(&self.0)?.join(ENVIRONMENT);
+        replace(&environment, &spec.environment, Durability::Volatile)?;
+        replace(
+            &self.spec(),
+            &Spec { environment: Vec::new(), ..spec.clone() },
+            Durability::Volatile,
+        )
     }
 
     /// Empties the spec and the claim of a directory that has been moved from its container's path.
@@ -198,7 +212,14 @@ impl RuntimeDirectory {
     }
 
     pub fn read_spec(&self) -> io::Result<Spec> {
-        read(&self.spec())?.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "no spec file"))
+        let missing = || io::Error::new(io::ErrorKind::NotFound, "no spec file");
+        let mut spec: Spec = read(&self.spec())?.ok_or_else(missing)?;
+        if spec.has_secrets {
+            // After a reboot, only the cleanup reads the spec.
+            let environment = read(&memory_directory::path(&self.0).join(ENVIRONMENT))?;
+            spec.environment = environment.unwrap_or_default();
+        }
+        Ok(spec)
     }
 }
 

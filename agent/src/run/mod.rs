@@ -90,6 +90,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let containerizer = Arc::new(startup::containerizer(&config, address, isolation, &modules)?);
     let oversubscription =
         oversubscription.with_modules(&config.oversubscription, &modules, containerizer.clone())?;
+    let secret_store = containerizer.secret_store();
     let health = Arc::new(Health::new(&config));
     health.check().await;
     let mut event_loop = EventLoop {
@@ -146,6 +147,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         RecoveryFence::load(&config.work_dir),
     )
     .with_zookeeper(config.master.zookeeper())
+    .with_secrets(secret_store, config.secrets.secret_resolver.is_some())
     .reporting_masters_to(known_masters)
     .feeding(feed.clone());
     let ended = tokio::select! {

@@ -70,6 +70,8 @@ pub(crate) struct Session {
     health: Arc<Health>,
     fence: RecoveryFence,
     feed: Feed,
+    /// The client of stored secrets, and whether the agent also has a resolver.
+    secrets: (task_secrets::Store, bool),
 }
 
 /// Capped exponential backoff between rounds of attempts.
@@ -120,7 +122,13 @@ impl Session {
             health,
             fence,
             feed: Feed::default(),
+            secrets: Default::default(),
         }
+    }
+
+    /// Attaches `store` to each session, and reports to the leader whether the agent has a resolver.
+    pub(crate) fn with_secrets(self, store: task_secrets::Store, has_resolver: bool) -> Self {
+        Self { secrets: (store, has_resolver), ..self }
     }
 
     /// Replaces the configured addresses with the leader that is published at `url`, if there is a URL.
@@ -276,7 +284,8 @@ impl Session {
             Duration::MAX
         };
         let reports = reporter.run(response.metadata().clone());
-        let feed = super::feed::follow(&self.feed, channel, response.metadata().clone());
+        let feed = super::feed::follow(&self.feed, channel.clone(), response.metadata().clone());
+        let secrets = self.secrets.0.attach(channel, response.metadata().clone(), self.secrets.1);
         let recovery = RecoveryTerm::of(response.metadata());
         let mut inbound = Inbound { messages: response.into_inner(), silence_max, recovery };
         let first = timeout(GREETING_TIMEOUT, next(&mut inbound)).await.map_err(timed_out)?;
@@ -285,6 +294,7 @@ impl Session {
                 tokio::select! {
                     outcome = self.serve(master, (welcome, outbound, inbound), feed) => outcome,
                     outcome = reports => outcome,
+                    outcome = secrets => outcome,
                 }
             }
             Some(to_agent::Message::NotLeader(redirect)) => {

@@ -25,6 +25,7 @@ mod resolve;
 mod sandbox;
 mod sandbox_location;
 mod scheduler;
+mod secrets;
 mod services;
 mod source;
 mod takeover;

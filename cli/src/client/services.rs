@@ -51,7 +51,12 @@ impl Leader {
         serde_json::from_slice(text).context("cannot parse the master's response")
     }
 
-    async fn exchange(&self, method: Method, path: &str, body: &[u8]) -> anyhow::Result<Vec<u8>> {
+    pub(super) async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        body: &[u8],
+    ) -> anyhow::Result<Vec<u8>> {
         let key = new_key();
         let mut headers = vec![("content-type", "application/json")];
         // The key marks the request as a change, whose outcome is unknown without a response.

@@ -21,6 +21,7 @@ mod framework_list;
 mod framework_teardown;
 mod holdings;
 mod job;
+mod key_file;
 mod local;
 mod maintenance;
 mod man;
@@ -36,6 +37,7 @@ mod reference;
 mod replay;
 mod reserve;
 mod role;
+mod secret;
 mod service;
 mod status;
 mod task_attach;
@@ -108,6 +110,7 @@ pub(crate) enum Verb {
     Job(job::Job),
     PortForward(service::PortForward),
     Network(network::Network),
+    Secret(secret::Secret),
     Preemption(preemption::Preemption),
     Namespace(namespace::Namespace),
     Admin(namespace::Admin),
@@ -230,6 +233,7 @@ impl Verb {
             Self::Job(verb) => verb.run(),
             Self::PortForward(verb) => verb.run(),
             Self::Network(verb) => verb.run(),
+            Self::Secret(verb) => verb.run(),
             Self::Preemption(verb) => verb.run(),
             Self::Namespace(verb) => verb.run(),
             Self::Admin(verb) => verb.run(),

@@ -79,6 +79,7 @@ fn token(session: Session) -> String {
     format!("{}.{}", session.0, signature(session).to_hex())
 }
 
+/// Returns the session that a token was issued for.
 pub(super) fn verify(token: &str) -> Option<Session> {
     let (number, given) = token.split_once('.')?;
     let session = Session(number.parse().ok()?);

@@ -2,6 +2,7 @@
 
 pub(crate) mod agent_feed;
 pub(crate) mod agent_health;
+pub(crate) mod agent_secrets;
 pub(crate) mod agent_stream;
 pub(crate) mod agents;
 pub(crate) mod auth;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Method, Response, StatusCode};
-use scheduler_api::{Api, Error, Request};
+use scheduler_api::{Api, Error, Request, Upload};
 
 use super::marathon;
 use crate::frontends::http::body::{self, ApiError, Body};
@@ -15,6 +15,7 @@ use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::builtin::{self, Changed, PendingChange, Snapshot};
 use crate::service::master::Master;
+use crate::service::secrets;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const NO_LEADER: &str = "No leader is available; retry later";
@@ -120,8 +121,28 @@ async fn serve(
         };
         return builtin::read(master, read).await.map(respond).ok_or_else(no_leader);
     }
-    let key = change::workload_key(parts, &body);
-    let pending = PendingChange { api, request: request.clone(), body, key, permissions };
+    let (resolved_api, mut resolved) = api.resolve(request.clone());
+    let pending = match Upload::of(&resolved).filter(|_| resolved_api == Api::Workloads) {
+        // An upload can be repeated. It gets no receipt, whose key would be a hash of the secret.
+        Some(upload) => {
+            match secrets::attachment((master, term), &permissions, (upload, &resolved), body).await
+            {
+                Ok(attachment) => resolved.attachment = Some(attachment),
+                Err(error) => return Ok(respond(error.into())),
+            }
+            PendingChange {
+                api: resolved_api,
+                request: resolved,
+                body: Bytes::new(),
+                key: None,
+                permissions,
+            }
+        }
+        None => {
+            let key = change::workload_key(parts, &body);
+            PendingChange { api, request: request.clone(), body, key, permissions }
+        }
+    };
     let changed = builtin::change(master, term, caller::operator(parts), pending).await;
     if let (Api::Marathon, Changed::Decided(response) | Changed::Nothing(response)) =
         (api, &changed)

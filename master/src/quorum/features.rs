@@ -62,6 +62,11 @@ impl FeatureGate {
         self.committed.get_or_init(|| committed.clone());
     }
 
+    /// Returns the options for calls to other masters.
+    pub(crate) fn connect_options(&self) -> ConnectOptions {
+        self.options.clone()
+    }
+
     /// Returns the committed feature level.
     pub(crate) fn current(&self) -> FeatureLevel {
         self.committed.get().map(|it| it.load().state.cluster.feature_level).unwrap_or_default()

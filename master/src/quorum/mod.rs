@@ -3,6 +3,7 @@
 pub(crate) mod bootstrap;
 pub(crate) mod features;
 pub(crate) mod handoff;
+pub(crate) mod keys;
 pub(crate) mod leadership;
 pub(crate) mod replica;
 pub(crate) mod rpc;

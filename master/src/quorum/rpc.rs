@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::features::{FeatureGate, JoinGuard};
+use super::keys;
 
 /// This master's progress in joining a quorum.
 #[derive(Clone, Debug)]
@@ -41,6 +42,7 @@ pub(crate) struct QuorumService {
     /// Whether a leader's first message may assign this master a node id.
     pub(crate) may_join: bool,
     pub(crate) features: FeatureGate,
+    pub(crate) keyring: keyring::Keyring,
 }
 
 type FrameStream = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
@@ -113,6 +115,10 @@ impl Quorum for QuorumService {
     }
 
     async fn ask(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
+        if request.metadata().contains_key(keys::HEADER) {
+            let (incarnation, body) = (self.identity().incarnation, request.into_inner().body);
+            return keys::receive(&self.keyring, incarnation, body).await.map(Response::new);
+        }
         let request = request.into_inner().body;
         self.accept_invitation(&request);
         let body = match self.journal() {

@@ -29,6 +29,7 @@ use crate::frontends::quorum_auth::QuorumAuth;
 use crate::leader::{AgentFaults, Discovery, Shell, WINDOW_BATCHES, inbox, lead};
 use crate::quorum::bootstrap;
 use crate::quorum::features::{FeatureGate, fence_directory};
+use crate::quorum::keys::KeySender;
 use crate::quorum::leadership::LeadershipWatch;
 use crate::quorum::replica::{Reader, Replica};
 use crate::quorum::rpc::{JoinState, QuorumService};
@@ -133,6 +134,7 @@ async fn run_master(
             connect_options: connect_options.clone(),
             may_join: config.join,
             features: FeatureGate::new(config.max_feature_level, connect_options.clone()),
+            keyring: load_keys(&config)?,
         },
         &config.options,
     );
@@ -176,6 +178,13 @@ pub(crate) fn startup_problems(config: &Config) -> Vec<RunError> {
     problems.extend(config.founders().err().filter(|_| !config.join).map(RunError::from));
     problems.extend(config.journal.check_timing().err().map(RunError::Journal));
     problems
+}
+
+fn load_keys(config: &Config) -> Result<keyring::Keyring, RunError> {
+    keyring::Keyring::load(&config.work_dir).map_err(|error| {
+        let source = std::io::Error::other(error.to_string());
+        RunError::Journal(OpenError::Io { path: config.work_dir.clone(), source })
+    })
 }
 
 fn security_sources(config: &Config) -> Sources {
@@ -277,6 +286,9 @@ fn start(
         builtin: Builtin::new(config),
         queries: Queries::of_master(config, &journal, committed.clone()),
         journal,
+        keyring: services.keyring.clone(),
+        key_sender: KeySender::new(services.features.connect_options()),
+        next_key: tokio::sync::Mutex::default(),
         leadership,
         committed,
         streams: Streams::new(inbox.clone()),
@@ -302,6 +314,7 @@ fn start(
     let prober = crate::service::probes::spawn(master.clone());
     let feed = crate::service::feed_publisher::spawn(master.clone());
     let assigner = crate::service::network::assign::spawn(master.clone());
+    let store = crate::service::secrets::spawn(master.clone());
     let leading = lead(shell);
     let sending = effects::send(master, outgoing);
     async {
@@ -311,5 +324,6 @@ fn start(
         }
         drop((publisher, prober));
         drop((feed, assigner));
+        drop(store);
     }
 }

@@ -34,7 +34,7 @@ use crate::frontends::http::{self as api, Body, Peer, boxed};
 use crate::frontends::quorum_auth::{QuorumAuth, is_raft};
 use crate::frontends::transport::{GrpcUpload, MeteredStream, PendingConnections, Socket, Upload};
 use crate::frontends::v0;
-use crate::frontends::{agent_feed, agent_health, agent_stream};
+use crate::frontends::{agent_feed, agent_health, agent_secrets, agent_stream};
 use crate::quorum::features::FeatureGate;
 use crate::quorum::handoff::Handoff;
 use crate::quorum::rpc::QuorumService;
@@ -62,6 +62,7 @@ pub(crate) struct Services {
     quorum_auth: QuorumAuth,
     pub(crate) features: FeatureGate,
     pub(crate) budget: Budget,
+    pub(crate) keyring: keyring::Keyring,
     tls: Option<Tls>,
     /// Set once this master has joined the quorum.
     master: Arc<OnceLock<Open>>,
@@ -79,6 +80,7 @@ impl Services {
         let tls = quorum.connect_options.tls.clone();
         let features = quorum.features.clone();
         Self {
+            keyring: quorum.keyring.clone(),
             quorum: rpc::quorum_server(quorum),
             features,
             quorum_auth,
@@ -161,6 +163,9 @@ impl Services {
         }
         if request.uri().path().starts_with(agent_health::PATH) {
             return grpc(agent_health::server(open.master).oneshot(request).await);
+        }
+        if request.uri().path() == task_secrets::rpc::PATH {
+            return agent_secrets::serve(open.master, request).await.map(boxed);
         }
         agent_stream::with_attached(grpc(open.agents.oneshot(request).await))
     }

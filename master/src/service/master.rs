@@ -38,6 +38,11 @@ pub(crate) struct Master {
     pub(crate) config: Arc<Flags>,
     pub(crate) builtin: Builtin,
     pub(crate) journal: Journal,
+    /// Opens sealed values. New ones are sealed through [`keys`](super::keys).
+    pub(crate) keyring: keyring::Keyring,
+    pub(crate) key_sender: crate::quorum::keys::KeySender,
+    /// Locked while a key is activated. It holds a generated key whose activation has failed so far.
+    pub(crate) next_key: tokio::sync::Mutex<Option<u64>>,
     pub(crate) leadership: LeadershipWatch,
     pub(crate) committed: Reader,
     pub(crate) inbox: Inbox,

@@ -40,6 +40,10 @@ pub async fn open_journal(
     let (join_state, _) = watch::channel(JoinState::Open(Box::new(journal.clone())));
     let features = FeatureGate::new(None, ConnectOptions::default());
     let service = QuorumService {
+        keyring: keyring::Keyring::load(&dir).map_err(|error| OpenError::Io {
+            path: dir.clone(),
+            source: std::io::Error::other(error.to_string()),
+        })?,
         address,
         dir,
         join_state,

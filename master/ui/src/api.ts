@@ -51,10 +51,11 @@ function describe(body: string): string {
   }
 }
 
-/** Changes a service or a job through the typed API. `path` is relative to it, and may have a query. */
+/** Sends a change to the typed API. `path` is relative to it, and may have a query. A `Blob` is sent as it is. */
 export async function request(method: string, path: string, body?: object): Promise<void> {
   const headers = { "Content-Type": "application/json" };
-  const response = await send(`./api/workloads/${path}`, { method, headers, body: body && JSON.stringify(body) });
+  const encoded = body instanceof Blob ? body : body && JSON.stringify(body);
+  const response = await send(`./api/workloads/${path}`, { method, headers, body: encoded });
   minIndex = response.headers.get("Mesolith-Index") ?? minIndex;
   refresh();
 }

@@ -126,3 +126,21 @@ test("services and jobs are shown in the past, with their authors", async () => 
   assert.deepEqual((await (await asGuest("services")).json()).services, []);
   assert.equal((await asGuest("services/idle")).status, 404);
 });
+
+test("a secret is created, changed and removed, and its value is never shown", async () => {
+  await page.goto(`${origin}/#/secrets`);
+  await see("No secrets.");
+  await act("Create", { name: "shop/a b", value: "first-value" });
+  await page.locator("dialog").getByText(/a secret's name must/).waitFor();
+  await page.getByRole("button", { name: "Cancel" }).click();
+  await change("Create", { name: "shop/password", value: "first-value" });
+  await see("shop/password");
+  const version = async () => (await (await cluster.fetch("/api/workloads/secrets")).json()).secrets[0].version;
+  const before = await version();
+  await change("Change", { value: "second-value" });
+  assert.notEqual(await version(), before);
+  assert.doesNotMatch(await page.content(), /(first|second)-value/);
+  await checkLayout("secrets");
+  await change("Remove");
+  await see("No secrets.");
+});

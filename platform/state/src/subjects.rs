@@ -39,6 +39,7 @@ macro_rules! subjects {
             /// Applies an event that was decided at `at`.
             pub fn apply(&mut self, at: Time, event: &Event) {
                 match event {
+                    Event::Secrets(secrets::Event::ValuesResealed { values }) => self.reseal(values),
                     $(Event::$name(it) => self.$module.apply(at, it),)*
                 }
             }

@@ -46,3 +46,13 @@ fn a_snapshot_keeps_the_result_of_every_event() {
         assert_eq!(rmp_serde::from_slice::<State>(&bytes).expect(name), state, "{name}");
     }
 }
+
+#[test]
+fn a_rotation_finds_every_sealed_value() {
+    let mut state = State::default();
+    for (name, _, event) in samples() {
+        state.apply(Time(1), &event);
+        let stored = format!("{state:?}").matches("Sealed { key").count();
+        assert_eq!(state.sealed().len(), stored, "after {name}; extend `visit_sealed`");
+    }
+}

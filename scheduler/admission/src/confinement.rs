@@ -143,7 +143,10 @@ fn check_mount(namespace: &str, template: &Template, mount: &Mount) -> Result<()
                 "an external volume must have the driver local, no options, and a name that starts with {namespace}_"
             ))
         }
-        MountSource::Volume(_) | MountSource::Scratch(_) => Ok(()),
+        MountSource::Volume(_)
+        | MountSource::Scratch(_)
+        | MountSource::File(_)
+        | MountSource::Directory(_) => Ok(()),
     }
 }
 

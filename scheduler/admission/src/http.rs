@@ -1,7 +1,10 @@
 //! Requests and responses, without a transport.
 
+use bytes::Bytes;
+use platform_state::Sealed;
 use serde::Serialize;
 use serde_json::Value;
+use statemachine::Time;
 
 use crate::error::Error;
 
@@ -22,6 +25,36 @@ pub struct Request {
     pub headers: Vec<(&'static str, String)>,
     /// Null if the body is empty.
     pub body: Value,
+    /// Replaces a body that is not JSON.
+    pub attachment: Option<Attachment>,
+}
+
+/// A raw body after the master has processed it. The plaintext of a secret never reaches an API.
+#[derive(Clone, Debug)]
+pub enum Attachment {
+    Secret {
+        /// The size of the plaintext.
+        bytes: usize,
+        /// `None` if the request cannot change anything.
+        value: Option<Sealed>,
+        /// The retained version of the secret that has this plaintext.
+        same_as: Option<Time>,
+    },
+    File {
+        /// The hash that the master has computed.
+        digest: String,
+        content: Bytes,
+    },
+}
+
+impl Attachment {
+    /// Returns the size of the body that it replaces.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Secret { bytes, .. } => *bytes,
+            Self::File { content, .. } => content.len(),
+        }
+    }
 }
 
 /// An HTTP response.

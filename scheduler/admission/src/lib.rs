@@ -10,6 +10,7 @@
 //! - `rules`, `confinement`: the conditions that a template must meet, and those in a namespace.
 //! - `reader`: turns definitions into the scheduler's, within the limits of one request.
 //! - `intent`, `membership`, `access`: what a request changes, and its authorization.
+//! - [`secrets`]: the permissions for secrets and files, and the references to them.
 
 #![forbid(unsafe_code)]
 
@@ -28,10 +29,11 @@ mod reader;
 mod restate;
 mod rules;
 pub mod schema;
+pub mod secrets;
 
 pub use access::{authorize, authorize_adoption, authorize_any_change};
 pub use context::{Context, Counts, NetworkMode, Options, TaskAccess, state_name};
 pub use error::{Error, FieldError, Report};
-pub use http::{Request, Response};
+pub use http::{Attachment, Request, Response};
 pub use intent::{Body, Command, Intent};
 pub use reader::{HeldPorts, Reader, Source, default_capacities};

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use platform_state::secrets::is_digest;
 use scheduler_core::model::Path;
 use scheduler_core::template::{
     Amount, Command, Container, Limit, Limits, MountSource, Network, PortReference, Probe, Runtime,
@@ -19,6 +20,10 @@ const CONTAINERS_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 63;
 /// The maximum number of routes of a service.
 const ROUTES_MAX: usize = 100;
+/// The maximum lengths of the path of an uploaded file, and of each name in it.
+const PATH_BYTES_MAX: usize = 1024;
+const FILE_NAME_BYTES_MAX: usize = 255;
+const MODE_MAX: u32 = 0o777;
 const GPUS_MAX: u32 = 1024;
 const VOLUME_MB_MAX: u64 = 1 << 40;
 
@@ -43,6 +48,7 @@ pub(crate) fn check(template: &Template, errors: Errors<'_>) {
         check_command(template, container, error);
         check_resources(container, error);
         check_mounts(template, container, error);
+        check_files(container, error);
         check_probes(template, container, error);
     }
 }
@@ -232,6 +238,39 @@ fn check_mounts(template: &Template, container: &Container, error: Errors<'_>) {
                 error(&field, "an external volume must name its driver");
             }
             _ => {}
+        }
+    }
+}
+
+fn check_files(container: &Container, error: Errors<'_>) {
+    let is_relative = |path: &str| {
+        path.len() <= PATH_BYTES_MAX
+            && path
+                .split('/')
+                .all(|it| !matches!(it, "" | "." | "..") && it.len() <= FILE_NAME_BYTES_MAX)
+    };
+    for (index, mount) in container.mounts.iter().enumerate() {
+        let mut error = |cause: &str| error(&format!("mounts({index})"), cause);
+        let is_single = matches!(mount.source, MountSource::Secret(_) | MountSource::File(_));
+        if mount.mode.is_some_and(|it| !is_single || it > MODE_MAX) {
+            error("only a secret or a single file has a mode, which must be at most 511 (0o777)");
+        }
+        if mount.is_uploaded() && !is_relative(mount.path.strip_prefix('/').unwrap_or(&mount.path))
+        {
+            error("its path must not be '/', end with a slash, or contain '.' or '..'");
+        }
+        if mount.files().any(|(_, digest, mode)| !is_digest(digest) || mode > MODE_MAX) {
+            error(
+                "a file must have a SHA-256 hash in lowercase hexadecimal, and a mode of at most 511 (0o777)",
+            );
+        }
+        let MountSource::Directory(files) = &mount.source else { continue };
+        let is_below_file =
+            |path: &str| path.match_indices('/').any(|(end, _)| files.contains_key(&path[..end]));
+        if files.len() > ITEMS_MAX || files.keys().any(|it| !is_relative(it) || is_below_file(it)) {
+            error(&format!(
+                "must have at most {ITEMS_MAX} files, with relative paths that are not below another file"
+            ));
         }
     }
 }

@@ -22,7 +22,8 @@ mod views;
 
 pub use change::{Call, Decided, Prepared, Transaction, conflicted, prepare};
 pub use dispatch::{Api, read};
-pub use scheduler_admission::NetworkMode;
+pub use routes::secrets::Upload;
+pub use scheduler_admission::{Attachment, NetworkMode};
 pub use scheduler_admission::{Context, Error, HeldPorts, Options, Request, Response, definition};
 pub use scheduler_admission::{TaskAccess, permissions};
 pub use scheduler_core::template;

@@ -60,6 +60,11 @@ fn parameters(route: &Route) -> Vec<Value> {
         let (r#type, description) = match name {
             "force" => ("boolean", "Supersedes the deployments that lock a service."),
             "dryRun" => ("boolean", "Returns what would happen, and changes nothing."),
+            "deploy" => (
+                "boolean",
+                "With false, services and jobs keep their value until they are defined again.",
+            ),
+            "digest" => ("string", "The SHA-256 hash of the content, in lowercase hexadecimal."),
             "arguments" => ("string", "Appended to the command."),
             "Idempotency-Key" => (
                 "string",

@@ -137,6 +137,7 @@ fn mount(volume: &Value) -> Mount {
         path: volume["containerPath"].text().to_owned(),
         source: external.map_or_else(host, MountSource::External),
         read_only: volume["mode"] != "RW",
+        mode: None,
     }
 }
 

@@ -1,5 +1,9 @@
 //! Renders commands, images, networks and mounts.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use platform_state::secrets::normalize;
 use protocol::v1::container_info::{self, DockerInfo, MesosInfo, docker_info};
 use protocol::v1::volume::{self, source};
 use protocol::v1::{self, ContainerInfo, linux_info, network_info};
@@ -7,6 +11,8 @@ use scheduler_core::template::{
     CLUSTER_NETWORK, Command, ExternalVolume, Image, Ipc, IpcMode, Labels, Linux, Mount,
     MountSource, NamedNetwork, Network, Runtime, Seccomp, Template,
 };
+use statemachine::Time;
+use task_secrets::Reference;
 
 use crate::ports::BoundPort;
 
@@ -18,6 +24,8 @@ const WORKLOAD_LABEL: &str = "mesolith.workload";
 /// What all tasks of an instance share.
 pub(crate) struct Shared<'a> {
     pub(crate) template: &'a Template,
+    /// The secrets that the masters store.
+    pub(crate) stored: &'a BTreeMap<Arc<str>, Time>,
     pub(crate) ports: Vec<BoundPort<'a>>,
     /// Identifies the service or job on the cluster network.
     pub(crate) workload: String,
@@ -49,9 +57,12 @@ pub(crate) fn labels(labels: &Labels) -> Option<v1::Labels> {
     (!labels.is_empty()).then(|| v1::Labels { labels: labels.iter().map(label).collect() })
 }
 
-/// Builds the reference to a secret. Only the agent resolves it.
-pub(crate) fn secret(source: &str) -> v1::Secret {
-    let source = source.trim_start_matches('/');
+/// Builds the reference to a secret. The agent fetches it from the masters, or else from its resolver.
+pub(crate) fn secret(shared: &Shared<'_>, source: &str) -> v1::Secret {
+    let source = normalize(source);
+    if shared.stored.contains_key(source) {
+        return Reference::Secret(source).encode();
+    }
     let (name, key) =
         source.rsplit_once('/').map_or((source, None), |(name, key)| (name, Some(key.to_owned())));
     v1::Secret {
@@ -80,7 +91,7 @@ pub(crate) fn of_task(
         info.linux_info.get_or_insert_default().share_cgroups = Some(false);
     }
     if let Some(image) = image {
-        add_image(&mut info, image, &shared.template.network);
+        add_image(&mut info, image, shared);
     }
     unless_plain(info)
 }
@@ -132,14 +143,15 @@ fn networks(shared: &Shared<'_>) -> Vec<v1::NetworkInfo> {
     }
 }
 
-fn add_image(info: &mut ContainerInfo, image: &Image, network: &Network) {
+fn add_image(info: &mut ContainerInfo, image: &Image, shared: &Shared<'_>) {
+    let network = &shared.template.network;
     let Image { name, runtime, force_pull, pull_secret, privileged, parameters } = image;
     if *runtime == Runtime::Mesos {
         let image = v1::Image {
             r#type: v1::image::Type::Docker as i32,
             docker: Some(v1::image::Docker {
                 name: name.clone(),
-                config: pull_secret.as_deref().map(secret),
+                config: pull_secret.as_deref().map(|it| secret(shared, it)),
                 ..v1::image::Docker::default()
             }),
             cached: Some(!force_pull),
@@ -181,7 +193,8 @@ fn parameter(key: &str, value: &str) -> v1::Parameter {
     v1::Parameter { key: key.to_owned(), value: value.to_owned() }
 }
 
-fn mount(shared: &Shared<'_>, Mount { path, source, read_only }: &Mount) -> v1::Volume {
+/// Renders a mount. The agent receives the `mode` with the content.
+fn mount(shared: &Shared<'_>, Mount { path, source, read_only, mode: _ }: &Mount) -> v1::Volume {
     let mut volume = v1::Volume {
         mode: if *read_only { volume::Mode::Ro } else { volume::Mode::Rw } as i32,
         container_path: path.clone(),
@@ -199,9 +212,14 @@ fn mount(shared: &Shared<'_>, Mount { path, source, read_only }: &Mount) -> v1::
             volume.host_path = Some(path.clone());
             return volume;
         }
-        MountSource::Secret(source) => {
+        MountSource::Secret(source) if !shared.stored.contains_key(normalize(source)) => {
             rendered.set_type(source::Type::Secret);
-            rendered.secret = Some(secret(source));
+            rendered.secret = Some(secret(shared, source));
+        }
+        MountSource::Secret(_) | MountSource::File(_) | MountSource::Directory(_) => {
+            volume.set_mode(volume::Mode::Ro);
+            rendered.set_type(source::Type::Secret);
+            rendered.secret = Some(Reference::Mount(path).encode());
         }
         // The scheduler enforces `shared`.
         MountSource::External(ExternalVolume { name, driver, options, size, shared: _ }) => {

@@ -25,6 +25,7 @@ pub fn instance(
     let Template { containers, pod, network: _, volumes: _, routes: _ } = template;
     let shared = Shared {
         template,
+        stored: &launch.version.spec.secrets,
         ports: bind(template, &instance.ports),
         workload: launch.service.to_string(),
     };
@@ -84,8 +85,12 @@ pub fn attempt(
     write: impl Fn(&Resources) -> Vec<v1::Resource>,
 ) -> offer::Operation {
     let (template, attempt) = (&*launch.job.spec.task.template, launch.attempt);
-    let shared =
-        Shared { template, ports: Vec::new(), workload: format!("job:{}", launch.job.name) };
+    let shared = Shared {
+        template,
+        stored: &launch.job.spec.task.secrets,
+        ports: Vec::new(),
+        workload: format!("job:{}", launch.job.name),
+    };
     let tasks = template.containers.iter().map(|container| {
         let mut generated = environment::common(hostname(cluster, attempt.agent), &attempt.task);
         environment::add_job(&mut generated, launch, container);

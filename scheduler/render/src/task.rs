@@ -43,7 +43,7 @@ pub(crate) fn render(
         generated.remove("HOST");
     }
     let generated = generated.into_iter().map(|(name, value)| plain(name, value));
-    let variables = generated.chain(environment.iter().map(variable)).collect();
+    let variables = generated.chain(environment.iter().map(|it| variable(shared, it))).collect();
     let limit = |(name, limit): (&str, Limit)| {
         let value = if let Limit::AtMost(amount) = limit { amount.into() } else { f64::INFINITY };
         (name.to_owned(), v1::value::Scalar { value })
@@ -72,13 +72,13 @@ fn plain(name: String, value: String) -> v1::environment::Variable {
     v1::environment::Variable { name, value: Some(value), ..v1::environment::Variable::default() }
 }
 
-fn variable((name, value): (&String, &Variable)) -> v1::environment::Variable {
+fn variable(shared: &Shared<'_>, (name, value): (&String, &Variable)) -> v1::environment::Variable {
     match value {
         Variable::Text(text) => plain(name.clone(), text.clone()),
         Variable::Secret { secret: source } => v1::environment::Variable {
             name: name.clone(),
             r#type: Some(variable::Type::Secret as i32),
-            secret: Some(secret(source)),
+            secret: Some(secret(shared, source)),
             value: None,
         },
     }

@@ -15,8 +15,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("agent/core", "outlet state history decide"),
     (
         "agent/shim",
-        "allocator huge_pages cgroups container executable runtime_directory channel switchboard \
-         exec_in_container fork_server supervisor entry",
+        "allocator huge_pages cgroups container executable memory_directory runtime_directory channel \
+         switchboard exec_in_container fork_server supervisor entry",
     ),
     ("statemachine", "types model allocator events commands codec invariants api"),
     (
@@ -29,7 +29,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "scheduler/admission",
         "json error schema http permissions context network definition restate rules confinement \
-         reader intent membership access",
+         reader intent membership access secrets",
     ),
     ("scheduler/api", "types views routes openapi dispatch change"),
     ("platform/compose", "node yaml syntax model load translate"),

@@ -50,6 +50,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
             ..DockerSpec::default()
         }),
         environment: environment::merge(environment, &container.command)?,
+        has_secrets: super::secrets::has_variables(&container.command),
         image_environment: runtime.into_iter().flat_map(Runtime::environment).collect(),
         directory: PathBuf::from(&container.sandbox),
         working_directory: directory.map(PathBuf::from),

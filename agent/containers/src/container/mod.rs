@@ -7,6 +7,7 @@ pub(crate) mod namespaces;
 pub mod secrets;
 pub mod user;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use agent_model::allocation::Allocation;
 use agent_model::container_id;
 use agent_model::error_text::error_chain;
+use agent_model::keys::TaskKey;
 use agent_model::launch::{ContainerLaunch, IsolateError, LaunchFailure, ParentExecutor, Process};
 use agent_shim::container::image_root::SANDBOX;
 use agent_shim::container::spec::Spec;
@@ -33,6 +35,10 @@ pub struct Container {
     pub sandbox: PathBuf,
     /// Whether a client launched it through the agent API.
     pub is_standalone: bool,
+    /// The task that it runs. Only this identifies it to the masters, because its own variables can claim anything.
+    pub task: Option<TaskKey>,
+    /// The stored secrets and files that it mounts, once fetched, by the index of their volume.
+    pub contents: BTreeMap<usize, task_secrets::Content>,
     /// The default executor, for a task of a task group.
     pub parent: Option<ParentExecutor>,
     /// The parent, for a nested container with its own sandbox and namespaces.
@@ -190,6 +196,7 @@ impl From<ContainerLaunch> for Container {
             id: launch.id,
             sandbox: launch.sandbox,
             is_standalone: launch.is_standalone,
+            task: launch.task,
             parent: launch.parent,
             command: launch.command,
             info: launch.info,

@@ -1,16 +1,58 @@
 //! Resolves the secret references in a container's environment, volumes and images.
 
 use protocol::v1;
+use task_secrets::{Content, Reference, Store};
 
 use super::{Container, LaunchError};
-use crate::storage::secret_resolver::SecretResolver;
+use crate::storage::secret_resolver::{SecretError, SecretResolver};
 
 /// Replaces the container's secret references with their values.
 pub(crate) async fn resolve(
     container: &mut Container,
+    store: &Store,
     resolver: &dyn SecretResolver,
 ) -> Result<(), LaunchError> {
+    fetch_stored(container, store).await?;
     resolve_all(all_secrets(container).collect(), resolver).await
+}
+
+/// Fetches the secrets and files that the masters store.
+async fn fetch_stored(container: &mut Container, store: &Store) -> Result<(), LaunchError> {
+    let Some(task) = container.task.clone() else { return Ok(()) };
+    let task = (task.framework_id.as_str(), task.task_id.as_str());
+    let is_stored = |it: &mut v1::secret::Reference| Reference::parse(&it.name).is_some();
+    for (index, volume) in container.info.iter_mut().flat_map(|it| &mut it.volumes).enumerate() {
+        let secret = volume.source.as_mut().and_then(|it| it.secret.as_mut());
+        let Some(reference) = secret.and_then(|it| it.reference.take_if(is_stored)) else {
+            continue;
+        };
+        let fetched = store.fetch(task, &reference.name).await;
+        container
+            .contents
+            .insert(index, fetched.map_err(|it| failure(&reference.name, it.into()))?);
+    }
+    for secret in all_secrets(container).collect::<Vec<_>>() {
+        let Some(reference) = secret.reference.take_if(is_stored) else { continue };
+        let fetched = store.fetch(task, &reference.name).await;
+        if let Content::File(file) = fetched.map_err(|it| failure(&reference.name, it.into()))? {
+            secret.r#type = Some(v1::secret::Type::Value.into());
+            secret.value = Some(v1::secret::Value { data: file.bytes.to_vec() });
+        }
+    }
+    Ok(())
+}
+
+fn failure(reference: &str, source: SecretError) -> LaunchError {
+    let name = match Reference::parse(reference) {
+        Some(Reference::Secret(name) | Reference::Mount(name)) => name,
+        None => reference,
+    };
+    LaunchError::Secret { name: name.to_owned(), source }
+}
+
+/// Returns whether any variable of a command is a secret.
+pub(crate) fn has_variables(command: &v1::CommandInfo) -> bool {
+    command.environment.iter().flat_map(|it| &it.variables).any(|it| it.secret.is_some())
 }
 
 /// Replaces the secret references in a command's environment with their values.
@@ -28,6 +70,9 @@ async fn resolve_all(
     for secret in secrets {
         let Some(reference) = secret.reference.take() else { continue };
         let name = reference.name.clone();
+        if Reference::parse(&name).is_some() {
+            return Err(failure(&name, SecretError::NoTask));
+        }
         let found = resolver.resolve(reference).await;
         let data = found.map_err(|source| LaunchError::Secret { name, source })?;
         secret.r#type = Some(v1::secret::Type::Value.into());

@@ -20,6 +20,7 @@ use protocol::v1;
 use protocol::v1::linux_info::IpcMode;
 
 use crate::container::base_spec::{command_line, terminal};
+use crate::container::secrets;
 use crate::container::user::SwitchUser;
 use crate::storage::confined_path::{check_writable, open_below};
 use crate::storage::sandbox;
@@ -60,6 +61,7 @@ pub(crate) fn specify(
         program: Some(program),
         arguments,
         environment: environment::merge(environment, &nested_launch.command)?,
+        has_secrets: spec.has_secrets || secrets::has_variables(&nested_launch.command),
         directory: name.iter().fold(parent_sandbox.clone(), |parent, name| parent.join(name)),
         sandbox_inside: Some(inside),
         working_directory: start,

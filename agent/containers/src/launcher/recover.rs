@@ -8,6 +8,7 @@ use std::path::Path;
 use agent_model::container_id;
 use agent_model::exit::{Exit, KillReason};
 use agent_model::launch::{Process, RecoveredContainer};
+use agent_shim::memory_directory;
 use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::kernel::is_shortage;
 use agent_sys::process::ProcessExt;
@@ -78,7 +79,7 @@ pub fn remove_unknown(runtime_dir: &Path, known: &BTreeSet<String>) -> io::Resul
         }
         tracing::warn!(directory = %entry.path().display(), "removing unknown container");
         kill_container(&directory);
-        if let Err(error) = remove(&directory.0) {
+        if let Err(error) = memory_directory::clear(&directory.0).and(remove(&directory.0)) {
             // Not fatal, since the directory conflicts with nothing.
             let directory = directory.0.display();
             tracing::warn!(%directory, %error, "cannot clean up unknown container");

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use agent_shim::container::spec::Spec;
+use agent_shim::memory_directory;
 use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::remove::remove;
 use nix::sys::stat::Mode;
@@ -48,8 +49,8 @@ impl Recycler {
 
     /// Creates a container's directory with the files that its shim needs.
     pub(super) fn create(&self, directory: &RuntimeDirectory, spec: &Spec) -> io::Result<()> {
-        // An isolator has created it, and may have given it other attributes.
-        if directory.0.exists() {
+        // It needs a memory directory, or an isolator has created it and may have given it other attributes.
+        if spec.has_secrets || directory.0.exists() {
             return create_files(directory, spec);
         }
         if !self.reuse(directory, spec) {
@@ -74,7 +75,9 @@ impl Recycler {
     /// Removes a terminated container's directory from its path.
     pub(super) fn remove(&self, directory: &RuntimeDirectory) -> io::Result<()> {
         let spare = self.spare_path(directory).filter(|it| fs::rename(&directory.0, &it.0).is_ok());
-        let Some(spare) = spare else { return remove(&directory.0) };
+        let Some(spare) = spare else {
+            return memory_directory::clear(&directory.0).and(remove(&directory.0));
+        };
         // Checked after the move, when no file can be added by path.
         let has_only_own_files = fs::read_dir(&spare.0).is_ok_and(|it| it.count() == OWN_FILES);
         if has_only_own_files && spare.clear().is_ok() {

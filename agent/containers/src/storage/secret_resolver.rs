@@ -29,6 +29,10 @@ pub enum SecretError {
     Resolver(#[from] SubprocessError),
     #[error(transparent)]
     Module(#[from] CallError),
+    #[error("stored secrets and files are available only to the tasks of services and jobs")]
+    NoTask,
+    #[error(transparent)]
+    Store(#[from] task_secrets::StoreError),
 }
 
 /// Resolves secret references.

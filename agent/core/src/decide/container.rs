@@ -105,6 +105,7 @@ impl Transition<'_> {
             id: container_id.to_owned(),
             sandbox,
             is_standalone: false,
+            task: task_key,
             parent,
             user: user_of(Some(&command)).unwrap_or(&framework.user).to_owned(),
             command,

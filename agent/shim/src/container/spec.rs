@@ -35,6 +35,9 @@ pub struct Spec {
     pub arguments: Vec<String>,
     /// The complete environment. Nothing is inherited.
     pub environment: Vec<(String, String)>,
+    /// Whether `environment` has secrets, and is therefore stored in memory instead of with the other fields.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_secrets: bool,
     /// The variables that came from the image.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_environment: Vec<(String, String)>,

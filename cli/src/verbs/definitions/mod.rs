@@ -1,7 +1,9 @@
 //! What the `service` and `job` commands share: reading definitions, responses and task output.
 
+mod contents;
 mod differences;
 mod file;
+pub(crate) mod files;
 mod logs;
 pub(super) mod network;
 mod source;
@@ -11,6 +13,7 @@ use scheduler_api::template::{Amount, Seconds};
 use scheduler_api::types::Victim;
 use serde_json::Value;
 
+pub(super) use self::contents::ContentFlags;
 pub(super) use self::differences::{Difference, describe};
 pub(super) use self::file::read;
 pub(super) use self::logs::Logs;

@@ -7,14 +7,16 @@ use http::Method;
 use scheduler_api::definition::{JobDefinition, Timetable};
 use scheduler_api::template::{Amount, Container, Resources, Seconds, Template};
 use scheduler_api::types::DefineJobs;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::apply::print;
 use super::control::start;
 use super::target::find;
 use crate::client::Leader;
 use crate::verbs::definitions::network::NetworkFlag;
-use crate::verbs::definitions::{amount, container, number, pair, placement, seconds};
+use crate::verbs::definitions::{
+    ContentFlags, amount, container, number, pair, placement, seconds,
+};
 
 /// Create or replace a job without a file
 ///
@@ -98,6 +100,9 @@ pub(super) struct Define {
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = pair)]
     env: Vec<(String, String)>,
 
+    #[command(flatten)]
+    contents: ContentFlags,
+
     /// Placement constraint, such as `rack:LIKE:a.*`; repeatable
     #[arg(long, value_name = "FIELD:OPERATOR[:VALUE]")]
     constraint: Vec<String>,
@@ -141,6 +146,11 @@ impl Define {
             DefineJobs { jobs: vec![self.definition()?] },
         );
         self.network.apply(leader, &mut body.jobs[0].template).await?;
+        let files = self.contents.add_to(&mut body.jobs[0].template)?;
+        if !files.is_empty() && !self.dry_run {
+            leader.change_workloads::<IgnoredAny>(Method::PUT, "jobs?dryRun=true", &body).await?;
+            files.upload(leader).await?;
+        }
         let response = leader.change_workloads(Method::PUT, &path, &body).await?;
         if self.runs_now() && !self.dry_run {
             start(leader, &self.name, "", self.detach).await

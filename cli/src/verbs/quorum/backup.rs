@@ -1,22 +1,26 @@
 //! `mesolith backup` and `mesolith quorum recover`: backups and disaster recovery.
 
+use std::collections::BTreeSet;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use journal::{BackupScope, Recovery};
+use keyring::{Keyring, Zeroizing};
 use serde_json::json;
 
 use crate::client::Address;
 use crate::plain::plain;
 use crate::say::say;
 use crate::table;
-use crate::verbs::{Masters, block_on};
+use crate::verbs::{Masters, block_on, key_file};
 
 const EXAMPLES: &str = "\
-A backup contains secrets in plaintext. Every `mesolith replay` command can read it.
+A backup contains environment variables and configuration files in plaintext. Stored secrets are
+encrypted with keys that it lacks; save those with `mesolith secret key export`. Every `mesolith
+replay` command can read it.
 
 Examples:
   mesolith backup create /backups/monday
@@ -55,8 +59,49 @@ enum Verb {
         /// A backup, or a copy of a master's work directory; it is not modified
         backup: PathBuf,
         #[command(flatten)]
+        keys: KeyFlags,
+        #[command(flatten)]
         target: FirstMaster,
     },
+}
+
+/// The encryption keys of a restore.
+#[derive(Debug, Args)]
+struct KeyFlags {
+    /// Output of `secret key export`; required if the backup has encrypted values
+    #[arg(long, value_name = "FILE")]
+    keys: Option<PathBuf>,
+    /// Restore although keys are missing; their values stay unreadable until `secret key import`
+    #[arg(long)]
+    without_keys: bool,
+}
+
+impl KeyFlags {
+    /// Returns the keys to install, which include those of a copied work directory. Fails if the backup needs others.
+    fn collect(&self, backup: &Path) -> anyhow::Result<Zeroizing<String>> {
+        let (given, mut ids) =
+            self.keys.as_deref().map(key_file::read).transpose()?.unwrap_or_default();
+        // The restore itself reports a backup that cannot be read.
+        let own = Keyring::load(backup).ok();
+        ids.extend(own.iter().flat_map(Keyring::ids));
+        let missing =
+            key_file::describe(key_file::needed_by(backup).unwrap_or_default().difference(&ids));
+        ensure!(
+            missing.is_empty() || self.without_keys,
+            "it has values that are encrypted with the key {missing}, which {}; pass --keys with a file from \
+             `mesolith secret key export`, or --without-keys to restore everything else",
+            self.keys
+                .as_ref()
+                .map_or("no backup contains".into(), |it| format!("{} lacks", it.display()))
+        );
+        if !missing.is_empty() {
+            say(&format!(
+                "warning: the values of the key {missing} stay unreadable until `mesolith secret key import`"
+            ));
+        }
+        let own = own.map(|it| it.export(&BTreeSet::new())).unwrap_or_default();
+        Ok(Zeroizing::new(format!("{}\n{}", *given, *own)))
+    }
 }
 
 /// The first master of a recovered quorum.
@@ -80,6 +125,13 @@ impl Backup {
                     if any_master { masters.leader().any_master() } else { masters.leader() };
                 let bounds = block_on(source.backup(dir.clone(), scope))
                     .context("cannot create the backup")?;
+                let needed =
+                    key_file::describe(key_file::needed_by(&dir).unwrap_or_default().iter());
+                if !needed.is_empty() {
+                    say(&format!(
+                        "a restore needs the key {needed}; save it with `mesolith secret key export`"
+                    ));
+                }
                 let committed = bounds.committed.unwrap_or(0);
                 let text = format!(
                     "saved and verified the journal up to index {committed} in {}",
@@ -91,11 +143,16 @@ impl Backup {
                     &text,
                 )
             }
-            Verb::Restore { backup, target } => {
+            Verb::Restore { backup, keys, target } => {
+                let failed = || format!("cannot restore {}", backup.display());
+                let keys = keys.collect(&backup).with_context(failed)?;
                 let recovery =
                     journal::restore(&backup, &target.work_dir, target.address.as_str(), scope);
-                let recovery =
-                    recovery.with_context(|| format!("cannot restore {}", backup.display()))?;
+                let recovery = recovery.with_context(failed)?;
+                let installed = Keyring::load(&target.work_dir).and_then(|it| it.import(&keys));
+                installed.context(
+                    "cannot install the keys; start the master and use `secret key import`",
+                )?;
                 target.report(&recovery, self.json)
             }
         }

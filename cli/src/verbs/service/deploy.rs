@@ -101,7 +101,8 @@ impl DeployFlags {
     }
 }
 
-fn print_prediction(plan: &Plan) -> io::Result<()> {
+/// Prints the plan of a dry run.
+pub(crate) fn print_prediction(plan: &Plan) -> io::Result<()> {
     let mut out = io::stdout();
     if plan.services.is_empty() {
         writeln!(out, "no changes")?;

@@ -32,7 +32,7 @@ const HIDDEN: &str =
 
 /// The flags of every command that waits for a deployment.
 #[derive(Clone, Copy, Debug, Args)]
-pub(super) struct WaitFlags {
+pub(crate) struct WaitFlags {
     /// Print the deployment's id and exit, instead of waiting for it
     #[arg(long, short)]
     detach: bool,
@@ -52,7 +52,7 @@ enum End {
 }
 
 impl WaitFlags {
-    pub(super) async fn follow_all(
+    pub(crate) async fn follow_all(
         self,
         leader: &Leader,
         deployments: &[String],

@@ -22,6 +22,8 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 
+pub(super) use self::deploy::print_prediction;
+pub(super) use self::follow::WaitFlags;
 pub(crate) use self::port_forward::PortForward;
 use super::{Masters, block_on};
 

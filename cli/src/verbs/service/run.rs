@@ -17,7 +17,7 @@ use super::target::ServiceId;
 use super::volumes::VolumeFlag;
 use crate::client::Leader;
 use crate::verbs::definitions::network::ServiceNetworkFlags;
-use crate::verbs::definitions::{amount, container, pair, placement, seconds};
+use crate::verbs::definitions::{ContentFlags, amount, container, pair, placement, seconds};
 
 const EXAMPLES: &str = "\
 Running it again with the same name replaces the definition in a rolling update. The command gets
@@ -67,6 +67,9 @@ pub(super) struct Run {
     /// Environment variable; repeatable
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = pair)]
     env: Vec<(String, String)>,
+
+    #[command(flatten)]
+    contents: ContentFlags,
 
     /// Label; repeatable
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
@@ -124,7 +127,12 @@ impl Run {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let mut body = DefineServices { services: vec![self.definition()?] };
         self.network.apply(leader, &mut body.services[0].template).await?;
+        let files = self.contents.add_to(&mut body.services[0].template)?;
         let submission = Submission::new(Method::PUT, "services".into(), &body);
+        if !files.is_empty() && !self.flags.dry_run {
+            submission.check(leader, self.flags.force).await?;
+            files.upload(leader).await?;
+        }
         let code = self.flags.deploy(leader, &[submission]).await?;
         self.network.report_blocked_ports(leader, &self.id.0).await;
         Ok(code)

@@ -148,7 +148,12 @@ impl VolumeFlag {
         if self.path.is_none() {
             say(&format!("volume '{}' is mounted at {path} in the image", self.name));
         }
-        Some(Mount { path, source: MountSource::Host(self.name.clone()), read_only: false })
+        Some(Mount {
+            path,
+            source: MountSource::Host(self.name.clone()),
+            read_only: false,
+            mode: None,
+        })
     }
 }
 

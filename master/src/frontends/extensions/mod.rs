@@ -4,6 +4,7 @@ pub(crate) mod backup;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod held;
+pub(crate) mod keys;
 pub(crate) mod kill_task;
 pub(crate) mod network;
 pub(crate) mod prometheus;

@@ -37,6 +37,7 @@ use crate::frontends::classic;
 use crate::frontends::classic::files;
 use crate::frontends::extensions::events;
 use crate::frontends::extensions::explain;
+use crate::frontends::extensions::keys;
 use crate::frontends::extensions::kill_task;
 use crate::frontends::extensions::prometheus;
 use crate::frontends::extensions::{backup, ready};
@@ -156,6 +157,7 @@ async fn dispatch(
         Route::Held => Box::pin(held::handle(master, parts, &body)).await,
         Route::Unhealthy => Box::pin(unhealthy::handle(master, parts)).await,
         Route::Takeover => Box::pin(takeover::handle(master, parts, &body)).await,
+        Route::Keys => Box::pin(keys::handle(master, parts, body)).await,
         Route::KillTask => Box::pin(kill_task::handle(master, parts, &body)).await,
         Route::Network => Box::pin(super::extensions::network::handle(master, parts, &body)).await,
         Route::Explain => Box::pin(explain::handle(master, parts)).await,

@@ -16,6 +16,7 @@ pub(crate) enum Route {
     Held,
     Unhealthy,
     Takeover,
+    Keys,
     KillTask,
     /// The cluster network.
     Network,
@@ -96,6 +97,7 @@ pub(super) const ROUTES: &[(&str, Route)] = &[
     ("held-agents", Route::Held),
     ("unhealthy-agents", Route::Unhealthy),
     ("takeover", Route::Takeover),
+    ("keys", Route::Keys),
     ("kill-task", Route::KillTask),
     ("events", Route::Events),
     ("ready", Route::Ready),
@@ -182,9 +184,12 @@ impl Route {
             | Self::Files(_) => Realm::ReadOnly,
             Self::Held | Self::Takeover if method == Method::GET => Realm::ReadOnly,
             Self::Ui if method.is_safe() => Realm::ReadOnly,
-            Self::Operator | Self::Held | Self::Takeover | Self::KillTask | Self::Ui => {
-                Realm::ReadWrite
-            }
+            Self::Operator
+            | Self::Keys
+            | Self::Held
+            | Self::Takeover
+            | Self::KillTask
+            | Self::Ui => Realm::ReadWrite,
             Self::Classic(endpoint) => match endpoint {
                 Endpoint::Health | Endpoint::Version | Endpoint::Redirect => return None,
                 Endpoint::State

@@ -13,6 +13,7 @@ import { JobPage, Jobs } from "./jobs";
 import { Overview } from "./overview";
 import { Maintenance, Offers, Reservations } from "./resources";
 import { Roles } from "./roles";
+import { Secrets } from "./secrets";
 import { ServicePage, Services } from "./services";
 import { TaskPage, Tasks } from "./tasks";
 
@@ -43,6 +44,7 @@ export const PAGES: { id: string; name: string; group?: string; icon: string; vi
     icon: "M8 4a5 5 0 100 10A5 5 0 008 4zM8 6.5V9h2M6 1.5h4",
     view: () => <Jobs />,
   },
+  { id: "secrets", name: "Secrets", icon: "M3 7h10v7H3zM5 7V5a3 3 0 016 0v2M8 10v1.5", view: () => <Secrets /> },
   { id: "frameworks", name: "Frameworks", icon: "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3", view: () => <Frameworks /> },
   { id: "tasks", name: "Tasks", icon: "M2 2h12v12H2zM5 6l2 2-2 2M9 10h2", view: () => <Tasks /> },
   { id: "agents", name: "Agents", icon: "M2 2h12v5H2zM2 9h12v5H2zM4.5 4.5h1M4.5 11.5h1", view: () => <Agents /> },

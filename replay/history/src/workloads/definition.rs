@@ -49,8 +49,18 @@ impl Definition<'_> {
         };
         if before != after {
             compare(DEFINITION, &before.document(), &after.document(), &mut found);
+            compare(DEFINITION, &before.contents(), &after.contents(), &mut found);
         }
         found
+    }
+
+    /// Returns the versions of its stored secrets and files, which no document has.
+    fn contents(self) -> Value {
+        let spec = match self {
+            Self::Service(_, spec, _) => spec,
+            Self::Job(_, spec) => &*spec.task,
+        };
+        serde_json::json!(spec.contents(crate::moment::text))
     }
 }
 

@@ -7,7 +7,7 @@ use scheduler_core::model::{
     JobName, JobSpec, Recurrence, RetryPolicy, Schedule, Spec, Timetable, Trigger,
 };
 use scheduler_core::services::DEPENDENCIES_MAX;
-use scheduler_core::template::Template;
+use scheduler_core::template::{MountSource, Template};
 
 use super::service::{fingerprint, permille, restates};
 use super::{Reader, Source};
@@ -32,7 +32,7 @@ impl Reader<'_> {
     ) -> Option<(JobName, Arc<JobSpec>)> {
         let JobDefinition {
             name,
-            template,
+            mut template,
             placement,
             schedule,
             parents,
@@ -53,6 +53,9 @@ impl Reader<'_> {
         self.enter_job(&name);
         let (errors, locate) = (self.report.errors.len(), source.locate);
         let earlier = self.context.state.job(&name).map(|it| &it.spec);
+        if let Some(earlier) = earlier.filter(|_| !source.document.is_empty()) {
+            keep_files(&earlier.task.template, &mut template);
+        }
         let trigger = self.trigger(&name, (schedule.as_ref(), &parents), missed);
         let error = &mut |field: &str, cause: &str| self.report.error(locate(field), cause);
         check(&name, &template, error);
@@ -146,6 +149,18 @@ impl Reader<'_> {
             count_from_latest_slot(&mut schedule, now, handled.unwrap_or_default());
         }
         Ok(Trigger::Schedule(schedule))
+    }
+}
+
+/// Keeps the mounts of secrets and files, which Chronos's format lacks, when a client sends a job back in it.
+fn keep_files(earlier: &Template, template: &mut Template) {
+    for (earlier, container) in earlier.containers.iter().zip(&mut template.containers) {
+        for mount in &earlier.mounts {
+            let is_file = mount.is_uploaded() || matches!(mount.source, MountSource::Secret(_));
+            if is_file && container.mounts.iter().all(|it| it.path != mount.path) {
+                container.mounts.push(mount.clone());
+            }
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use scheduler_core::model::{
     BackoffPolicy, Kind, Path, Scale, Service, Spec, TaskPolicy, UnreachablePolicy, UpdatePolicy,
 };
-use scheduler_core::services::{DEPENDENCIES_MAX, Definition};
+use scheduler_core::services::{DEPENDENCIES_MAX, Definition, secrets};
 use scheduler_core::template::{Container, Network, Seconds, Template};
 
 use super::{Reader, Source};
@@ -76,7 +76,14 @@ impl Reader<'_> {
             (false, None, _) => Scale::Count(1),
         };
         let dependencies = self.dependencies(&id, &given.dependencies, &source);
-        let spec = Spec { dependencies, ..self.spec(given, source) };
+        let is_marathon_api = !source.document.is_empty() && !self.keeps_scale;
+        let mut spec = Spec { dependencies, ..self.spec(given, source) };
+        // Marathon's clients scale by sending the definition, which must not undo the rollback of a secret.
+        let running = self.context.state.service(&id).map(|it| &it.current.spec);
+        if let Some(running) = running.filter(|it| is_marathon_api && it.template == spec.template)
+        {
+            spec.secrets.clone_from(&running.secrets);
+        }
         let spec = identify(spec, existing.map(AsRef::as_ref));
         let is_valid = self.report.errors.len() == errors && !self.is_exhausted();
         is_valid.then_some(Definition { id, spec, scale, restart: false, restores: None })
@@ -164,6 +171,7 @@ impl Reader<'_> {
             withdrawal_ms: update.withdrawal.map_or(withdrawal_ms, |it| it.ms),
             labels_in_place: update.labels_in_place,
             fingerprint: 0,
+            secrets: secrets::current_versions(self.context.state, &template),
             definition: source.document.into(),
             template: Arc::new(template),
         }
@@ -250,12 +258,14 @@ fn identify(mut spec: Spec, existing: Option<&Service>) -> Arc<Spec> {
     let current = existing.map(|it| &it.current.spec);
     let relabeled = current.filter(|it| {
         spec.labels_in_place
+            && it.secrets == spec.secrets
             && it.needs == spec.needs
             && it.template.unrouted().without_labels() == spec.template.unrouted().without_labels()
     });
     let versions = existing.into_iter().flat_map(|it| it.versions.values().rev());
     // An instance restarts to gain or lose its confinement.
-    let mut versions = versions.filter(|it| it.spec.is_confined == spec.is_confined);
+    let mut versions = versions
+        .filter(|it| it.spec.is_confined == spec.is_confined && it.spec.secrets == spec.secrets);
     let relabeled = relabeled.filter(|it| it.is_confined == spec.is_confined);
     let alike = relabeled.or_else(|| versions.find(|it| is_alike(&it.spec)).map(|it| &it.spec));
     spec.fingerprint = alike.map_or_else(|| fingerprint(&spec), |it| it.fingerprint);
@@ -276,6 +286,7 @@ pub(super) fn restates(spec: &Spec, current: &Spec) -> bool {
 pub(super) fn fingerprint(spec: &Spec) -> u64 {
     let mut needs = serde_json::to_vec(&spec.needs).unwrap_or_default();
     needs.extend(spec.is_confined.then_some(1_u8));
+    needs.extend(spec.secrets.values().flat_map(|it| it.0.to_le_bytes()));
     let hash = blake3::hash(&[spec.template.encode(), needs].concat());
     u64::from_le_bytes(std::array::from_fn(|index| hash.as_bytes()[index]))
 }

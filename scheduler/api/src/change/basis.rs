@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use scheduler_admission::Command;
-use scheduler_core::model::{JobName, JobSpec, Path};
+use scheduler_core::model::{JobName, JobSpec, Path, Spec};
 use scheduler_core::{Event, State, jobs, services};
 use statemachine::{FrameworkId, Time};
 
@@ -19,6 +19,8 @@ pub(super) struct Basis {
     /// A group's version covers its members.
     groups: BTreeMap<Path, Option<Time>>,
     jobs: BTreeMap<JobName, Option<Arc<JobSpec>>>,
+    /// The revision of the stored secrets and files, if the change depends on them.
+    store: Option<u64>,
 }
 
 impl Basis {
@@ -50,6 +52,7 @@ impl Basis {
         Self {
             framework: state.framework,
             namespaces: state.platform.namespaces.clone(),
+            store: uses_store(command).then_some(state.platform.secrets.revision),
             services: services.into_iter().map(|id| (id.clone(), service(state, id))).collect(),
             groups: groups.into_iter().map(|id| (id.clone(), group(state, id))).collect(),
             jobs: jobs.into_iter().map(|name| (name.clone(), job(state, name).cloned())).collect(),
@@ -60,9 +63,23 @@ impl Basis {
     pub(super) fn holds(&self, state: &State) -> bool {
         self.framework.is_none_or(|it| state.framework == Some(it))
             && self.namespaces == state.platform.namespaces
+            && self.store.is_none_or(|it| state.platform.secrets.revision == it)
             && self.services.iter().all(|(id, seen)| service(state, id) == *seen)
             && self.groups.iter().all(|(id, seen)| group(state, id) == *seen)
             && self.jobs.iter().all(|(name, seen)| job(state, name) == seen.as_ref())
+    }
+}
+
+fn uses_store(command: &Command) -> bool {
+    let uses = |it: &Spec| it.template.secrets().chain(it.template.files()).next().is_some();
+    match command {
+        Command::Services(services::Command::Change(change)) => {
+            change.services.iter().any(|it| uses(&it.spec))
+        }
+        Command::Jobs(jobs::Command::Change { defined, .. }) => {
+            defined.iter().any(|(_, it)| uses(&it.task))
+        }
+        Command::Services(_) | Command::Jobs(_) => false,
     }
 }
 

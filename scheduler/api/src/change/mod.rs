@@ -11,8 +11,8 @@ mod reply;
 use std::sync::Arc;
 
 use scheduler_admission::{
-    Body, Command, Context, Error, HeldPorts, Intent, Reader, Request, Response, authorize,
-    authorize_any_change,
+    Attachment, Body, Command, Context, Error, HeldPorts, Intent, Reader, Request, Response,
+    authorize, authorize_any_change, secrets,
 };
 use scheduler_core::model::{Receipt, Reply};
 use scheduler_core::services::{self, Rejection};
@@ -95,11 +95,12 @@ pub fn prepare(
     request.body = Request::parse_body(call.body).map_err(|it| api.error(it))?;
     let mut reader = Reader::new(context, ports);
     let intent = api.translate(&mut reader, &request);
-    let (bytes, request) = (reader.bytes(), Request { body: json!(null), ..request });
+    let bytes = reader.bytes() + request.attachment.as_ref().map_or(0, Attachment::bytes);
+    let request = Request { body: json!(null), ..request };
     let checked = reader.finish().and_then(|(ignored, ports)| {
         let Intent { mut command, status, body } = intent?;
         restrict_to_level(context, &mut command)?;
-        let events = authorize(context, &command, || decide(context, &command))?;
+        let events = admit(context, &command, request.flag("dryRun", false)?)?;
         Ok((
             command,
             Success { status, body },
@@ -143,6 +144,19 @@ pub fn prepare(
         ports: Box::new(ports),
         bytes,
     }))
+}
+
+/// Authorizes a command, and returns the events that it would cause.
+fn admit(context: Context<'_>, command: &Command, is_dry_run: bool) -> Result<Vec<Event>, Error> {
+    if let Command::Services(services::Command::Platform(platform_state::Command::Secrets(it))) =
+        command
+    {
+        secrets::authorize(context.permissions, it)?;
+        return decide(context, command);
+    }
+    let events = authorize(context, command, || decide(context, command))?;
+    secrets::check_references(context, command, is_dry_run)?;
+    Ok(events)
 }
 
 /// Unknown parameters are ignored, which would turn a misspelled dry run into a change.

@@ -8,6 +8,7 @@ mod jobs;
 mod namespaces;
 mod preemption;
 mod route;
+pub(crate) mod secrets;
 mod services;
 mod volumes;
 
@@ -21,6 +22,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let all = [
         services::routes,
         groups::routes,
+        secrets::routes,
         volumes::routes,
         deployments::routes,
         drains::routes,

@@ -9,6 +9,7 @@ mod marathon;
 mod marathon_clients;
 mod marathon_tasks;
 mod namespaces;
+mod secrets;
 mod stored;
 mod typed;
 mod volumes;

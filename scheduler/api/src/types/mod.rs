@@ -41,6 +41,7 @@ mod drains;
 mod jobs;
 mod namespaces;
 mod preemption;
+mod secrets;
 mod services;
 mod volumes;
 
@@ -49,6 +50,7 @@ pub use drains::*;
 pub use jobs::*;
 pub use namespaces::*;
 pub use preemption::*;
+pub use secrets::*;
 pub use services::*;
 pub use volumes::*;
 

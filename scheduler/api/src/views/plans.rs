@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use scheduler_admission::Context;
+use scheduler_admission::json::timestamp;
 use scheduler_core::Event;
 use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Version, Workload};
 use scheduler_core::placement::{Demand, simulate};
 use scheduler_core::preemption::{is_withheld, select};
 use scheduler_core::services::{forecast, resize_obstacle};
 use scheduler_core::volumes::list_of;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::deployments::kind;
 use super::jobs::next_runs;
@@ -33,6 +34,10 @@ pub(crate) fn between(id: &Path, before: &Version, after: &Version) -> Vec<Field
     };
     let mut changes = Vec::new();
     diff("", &document(before), &document(after), &mut changes);
+    let [before, after] = [before, after].map(|it| it.spec.contents(timestamp));
+    for name in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
+        diff(name, &json!(before.get(name)), &json!(after.get(name)), &mut changes);
+    }
     changes
 }
 

@@ -1,9 +1,11 @@
 //! The definition of a service: its template, and what decisions depend on.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use statemachine::Time;
 
 use super::id::Path;
 use super::needs::Needs;
@@ -48,9 +50,31 @@ pub struct Spec {
     /// Whether a change of only the labels keeps the running instances.
     #[serde(default, skip_serializing_if = "is_default")]
     pub labels_in_place: bool,
+    /// The versions of the stored secrets that it uses. The agents' resolver provides the template's other secrets.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub secrets: BTreeMap<Arc<str>, Time>,
 }
 
 impl Spec {
+    /// Describes each stored secret and uploaded file by a text that changes with its content, for comparing versions.
+    pub fn contents(&self, time: impl Fn(Time) -> String) -> BTreeMap<String, String> {
+        let secrets = self.secrets.iter().map(|(name, it)| (format!("secret {name}"), time(*it)));
+        let mut contents: BTreeMap<_, _> = secrets.collect();
+        for container in &self.template.containers {
+            let owner = container.name.as_ref().map(|it| format!("{it}:")).unwrap_or_default();
+            for mount in &container.mounts {
+                for (path, digest, mode) in mount.files() {
+                    let name = format!("file {owner}{}/{path}", mount.path);
+                    contents.insert(
+                        name.trim_end_matches('/').into(),
+                        format!("{digest:.12} {mode:04o}"),
+                    );
+                }
+            }
+        }
+        contents
+    }
+
     /// Returns the size of the parts whose size a client chooses.
     pub fn bytes(&self) -> usize {
         self.definition.len() + self.template.encode().len()

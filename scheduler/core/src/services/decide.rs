@@ -52,6 +52,9 @@ pub fn decide(
         Command::SetPreemptible { role, priority } => {
             vec![Event::PreemptibilitySet { role: role.clone(), priority: *priority }]
         }
+        Command::Platform(platform_state::Command::Secrets(command)) => {
+            return super::secrets::decide(state, now, seed, command);
+        }
         Command::Platform(command) => {
             state.platform.decide(now, command)?.into_iter().map(Event::Platform).collect()
         }

@@ -13,6 +13,7 @@ mod namespaces;
 mod order;
 mod plan;
 mod routes;
+pub mod secrets;
 mod stateful;
 mod status;
 mod stop;

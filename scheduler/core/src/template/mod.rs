@@ -6,6 +6,7 @@
 mod checks;
 mod cluster_network;
 mod container;
+mod contents;
 mod network;
 mod placement;
 mod route;
@@ -25,7 +26,7 @@ pub use placement::{Placement, Rule};
 pub use route::{Route, RouteProtocol};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-pub use storage::{Disk, ExternalVolume, Mount, MountSource, Volume};
+pub use storage::{Disk, ExternalVolume, File, Mount, MountSource, Volume};
 pub use units::{Amount, SECONDS_MAX, Seconds, is_default};
 
 /// Keys and values that the scheduler does not interpret.

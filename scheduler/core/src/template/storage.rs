@@ -47,7 +47,11 @@ impl Mount {
             MountSource::Host(path) | MountSource::Volume(path) => {
                 path.trim_start_matches("./").split('/').next() == Some(&*volume.name)
             }
-            MountSource::Scratch(_) | MountSource::Secret(_) | MountSource::External(_) => false,
+            MountSource::Scratch(_)
+            | MountSource::Secret(_)
+            | MountSource::File(_)
+            | MountSource::Directory(_)
+            | MountSource::External(_) => false,
         }
     }
 }
@@ -71,6 +75,9 @@ pub struct Mount {
     pub source: MountSource,
     #[serde(default, skip_serializing_if = "is_default")]
     pub read_only: bool,
+    /// The permission bits of a stored secret or a single file, as a number. The defaults are 0o444 and 0o644.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mode: Option<u32>,
 }
 
 /// What a [`Mount`] shows.
@@ -83,9 +90,23 @@ pub enum MountSource {
     Volume(String),
     /// A directory with this name that the containers of a pod share while it runs.
     Scratch(String),
-    /// A file with the value of a secret, which the agent resolves.
+    /// A read-only file with the value of a secret.
     Secret(String),
+    /// A read-only file that was uploaded, by the SHA-256 hash of its content.
+    File(String),
+    /// A read-only directory of uploaded files, by their relative paths.
+    Directory(BTreeMap<String, File>),
     External(ExternalVolume),
+}
+
+/// An uploaded file in a directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct File {
+    /// The SHA-256 hash of its content, in lowercase hexadecimal.
+    pub digest: String,
+    /// The permission bits, as a number.
+    pub mode: u32,
 }
 
 /// A volume of a Docker volume plugin.

@@ -419,5 +419,6 @@ pub fn spec(fingerprint: u64) -> Spec {
         definition: Bytes::new(),
         template: Arc::default(),
         labels_in_place: false,
+        secrets: std::collections::BTreeMap::new(),
     }
 }

@@ -125,7 +125,7 @@ fn app(spec: &Spec, of: &Container, secrets: &mut Secrets) -> Value {
     let volume =
         |it: &Volume| json!({"containerPath": it.name, "mode": "RW", "persistent": persistent(it)});
     let mut volumes: Vec<Value> = template.volumes.iter().map(volume).collect();
-    volumes.extend(of.mounts.iter().map(|it| mount(it, secrets)));
+    volumes.extend(of.mounts.iter().filter_map(|it| mount(it, secrets)));
     let docker = of.image.as_ref().map(|it| {
         json!({
             "image": it.name, "forcePullImage": it.force_pull, "privileged": it.privileged,
@@ -188,7 +188,7 @@ fn pod_container(
     secrets: &mut Secrets,
 ) -> Value {
     let mut mounts = Vec::new();
-    for Mount { path, source, read_only } in &of.mounts {
+    for Mount { path, source, read_only, .. } in &of.mounts {
         let generated = format!("mount-{}", volumes.len());
         let volume = match source {
             MountSource::Volume(name) | MountSource::Scratch(name) => json!({"name": name}),
@@ -196,7 +196,7 @@ fn pod_container(
             MountSource::Secret(source) => {
                 json!({"name": generated, "secret": secrets.entry(source)})
             }
-            MountSource::External(_) => continue,
+            MountSource::File(_) | MountSource::Directory(_) | MountSource::External(_) => continue,
         };
         mounts.push(json!({"name": volume["name"], "mountPath": path, "readOnly": read_only}));
         if volumes.iter().all(|it| it["name"] != volume["name"]) {
@@ -279,13 +279,14 @@ fn port(port: &Port) -> Value {
     })
 }
 
-fn mount(Mount { path, source, read_only }: &Mount, secrets: &mut Secrets) -> Value {
+fn mount(Mount { path, source, read_only, .. }: &Mount, secrets: &mut Secrets) -> Option<Value> {
     let mut volume = json!({"containerPath": path, "mode": if *read_only { "RO" } else { "RW" }});
     match source {
         MountSource::Host(path) | MountSource::Volume(path) | MountSource::Scratch(path) => {
             volume.set("hostPath", path.as_str());
         }
         MountSource::Secret(source) => volume.set("secret", secrets.entry(source)),
+        MountSource::File(_) | MountSource::Directory(_) => return None,
         MountSource::External(it) => {
             let options =
                 it.options.iter().map(|(key, value)| (format!("dvdi/{key}"), json!(value)));
@@ -298,7 +299,7 @@ fn mount(Mount { path, source, read_only }: &Mount, secrets: &mut Secrets) -> Va
             );
         }
     }
-    volume
+    Some(volume)
 }
 
 fn persistent(volume: &Volume) -> Value {

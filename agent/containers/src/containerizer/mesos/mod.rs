@@ -70,6 +70,7 @@ struct Components {
     isolation: Isolation,
     users: SwitchUser,
     secrets: Arc<dyn SecretResolver>,
+    store: task_secrets::Store,
     fetcher: Fetcher,
     images: Images,
     preparations: Semaphore,
@@ -108,6 +109,7 @@ impl MesosContainerizer {
                 isolation,
                 users,
                 secrets: secrets.into(),
+                store: task_secrets::Store::default(),
                 fetcher,
                 images,
                 preparations,
@@ -118,6 +120,11 @@ impl MesosContainerizer {
                 destroy_errors,
             }),
         }
+    }
+
+    /// Returns the client of the masters' secrets and files, which the session must attach to.
+    pub fn secret_store(&self) -> task_secrets::Store {
+        self.parts.store.clone()
     }
 
     /// Isolates a recovered container, in case the previous agent process exited before doing so.

@@ -27,7 +27,7 @@ impl Components {
         mut container: Container,
     ) -> Result<Container, LaunchError> {
         self.translate_docker(&mut container)?;
-        secrets::resolve(&mut container, self.secrets.as_ref()).await?;
+        secrets::resolve(&mut container, &self.store, self.secrets.as_ref()).await?;
         self.get_image_volumes(&mut container).await?;
         let mut container = self.with_image(container).await?;
         self.acquire_docker_volumes(&mut container).await?;

@@ -76,6 +76,7 @@ impl LinuxFilesystem {
     fn applies_to(&self, container: &Container) -> bool {
         self.is_selected
             || container.has_images()
+            || !container.contents.is_empty()
             || container.networks().is_some()
             || !container.docker_volumes.is_empty()
             || container

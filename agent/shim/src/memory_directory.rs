@@ -1,0 +1,57 @@
+//! The directory in memory that holds a container's secrets and configuration files.
+//!
+//! It is `memory` in the runtime directory: a tmpfs or, for an agent that cannot mount one, a link to a private
+//! directory in `/dev/shm`. Either outlives the agent, so a restarted one still runs checks with the same variables.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, symlink};
+use std::path::{Path, PathBuf};
+
+use agent_sys::remove;
+use nix::mount::{MsFlags, mount};
+
+const NAME: &str = "memory";
+/// The start of the path of a directory in shared memory.
+const SHARED_PREFIX: &str = "/dev/shm/mesolith-secrets-";
+
+/// Returns the path through which a runtime directory's memory is reached.
+pub(crate) fn path(runtime: &Path) -> PathBuf {
+    runtime.join(NAME)
+}
+
+/// Creates the directory unless it exists, and returns its path without symlinks.
+pub fn create(runtime: &Path) -> io::Result<PathBuf> {
+    let (path, mut private) = (path(runtime), fs::DirBuilder::new());
+    if let Ok(shared) = fs::read_link(&path) {
+        return Ok(shared);
+    }
+    private.mode(0o700).recursive(true).create(&path)?;
+    let is_mounted = path.metadata()?.dev() != runtime.metadata()?.dev();
+    // Its own mount, even in a tmpfs: `/run` is usually `noexec`, and a configuration file can be a script.
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    if is_mounted || mount(Some("tmpfs"), &path, Some("tmpfs"), flags, Some("mode=700")).is_ok() {
+        return Ok(path);
+    }
+    fs::remove_dir(&path)?;
+    // Only this process can predict the name, and creation fails if it exists.
+    let shared = nix::unistd::mkdtemp(format!("{SHARED_PREFIX}{}", "X".repeat(6)).as_str())?;
+    symlink(&shared, &path).inspect_err(|_| drop(fs::remove_dir(&shared)))?;
+    Ok(shared)
+}
+
+/// Deletes the content, which a copy of the mount in another container's namespace would keep. Call it before the
+/// runtime directory is removed.
+pub fn clear(runtime: &Path) -> io::Result<()> {
+    let path = path(runtime);
+    let cleared = match fs::read_link(&path) {
+        Ok(shared) if shared.to_string_lossy().starts_with(SHARED_PREFIX) => {
+            remove::remove(&shared)
+        }
+        Ok(_) => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => remove::clear(&path),
+        Err(error) => Err(error),
+    };
+    cleared
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}

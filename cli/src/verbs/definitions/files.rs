@@ -1,0 +1,124 @@
+//! Reads the local files that definitions mount, and uploads them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, Metadata};
+use std::io::Read;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use anyhow::{Context, bail, ensure};
+use futures::{StreamExt, TryStreamExt};
+use platform_state::secrets::FILE_BYTES_MAX;
+use scheduler_api::template::{File, Mount, MountSource};
+use scheduler_api::types::UploadedFiles;
+
+use crate::client::Leader;
+
+/// The maximum number of files, and of directories, in one mounted directory. It also ends a loop of symlinks.
+const ENTRIES_MAX: usize = 1000;
+const CONCURRENT_UPLOADS: usize = 4;
+
+/// The contents of the files of one command, by their digests.
+#[derive(Debug, Default)]
+pub(crate) struct Files(BTreeMap<String, Vec<u8>>);
+
+impl Files {
+    /// Reads a file or a whole directory, and returns its mount at `inside`. Symlinks are followed.
+    pub(crate) fn add(&mut self, local: &Path, inside: &str) -> anyhow::Result<Mount> {
+        let mut remaining = FILE_BYTES_MAX;
+        let added = if metadata(local)?.is_dir() {
+            self.read_directory(local, &mut remaining)
+                .map(|it| mount(inside, MountSource::Directory(it), None))
+        } else {
+            self.read(local, &mut remaining)
+                .map(|it| mount(inside, MountSource::File(it.digest), Some(it.mode)))
+        };
+        added.with_context(|| format!("cannot upload {}", local.display()))
+    }
+
+    /// Adds a file with this content, and returns its mount at `inside`.
+    #[allow(dead_code, reason = "for the configs of Compose files")]
+    pub(crate) fn add_content(&mut self, content: Vec<u8>, inside: &str, mode: u32) -> Mount {
+        mount(inside, MountSource::File(self.insert(content)), Some(mode))
+    }
+
+    /// Returns whether there is nothing to upload.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Uploads the files that the masters do not have from this principal.
+    pub(crate) async fn upload(&self, leader: &Leader) -> anyhow::Result<()> {
+        if self.is_empty() {
+            return Ok(());
+        }
+        let uploaded: UploadedFiles = leader.workloads("files").await?;
+        let uploaded: BTreeSet<String> = uploaded.digests.into_iter().collect();
+        let missing = self.0.iter().filter(|(digest, _)| !uploaded.contains(*digest));
+        let uploads: Vec<_> =
+            missing.map(|(digest, content)| leader.upload_file(digest, content)).collect();
+        let uploads = futures::stream::iter(uploads).buffer_unordered(CONCURRENT_UPLOADS);
+        uploads.try_collect::<()>().await.context("cannot upload the files")
+    }
+
+    fn insert(&mut self, content: Vec<u8>) -> String {
+        let digest = keyring::digest(&content);
+        self.0.insert(digest.clone(), content);
+        digest
+    }
+
+    fn read(&mut self, path: &Path, remaining: &mut usize) -> anyhow::Result<File> {
+        let found = metadata(path)?;
+        ensure!(found.is_file(), "{} is neither a regular file nor a directory", path.display());
+        let mut content = Vec::new();
+        let read = fs::File::open(path)
+            .and_then(|it| it.take(*remaining as u64 + 1).read_to_end(&mut content));
+        let Some(rest) = remaining.checked_sub(read.with_context(|| unreadable(path))?) else {
+            bail!(
+                "a definition can have at most {} MiB of files; put larger ones into the image",
+                FILE_BYTES_MAX >> 20
+            );
+        };
+        *remaining = rest;
+        Ok(File { digest: self.insert(content), mode: found.permissions().mode() & 0o777 })
+    }
+
+    fn read_directory(
+        &mut self,
+        root: &Path,
+        remaining: &mut usize,
+    ) -> anyhow::Result<BTreeMap<String, File>> {
+        let (mut files, mut pending, mut directories) = (BTreeMap::new(), vec![root.to_owned()], 0);
+        while let Some(directory) = pending.pop() {
+            for entry in fs::read_dir(&directory).with_context(|| unreadable(&directory))? {
+                let path = entry.with_context(|| unreadable(&directory))?.path();
+                if metadata(&path)?.is_dir() {
+                    directories += 1;
+                    pending.push(path);
+                } else {
+                    let name = path.strip_prefix(root)?.to_str();
+                    let name = name
+                        .with_context(|| format!("the name of {} is not UTF-8", path.display()))?;
+                    files.insert(name.to_owned(), self.read(&path, remaining)?);
+                }
+                ensure!(
+                    files.len().max(directories) <= ENTRIES_MAX,
+                    "it has more than {ENTRIES_MAX} files or directories; put it into the image"
+                );
+            }
+        }
+        Ok(files)
+    }
+}
+
+fn mount(path: &str, source: MountSource, mode: Option<u32>) -> Mount {
+    Mount { path: path.trim_end_matches('/').to_owned(), source, read_only: true, mode }
+}
+
+fn metadata(path: &Path) -> anyhow::Result<Metadata> {
+    fs::metadata(path).with_context(|| unreadable(path))
+}
+
+fn unreadable(path: &Path) -> String {
+    format!("cannot read {}", path.display())
+}

@@ -1,0 +1,96 @@
+//! The gRPC service, which an agent calls on the connection of its session.
+
+use bytes::Bytes;
+use protocol::rpc::{Channel, MAX_AGENT_MESSAGE_BYTES};
+use tonic::codegen::{Body, StdError, http};
+use tonic::server::UnaryService;
+use tonic::{Request, Status};
+use tonic_prost::ProstCodec;
+
+/// The path of the service's only method.
+pub const PATH: &str = "/mesolith.agents.Secrets/Fetch";
+/// The maximum size of a request, which can list the digests of a directory.
+const REQUEST_BYTES_MAX: usize = 256 << 10;
+
+/// Requests one reference of a task.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Fetch {
+    /// The token of the agent's session, which identifies the agent.
+    #[prost(string, tag = "1")]
+    pub token: String,
+    #[prost(string, tag = "2")]
+    pub framework_id: String,
+    #[prost(string, tag = "3")]
+    pub task_id: String,
+    /// The name of a [`Reference`](crate::Reference).
+    #[prost(string, tag = "4")]
+    pub reference: String,
+    /// The digests of the mount's files whose content the agent lacks.
+    #[prost(string, repeated, tag = "5")]
+    pub wanted: Vec<String>,
+    /// Reports that the agent has a `--secret-resolver`, instead of requesting anything.
+    #[prost(bool, tag = "6")]
+    pub announces_resolver: bool,
+}
+
+/// What a reference stands for.
+#[derive(Clone, PartialEq, prost::Message)]
+#[prost(skip_debug)]
+pub struct Fetched {
+    /// If false, there is exactly one entry.
+    #[prost(bool, tag = "1")]
+    pub is_directory: bool,
+    #[prost(message, repeated, tag = "2")]
+    pub entries: Vec<Entry>,
+}
+
+/// A secret or a file.
+#[derive(Clone, PartialEq, prost::Message)]
+#[prost(skip_debug)]
+pub struct Entry {
+    /// Relative to the directory, and empty without one.
+    #[prost(string, tag = "1")]
+    pub path: String,
+    #[prost(uint32, tag = "2")]
+    pub mode: u32,
+    /// Empty for a secret.
+    #[prost(string, tag = "3")]
+    pub digest: String,
+    /// Set for a secret, and for a file that was wanted.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub content: Option<Bytes>,
+}
+
+impl std::fmt::Debug for Fetched {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_list().entries(&self.entries).finish()
+    }
+}
+
+impl std::fmt::Debug for Entry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Entry").field("path", &self.path).finish_non_exhaustive()
+    }
+}
+
+/// Serves one call.
+pub async fn serve<B>(
+    service: impl UnaryService<Fetch, Response = Fetched>,
+    request: http::Request<B>,
+) -> http::Response<tonic::body::Body>
+where
+    B: Body + Send + 'static,
+    B::Error: Into<StdError> + Send,
+{
+    let server = tonic::server::Grpc::new(ProstCodec::<Fetched, Fetch>::default());
+    server.max_decoding_message_size(REQUEST_BYTES_MAX).unary(service, request).await
+}
+
+pub(crate) async fn call(channel: Channel, request: Fetch) -> Result<Fetched, Status> {
+    let mut client =
+        tonic::client::Grpc::new(channel).max_decoding_message_size(MAX_AGENT_MESSAGE_BYTES);
+    client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    let path = http::uri::PathAndQuery::from_static(PATH);
+    let codec = ProstCodec::<Fetch, Fetched>::default();
+    client.unary(Request::new(request), path, codec).await.map(tonic::Response::into_inner)
+}

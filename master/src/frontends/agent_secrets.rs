@@ -1,0 +1,125 @@
+//! The gRPC service that gives an agent the secrets and files of its own tasks.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use platform_state::secrets::{Command, context, normalize};
+use scheduler_core::model::Spec;
+use scheduler_core::services::secrets::launched_on;
+use scheduler_core::template::{Mount, MountSource};
+use statemachine::{AgentId, TaskId};
+use task_secrets::Reference;
+use task_secrets::rpc::{Entry, Fetch, Fetched};
+use tonic::{Request, Response, Status};
+
+use super::agent_health;
+use super::transport::GrpcUpload;
+use crate::leader::Caller;
+use crate::quorum::leadership::LeaderStatus;
+use crate::quorum::replica::Machines;
+use crate::service::builtin::decide_platform;
+use crate::service::master::Master;
+
+/// Serves one call.
+pub(crate) async fn serve(
+    master: Arc<Master>,
+    request: http::Request<GrpcUpload>,
+) -> http::Response<tonic::body::Body> {
+    let service = tower::service_fn(move |request: Request<Fetch>| {
+        let master = master.clone();
+        async move { respond(&master, request.into_inner()).await.map(Response::new) }
+    });
+    task_secrets::rpc::serve(service, request).await
+}
+
+async fn respond(master: &Master, request: Fetch) -> Result<Fetched, Status> {
+    let agent = agent_health::verify(&request.token).and_then(|it| master.streams.agent(it));
+    let (Some(agent), LeaderStatus::Leading(term)) = (agent, master.leadership.now()) else {
+        return Err(Status::unavailable("the agent has no session with this master"));
+    };
+    let machines = master.committed.machines();
+    if !request.announces_resolver {
+        return deliver(master, &machines, agent, &request);
+    }
+    let known = machines.scheduler.platform.secrets.resolvers.iter().copied();
+    let removed = known.filter(|it| !machines.cluster.state.agents.contains_key(it)).collect();
+    let command = Command::RecordResolver { agent, removed };
+    match decide_platform(master, term, Caller::default(), command.into()).await {
+        Ok(Ok(())) => Ok(Fetched::default()),
+        _ => Err(Status::unavailable("cannot record the resolver yet")),
+    }
+}
+
+/// Looks a reference up in the definition that the task was launched from. The task's own message is not trusted.
+fn deliver(
+    master: &Master,
+    machines: &Machines,
+    agent: AgentId,
+    request: &Fetch,
+) -> Result<Fetched, Status> {
+    let (state, cluster) = (&machines.scheduler, &machines.cluster.state);
+    let denied = || {
+        Status::permission_denied(
+            "stored secrets and files are available only to the services and jobs whose definition names them",
+        )
+    };
+    let framework = state.framework.and_then(|it| cluster.frameworks.get(&it));
+    framework.filter(|it| *it.wire_id == *request.framework_id).ok_or_else(denied)?;
+    let task = TaskId::from(request.task_id.as_str());
+    let (spec, container) = launched_on((state, cluster), agent, &task).ok_or_else(denied)?;
+    let mount = match Reference::parse(&request.reference).ok_or_else(denied)? {
+        Reference::Secret(name) if container.secrets().any(|it| it == name) => {
+            return secret(master, machines, spec, (name, Mount::SECRET_MODE));
+        }
+        Reference::Secret(_) => return Err(denied()),
+        Reference::Mount(path) => {
+            container.mounts.iter().find(|it| it.path == path).ok_or_else(denied)?
+        }
+    };
+    match &mount.source {
+        MountSource::Secret(name) => secret(
+            master,
+            machines,
+            spec,
+            (normalize(name), mount.mode.unwrap_or(Mount::SECRET_MODE)),
+        ),
+        _ if mount.is_uploaded() => Ok(files(machines, mount, &request.wanted)),
+        _ => Err(denied()),
+    }
+}
+
+fn secret(
+    master: &Master,
+    machines: &Machines,
+    spec: &Spec,
+    (name, mode): (&str, u32),
+) -> Result<Fetched, Status> {
+    let store = &machines.scheduler.platform.secrets;
+    let sealed = spec.secrets.get(name).and_then(|version| store.value(name, *version));
+    let sealed = sealed
+        .ok_or_else(|| Status::failed_precondition(format!("the secret '{name}' was removed")))?;
+    let value = master.keyring.open(&context(name), sealed).map_err(|error| {
+        Status::failed_precondition(format!("{error}, or set the secret '{name}' again"))
+    })?;
+    let entry = Entry { mode, content: Some(Bytes::from_owner(value)), ..Entry::default() };
+    Ok(Fetched { is_directory: false, entries: vec![entry] })
+}
+
+fn files(machines: &Machines, mount: &Mount, wanted: &[String]) -> Fetched {
+    let stored = &machines.scheduler.platform.secrets.files;
+    let mut wanted: BTreeSet<&str> = wanted.iter().map(String::as_str).collect();
+    let entries = mount.files().map(|(path, digest, mode)| {
+        let file = stored.get(digest).filter(|_| wanted.remove(digest));
+        Entry {
+            path: path.into(),
+            mode,
+            digest: digest.into(),
+            content: file.map(|it| it.content.clone()),
+        }
+    });
+    Fetched {
+        is_directory: matches!(mount.source, MountSource::Directory(_)),
+        entries: entries.collect(),
+    }
+}

@@ -1,0 +1,159 @@
+//! Authorizes secrets and files, and checks the references of definitions to them.
+//!
+//! A secret belongs to the namespace or role that the first segment of its name names, whether the masters store it or
+//! a resolver provides it. A file belongs to the principals that uploaded it: knowing its digest is not enough.
+
+use std::collections::BTreeSet;
+
+use platform_state::secrets::{self, FILE_BYTES_MAX, folder};
+use protocol::access::{Action, Rights};
+use scheduler_core::model::Spec;
+use scheduler_core::{jobs, services};
+
+use crate::context::Context;
+use crate::error::Error;
+use crate::intent::Command;
+use crate::permissions::{check_administrator, is_administrator, may_change_path, may_view_path};
+
+/// Checks that the principal may set, remove and use a secret.
+pub fn check_use(permissions: &Rights, name: &str) -> Result<(), Error> {
+    let folder = folder(name);
+    if may_change_path(permissions, name)
+        || permissions.may(Action::RegisterFrameworks, Some(folder))
+    {
+        return Ok(());
+    }
+    Err(Error::Forbidden(format!(
+        "Not authorized for the secret '{name}': it requires an operator of the namespace '{folder}', or \
+         'register_frameworks' for the role '{folder}'"
+    )))
+}
+
+/// Returns whether the principal may list a secret.
+pub fn may_view(permissions: &Rights, name: &str) -> bool {
+    may_view_path(permissions, name) || check_use(permissions, name).is_ok()
+}
+
+/// Returns the name under which the principal's uploads are recorded.
+pub fn uploader(permissions: &Rights) -> &str {
+    permissions.principal().unwrap_or_default()
+}
+
+/// Returns whether the principal may use every stored file.
+pub fn may_use_all_files(permissions: &Rights) -> bool {
+    is_administrator(permissions)
+}
+
+/// Authorizes a client's command. Setting a secret needs no permission for the services that it updates.
+pub fn authorize(permissions: &Rights, command: &secrets::Command) -> Result<(), Error> {
+    match command {
+        secrets::Command::SetSecret { name, .. } | secrets::Command::RemoveSecret { name } => {
+            check_use(permissions, name)
+        }
+        secrets::Command::StoreFile { .. }
+            if permissions.may_any(Action::RegisterFrameworks)
+                || permissions.namespaces().any(|(_, is_operator)| is_operator) =>
+        {
+            Ok(())
+        }
+        _ => check_administrator(permissions).map_err(Error::Forbidden),
+    }
+}
+
+/// Checks that the secrets and files of a command's definitions exist, and that the principal may use those that it
+/// adds. A dry run may name files that are not uploaded yet.
+pub fn check_references(
+    context: Context<'_>,
+    command: &Command,
+    is_dry_run: bool,
+) -> Result<(), Error> {
+    let state = context.state;
+    match command {
+        Command::Services(services::Command::Change(change)) => {
+            change.services.iter().try_for_each(|it| {
+                let service = state.service(&it.id);
+                let current = service.map(|it| &*it.current.spec);
+                check_secrets(context, &it.spec, current, !it.spec.definition.is_empty())?;
+                let earlier = service.into_iter().flat_map(|it| it.versions.values());
+                check_files(context, &it.spec, earlier.map(|it| &*it.spec), is_dry_run)
+            })
+        }
+        Command::Jobs(jobs::Command::Change { defined, .. }) => {
+            defined.iter().try_for_each(|(name, spec)| {
+                let current = state.job(name).map(|it| &*it.spec.task);
+                check_secrets(context, &spec.task, current, !spec.definition.is_empty())?;
+                check_files(context, &spec.task, current.into_iter(), is_dry_run)
+            })
+        }
+        Command::Services(_) | Command::Jobs(_) => Ok(()),
+    }
+}
+
+fn check_secrets(
+    context: Context<'_>,
+    spec: &Spec,
+    current: Option<&Spec>,
+    is_document: bool,
+) -> Result<(), Error> {
+    let platform = &context.state.platform;
+    let store = &platform.secrets;
+    let known: BTreeSet<&str> = current.into_iter().flat_map(|it| it.template.secrets()).collect();
+    // Agents of Mesos and of earlier releases do not report their resolver.
+    let may_have_resolver = || {
+        store.resolvers.iter().any(|it| context.view.cluster.agents.contains_key(it))
+            || is_document && store.secrets.is_empty() && !platform.nodes.is_managed()
+    };
+    for name in spec.template.secrets() {
+        if !known.contains(name) {
+            check_use(context.permissions, name)?;
+        }
+        let cause = match spec.secrets.get(name) {
+            Some(version) if store.value(name, *version).is_none() => format!(
+                "the value of the secret '{name}' in this version was removed; set the secret, and apply the \
+                 definition again"
+            ),
+            None if !known.contains(name) && !may_have_resolver() => format!(
+                "the secret '{name}' does not exist; create it with `mesolith secret set {name}`, or start an \
+                 agent with --secret-resolver"
+            ),
+            _ => continue,
+        };
+        return Err(Error::invalid("/secrets", cause));
+    }
+    Ok(())
+}
+
+fn check_files<'a>(
+    context: Context<'_>,
+    spec: &Spec,
+    earlier: impl Iterator<Item = &'a Spec>,
+    is_dry_run: bool,
+) -> Result<(), Error> {
+    if spec.template.files().next().is_none() {
+        return Ok(());
+    }
+    let known: BTreeSet<&str> = earlier.flat_map(|it| it.template.files()).collect();
+    let (uploader, may_use_all) =
+        (uploader(context.permissions), may_use_all_files(context.permissions));
+    let mut bytes = 0;
+    for digest in spec.template.files() {
+        let file = context.state.platform.secrets.files.get(digest);
+        match file.filter(|it| may_use_all || known.contains(digest) || it.is_from(uploader)) {
+            Some(file) => bytes += file.content.len(),
+            None if is_dry_run => {}
+            None => {
+                let cause =
+                    format!("the file {digest} is not uploaded; send it with PUT files/{digest}");
+                return Err(Error::invalid("/files", cause));
+            }
+        }
+    }
+    if bytes > FILE_BYTES_MAX {
+        let cause = format!(
+            "must be at most {} MiB in all; put larger files into the image",
+            FILE_BYTES_MAX >> 20
+        );
+        return Err(Error::invalid("/files", cause));
+    }
+    Ok(())
+}

@@ -1,0 +1,61 @@
+//! Finds the secrets and files that a template names.
+
+use platform_state::secrets::normalize;
+
+use super::{Container, Mount, MountSource, Template, Variable};
+
+impl Template {
+    /// Iterates over the names of the secrets that it uses, with repetitions.
+    pub fn secrets(&self) -> impl Iterator<Item = &str> {
+        self.containers.iter().flat_map(Container::secrets)
+    }
+
+    /// Iterates over the digests of its files, with repetitions.
+    pub fn files(&self) -> impl Iterator<Item = &str> {
+        let mounts = self.containers.iter().flat_map(|it| &it.mounts);
+        mounts.flat_map(Mount::files).map(|(_, digest, _)| digest)
+    }
+}
+
+impl Container {
+    /// Iterates over the names of the secrets that it uses, with repetitions.
+    pub fn secrets(&self) -> impl Iterator<Item = &str> {
+        let variables = self.environment.values().filter_map(|it| match it {
+            Variable::Secret { secret } => Some(secret),
+            Variable::Text(_) => None,
+        });
+        let mounts = self.mounts.iter().filter_map(|it| match &it.source {
+            MountSource::Secret(name) => Some(name),
+            _ => None,
+        });
+        let login = self.image.as_ref().and_then(|it| it.pull_secret.as_ref());
+        variables.chain(mounts).chain(login).map(|it| normalize(it))
+    }
+}
+
+impl Mount {
+    /// The default mode of a stored secret. An image's program often changes to another user before it reads one.
+    pub const SECRET_MODE: u32 = 0o444;
+    /// The default mode of a single file.
+    pub const FILE_MODE: u32 = 0o644;
+
+    /// Returns whether it shows an uploaded file or directory.
+    pub fn is_uploaded(&self) -> bool {
+        matches!(self.source, MountSource::File(_) | MountSource::Directory(_))
+    }
+
+    /// Iterates over the relative path, the digest and the mode of each uploaded file. A single file has no path.
+    pub fn files(&self) -> impl Iterator<Item = (&str, &str, u32)> {
+        let (single, directory) = match &self.source {
+            MountSource::File(digest) => {
+                (Some(("", digest.as_str(), self.mode.unwrap_or(Self::FILE_MODE))), None)
+            }
+            MountSource::Directory(files) => (None, Some(files)),
+            _ => (None, None),
+        };
+        let files = directory.into_iter().flatten();
+        single
+            .into_iter()
+            .chain(files.map(|(path, it)| (path.as_str(), it.digest.as_str(), it.mode)))
+    }
+}
