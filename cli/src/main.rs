@@ -8,6 +8,7 @@ mod flags;
 mod interrupt;
 mod local;
 mod logging;
+mod node;
 mod plain;
 mod say;
 mod table;

@@ -1,5 +1,7 @@
 //! The flags that were added after [`Config`](crate::Config) was released.
 
+use std::path::PathBuf;
+
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
@@ -67,6 +69,16 @@ pub struct Options {
     /// on other agents
     #[arg(long, env = "MESOLITH_NO_CLUSTER_NETWORK", help_heading = "Service discovery")]
     pub no_cluster_network: bool,
+    /// Use the certificate that `mesolith init` or `join` has put in this directory, and renew it. Enables TLS, and
+    /// admits only masters and administrators to the operator endpoints
+    #[arg(
+        long,
+        env = "MESOLITH_NODE_DIR",
+        value_name = "PATH",
+        help_heading = "Authentication and authorization"
+    )]
+    #[serde(serialize_with = "listing::path")]
+    pub node_dir: Option<PathBuf>,
 
     /// Name resolution in containers.
     #[command(flatten)]

@@ -10,6 +10,7 @@ use agent_model::container_id;
 use agent_model::keys::{ExecutorKey, TaskKey};
 use agent_model::tokens::{Claims, Tokens};
 use http::{HeaderMap, StatusCode};
+use pki::{Peer, Presented};
 use protocol::access::{Action, Rights, authorization, runs_as, user_of};
 use protocol::files::FileError;
 use protocol::v1::agent::call::LaunchContainer;
@@ -84,6 +85,22 @@ impl Access {
         ];
         let protected = realms.into_iter().filter(|(is_protected, _)| *is_protected);
         Self { security, modules, tokens, protected: protected.map(|(_, realm)| realm).collect() }
+    }
+
+    /// Requires authentication of all operators, if the agent is a node.
+    pub(crate) fn with_certificates(mut self, is_node: bool) -> Self {
+        self.protected.extend([Realm::ReadOnly, Realm::ReadWrite].into_iter().filter(|_| is_node));
+        self
+    }
+
+    /// Gives a master, which has authorized its own client, or an administrator all permissions.
+    pub(super) fn by_certificate<B>(realm: Realm, request: &http::Request<B>) -> Option<Caller> {
+        let presented =
+            request.extensions().get::<Arc<Presented>>().filter(|_| realm != Realm::Executor)?;
+        match presented.holder(pki::now())? {
+            Peer::Master(_) | Peer::User(_) => Some(Caller::Operator(Rights::ALL)),
+            Peer::Agent(_) => None,
+        }
     }
 
     async fn operator(&self, realm: Realm, principal: Option<&str>) -> Caller {

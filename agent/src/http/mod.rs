@@ -42,6 +42,7 @@ use hyper_util::server::conn::auto::Builder;
 use libprocess::{Origin, Protocol};
 use nix::sys::socket::setsockopt;
 use nix::sys::socket::sockopt::TcpUserTimeout;
+use pki::Presented;
 use protocol::access::Action;
 use protocol::agents::HealthFault;
 use protocol::redact;
@@ -174,7 +175,9 @@ pub(crate) async fn serve(
                                 tracing::debug!(%error, "cannot set up connection");
                             }
                         }
-                        Either::Right(stream) => serve_connection(stream, api, slot, None).await,
+                        Either::Right(stream) => {
+                            serve_connection(stream, api, slot, (None, None)).await
+                        }
                     }
                 });
             }
@@ -196,6 +199,8 @@ async fn serve_tcp(
 ) -> io::Result<()> {
     let peer = stream.peer_addr()?;
     let stream = accept_tls(tls, stream, &slot).await?;
+    let presented = tls.and_then(|tls| tls.client_certificate(&stream));
+    let presented = presented.and_then(|it| Presented::new(&it.der, it.is_trusted)).map(Arc::new);
     let origin = Origin { peer, is_tls: matches!(stream, Either::Right(_)) };
     let (protocol, stream) = tokio::select! {
         biased;
@@ -210,7 +215,7 @@ async fn serve_tcp(
             () = slot.evicted() => {}
         }
     } else {
-        serve_connection(stream, api, slot, Some(peer.ip())).await;
+        serve_connection(stream, api, slot, (Some(peer.ip()), presented)).await;
     }
     Ok(())
 }
@@ -254,11 +259,14 @@ async fn serve_connection(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     api: Arc<Api>,
     slot: Connection,
-    peer: Option<IpAddr>,
+    (peer, presented): (Option<IpAddr>, Option<Arc<Presented>>),
 ) {
     let (stream, meter) = Meter::attach(stream, HEAD_BYTES_MAX);
     let service = service_fn(|mut request: Request<Incoming>| {
         keep_last_headers(request.headers_mut());
+        if let Some(presented) = &presented {
+            request.extensions_mut().insert(Arc::clone(presented));
+        }
         let (api, running) = (Arc::clone(&api), slot.start_request());
         let paused = meter.pause(HEAD_BYTES_MAX);
         request.extensions_mut().insert(running.eviction());
@@ -343,7 +351,11 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         () if is("/version") => return reply::view(&classic::version(), &query),
         () => Realm::ReadOnly,
     };
-    let caller = match api.access.authenticate(realm, request.headers()).await {
+    let caller = match Access::by_certificate(realm, &request) {
+        Some(caller) => Ok(caller),
+        None => api.access.authenticate(realm, request.headers()).await,
+    };
+    let caller = match caller {
         Ok(caller) => caller.confined(request.headers()),
         Err(rejection) => return *rejection,
     };

@@ -9,6 +9,7 @@ pub(crate) mod host_shutdown;
 mod listen;
 pub(crate) mod mesos;
 mod native_library;
+mod node;
 mod reconfiguration;
 mod recovery;
 mod registered_address;
@@ -63,13 +64,15 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     cluster_dns::require_mount_namespaces(&mut config.base, &config.options.cluster_dns);
     let security = Arc::new(Security::load::<RunError>(startup::security_sources(&config))?);
     let (tls, reloads) = (security.connect_options().tls, Arc::clone(&security).watch());
+    let (_renewal, current_masters) = node::spawn(&config, Arc::clone(&security)).unzip();
     let (listener, port, mut address) = listen::port(&config).await?;
     startup::make_directories(&mut config)?;
     let mut info = info::describe(&config, address.ip(), port)?;
     let modules = AgentModules::start(&config, &mut info)?;
     let oversubscription = Oversubscription::new(&config.oversubscription)?;
     let tokens = startup::tokens(&config)?;
-    let access = Access::new(&config, tokens.clone(), Arc::clone(&security), modules.clone());
+    let access = Access::new(&config, tokens.clone(), Arc::clone(&security), modules.clone())
+        .with_certificates(config.options.node_dir.is_some());
     mesos::import(&config.work_dir)?;
     let (mut log, state) = recovery::open_checkpoint(&config, &mut info, &mut address)?;
     let history =
@@ -148,6 +151,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     )
     .with_zookeeper(config.master.zookeeper())
     .with_secrets(secret_store, config.secrets.secret_resolver.is_some())
+    .following(current_masters)
     .reporting_masters_to(known_masters)
     .feeding(feed.clone());
     let ended = tokio::select! {

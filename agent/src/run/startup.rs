@@ -89,14 +89,15 @@ pub(super) fn lock_directories(
     Ok(cgroups.and_then(|it| it.hold().ok()).into_iter().chain([held]).collect())
 }
 
-pub(super) fn security_sources(config: &Config) -> SecuritySources {
-    SecuritySources {
+pub(super) fn security_sources(config: &Flags) -> SecuritySources {
+    let sources = SecuritySources {
         tls: config.tls.clone(),
         credential: config.access.credential.clone(),
         credentials: config.access.http_credentials.clone(),
         acls: config.access.operators.acls.clone(),
         is_managed: false,
-    }
+    };
+    super::node::sources(config, sources)
 }
 
 /// Loads the key that signs executor tokens, if one is configured.

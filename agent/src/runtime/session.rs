@@ -60,6 +60,8 @@ pub(crate) struct Session {
     inputs: mpsc::Sender<Input>,
     configured: Vec<String>,
     detector: Option<zookeeper::Detector>,
+    /// The quorum's members as a node has last received them, also between registrations.
+    members: Option<watch::Receiver<Vec<String>>>,
     options: ConnectOptions,
     /// Masters in the order in which they are tried.
     candidates: VecDeque<String>,
@@ -115,6 +117,7 @@ impl Session {
             candidates: masters.iter().cloned().collect(),
             configured: masters,
             detector: None,
+            members: None,
             known_masters: watch::Sender::default(),
             options,
             backoff: Backoff::new(backoff_max),
@@ -141,6 +144,11 @@ impl Session {
         self
     }
 
+    /// Also tries the masters in `members`.
+    pub(crate) fn following(self, members: Option<watch::Receiver<Vec<String>>>) -> Self {
+        Self { members, ..self }
+    }
+
     /// Sends the addresses of all masters to `known_masters` after each registration.
     pub(crate) fn reporting_masters_to(self, known_masters: watch::Sender<Vec<String>>) -> Self {
         Self { known_masters, ..self }
@@ -154,6 +162,8 @@ impl Session {
     /// Moves a newly published leader to the front of the candidates. Waits only for the first leader: after that, the
     /// agent knows the other masters and survives a ZooKeeper outage.
     async fn detect(&mut self) {
+        let members = self.members.as_ref().map(|it| it.borrow().clone());
+        self.add_candidates(members.unwrap_or_default());
         let Some(detector) = &mut self.detector else { return };
         while detector.addresses().is_empty() {
             detector.changed().await;

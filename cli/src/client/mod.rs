@@ -16,6 +16,7 @@ mod leader;
 mod login;
 mod names;
 mod network;
+mod nodes;
 mod operator;
 mod pinning;
 mod port_forward;

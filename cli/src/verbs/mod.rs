@@ -20,8 +20,10 @@ mod framework_explain;
 mod framework_list;
 mod framework_teardown;
 mod holdings;
+mod init;
 mod job;
 mod key_file;
+mod join;
 mod local;
 mod maintenance;
 mod man;
@@ -29,6 +31,7 @@ mod master;
 mod migrate;
 mod namespace;
 mod network;
+mod node;
 mod outcome;
 mod people;
 mod preemption;
@@ -101,6 +104,9 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     Local(local::Local),
+    Init(init::Init),
+    Join(join::Join),
+    Node(node::Node),
     Status(status::Status),
     #[command(flatten)]
     People(people::People),
@@ -225,6 +231,9 @@ impl Verb {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Local(verb) => verb.run(),
+            Self::Init(verb) => verb.run(),
+            Self::Join(verb) => verb.run(),
+            Self::Node(verb) => verb.run(),
             Self::Status(verb) => verb.run(),
             Self::People(verb) => verb.run(),
             Self::Execute(verb) => verb.run(),

@@ -3,6 +3,7 @@
 pub(crate) mod committed;
 mod exposure;
 mod grants;
+pub(crate) mod peer;
 pub(crate) mod permissions;
 pub(crate) mod rate_limit;
 pub(crate) mod tokens;
@@ -31,6 +32,8 @@ pub(crate) struct Access {
     authorizer: Option<Authorizer>,
     committed: Arc<OnceLock<Weak<dyn committed::Committed>>>,
     strict_acls: grants::StrictAcls,
+    is_managed: bool,
+    accepts_unmanaged_agents: bool,
 }
 
 /// Mesos's authentication realms.
@@ -136,6 +139,9 @@ impl Access {
         realm: Realm,
         headers: &HeaderMap,
     ) -> Result<Option<Principal>, Unauthenticated> {
+        if let Some(result) = self.by_certificate(realm, headers) {
+            return result;
+        }
         let Some(realm) = self.enforced(realm) else { return Ok(None) };
         if realm != Realm::Agents && tokens::presented(headers).is_some() {
             return self.principal_of(headers).map(Some).ok_or(Unauthenticated(realm));

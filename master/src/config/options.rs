@@ -1,5 +1,6 @@
 //! The flags that were added after [`Config`] was released.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Command, FromArgMatches};
@@ -32,6 +33,24 @@ pub struct Options {
     #[arg(long, help_heading = "Network", env = "MESOLITH_SCHEDULER_CONNECTION_TIMEOUT", value_name = "DURATION",
           default_value = "1mins", value_parser = duration_text::parse)]
     pub scheduler_connection_timeout: Duration,
+    /// Use the certificates that `mesolith init` or `join` has put in this directory, and renew them. Enables TLS, and
+    /// requires authentication everywhere
+    #[arg(
+        long,
+        help_heading = "Authentication and authorization",
+        env = "MESOLITH_NODE_DIR",
+        value_name = "PATH"
+    )]
+    #[serde(serialize_with = "super::listing::path")]
+    pub node_dir: Option<PathBuf>,
+    /// While a cluster moves to --node-dir, also accept plaintext connections, and agents that have not joined yet
+    #[arg(
+        long,
+        help_heading = "Authentication and authorization",
+        env = "MESOLITH_ACCEPT_UNMANAGED_AGENTS",
+        requires = "node_dir"
+    )]
+    pub accept_unmanaged_agents: bool,
 }
 
 impl Default for Options {

@@ -23,6 +23,7 @@ use crate::frontends::{agent_health, agent_stream};
 use crate::leader::{Caller, ReplyTo, SubmitError};
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
+use crate::service::nodes;
 use crate::sessions::liveness::{HEARTBEAT_AGENTS_MAX, Heartbeats, aligned_interval};
 use crate::sessions::streams::Opened;
 use crate::wire::convert;
@@ -69,12 +70,12 @@ impl Agents for AgentsService {
         };
         let address = address(peer, &hello);
         let Ok(principal) = authenticated else {
-            return Ok(single_message(reject(
-                &self.0,
-                &address,
-                &hello,
-                &"authentication failed; check the agent's --credential",
-            )));
+            let reason = if self.0.access.is_managed() {
+                "authentication failed: the agent has no valid certificate, or its node was removed; see `mesolith join`"
+            } else {
+                "authentication failed; check the agent's --credential"
+            };
+            return Ok(single_message(reject(&self.0, &address, &hello, &reason)));
         };
         let cluster_id = self.0.journal.identity().cluster_id;
         if let Some(recovery) = recovery.filter(|it| it.supersedes(&cluster_id, term)) {
@@ -136,8 +137,15 @@ async fn register_agent(
     let invalid = |error| reject(master, &address, &hello, &error);
     let register =
         convert::agent::read(&state, &master.config, &hello, opened.session).map_err(invalid)?;
-    let permissions = master.access.permissions(principal.as_ref());
-    let allowed = permissions.check_agent(&register.description.resources);
+    let resources = &register.description.resources;
+    let allowed = if master.access.is_managed() {
+        nodes::registration::check((&nodes::state(master), &state), principal.as_ref(), &hello)
+            .and_then(|()| {
+                master.access.agent_permissions(principal.as_ref()).check_agent(resources)
+            })
+    } else {
+        master.access.permissions(principal.as_ref()).check_agent(resources)
+    };
     allowed.map_err(|reason| reject(master, &address, &hello, &reason))?;
     let command = convert::agent::command(&state, &hello, register).map_err(invalid)?;
     agent_health::record(master, opened.session, fault);

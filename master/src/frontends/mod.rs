@@ -12,6 +12,7 @@ pub(crate) mod extensions;
 pub(crate) mod http;
 pub(crate) mod marathon;
 pub(crate) mod mesos_agents;
+pub(crate) mod nodes;
 pub(crate) mod quorum_auth;
 pub(crate) mod tasks;
 #[cfg(test)]

@@ -4,6 +4,7 @@ mod capacity;
 mod discovery;
 mod dns_port;
 mod error;
+mod node;
 pub(crate) mod server;
 
 use std::net::SocketAddr;
@@ -71,7 +72,11 @@ impl Flags {
     /// Validates the flags without changing anything, and returns every problem.
     pub fn check(&self) -> Vec<Error> {
         let options = self.options.problems(self).into_iter().map(Error::Options);
-        startup_problems(self).into_iter().map(Error::Run).chain(options).collect()
+        let mut problems = startup_problems(self);
+        if self.options.node_dir.is_some() {
+            problems.extend(Security::check::<RunError>(&node::sources(self, Sources::default())));
+        }
+        problems.into_iter().map(Error::Run).chain(options).collect()
     }
 }
 
@@ -116,12 +121,13 @@ async fn run_master(
     }
     config.journal.check_timing().map_err(RunError::Journal)?;
     let (config, threads) = (Arc::new(config), RaftRuntime::start().map_err(RunError::Threads)?);
-    let security = Arc::new(Security::load::<RunError>(security_sources(&config))?);
+    let sources = node::sources(&config, security_sources(&config));
+    let security = Arc::new(Security::load::<RunError>(sources)?);
     let access = Access::new(&config.access, &config.modules, Arc::clone(&security))?;
     let modules = MasterModules::start(&config.modules)?;
-    let access = access.with_modules(&config.modules, &modules.all)?;
+    let access = node::access(&config, access.with_modules(&config.modules, &modules.all)?);
     access.warn_of_exposure();
-    let reloads = security.watch();
+    let reloads = Arc::clone(&security).watch();
     let identity = Identity::load_or_create(&config.work_dir).map_err(RunError::Journal)?;
     let (join_state, join_updates) = watch::channel(JoinState::Waiting(identity.clone()));
     let (quorum_auth, connect_options) = QuorumAuth::new(&config, &access, join_updates.clone());
@@ -146,6 +152,7 @@ async fn run_master(
         services.clone(),
         threads.handle(),
     ));
+    let _node = node::spawn(&config, security, join_updates.clone());
     let result = tokio::select! {
         () = stop.cancelled() => Ok(()),
         () = reloads => Ok(()),
@@ -315,6 +322,7 @@ fn start(
     let feed = crate::service::feed_publisher::spawn(master.clone());
     let assigner = crate::service::network::assign::spawn(master.clone());
     let store = crate::service::secrets::spawn(master.clone());
+    let authority = crate::service::nodes::authority::spawn(master.clone());
     let leading = lead(shell);
     let sending = effects::send(master, outgoing);
     async {
@@ -322,7 +330,7 @@ fn start(
             _ = async { tokio::join!(leading, sending) } => {}
             () = fencing.then(|()| std::future::pending()) => {}
         }
-        drop((publisher, prober));
+        drop((authority, publisher, prober));
         drop((feed, assigner));
         drop(store);
     }

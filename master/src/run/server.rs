@@ -13,6 +13,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use libprocess::{Dialer, Origin, Protocol, Replay};
+use pki::Presented;
 use protocol::agents::agents_server::AgentsServer;
 use protocol::quorum::quorum_server::QuorumServer;
 use protocol::rpc;
@@ -26,7 +27,7 @@ use tonic::Status;
 use tower::ServiceExt;
 
 use super::capacity::{Capacity, Slot, link_descriptors};
-use crate::auth::Realm;
+use crate::auth::{self, Realm};
 use crate::config::Options;
 use crate::frontends::agents::AgentsService;
 use crate::frontends::http::body::ApiError;
@@ -39,6 +40,7 @@ use crate::quorum::features::FeatureGate;
 use crate::quorum::handoff::Handoff;
 use crate::quorum::rpc::QuorumService;
 use crate::service::master::Master;
+use crate::service::nodes;
 use crate::sessions::budget::{Budget, Class};
 
 const QUORUM_PREFIX: &str = "/mesolith.quorum.";
@@ -110,6 +112,22 @@ impl Services {
             open.master.journal.shutdown().await;
             open.master.streams.end_all();
         }
+    }
+
+    /// Returns the client's certificate, if this master asks for one.
+    fn presented(&self, stream: &Accepted<MeteredStream>) -> Option<Arc<Presented>> {
+        let certificate = self.tls.as_ref()?.client_certificate(stream)?;
+        Presented::new(&certificate.der, certificate.is_trusted).map(Arc::new)
+    }
+
+    /// Records in a request whom its connection's certificate authenticates now.
+    fn identify(&self, request: &mut Request<Incoming>, presented: Option<&Arc<Presented>>) {
+        let peer = presented.and_then(|presented| {
+            request.extensions_mut().insert(presented.clone());
+            let state = self.master.get().map(|open| nodes::state(&open.master));
+            presented.identify(&state.unwrap_or_default(), pki::now())
+        });
+        auth::peer::mark(request.headers_mut(), peer);
     }
 
     async fn handle(
@@ -232,12 +250,15 @@ pub(crate) async fn serve(
                             let stream = accepted.inspect_err(|error| {
                                 tracing::debug!(%error, %address, "TLS handshake failed");
                             });
-                            select_protocol(stream.ok()?, address, local, &services, &slot, &socket)
-                                .await
+                            let stream = stream.ok()?;
+                            let presented = services.presented(&stream);
+                            let stream =
+                                select_protocol(stream, address, local, &services, &slot, &socket);
+                            Some((stream.await?, presented))
                         });
-                        let Some(stream) = opening.await else { return };
-                        serve_http(stream, Peer(address.ip()), services, &slot, &socket, handoff)
-                            .await;
+                        let Some((stream, presented)) = opening.await else { return };
+                        let client = (Peer(address.ip()), presented);
+                        serve_http(stream, client, services, &slot, &socket, handoff).await;
                     });
                     tokio::select! {
                         () = served => {}
@@ -284,7 +305,7 @@ async fn select_protocol(
 
 async fn serve_http(
     stream: Box<Replay<Accepted<MeteredStream>>>,
-    peer: Peer,
+    (peer, presented): (Peer, Option<Arc<Presented>>),
     services: Arc<Services>,
     slot: &Slot,
     socket: &Socket,
@@ -309,6 +330,7 @@ async fn serve_http(
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (services, handoff) = (services.clone(), handoff.clone());
         request.extensions_mut().insert(peer);
+        services.identify(&mut request, presented.as_ref());
         request.extensions_mut().insert(socket.clone());
         let (active, is_allowed) =
             (slot.connection.start_request(), slot.allows(request.uri().path()));

@@ -14,6 +14,7 @@ pub(crate) mod metrics;
 pub(crate) mod modules;
 pub(crate) mod names;
 pub(crate) mod network;
+pub(crate) mod nodes;
 pub(crate) mod operator;
 pub(crate) mod probes;
 pub(crate) mod queries;

@@ -164,6 +164,8 @@ async fn dispatch(
         Route::Prometheus => Box::pin(prometheus::handle(master, parts)).await,
         Route::Ready => Box::pin(ready::handle(master)).await,
         Route::Backup => Box::pin(backup::handle(master, parts)).await,
+        Route::Enroll => Box::pin(super::nodes::enroll(master, parts, &body)).await,
+        Route::Nodes => Box::pin(super::nodes::administer(master, parts, &body)).await,
         Route::Events => Box::pin(events::handle(master, parts)).await,
         Route::Workloads(api) => {
             Ok(Box::pin(super::workloads::handle(master, api, parts, body)).await)

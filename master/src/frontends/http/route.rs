@@ -31,6 +31,10 @@ pub(crate) enum Route {
     Volumes,
     /// The list of routes.
     Routes,
+    /// Where hosts join, and renew their certificates.
+    Enroll,
+    /// The administration of nodes.
+    Nodes,
     /// The HTTP API of Mesos-DNS.
     Dns,
     /// The APIs of services and jobs.
@@ -103,6 +107,8 @@ pub(super) const ROUTES: &[(&str, Route)] = &[
     ("ready", Route::Ready),
     ("backup", Route::Backup),
     ("routes", Route::Routes),
+    ("enroll", Route::Enroll),
+    ("nodes", Route::Nodes),
     ("scheduler", Route::Workloads(Api::Chronos)),
     ("v1/scheduler", Route::Workloads(Api::Chronos)),
     ("v1/hosts", Route::Dns),
@@ -170,6 +176,9 @@ impl Route {
     pub(crate) fn realm(self, method: &Method) -> Option<Realm> {
         Some(match self {
             Self::Scheduler => Realm::Scheduler,
+            // A join token or a node's key authenticates these requests.
+            Self::Enroll => return None,
+            Self::Nodes => Realm::ReadWrite,
             // The backup handler has stricter rules of its own.
             Self::Ready | Self::Backup | Self::Ping => return None,
             // Its handler authenticates.

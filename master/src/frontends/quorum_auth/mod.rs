@@ -11,7 +11,7 @@ use protocol::rpc::ConnectOptions;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::auth::{Access, Realm, tokens};
+use crate::auth::{Access, Realm, peer, tokens};
 use crate::config::Config;
 use crate::quorum::rpc::JoinState;
 use peers::PeerVerifier;
@@ -26,6 +26,8 @@ pub(crate) enum QuorumAuth {
     /// Authentication is enabled without `--credential`. Peers are verified by callback, and
     /// operators by `--credentials` and the ACLs.
     Callback(Arc<PeerVerifier>),
+    /// This master has `--node-dir`. Peers present masters' certificates, and operators need `change_quorum`.
+    Certificates(Box<Access>),
 }
 
 /// Checks whether a gRPC path carries Raft messages.
@@ -42,6 +44,7 @@ impl QuorumAuth {
     ) -> (Self, ConnectOptions) {
         let mut options = access.security.connect_options();
         let policy = match &options.credential {
+            _ if access.is_managed() => Self::Certificates(Box::new(access.clone())),
             Some(credential) => Self::SharedCredential(credential.clone()),
             None if access.requires_any() => {
                 if config.join || config.masters.len() > 1 || config.zookeeper.quorum > Some(1) {
@@ -81,6 +84,7 @@ impl QuorumAuth {
                     "authentication required: pass the masters' --credential file",
                 ));
             }
+            Self::Certificates(access) => return check_certificate(access, path, headers).await,
             Self::Callback(peers) => peers,
         };
         if headers.contains_key(peers::PROBE) {
@@ -105,4 +109,23 @@ impl QuorumAuth {
             .check(Action::ChangeQuorum, None)
             .map_err(Status::permission_denied)
     }
+}
+
+async fn check_certificate(access: &Access, path: &str, headers: &HeaderMap) -> Result<(), Status> {
+    if peer::is_master(headers) {
+        return Ok(());
+    }
+    if is_raft(path) {
+        return Err(Status::unauthenticated("Raft requires the certificate of a master"));
+    }
+    if let Some(Err(error)) = tokens::presented(headers).map(|it| access.verify(&it?)) {
+        return Err(Status::unauthenticated(error.to_string()));
+    }
+    let principal = access.authenticate(Realm::ReadWrite, headers).await;
+    let principal = principal
+        .map_err(|_| Status::unauthenticated("authentication required: run `mesolith login`"))?;
+    access
+        .permissions(principal.as_ref())
+        .check(Action::ChangeQuorum, None)
+        .map_err(Status::permission_denied)
 }

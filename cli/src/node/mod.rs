@@ -1,0 +1,9 @@
+//! Sets up a host as a node of a managed cluster, and runs its daemons.
+
+pub(crate) mod daemons;
+mod foreground;
+pub(crate) mod host;
+pub(crate) mod login;
+pub(crate) mod setup;
+pub(crate) mod start;
+mod units;

@@ -1,0 +1,155 @@
+//! Starts a node's daemons, and waits until the leader has them.
+
+use std::net::TcpListener;
+use std::time::Duration;
+
+use anyhow::bail;
+use pki::Role;
+use pki::api::Cluster;
+use pki::client::ClientError;
+use tokio::time::{Instant, sleep};
+
+use super::daemons::Daemon;
+use super::foreground::Children;
+use super::host::Host;
+use super::units;
+use crate::interrupt::Interrupts;
+use crate::say::say;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// How long the units may take. A new master first copies the journal.
+const READY_TIMEOUT: Duration = Duration::from_secs(300);
+const UNIT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// After this long, the cause of the delay is printed.
+const SLOW: Duration = Duration::from_secs(15);
+
+/// How the daemons run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Systemd,
+    Foreground,
+    /// The operator starts them.
+    None,
+}
+
+/// Starts the daemons, and calls `announce` once the node is ready. In the foreground, runs until a signal arrives.
+pub(crate) async fn run(
+    host: &Host,
+    mode: Mode,
+    announce: impl AsyncFnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let ready = async {
+        let cluster = wait(host).await?;
+        describe(host, &cluster);
+        announce().await
+    };
+    let is_running = || {
+        Daemon::of(host).all(|it| {
+            TcpListener::bind(it.listen_address(host))
+                .is_err_and(|it| it.kind() == std::io::ErrorKind::AddrInUse)
+        })
+    };
+    match mode {
+        Mode::None => {
+            say(&format!(
+                "created the node; start its daemons with --node-dir={}",
+                host.dir().path().display()
+            ));
+            Ok(())
+        }
+        Mode::Foreground if is_running() => {
+            say("the daemons are already running");
+            ready.await
+        }
+        Mode::Foreground => in_foreground(host, ready).await,
+        Mode::Systemd => {
+            units::install(host)?;
+            tokio::select! {
+                ready = ready => ready,
+                failed = watch_units(host) => failed,
+            }
+        }
+    }
+}
+
+async fn watch_units(host: &Host) -> anyhow::Result<()> {
+    let deadline = Instant::now() + READY_TIMEOUT;
+    while Instant::now() < deadline {
+        sleep(UNIT_CHECK_INTERVAL).await;
+        units::check_running(host)?;
+    }
+    bail!(
+        "the node is not ready after {READY_TIMEOUT:?}, and its daemons keep trying; see `journalctl -u 'mesolith-*'`"
+    )
+}
+
+async fn in_foreground(
+    host: &Host,
+    ready: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    let mut interrupts = Interrupts::new()?;
+    let mut children = Children::start(host)?;
+    let running = async {
+        tokio::select! {
+            ready = ready => ready?,
+            failed = children.first_exit() => failed?,
+        }
+        children.supervise().await
+    };
+    let result = tokio::select! {
+        result = running => result,
+        _ = interrupts.next() => Ok(()),
+    };
+    children.stop().await;
+    if result.is_ok() && host.profile.agent_port.is_some() {
+        let runtime_dir = host.work_dir.join("run");
+        say(&format!(
+            "tasks keep running; to stop them: mesolith agent stop-containers --under {}",
+            runtime_dir.display()
+        ));
+    }
+    result
+}
+
+/// Waits until the node's master is a voter, and its agent has registered.
+async fn wait(host: &Host) -> anyhow::Result<Cluster> {
+    let (began, mut has_warned) = (Instant::now(), false);
+    loop {
+        let cause = match pki::client::status(&host.dir()).await {
+            Ok(cluster) => match &cluster.node {
+                Some(node)
+                    if node.role == Role::Master
+                        && node.quorum.as_ref().is_none_or(|it| it == "learner") =>
+                {
+                    format!(
+                        "the master is not a voter yet; check that the other masters can reach port {}",
+                        host.profile.port
+                    )
+                }
+                Some(node) if node.agent.is_some() || host.profile.agent_port.is_none() => {
+                    return Ok(cluster);
+                }
+                _ => "the agent has not registered yet".to_owned(),
+            },
+            Err(ClientError::Unavailable(cause)) => format!("no leader responds: {cause}"),
+            Err(error) => return Err(error.into()),
+        };
+        if began.elapsed() > SLOW && !std::mem::replace(&mut has_warned, true) {
+            say(&format!("still waiting: {cause}"));
+        }
+        sleep((began.elapsed() / 20).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)).await;
+    }
+}
+
+fn describe(host: &Host, cluster: &Cluster) {
+    let (node, daemons) =
+        (&host.profile.node, Daemon::of(host).map(Daemon::name).collect::<Vec<_>>());
+    say(&format!("node '{}' is ready at {}: {}", node.name, node.ip, daemons.join(" and ")));
+    if node.role == Role::Master && cluster.masters.len().is_multiple_of(2) {
+        say(&format!(
+            "{} masters tolerate no more failures than one fewer; join another",
+            cluster.masters.len()
+        ));
+    }
+}

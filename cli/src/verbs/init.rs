@@ -1,0 +1,138 @@
+//! `mesolith init`: makes this host the first node of a managed cluster.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use pki::api::{self, NewToken, TokenInfo};
+use pki::{Authority, Role};
+
+use super::connection::block_on;
+use crate::node::host::Host;
+use crate::node::setup::{self, HostFlags};
+use crate::node::{login, start};
+use crate::say::say;
+
+/// The validity of the first join tokens.
+const TOKEN_TTL_MS: u64 = 24 * 3_600_000;
+const CERTIFICATE_LIFETIME_MS: u64 = 90 * 24 * 3_600_000;
+
+const EXAMPLES: &str = "\
+The cluster has TLS, authentication and authorization. Running this again changes nothing.
+
+Examples:
+  sudo mesolith init                  # prints the commands for the other hosts
+  sudo mesolith init --ip 10.0.0.1 --alt-name cluster.example.org
+  sudo mesolith init --foreground --work-dir /srv/mesolith
+  sudo mesolith init --no-start       # for an existing cluster; then restart its daemons with --node-dir";
+
+/// Create a secure cluster, with this host as its first master and agent
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Init {
+    #[command(flatten)]
+    host: HostFlags,
+
+    /// How long certificates are valid. Nodes renew them after half of it. Default: 90days
+    #[arg(long, value_name = "DURATION", value_parser = parse_lifetime)]
+    certificate_lifetime: Option<u64>,
+
+    /// Use the CA in this copy of another master's node/authority.json, on the further masters of an existing cluster
+    #[arg(
+        long,
+        value_name = "PATH",
+        conflicts_with = "certificate_lifetime",
+        requires = "no_start"
+    )]
+    authority: Option<PathBuf>,
+}
+
+/// Parses the lifetime of certificates into milliseconds.
+pub(super) fn parse_lifetime(text: &str) -> Result<u64, String> {
+    parse_duration(text).and_then(pki::check_lifetime)
+}
+
+pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
+    let parsed = protocol::duration_text::parse(text).map_err(|error| error.to_string());
+    parsed.or_else(|error| humantime::parse_duration(text).map_err(|_| error))
+}
+
+impl Init {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let mode = self.host.mode().context("cannot create a cluster")?;
+        let host = self.prepare().context("cannot create a cluster")?;
+        block_on(start::run(&host, mode, async || announce(host.clone()).await))?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn prepare(&self) -> anyhow::Result<Host> {
+        if let Some(mut host) = self.host.existing()? {
+            let (name, dir) = (&host.profile.node.name, host.work_dir.display());
+            ensure!(
+                host.profile.is_founder,
+                "this host has joined one as node '{name}'; remove that node and delete {dir} first"
+            );
+            let lifetime = host.dir().authority()?.map(|it| it.lifetime_ms);
+            if self.certificate_lifetime.is_some_and(|it| Some(it) != lifetime) {
+                say(
+                    "--certificate-lifetime is ignored; to change it, use `mesolith node rotate-ca`",
+                );
+            }
+            self.host.update(&mut host)?;
+            return Ok(host);
+        }
+        let (host, now) = (self.host.plan(Role::Master, None)?, pki::now());
+        let authority = match &self.authority {
+            Some(path) => {
+                let read =
+                    || anyhow::Ok(serde_json::from_slice::<Authority>(&std::fs::read(path)?)?);
+                read().with_context(|| format!("cannot read a CA from {}", path.display()))?
+            }
+            None => Authority::generate(
+                self.certificate_lifetime.unwrap_or(CERTIFICATE_LIFETIME_MS),
+                now,
+            )?,
+        };
+        setup::create(&host)?;
+        let (dir, node) = (host.dir(), &host.profile.node);
+        dir.adopt(&authority, &authority.certificate, node, now)?;
+        dir.set_masters(&[protocol::address::join(&node.ip.to_string(), host.profile.port)])?;
+        host.save()?;
+        Ok(host)
+    }
+}
+
+/// Logs the caller in and prints the join commands, unless an earlier run has.
+async fn announce(mut host: Host) -> anyhow::Result<()> {
+    if host.profile.is_announced {
+        say(
+            "to add a host, run `mesolith node token create`; to log in again, `mesolith node login`",
+        );
+        return Ok(());
+    }
+    let commands = login::as_administrator(&host, async |leader| {
+        let mut commands = String::new();
+        for (role, hosts) in
+            [(Role::Agent, "each further agent"), (Role::Master, "two further masters")]
+        {
+            let created: TokenInfo =
+                leader.change_nodes(api::TOKENS, &NewToken { role, ttl_ms: TOKEN_TTL_MS }).await?;
+            let token = created.token.unwrap_or_default();
+            commands.extend([
+                "# Within 24 hours, run as root on ",
+                hosts,
+                ":\nmesolith join ",
+                &token,
+                "\n",
+            ]);
+        }
+        Ok(commands)
+    });
+    let commands = commands.await.context("cannot create the join tokens")?;
+    io::stdout().write_all(commands.as_bytes())?;
+    host.profile.is_announced = true;
+    host.save()
+}

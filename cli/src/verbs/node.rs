@@ -1,0 +1,259 @@
+//! `mesolith node`: lists and removes nodes, manages join tokens and rotates the CA.
+
+use std::io::{self, Write};
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::{Duration, UNIX_EPOCH};
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use pki::Role;
+use pki::api::{self, NewToken, NodeInfo, Nodes, Remove, Revoke, Rotate, TokenInfo};
+use tokio::time::{Instant, sleep};
+
+use super::connection::{Masters, block_on};
+use super::init::{parse_duration, parse_lifetime};
+use crate::client::Leader;
+use crate::node::daemons::Daemon;
+use crate::node::host::{Host, WORK_DIR};
+use crate::say::say;
+use crate::table::{self, Row};
+
+/// How long a rotation is followed. Nodes that run renew within seconds.
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// List and remove the hosts of a cluster that `mesolith init` has created, and manage join tokens and the CA
+#[derive(Debug, Args)]
+pub(crate) struct Node {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// List the nodes and their certificates
+    #[command(visible_alias = "ls")]
+    List(Output),
+    /// Lock a node out: kill its tasks, and take its master out of the quorum. For a master, this also rotates the CA
+    #[command(visible_alias = "rm")]
+    Remove {
+        /// The node's name
+        name: String,
+        /// Remove it although it has tasks or persistent volumes, which are lost
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        masters: Masters,
+    },
+    /// Create, list and revoke join tokens
+    #[command(subcommand)]
+    Token(Token),
+    /// Replace the CA and all certificates while the cluster runs. This revokes all join tokens
+    RotateCa {
+        /// Change how long certificates are valid
+        #[arg(long, value_name = "DURATION", value_parser = parse_lifetime)]
+        certificate_lifetime: Option<u64>,
+        #[command(flatten)]
+        masters: Masters,
+    },
+    /// Run one of this host's daemons, as its systemd unit does
+    Run {
+        daemon: Daemon,
+        /// The --work-dir of `init` or `join`
+        #[arg(long, value_name = "PATH", default_value = WORK_DIR)]
+        work_dir: PathBuf,
+        /// Further flags of the daemon, such as --check
+        #[arg(last = true)]
+        flags: Vec<String>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+enum Token {
+    /// Print the `mesolith join` command with a new token, with which any number of hosts can join
+    Create {
+        /// What the hosts run: an agent, or a master and an agent
+        #[arg(long, default_value = "agent", value_parser = ["agent", "master"])]
+        role: String,
+        /// How long the token is valid, at most 366days
+        #[arg(long, value_name = "DURATION", default_value = "24hrs", value_parser = parse_duration)]
+        ttl: Duration,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// List the tokens that are valid
+    #[command(visible_alias = "ls")]
+    List(Output),
+    /// Revoke a token. The nodes that have joined with it stay
+    Revoke {
+        /// The token's id, or the token
+        id: String,
+        #[command(flatten)]
+        masters: Masters,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Output {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    masters: Masters,
+}
+
+impl Node {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        match self.action {
+            Action::List(output) => block_on(list(&output)).context("cannot list the nodes")?,
+            Action::Remove { name, force, masters } => {
+                let removal = remove(masters.leader(), Remove { name: name.clone(), force });
+                block_on(removal).with_context(|| format!("cannot remove node '{name}'"))?;
+            }
+            Action::Token(token) => block_on(token.run())?,
+            Action::RotateCa { certificate_lifetime, masters } => {
+                block_on(rotate(masters.leader(), certificate_lifetime))
+                    .context("cannot rotate the CA")?;
+            }
+            Action::Run { daemon, work_dir, flags } => {
+                let error = daemon.command(&Host::open(&work_dir)?)?.args(flags).exec();
+                return Err(error).with_context(|| format!("cannot run the {}", daemon.name()));
+            }
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl Token {
+    async fn run(self) -> anyhow::Result<()> {
+        match self {
+            Self::Create { role, ttl, output } => {
+                let role = if role == "master" { Role::Master } else { Role::Agent };
+                let request =
+                    NewToken { role, ttl_ms: ttl.as_millis().try_into().unwrap_or(u64::MAX) };
+                let created =
+                    output.masters.leader().change_nodes::<TokenInfo>(api::TOKENS, &request).await;
+                let created = created.context("cannot create a join token")?;
+                if output.json {
+                    return Ok(table::print_object(&created)?);
+                }
+                say(&format!(
+                    "token {} is valid until {}; on each new {role}, run as root:",
+                    created.id,
+                    time(created.expires_ms)
+                ));
+                writeln!(
+                    io::stdout(),
+                    "mesolith join {}",
+                    crate::plain::plain(&created.token.unwrap_or_default())
+                )?;
+            }
+            Self::List(output) => {
+                let tokens =
+                    output.masters.leader().read_nodes::<Vec<TokenInfo>>(api::TOKENS).await;
+                table::print(&tokens.context("cannot list the join tokens")?, output.json)?;
+            }
+            Self::Revoke { id, masters } => {
+                let request =
+                    Revoke { id: id.parse::<pki::JoinToken>().map_or(id, |token| token.id) };
+                let revoked =
+                    masters.leader().change_nodes::<Vec<TokenInfo>>(api::REVOKE, &request).await;
+                revoked.context("cannot revoke the join token")?;
+                say(&format!("revoked join token {}", request.id));
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn list(output: &Output) -> anyhow::Result<()> {
+    let nodes: Nodes = output.masters.leader().read_nodes(api::NODES).await?;
+    if output.json {
+        return Ok(table::print_object(&nodes)?);
+    }
+    table::print(&nodes.nodes, false)?;
+    let rotating = if nodes.is_rotating { "; the previous CA is still trusted" } else { "" };
+    say(&format!("CA {} has the hash {}{rotating}", nodes.ca_generation, nodes.ca_hash));
+    Ok(())
+}
+
+async fn remove(leader: Leader, request: Remove) -> anyhow::Result<()> {
+    let before: Nodes = leader.read_nodes(api::NODES).await?;
+    let after: Nodes = leader.change_nodes(api::REMOVE, &request).await?;
+    say(&format!(
+        "removed node '{}'; on its host, disable the units and delete the work directory",
+        request.name
+    ));
+    if after.ca_generation > before.ca_generation {
+        say(
+            "a master knows the CA's key, so the CA has been rotated and all join tokens are revoked",
+        );
+        follow_rotation(&leader).await;
+    }
+    Ok(())
+}
+
+async fn rotate(leader: Leader, certificate_lifetime_ms: Option<u64>) -> anyhow::Result<()> {
+    let before: Nodes = leader.read_nodes(api::NODES).await?;
+    let request = Rotate { from_generation: Some(before.ca_generation), certificate_lifetime_ms };
+    let after: Nodes = leader.change_nodes(api::ROTATE, &request).await?;
+    say(&format!(
+        "CA {} has the hash {}; all join tokens are revoked",
+        after.ca_generation, after.ca_hash
+    ));
+    follow_rotation(&leader).await;
+    Ok(())
+}
+
+/// Reports when the previous CA is retired. The rotation is committed, so a failure here is no error.
+async fn follow_rotation(leader: &Leader) {
+    let deadline = Instant::now() + ROTATION_TIMEOUT;
+    // A caller with a certificate of the previous CA is rejected at the end.
+    while let Ok(nodes) = leader.read_nodes::<Nodes>(api::NODES).await {
+        if !nodes.is_rotating {
+            return say(
+                "all nodes have new certificates, and the previous CA is no longer trusted",
+            );
+        }
+        if Instant::now() >= deadline {
+            let behind = nodes.nodes.iter().filter(|it| it.ca_generation < nodes.ca_generation);
+            let names: Vec<&str> = behind.map(|it| &*it.name).take(10).collect();
+            return say(&format!(
+                "not renewed yet: {}. The previous CA is trusted for at most ten minutes; these nodes renew when they return",
+                names.join(", ")
+            ));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn time(milliseconds: u64) -> String {
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(milliseconds)).to_string()
+}
+
+impl Row for NodeInfo {
+    const HEADINGS: &'static [&'static str] =
+        &["NAME", "IP", "ROLE", "QUORUM", "AGENT", "CA", "CERTIFICATE EXPIRES"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.name.clone(),
+            self.ip.to_string(),
+            self.role.to_string(),
+            self.quorum.clone().unwrap_or_else(|| "-".to_owned()),
+            if self.agent.is_some() { "connected" } else { "-" }.to_owned(),
+            self.ca_generation.to_string(),
+            time(self.expires_ms),
+        ]
+    }
+}
+
+impl Row for TokenInfo {
+    const HEADINGS: &'static [&'static str] = &["ID", "ROLE", "EXPIRES"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.id.clone(), self.role.to_string(), time(self.expires_ms)]
+    }
+}

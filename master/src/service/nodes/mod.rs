@@ -1,0 +1,46 @@
+//! The nodes of a managed cluster: their CA, their enrollment and their administration.
+
+pub(crate) mod administer;
+pub(crate) mod authority;
+pub(crate) mod enroll;
+pub(crate) mod registration;
+
+use platform_state::nodes::{Command, State};
+use scheduler_core::services::Rejection;
+
+use super::builtin::decide_platform;
+use super::master::Master;
+use super::operator::OperatorError;
+use crate::leader::Caller;
+
+/// Returns the committed state of the nodes. The clone shares its contents.
+pub(crate) fn state(master: &Master) -> State {
+    master.committed.machines().scheduler.platform.nodes.clone()
+}
+
+/// Returns the addresses of the quorum's members, in an order that all masters agree on.
+fn masters(master: &Master) -> Vec<String> {
+    let mut masters = master.addresses();
+    masters.sort_unstable();
+    masters
+}
+
+/// Commits a command.
+async fn decide(
+    master: &Master,
+    term: u64,
+    caller: Caller,
+    command: Command,
+) -> Result<(), OperatorError> {
+    let decided = decide_platform(master, term, caller, command.into()).await;
+    decided.map_err(|_| OperatorError::LeadershipLost)?.map_err(|rejection| match rejection {
+        Rejection::Platform(platform_state::Rejection::NotFound(_)) => {
+            OperatorError::NotFound(rejection.to_string())
+        }
+        _ => OperatorError::Invalid(rejection.to_string()),
+    })
+}
+
+fn unavailable(error: impl ToString) -> OperatorError {
+    OperatorError::Unavailable(error.to_string())
+}
