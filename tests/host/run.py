@@ -15,7 +15,7 @@ from pathlib import Path
 
 from disk import base_image
 from payload import build_payload
-from scenarios import ansible, isolation, network, package, power, units
+from scenarios import ansible, isolation, network, nodes, package, power, units
 from testbed import Testbed
 
 SCENARIOS = {
@@ -32,6 +32,7 @@ SCENARIOS = {
     "address-change": network.address_change,
     "shutdown": power.shutdown,
     "power-loss": power.power_loss,
+    "nodes": nodes.run,
     "ansible": ansible.run,
 }
 SHORT = ["install", "oom", "restart"]

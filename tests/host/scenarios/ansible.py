@@ -13,15 +13,14 @@ PLAYBOOK = Path(__file__).parents[3] / "cli/package/ansible/site.yml"
 MASTERS, AGENTS = ["node1", "node2", "node3"], ["node3", "node4"]
 # The default timing would keep emulated masters busy.
 MASTER_FLAGS = {"raft-heartbeat-interval": "1secs", "raft_election_timeout": "15secs"}
-CLI = "LIBPROCESS_SSL_CA_FILE=/etc/mesolith/ca.pem mesolith"
-ADDRESSES = ",".join(f"{name}:5050" for name in MASTERS)
+ADDRESSES = ",".join(f"10.0.3.{name[-1]}:5050" for name in MASTERS)
 
 
-def start_guests(testbed: Testbed) -> dict[str, Guest]:
+def start_guests(testbed: Testbed, count: int = 4) -> dict[str, Guest]:
     """Boots guests whose second interfaces share a hub in the first guest's qemu."""
     testbed.close()
-    guests, sockets = {}, {number: testbed.work / f"link{number}" for number in (2, 3, 4)}
-    for number in (1, 2, 3, 4):
+    guests, sockets = {}, {number: testbed.work / f"link{number}" for number in range(2, count + 1)}
+    for number in range(1, count + 1):
         options = ["-device", f"virtio-net-pci,netdev=lan,mac=52:54:00:00:01:0{number},romfile="]
         if number == 1:
             options += ["-netdev", "hubport,id=lan,hubid=0"]
@@ -43,7 +42,7 @@ def start_guests(testbed: Testbed) -> dict[str, Guest]:
 
 def write_inventory(directory: Path, guests: dict[str, Guest]) -> None:
     def group(names: list[str]) -> dict:
-        return {"hosts": {name: {"ansible_ssh_args": f"-F {guests[name].ssh_config}"} for name in names}}
+        return {"hosts": {it: {"ansible_ssh_args": f"-F {guests[it].ssh_config}", "mesolith_ip": f"10.0.3.{it[-1]}"} for it in names}}
 
     variables = {"ansible_python_interpreter": "/usr/bin/python3", "mesolith_master_flags": MASTER_FLAGS, "mesolith_agents_per_batch": 1}
     variables |= {"mesolith_agent_flags": {"attributes": "note:it's $HOME"}, "ansible_become": False}
@@ -71,11 +70,11 @@ def changed(output: str, task: str) -> list[str]:
 
 
 def pids(guests: dict[str, Guest]) -> list[int]:
-    return [main_pid(guests[name], unit) for unit, names in (("mesos-master", MASTERS), ("mesos-slave", AGENTS)) for name in names]
+    return [main_pid(guests[name], unit) for unit, names in (("mesolith-master", MASTERS), ("mesolith-agent", AGENTS)) for name in names]
 
 
 def quorum(guest: Guest) -> list[dict]:
-    return json.loads(guest.run(f"{CLI} quorum show --json --master {ADDRESSES} --credential /etc/mesolith/master.json"))["members"]
+    return json.loads(guest.run("mesolith quorum show --json"))["members"]
 
 
 def run(testbed: Testbed) -> None:
@@ -84,45 +83,44 @@ def run(testbed: Testbed) -> None:
     write_inventory(directory, guests)
     current, upgraded = (str(testbed.payload.directory / name) for name in ("current.deb", "next.deb"))
     play(directory, mesolith_deb=current)
-    admin = check_installation(guests, directory / "mesolith-secrets")
+    check_installation(guests)
     check_idempotence(guests, directory, current)
-    check_upgrade(guests, directory, admin, upgraded, testbed.payload.next_version)
+    check_upgrade(guests, directory, upgraded, testbed.payload.next_version)
     check_guards(guests, directory)
     testbed.close()
 
 
-def check_installation(guests: dict[str, Guest], secrets: Path) -> str:
-    """Returns the command line of the CLI for the administrator on node1."""
+def check_installation(guests: dict[str, Guest]) -> None:
+    """`init` has logged root in on the first master."""
     first = guests["node1"]
-    first.run(f"echo '{(secrets / 'admin.json').read_text()}' >/root/admin.json")
-    admin = f"MESOLITH_MASTER={ADDRESSES} MESOLITH_CREDENTIAL=/root/admin.json {CLI}"
-    assert [member["voter"] for member in quorum(first)] == [True] * 3
-    agents = json.loads(first.run(f"{admin} agent list --json"))
+    assert [member["voter"] for member in quorum(first)] == [True] * len(MASTERS)
+    agents = json.loads(first.run("mesolith agent list --json"))
     assert sorted(agent["hostname"] for agent in agents if agent["active"]) == AGENTS, agents
-    assert "it's $HOME" in first.run(f"{admin} agent show node4")
-    assert first.run(f"{admin} execute 'echo over TLS'") == "over TLS"
-    assert "authentication required" in first.attempt(f"{CLI} agent list --master {ADDRESSES}").stderr.lower()
-    assert not first.succeeds(f"mesolith agent list --credential /root/admin.json --master {ADDRESSES}")
-    assert guests["node4"].run("ls /etc/mesolith").split() == ["agent.json", "ca.pem", "host.pem", "operators.json"]
-    return admin
+    assert "it's $HOME" in first.run(f"mesolith agent show {AGENTS[-1]}")
+    assert first.run("mesolith execute 'echo over TLS'") == "over TLS"
+    assert json.loads(first.run("mesolith node token list --json")) == []
+    anonymous = f"mesolith agent list --master {ADDRESSES} --ssl-ca-file /var/lib/mesolith/node/ca.pem"
+    assert "authentication required" in guests[AGENTS[-1]].attempt(anonymous).stderr.lower()
+    stored = guests[AGENTS[-1]].run("ls /var/lib/mesolith/node").split()
+    assert stored == ["ca.pem", "executors.key", "masters", "node.json", "node.key", "node.pem"], stored
 
 
 def check_idempotence(guests: dict[str, Guest], directory: Path, deb: str) -> None:
     before = pids(guests)
     output = play(directory, mesolith_deb=deb)
-    assert re.findall(r"changed=(\d+)", output) == ["0"] * 4, output
+    assert re.findall(r"changed=(\d+)", output) == ["0"] * len(guests), output
     assert pids(guests) == before
 
 
-def check_upgrade(guests: dict[str, Guest], directory: Path, admin: str, deb: str, version: str) -> None:
+def check_upgrade(guests: dict[str, Guest], directory: Path, deb: str, version: str) -> None:
     def tasks() -> list[str]:
         return [guests[name].attempt("pgrep -fx 'sleep 100000'").stdout for name in AGENTS]
 
     first = guests["node1"]
-    first.run(f"{admin} service run idle --per-agent -- sleep 100000")
+    first.run("mesolith service run idle --per-agent -- sleep 100000")
     wait("a task on each agent", lambda: all(tasks()))
     running, before = tasks(), pids(guests)
-    [leader] = [member["address"].removesuffix(":5050") for member in quorum(first) if member["leader"]]
+    [leader] = ["node" + member["address"].removesuffix(":5050")[-1] for member in quorum(first) if member["leader"]]
     output = play(directory, mesolith_deb=deb)
     restarted = changed(output, "Restart the master")
     assert sorted(restarted) == MASTERS and restarted[-1] == leader, output
@@ -135,18 +133,17 @@ def check_upgrade(guests: dict[str, Guest], directory: Path, admin: str, deb: st
 
 
 def check_guards(guests: dict[str, Guest], directory: Path) -> None:
-    """Lost secrets, an invalid flag and a missing master each fail the run before it restarts anything."""
+    """An invalid flag and a missing master each fail the run before it restarts anything."""
     before = pids(guests)
-    assert "lacks the cluster's secrets" in play(directory, "--limit=node4", succeeds=False, mesolith_secrets_dir=f"{directory}/lost")
     assert "failed to validate" in play(directory, "--limit=node4", succeeds=False, mesolith_agent_flags={"gc_delay": "soon"})
     assert pids(guests) == before
 
-    guests["node2"].run("systemctl stop mesos-master")
+    guests["node2"].run("systemctl stop mesolith-master")
     flags = MASTER_FLAGS | {"cluster": "renamed"}
-    wait("a leader", lambda: guests["node1"].succeeds(f"{CLI} quorum show --master {ADDRESSES} --credential /etc/mesolith/master.json"))
+    wait("a leader", lambda: guests["node1"].succeeds("mesolith quorum show"))
     output = play(directory, "--limit=node1", succeeds=False, mesolith_master_flags=flags, mesolith_retries=1)
     assert "Wait until all other masters are reachable" in output and pids(guests)[0] == before[0], output
     # The next run changes no file, but must still restart the master.
-    guests["node2"].run("systemctl start mesos-master")
+    guests["node2"].run("systemctl start mesolith-master")
     output = play(directory, "--limit=node1", mesolith_master_flags=flags)
     assert (changed(output, "Write the flags"), changed(output, "Restart the master")) == ([], ["node1"]), output

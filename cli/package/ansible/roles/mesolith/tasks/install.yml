@@ -13,6 +13,7 @@
 
 # The package only recommends these, and Ansible installs no recommendations with it.
 - name: Install what agents need for networks and image pulls
+- name: Install what agents need for container networks and image pulls
   when: _mesolith_is_agent | bool
   block:
     - name: Install iptables, nftables and CA certificates
@@ -24,35 +25,16 @@
         name: [iptables, nftables, ca-certificates]
         update_cache: true
 
-- name: Copy the certificates
-  ansible.builtin.copy:
-    src: "{{ mesolith_secrets_dir }}/{{ item.src }}"
-    dest: /etc/mesolith/{{ item.dest }}
-    mode: "{{ item.mode }}"
-    directory_mode: "0755"
-  diff: false
-  loop:
-    # The trailing slash of an empty `dest` makes the first copy create the directory.
-    - {src: ca.pem, dest: "", mode: "0644"}
-    - {src: "hosts/{{ _mesolith_name }}.pem", dest: host.pem, mode: "0600"}
-
-- name: Write the credentials
-  ansible.builtin.copy:
-    content: "{{ item.value | to_nice_json }}\n"
-    dest: /etc/mesolith/{{ item.key }}
-    mode: "0600"
-  no_log: true
-  loop: "{{ _mesolith_daemons | map(attribute='files') | list | combine | dict2items }}"
-
 - name: Write the flags
   ansible.builtin.template:
     src: defaults.j2
-    dest: /etc/default/{{ item }}
+    dest: /etc/default/mesolith-{{ daemon.name }}
     mode: "0600"
-    backup: true
-    validate: bash -c 'set -a; . "$0"; exec mesolith {{ daemon.name }} --check' %s
+    validate: >-
+      bash -c 'set -a; . "$0"; exec mesolith {{ daemon.name }} --check --work-dir=/var/lib/mesolith/{{ daemon.name }}
+      {{ daemon.check }}' %s
   # Flags can contain secrets.
   diff: false
   vars:
-    daemon: "{{ _mesolith_daemons | selectattr('unit', 'eq', item) | first }}"
-  loop: "{{ _mesolith_units }}"
+    daemon: "{{ _mesolith_daemons | selectattr('name', 'eq', item) | first }}"
+  loop: "{{ _mesolith_daemons | map(attribute='name') | list }}"

@@ -11,11 +11,29 @@
         fail_msg: The group {{ mesolith_masters_group }} needs 1, 3, 5 or 7 hosts, and each host a DNS name or an IPv4 address.
         quiet: true
 
-    - name: Create secrets
-      ansible.builtin.import_tasks: secrets.yml
+    - name: Check whether the host is a node
+      ansible.builtin.stat:
+        path: "{{ _mesolith_dir }}/node.json"
+        get_checksum: false
+      register: _mesolith_node
+
+    - name: Check for the role of release 0.2.0
+      ansible.builtin.stat:
+        path: /etc/mesolith/host.pem
+        get_checksum: false
+      register: _mesolith_earlier
+
+    - name: Leave a cluster with its own certificates alone
+      ansible.builtin.fail:
+        msg: The role of release 0.2.0 has installed this host. Keep using that role for it; see docs/operate/ansible.md.
+      when: _mesolith_earlier.stat.exists
 
     - name: Install and configure
       ansible.builtin.import_tasks: install.yml
 
-    - name: Start and restart
+    - name: Create or join the cluster
+      ansible.builtin.import_tasks: join.yml
+
+    - name: Restart
       ansible.builtin.import_tasks: start.yml
+      when: _mesolith_node.stat.exists or not ansible_check_mode

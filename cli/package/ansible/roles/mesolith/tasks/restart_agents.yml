@@ -5,7 +5,7 @@
   block:
     - name: Restart the agent
       ansible.builtin.systemd:
-        name: mesos-slave
+        name: mesolith-agent
         state: restarted
 
     - name: Wait for the batch

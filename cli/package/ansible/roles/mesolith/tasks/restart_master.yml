@@ -7,7 +7,7 @@
     others: "{{ members | rejectattr('address', 'eq', _mesolith_address) | list }}"
   block:
     - name: Wait until all other masters are reachable
-      ansible.builtin.command: "{{ _mesolith_quorum }} --master {{ _mesolith_addresses }} show"
+      ansible.builtin.command: "{{ _mesolith_quorum }} show"
       register: _mesolith_before
       until: >-
         _mesolith_before.rc == 0 and (_mesolith_before.stdout | from_json).members
@@ -19,13 +19,13 @@
 
     - name: Transfer leadership
       ansible.builtin.command: >-
-        {{ _mesolith_quorum }} --master {{ _mesolith_addresses }} transfer {{ (others | selectattr('voter') | first).node }}
+        {{ _mesolith_quorum }} transfer {{ (others | selectattr('voter') | first).node }}
       when: others | selectattr('voter') | list | length > 0 and others | selectattr('leader') | list | length == 0
       changed_when: true
 
     - name: Restart the master
       ansible.builtin.systemd:
-        name: mesos-master
+        name: mesolith-master
         state: restarted
 
     # The request goes to the restarted master, so it also fails while that master has no leader.

@@ -14,15 +14,13 @@
   changed_when: false
   check_mode: false
 
-- name: Start and enable the daemons
-  ansible.builtin.systemd:
-    name: "{{ item }}"
-    state: started
-    enabled: true
-  loop: "{{ _mesolith_units }}"
+- name: Read the node's address
+  ansible.builtin.slurp:
+    src: "{{ _mesolith_dir }}/node.json"
+  register: _mesolith_profile
 
 - name: Wait for a leader
-  ansible.builtin.command: "{{ _mesolith_quorum }} --master {{ _mesolith_addresses }} show"
+  ansible.builtin.command: "{{ _mesolith_quorum }} show"
   register: _mesolith_initial
   until: _mesolith_initial.rc == 0
   retries: "{{ mesolith_retries }}"
@@ -33,8 +31,8 @@
 
 - name: Record the restarts
   ansible.builtin.set_fact:
-    _mesolith_restart_master: "{{ 'mesos-master' in _mesolith_outdated.stdout_lines }}"
-    _mesolith_restart_agent: "{{ 'mesos-slave' in _mesolith_outdated.stdout_lines }}"
+    _mesolith_restart_master: "{{ 'mesolith-master' in _mesolith_outdated.stdout_lines }}"
+    _mesolith_restart_agent: "{{ 'mesolith-agent' in _mesolith_outdated.stdout_lines }}"
     _mesolith_leads: >-
       {{ (_mesolith_initial.stdout | default('{"members": []}') | from_json).members
          | selectattr('leader') | selectattr('address', 'eq', _mesolith_address) | list | length > 0 }}
@@ -43,7 +41,7 @@
 - name: Restart the masters, the leader last
   ansible.builtin.include_tasks: restart_master.yml
   loop: >-
-    {{ ansible_play_batch | map('extract', hostvars) | selectattr('_mesolith_restart_master')
+    {{ ansible_play_batch | map('extract', hostvars) | selectattr('_mesolith_restart_master', 'defined') | selectattr('_mesolith_restart_master')
        | sort(attribute='_mesolith_leads') | map(attribute='inventory_hostname') | list }}
   loop_control:
     loop_var: _mesolith_turn
@@ -56,7 +54,7 @@
 - name: Restart the agents in batches
   ansible.builtin.include_tasks: restart_agents.yml
   loop: >-
-    {{ ansible_play_batch | map('extract', hostvars) | selectattr('_mesolith_restart_agent')
+    {{ ansible_play_batch | map('extract', hostvars) | selectattr('_mesolith_restart_agent', 'defined') | selectattr('_mesolith_restart_agent')
        | map(attribute='inventory_hostname') | batch(mesolith_agents_per_batch | int) | list }}
   loop_control:
     loop_var: _mesolith_batch
