@@ -49,6 +49,9 @@ from scenarios import (
     monitoring,
     network,
     network_setup,
+    nodes,
+    nodes_benchmark,
+    nodes_migration,
     operators,
     package,
     package_build,
@@ -91,6 +94,8 @@ SCENARIOS = {
     "dead-agent": dead_agent.run,
     "access": access.run,
     "security": security.run,
+    "nodes": nodes.run,
+    "nodes-migration": nodes_migration.run,
     "serving": serving.run,
     "flood": flood.run,
     "vanished-scheduler": vanished_scheduler.run,
@@ -176,6 +181,7 @@ SCENARIOS = {
 # These are slow, or need root or software that CI does not install. They run only when named.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
+ON_REQUEST |= {"nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)

@@ -1,6 +1,11 @@
-//! Calls the masters as the first administrator, with the certificate that every master's host has.
+//! Acts and logs in as the first administrator, with the certificate that every master's host has.
 
-use anyhow::ensure;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, ensure};
+use identity::api::NewToken;
+use nix::unistd::{Uid, User};
 use pki::Role;
 
 use super::host::Host;
@@ -21,4 +26,37 @@ pub(crate) async fn as_administrator<T>(
     let masters =
         dir.masters()?.iter().map(|it| it.parse()).collect::<Result<Vec<Address>, _>>()?;
     cluster.scope(requests(&Leader::among(&masters))).await
+}
+
+/// Saves a context with a new token of `admin`. Under sudo, it does so for root and for the user who has called sudo.
+pub(crate) async fn log_in(host: &Host) -> anyhow::Result<()> {
+    let description = format!("login on node {}", host.profile.node.name);
+    let request = NewToken { description, ..NewToken::default() };
+    let created =
+        as_administrator(host, async |leader| leader.create_token(&request).await).await?;
+    let (masters, trusted) = (host.dir().masters()?.join(","), host.dir().trusted()?);
+    let find = |uid| User::from_uid(uid).ok().flatten();
+    let caller =
+        std::env::var("SUDO_UID").ok().and_then(|it| find(Uid::from_raw(it.parse().ok()?)));
+    // sudo can keep the caller's HOME, where root must not create files.
+    let users = match caller.filter(|it| !it.uid.is_root() && Uid::effective().is_root()) {
+        Some(caller) => vec![find(Uid::effective()), Some(caller)],
+        None => vec![None],
+    };
+    for user in users {
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["login", &masters]).stdin(Stdio::null()).stdout(Stdio::null());
+        command.env("MESOLITH_TOKEN", &created.token).env("MESOLITH_CA", &trusted);
+        command.env_remove("LIBPROCESS_SSL_CA_FILE").env_remove("MESOLITH_CONTEXT");
+        if let Some(user) = &user {
+            command.uid(user.uid.as_raw()).gid(user.gid.as_raw()).current_dir("/");
+            command.env("HOME", &user.dir).env_remove("XDG_CONFIG_HOME");
+        }
+        let status = tokio::process::Command::from(command)
+            .status()
+            .await
+            .context("cannot run `mesolith login`")?;
+        ensure!(status.success(), "`mesolith login` has failed");
+    }
+    Ok(())
 }

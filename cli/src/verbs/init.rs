@@ -14,7 +14,7 @@ use super::connection::block_on;
 use crate::node::host::Host;
 use crate::node::setup::{self, HostFlags};
 use crate::node::{login, start};
-use crate::say::say;
+use crate::say::{chain, say};
 
 /// The validity of the first join tokens.
 const TOKEN_TTL_MS: u64 = 24 * 3_600_000;
@@ -112,6 +112,9 @@ async fn announce(mut host: Host) -> anyhow::Result<()> {
             "to add a host, run `mesolith node token create`; to log in again, `mesolith node login`",
         );
         return Ok(());
+    }
+    if let Err(error) = login::log_in(&host).await {
+        say(&format!("cannot log in: {}; retry with `mesolith node login`", chain(&error)));
     }
     let commands = login::as_administrator(&host, async |leader| {
         let mut commands = String::new();

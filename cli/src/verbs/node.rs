@@ -17,6 +17,7 @@ use super::init::{parse_duration, parse_lifetime};
 use crate::client::Leader;
 use crate::node::daemons::Daemon;
 use crate::node::host::{Host, WORK_DIR};
+use crate::node::login;
 use crate::say::say;
 use crate::table::{self, Row};
 
@@ -57,6 +58,12 @@ enum Action {
         certificate_lifetime: Option<u64>,
         #[command(flatten)]
         masters: Masters,
+    },
+    /// On a master's host, as root: log in as the administrator `admin`
+    Login {
+        /// The --work-dir of `init` or `join`
+        #[arg(long, value_name = "PATH", default_value = WORK_DIR)]
+        work_dir: PathBuf,
     },
     /// Run one of this host's daemons, as its systemd unit does
     Run {
@@ -116,6 +123,10 @@ impl Node {
             Action::RotateCa { certificate_lifetime, masters } => {
                 block_on(rotate(masters.leader(), certificate_lifetime))
                     .context("cannot rotate the CA")?;
+            }
+            Action::Login { work_dir } => {
+                block_on(async { login::log_in(&Host::open(&work_dir)?).await })
+                    .context("cannot log in")?;
             }
             Action::Run { daemon, work_dir, flags } => {
                 let error = daemon.command(&Host::open(&work_dir)?)?.args(flags).exec();

@@ -33,7 +33,10 @@ impl Access {
     pub(crate) fn principal_of(&self, headers: &HeaderMap) -> Option<Principal> {
         match presented(headers) {
             Some(bearer) => self.verify(&bearer.ok()?).ok(),
-            None => self.credentials().find(authorization(headers)).map(Into::into),
+            None => match self.by_certificate(super::Realm::ReadWrite, headers) {
+                Some(principal) => principal.ok()?,
+                None => self.credentials().find(authorization(headers)).map(Into::into),
+            },
         }
     }
 }

@@ -61,7 +61,9 @@ pub(crate) async fn handle(master: &Master, parts: &Parts) -> Result<Response<Bo
 /// A backup contains secrets in plaintext. It needs the permission to add a master, which would receive the same data.
 fn authorize(master: &Master, parts: &Parts) -> Result<(), ApiError> {
     let header = protocol::access::authorization(&parts.headers);
-    if let Some(own) = master.access.security.connect_options().credential {
+    if let Some(own) = master.access.security.connect_options().credential
+        && !master.access.is_managed()
+    {
         let denied = || ApiError::Forbidden("A backup requires the masters' --credential".into());
         return own.is_proven_by(header).then_some(()).ok_or_else(denied);
     }
