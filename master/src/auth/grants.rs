@@ -64,7 +64,8 @@ impl Access {
 
     fn standing(&self, principal: Option<&Principal>) -> Standing {
         let platform = self.platform();
-        let is_managed = platform.as_ref().is_some_and(|it| it.nodes.is_managed());
+        let is_managed =
+            self.is_managed || platform.as_ref().is_some_and(|it| it.nodes.is_managed());
         let stranger = if is_managed { Standing::Limited(Vec::new()) } else { Standing::Unknown };
         match (principal, platform) {
             (Some(name), _) if is_managed && is_node(name) => Standing::Node,

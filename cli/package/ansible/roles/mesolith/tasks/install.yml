@@ -13,7 +13,6 @@
 
 # The package only recommends these, and Ansible installs no recommendations with it.
 - name: Install what agents need for networks and image pulls
-- name: Install what agents need for container networks and image pulls
   when: _mesolith_is_agent | bool
   block:
     - name: Install iptables, nftables and CA certificates
