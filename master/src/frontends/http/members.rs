@@ -24,6 +24,8 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// rest of a path. The live scenario `routes` fails for an entry that it does not try.
 pub(super) const OPEN_TO_MEMBERS: &[(&str, &str)] = &[
     ("*", "api/workloads/**"),
+    ("GET", "api/network"),
+    ("GET", "api/network/explain"),
     ("GET", "api/ingress"),
     ("*", "api/ingress/certificates/*"),
     ("POST", "api/ingress/renewals/*"),
