@@ -21,7 +21,7 @@ pub(super) fn spawn(
     security: Arc<Security>,
 ) -> Option<(AbortOnDropHandle<()>, watch::Receiver<Vec<String>>)> {
     let dir = NodeDir::new(config.options.node_dir.as_ref()?);
-    let renewal = Renewal::new(dir, Arc::new(move || security.reload()));
+    let renewal = Renewal::new(dir, Arc::new(move || security.reload_certificates()));
     let masters = renewal.masters();
     Some((AbortOnDropHandle::new(tokio::spawn(renewal.run())), masters))
 }

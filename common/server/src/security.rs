@@ -141,8 +141,18 @@ impl Security {
         self.connect.tls.as_ref()?.certificate()
     }
 
-    /// Rereads all files, as SIGHUP does. Blocks.
-    pub fn reload(&self) {
+    /// Rereads only the certificate and the CAs, so that an invalid ACL file cannot hold up a renewal. Blocks.
+    pub fn reload_certificates(&self) {
+        match (&self.connect.tls, Tls::load_requesting_certificates(&self.sources.tls)) {
+            (Some(current), Ok(Some(next))) => current.replace(&next),
+            (_, Err(error)) => {
+                tracing::error!(error = &error as &dyn Error, "cannot load the renewed certificate")
+            }
+            _ => {}
+        }
+    }
+
+    fn reload(&self) {
         let result = self.try_reload();
         self.last_reload_failed.store(result.is_err(), Ordering::Relaxed);
         if let Err(error) = result {

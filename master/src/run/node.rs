@@ -41,7 +41,7 @@ pub(super) fn spawn(
 ) -> Option<AbortOnDropHandle<()>> {
     let dir = NodeDir::new(config.options.node_dir.as_ref()?);
     let (own, joins, options) = (config.address(), config.join, security.connect_options());
-    let renewal = Renewal::new(dir, Arc::new(move || security.reload()));
+    let renewal = Renewal::new(dir, Arc::new(move || security.reload_certificates()));
     let masters = renewal.masters();
     Some(AbortOnDropHandle::new(tokio::spawn(async move {
         let joining = async {

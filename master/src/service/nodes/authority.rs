@@ -126,7 +126,7 @@ async fn adopt(
     let (master, dir) = (master.clone(), dir.clone());
     let adoption = tokio::task::spawn_blocking(move || {
         dir.adopt(&authority, &trusted, &dir.subject()?, pki::now())?;
-        master.access.security.reload();
+        master.access.security.reload_certificates();
         Ok::<_, pki::Error>(authority)
     });
     adoption.await.map_err(unavailable)?.map_err(unavailable)
