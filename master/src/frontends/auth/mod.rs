@@ -1,16 +1,15 @@
 //! `/api/auth`: tokens, sessions and single sign-on. Its routes authenticate by themselves, because some are public and
 //! the others must work for a principal without any permission.
 
-mod administrator;
 mod request;
 mod sso;
 mod tokens;
 
-use crate::frontends::auth::administrator::is_administrator;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Response};
 use identity::api::{Identity, Methods, TokenInfo};
+use scheduler_api::permissions::is_administrator;
 
 use self::request::{Sender, respond};
 use crate::auth::Realm;

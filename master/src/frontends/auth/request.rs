@@ -1,6 +1,5 @@
 //! What the routes of `/api/auth` share: the sender, the bodies, and the path of a command.
 
-use crate::frontends::auth::administrator::check_administrator;
 use bytes::Bytes;
 use http::Response;
 use http::header::{CACHE_CONTROL, HeaderValue, SET_COOKIE};
@@ -11,6 +10,7 @@ use identity::token::Bearer;
 use platform_state::Rejection as Platform;
 use platform_state::people::Command;
 use protocol::access::Action;
+use scheduler_api::permissions::check_administrator;
 use scheduler_core::services::Rejection;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

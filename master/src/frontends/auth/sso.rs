@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::frontends::auth::administrator::check_administrator;
 use http::Response;
 use identity::api::{Poll, Polled, SsoSettings, Start};
 use identity::oidc::{self, OidcError, Progress, Provider, User};
 use identity::token::Bearer;
 use platform_state::people::{Command, SSO_PREFIX, Sso};
+use scheduler_api::permissions::check_administrator;
 use tokio::sync::Semaphore;
 
 use super::request::{Call, generate, respond};

@@ -1,11 +1,11 @@
 //! Creates, lists and revokes tokens and sessions.
 
-use crate::frontends::auth::administrator::{check_administrator, is_administrator};
 use http::Response;
 use identity::api::{NewToken, SESSION_SECONDS, TOKEN_SECONDS, TokenInfo, Tokens};
 use identity::token::Bearer;
 use platform_state::people::{self, Command, Kind, Token};
 use protocol::access::authorization;
+use scheduler_api::permissions::{check_administrator, is_administrator};
 use statemachine::Principal;
 
 use super::request::{Call, Sender, generate, respond};

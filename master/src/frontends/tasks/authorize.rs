@@ -1,7 +1,7 @@
 //! Authorizes access to one task or volume, by the ACLs or by membership in its namespace.
 
 use protocol::access::Action;
-use scheduler_api::Error;
+use scheduler_api::{Error, TaskAccess};
 use scheduler_core::volumes::Listed;
 use statemachine::task::Task;
 
@@ -21,16 +21,6 @@ const ENTERING: [Action; 7] = [
     Action::WaitNestedContainers,
     Action::AccessSandboxes,
 ];
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum TaskAccess {
-    Read,
-    Enter,
-}
-
-fn by_membership(_: statemachine::FrameworkId, task: &str, _: TaskAccess) -> Result<(), Error> {
-    Err(Error::NotFound(task.into()))
-}
 
 /// A task that a client names.
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +78,9 @@ impl Named<'_> {
         let snapshot = Snapshot::latest(master);
         let framework = snapshot.machines.cluster.state.framework_by_wire_id(self.framework);
         let framework = framework.filter(|_| permissions.namespaces().next().is_some());
-        match framework.map(|it| by_membership(it.id, self.task, access)) {
+        match framework.map(|it| {
+            snapshot.context(master, permissions).authorize_task(it.id, self.task, access)
+        }) {
             Some(Ok(())) => Ok(()),
             Some(Err(Error::Forbidden(text))) => Err(ApiError::Forbidden(text)),
             _ => Err(ApiError::Forbidden(denial)),
@@ -102,7 +94,7 @@ pub(super) fn check_volume(
     volume: &Listed,
     is_import: bool,
 ) -> Result<(), ApiError> {
-    let namespace = volume.service.segments().next().unwrap_or_default();
+    let namespace = platform_state::namespaces::prefix_of(volume.service.as_str());
     if permissions.is_operator_of(namespace) {
         return Ok(());
     }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::frontends::tasks::authorize::TaskAccess;
 use bytes::{Bytes, BytesMut};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::request::Parts;
@@ -13,6 +12,7 @@ use protocol::media::{ContentType, RECORDIO};
 use protocol::recordio::Decoder;
 use protocol::v1::agent::Call;
 use protocol::v1::{ContainerId, TaskStatus};
+use scheduler_api::TaskAccess;
 use statemachine::TaskKey;
 use statemachine::task::Task;
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::frontends::tasks::authorize::TaskAccess;
 use http::Response;
 use http::request::Parts;
 use protocol::access::Action;
 use query::{Engine, Request};
+use scheduler_api::TaskAccess;
 use serde_json::Value;
 
 use super::{proxy, reads};
