@@ -16,7 +16,7 @@ use protocol::v1::agent::{Call, Response, response};
 use super::access::{Caller, ContainerAction};
 use super::reply::{self, Reply};
 use super::request::PostedCall;
-use super::{Api, attach};
+use super::{Api, attach, port_forward};
 
 /// Maximum size of a container definition, which is stored for the container's lifetime.
 const LAUNCH_BYTES_MAX: usize = 1 << 20;
@@ -85,6 +85,28 @@ pub(super) async fn handle(
     };
     let outcome = submit(api, id.clone(), call).await;
     Some(respond(&id, outcome, kind, posted))
+}
+
+/// Forwards a TCP connection. That needs the permissions of a session in the container, which could open it too.
+pub(super) async fn forward_port(
+    api: &Api,
+    caller: &Caller,
+    request: http::Request<hyper::body::Incoming>,
+) -> Reply {
+    let host = port_forward::Host {
+        data: &api.data,
+        containerizer: &*api.containerizer,
+        runtime_dir: api.config.runtime_dir(),
+        ip: api.address.ip(),
+    };
+    let authorize = |id: &str| {
+        caller.check_use(
+            api,
+            &container_id::within(id, "port-forward"),
+            ContainerAction::Session(None),
+        )
+    };
+    port_forward::handle(&host, authorize, request).await
 }
 
 /// Extracts the container id and the operation. Returns `None` for other calls.

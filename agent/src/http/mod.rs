@@ -375,7 +375,7 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         () if is("/volumes/export") => {
             return volumes::export(api, &caller, &query).unwrap_or_else(|error| *error);
         }
-        () if is("/port-forward") => return port_forward::handle(api, &caller, request).await,
+        () if is("/port-forward") => return containers::forward_port(api, &caller, request).await,
         () if is("/volumes/import") => volumes::import(api, &caller, request).await,
         () if is("/files/browse") => files::browse(api, &caller, &query).await,
         () if is("/files/read") => files::read(api, &caller, &query).await,

@@ -3,9 +3,11 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use agent_containers::checks::connect;
+use agent_containers::containerizer::Containerizer;
 use agent_model::container_id;
 use agent_shim::runtime_directory::RuntimeDirectory;
 use futures::StreamExt;
@@ -19,16 +21,27 @@ use tokio::task::block_in_place;
 use tokio::time::timeout;
 use tokio_util::codec::{BytesCodec, FramedRead};
 
-use super::Api;
-use super::access::{Caller, ContainerAction};
 use super::reply::{self, Reply};
 use super::request::{Query, pending_body};
+use crate::runtime::event_loop::SharedData;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Forwards a connection. That needs the permissions of a command in the container, which could open it too.
-pub(super) async fn handle(api: &Api, caller: &Caller, request: Request<Incoming>) -> Reply {
+/// What a connection needs of the agent.
+pub(super) struct Host<'a> {
+    pub(super) data: &'a SharedData,
+    pub(super) containerizer: &'a dyn Containerizer,
+    pub(super) runtime_dir: PathBuf,
+    pub(super) ip: IpAddr,
+}
+
+/// Forwards a connection, if `authorize` accepts the container's id.
+pub(super) async fn handle(
+    host: &Host<'_>,
+    authorize: impl FnOnce(&str) -> Result<(), Box<Reply>>,
+    request: Request<Incoming>,
+) -> Reply {
     if request.method() != Method::POST {
         return reply::only_post(request.method());
     }
@@ -38,11 +51,10 @@ pub(super) async fn handle(api: &Api, caller: &Caller, request: Request<Incoming
     else {
         return reply::bad_request("Expected the parameters 'container' and 'port'");
     };
-    let session = container_id::within(id, "port-forward");
-    if let Err(rejection) = caller.check_use(api, &session, ContainerAction::Session(None)) {
+    if let Err(rejection) = authorize(id) {
         return *rejection;
     }
-    let is_running = api
+    let is_running = host
         .data
         .read()
         .state
@@ -53,7 +65,7 @@ pub(super) async fn handle(api: &Api, caller: &Caller, request: Request<Incoming
         return reply::text(StatusCode::CONFLICT, "The container is not running");
     }
     let opened =
-        timeout(CONNECT_TIMEOUT, open(api, id, port)).await.unwrap_or_else(|it| Err(it.into()));
+        timeout(CONNECT_TIMEOUT, open(host, id, port)).await.unwrap_or_else(|it| Err(it.into()));
     let (received, mut sent) = match opened {
         Ok(stream) => stream.into_split(),
         Err(error) => {
@@ -79,10 +91,10 @@ pub(super) async fn handle(api: &Api, caller: &Caller, request: Request<Incoming
 }
 
 /// Connects in the container's network namespace: to the loopback interface, or else to the container's own address.
-async fn open(api: &Api, id: &str, port: u16) -> io::Result<TcpStream> {
+async fn open(host: &Host<'_>, id: &str, port: u16) -> io::Result<TcpStream> {
     let network =
-        block_in_place(|| RuntimeDirectory(api.config.runtime_dir().join(id)).read_spec())?.network;
-    let others = if network.is_some() { addresses(api, id) } else { vec![api.address.ip()] };
+        block_in_place(|| RuntimeDirectory(host.runtime_dir.join(id)).read_spec())?.network;
+    let others = if network.is_some() { addresses(host, id) } else { vec![host.ip] };
     let mut result =
         connect(network.clone(), SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port)).await;
     for address in [Ipv6Addr::LOCALHOST.into()].into_iter().chain(others) {
@@ -96,8 +108,8 @@ async fn open(api: &Api, id: &str, port: u16) -> io::Result<TcpStream> {
 }
 
 /// Returns the addresses of a container, or of the pod that it belongs to.
-fn addresses(api: &Api, id: &str) -> Vec<IpAddr> {
-    let networks = [id, container_id::outermost(id)].map(|it| api.containerizer.networks(it));
+fn addresses(host: &Host<'_>, id: &str) -> Vec<IpAddr> {
+    let networks = [id, container_id::outermost(id)].map(|it| host.containerizer.networks(it));
     let all = networks.iter().flatten().flat_map(|it| &it.ip_addresses);
     all.filter_map(|it| it.ip_address().parse().ok()).collect()
 }

@@ -89,6 +89,11 @@ pub(super) fn note_response(master: &Address) {
     RESPONDED.get_or_init(|| master.clone());
 }
 
+/// Moves the master that has responded to the front, so that a silent one delays only a command's first request.
+pub(super) fn prefer_responsive(masters: &mut [Address]) {
+    masters.sort_by_key(|it| RESPONDED.get() != Some(it));
+}
+
 /// Returns the context to refresh, and a master that can be asked.
 pub(super) fn refreshable() -> Option<(&'static str, &'static Context, &'static Address)> {
     let (name, context) = selected().filter(|it| it.1.ca.is_some())?;

@@ -134,7 +134,7 @@ impl Leader {
             // A published leader that is unreachable is about to be replaced.
             let is_published =
                 self.sources.iter().any(|it| matches!(it, MasterSource::ZooKeeper(_)));
-            let masters = match self.addresses().await {
+            let mut masters = match self.addresses().await {
                 Ok(masters) => masters,
                 Err(error) if self.retry_timeout.is_none() && deadline.is_none() => {
                     return Err(error);
@@ -144,6 +144,7 @@ impl Leader {
                     Vec::new()
                 }
             };
+            super::context::prefer_responsive(&mut masters);
             for master in &masters {
                 match send(master, (&method, path), headers, body).await {
                     Attempt::Responded(address, reply) => {

@@ -68,7 +68,10 @@ pub(crate) async fn discover(context: &Context, leader: &Leader) -> anyhow::Resu
     // A proxy in front of the masters can have another CA.
     let is_usable =
         rotated == *context || anonymous(&rotated)?.scope(leader.authority()).await.is_ok();
-    Ok(Context { discovered: masters, ..if is_usable { rotated } else { context.clone() } })
+    let mut next = if is_usable { rotated } else { context.clone() };
+    // An address that the cluster has reported before, and no longer does, is that of a removed master.
+    next.masters.retain(|it| masters.contains(it) || !context.discovered.contains(it));
+    Ok(Context { discovered: masters, ..next })
 }
 
 /// Refreshes the context of a command that has reached a master. The next command tries again after a failure.

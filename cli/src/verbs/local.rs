@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
+use identity::contexts::Contexts;
 use tempfile::TempDir;
 
 use super::block_on;
@@ -106,6 +107,11 @@ impl Local {
                 report.print_table()?;
                 if let Some(master) = masters.first() {
                     say(&format!("web UI: http://{master}/"));
+                }
+                if let Some(name) = Contexts::load().ok().and_then(|it| it.current) {
+                    say(&format!(
+                        "commands use the context {name}; for this cluster, pass --master or set MESOLITH_MASTER"
+                    ));
                 }
                 say("the cluster is ready; press Ctrl-C to stop it");
             }

@@ -81,7 +81,7 @@ def check_uses(site: Site) -> None:
     """A token works wherever a password does, and its end closes its streams."""
     token = site.by("ops", "token", "create").stdout.strip()
     assert site.get("/state", password=("anybody", token))[0] == 200
-    for words in (["quorum", "show"], ["backup", "backup.tar"], ["replay", "log", "--last=1"]):
+    for words in (["quorum", "show"], ["backup", "create", "backup.tar"], ["replay", "log", "--last=1"]):
         site.holding(token, *words)
     assert site.holding(token, "execute", "echo framework").stdout == "framework\n"
     site.holding(token, "service", "run", "web", "--", "echo relayed; exec sleep 1000")

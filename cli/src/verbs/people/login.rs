@@ -189,6 +189,21 @@ impl Login {
     }
 }
 
+/// Returns the command with which others log in to the cluster of this process.
+pub(super) async fn command_for(leader: &Leader) -> String {
+    let masters: Vec<_> =
+        leader.addresses().await.iter().flatten().map(ToString::to_string).collect();
+    let trust = match leader.authority().await.ok().and_then(|it| client::ca_hash(&it.trusted)) {
+        _ if client::selected_context().is_some_and(|it| it.1.public_ca) => {
+            return format!("mesolith login https://{}", masters.join(","));
+        }
+        Some(hash) => format!(" --ca-hash {hash}"),
+        None if client::trust().is_some() => " --ssl-ca-file FILE".to_owned(),
+        None => String::new(),
+    };
+    format!("mesolith login {}{trust}", masters.join(","))
+}
+
 /// Reads one line from stdin, which a terminal does not echo.
 pub(super) fn read_secret(prompt: &str) -> anyhow::Result<String> {
     let stdin = io::stdin();

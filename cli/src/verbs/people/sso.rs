@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde::de::IgnoredAny;
 
 use super::browser::CALLBACK_PORT;
-use super::login::read_secret;
+use super::login::{command_for, read_secret};
 use crate::client::{self, Leader};
 use crate::say::say;
 use crate::table;
@@ -141,6 +141,7 @@ impl Configure {
             allow_http: self.allow_http,
         };
         print(leader, leader.auth(Method::PUT, "sso", &settings).await?, false).await?;
+        say(&format!("users log in with: {} --sso", command_for(leader).await));
         if settings.allowed_groups.is_empty() && leader.authority().await.is_err() {
             say(
                 "warning: every user of the provider gets what the ACLs give any principal; see --allow-group",

@@ -12,7 +12,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::duration_text;
 use serde::Serialize;
 
-use crate::client::{self, Leader};
+use super::login;
+use crate::client::Leader;
 use crate::say::say;
 use crate::table::{self, Row};
 use crate::verbs::{Masters, block_on};
@@ -128,18 +129,7 @@ async fn create(leader: &Leader, request: &NewToken, json: bool) -> anyhow::Resu
     let TokenInfo { id, principal, expires, parent, .. } = created.info;
     let bound = parent.map(|it| format!(", or with your token {it}")).unwrap_or_default();
     say(&format!("token {id} of {principal} expires at {expires}{bound}"));
-    let masters: Vec<_> =
-        leader.addresses().await.iter().flatten().map(ToString::to_string).collect();
-    let hash = leader.authority().await.ok().and_then(|it| client::ca_hash(&it.trusted));
-    let trust = match hash {
-        Some(hash) => format!(" --ca-hash {hash}"),
-        None if client::trust().is_some() => " --ssl-ca-file FILE".to_owned(),
-        None => String::new(),
-    };
-    say(&format!(
-        "its holder logs in with: mesolith login {}{trust} --token-file -",
-        masters.join(",")
-    ));
+    say(&format!("its holder logs in with: {} --token-file -", login::command_for(leader).await));
     Ok(())
 }
 

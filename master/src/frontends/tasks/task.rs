@@ -136,7 +136,7 @@ impl<'a> Target<'a> {
 
     fn log(&self, action: &str) {
         let (client, task) = (caller::operator(self.parts), &self.task.key.task);
-        tracing::info!(principal = ?client.principal, origin = ?client.origin, %task, action, "entering a task");
+        tracing::info!(principal = client.principal.as_deref(), origin = client.origin.as_deref(), %task, action, "entering a task");
     }
 
     /// Reports whether the client may have the `access`, and whether the agent accepts the master's requests.

@@ -63,6 +63,6 @@ pub(super) async fn handle(
         _ => return Err(ApiError::NotFound),
     };
     let (client, status) = (caller::operator(parts), response.status().as_u16());
-    tracing::info!(principal = ?client.principal, service = %volume.service, ?verb, status, "relaying a volume");
+    tracing::info!(principal = client.principal.as_deref(), service = %volume.service, ?verb, status, "relaying a volume");
     Ok(relay.respond(response))
 }
