@@ -86,7 +86,8 @@ def connection_rate(hosts: Hosts, client: str, server: str, address: str) -> Non
         host.run("nft", "-f", "-", input="".join(lines))
 
     def rate() -> float:
-        return float(wait("the server", lambda: subprocess.run([*enter(client), program, address], capture_output=True, check=False).stdout))
+        command = [*enter(client), program, address]
+        return float(wait("the server", lambda: subprocess.run(command, capture_output=True, check=False).stdout))
 
     def with_all() -> float:
         change("add", " : ".join)
@@ -158,7 +159,8 @@ def main() -> None:
         b.join(token)
         c.join(token)
         wait_joined(hosts)
-        check = {"probe": {"http": {"port": {"number": 8080}, "path": "/"}}, "interval": 0.1, "timeout": 5, "gracePeriod": 300, "maxFailures": 0}
+        probe = {"http": {"port": {"number": 8080}, "path": "/"}}
+        check = {"probe": probe, "interval": 0.1, "timeout": 5, "gracePeriod": 300, "maxFailures": 0}
         define(hosts, service(hosts, "/client", "sleep 1d", on=a), service(hosts, "/server", "sleep 1d", on=b))
         hosts.request("PUT", "/api/workloads/services", {"services": [service(hosts, "/checked", "sleep 1d", on=c, healthChecks=[check])]})
         health = Health(wait("the container", lambda: namespace_of(c, "/checked")))

@@ -73,6 +73,14 @@ impl Cluster {
     /// Stops all processes, including tasks.
     pub(crate) async fn end(self) {
         self.children.end().await;
+        for member in &self.plan.members {
+            if let Err(error) = network::host::remove(&member.work_dir) {
+                crate::say::say(&format!(
+                    "cannot remove the cluster network of {}: {error}",
+                    member.name
+                ));
+            }
+        }
     }
 
     fn exit_error(&self, exit: ChildExit) -> ClusterError {

@@ -92,7 +92,7 @@ impl Plan {
         let quorum = OsString::from(quorum.join(","));
         let masters = masters.iter().enumerate().map(|(at, port)| {
             let own =
-                vec!["--masters".into(), quorum.clone(), "--cluster-network=on-demand".into()];
+                vec!["--masters".into(), quorum.clone(), "--cluster-network-on-demand".into()];
             member(work_dir, Kind::Master, at, *port, own)
         });
         let agents = agents.iter().enumerate().map(|(at, port)| {

@@ -24,11 +24,13 @@ pub struct ServiceFlags {
           value_parser = protocol::duration_text::parse)]
     pub failure_retry: Duration,
 
-    /// Turn the cluster network on, or with `=on-demand` once a definition names it. It then stays on. A cluster made
-    /// by `init` always has it
-    #[arg(long, help_heading = HEADING, env = "MESOLITH_CLUSTER_NETWORK", value_name = "WHEN", num_args = 0..=1,
-          require_equals = true, default_missing_value = "true", value_parser = ["true", "false", "on-demand"])]
-    pub cluster_network: Option<String>,
+    /// Turn the cluster network on. It then stays on. A cluster made by `init` always has it
+    #[arg(long, help_heading = HEADING, env = "MESOLITH_CLUSTER_NETWORK")]
+    pub cluster_network: bool,
+
+    /// Turn the cluster network on once a definition names it, and do not make it the default
+    #[arg(long, help_heading = HEADING, env = "MESOLITH_CLUSTER_NETWORK_ON_DEMAND")]
+    pub cluster_network_on_demand: bool,
 }
 
 fn role(text: &str) -> Result<String, protocol::role::RoleError> {
@@ -49,10 +51,10 @@ impl ServiceFlags {
     }
 
     pub(crate) fn network(&self) -> scheduler_api::NetworkMode {
-        match self.cluster_network.as_deref() {
-            Some("true") => scheduler_api::NetworkMode::On,
-            Some("on-demand") => scheduler_api::NetworkMode::OnDemand,
-            _ => scheduler_api::NetworkMode::Off,
+        match (self.cluster_network, self.cluster_network_on_demand) {
+            (true, _) => scheduler_api::NetworkMode::On,
+            (false, true) => scheduler_api::NetworkMode::OnDemand,
+            (false, false) => scheduler_api::NetworkMode::Off,
         }
     }
 }

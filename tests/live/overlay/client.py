@@ -12,7 +12,8 @@ TIMEOUT = 30
 
 
 def main(psql: str) -> None:
-    session = subprocess.Popen([psql, "-XAtq", "-h", "db", "-U", "test", "postgres"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    command = [psql, "-XAtq", "-h", "db", "-U", "test", "postgres"]
+    session = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     address = socket.gethostbyname("web")
     report: dict = {"rounds": 0, "backends": [], "pages": [], "failures": [], "slowest": 0}
     while True:

@@ -143,7 +143,7 @@ def check_names(hosts: Hosts) -> None:
         "nslookup -type=a db.shop.cluster.internal | sed -n 's/^Address: //p'",
         "/shared/go-lookup db",
         "/shared/musl-lookup db",
-        f"LD_LIBRARY_PATH={Path(shutil.which('java')).resolve().parents[1]}/lib {Path(shutil.which('java')).resolve()} -cp /shared Lookup db",
+        f"{Path(shutil.which('java')).resolve()} -cp /shared Lookup db",
     ]
     assert inside(hosts, "; ".join(programs)).split() == [database] * len(programs)
     assert inside(hosts, "wget -qO- http://www_1:8080") == "one"
@@ -179,7 +179,7 @@ def check_policy(hosts: Hosts) -> None:
     wait("the permission", lambda: inside(hosts, "wget -qO- http://api.pay.cluster.internal:8080 || true") == "pay")
 
     # Only the test's packets are dropped, so that the client's requests continue.
-    c.run("nft", "add table ip cut; add chain ip cut in { type filter hook input priority -10; }; add rule ip cut in udp dport 8453 iifname msl-* drop")
+    c.run("nft", 'table ip cut { chain in { type filter hook input priority -10; udp dport 8453 iifname "msl-*" drop; }; }')
     assert explain(hosts, "web") == ("tunnel", False)
     c.run("nft", "delete table ip cut")
 

@@ -52,7 +52,8 @@ def check_existing_cluster(a: Host, b: Host) -> None:
         return json.loads(cli(a, "network", "show", "--json", check=False).stdout or '{"hosts": []}')
 
     def tasks() -> list[tuple[str, str]]:
-        return sorted((it["id"], it["state"]) for it in json.loads(a.run("busybox", "wget", "-qO-", f"http://{a.ip}:5050/tasks").stdout)["tasks"])
+        listed = json.loads(a.run("busybox", "wget", "-qO-", f"http://{a.ip}:5050/tasks").stdout)["tasks"]
+        return sorted((it["id"], it["state"]) for it in listed)
 
     def dig(client: Host, name: str) -> list[str]:
         return client.run("dig", f"@{a.ip}", "-p8053", "+short", f"{name}.marathon.mesos").stdout.split()

@@ -7,12 +7,14 @@ mod member;
 mod plane;
 mod ports;
 mod probe;
+mod removal;
 mod resolver;
 mod supervisor;
 
 pub use containers::Container;
 pub use member::{Attached, Member};
 pub use plane::Config;
+pub use removal::remove;
 pub use resolver::{Reply, Resolver};
 
 /// The directory below an agent's work directory that holds the network's state.
