@@ -11,6 +11,7 @@ import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 from unittest import SkipTest
 
 from cluster import kill
@@ -85,15 +86,21 @@ def page(host: Host, port: int) -> str:
         return connection.makefile().read().partition("\n\n")[2].strip()
 
 
-def web(hosts: Hosts, name: str, text: str, instances: int, **network: object) -> dict:
+def web(hosts: Hosts, name: str, text: str, **options: Any) -> dict:
     command = f"echo {text} > /tmp/index.html; exec httpd -f -p 8080 -h /tmp"
     checks = [CHECK | {"probe": {"tcp": {"port": {"index": 0}}}}]
-    definition = service(hosts, name, command, instances=instances, network=network, ports=[{"container": 8080}], healthChecks=checks)
+    definition = service(hosts, name, command, ports=[{"container": 8080}], healthChecks=checks, **options)
     return definition | {"update": {"withdrawal": 1.5}}
 
 
 def shop_web(hosts: Hosts, version: str) -> dict:
-    return web(hosts, "/shop/web", version, 3, aliases=["WWW_1"], published=[{"port": 8081, "target": 8080}])
+    network = {"aliases": ["WWW_1"], "published": [{"port": 8081, "target": 8080}]}
+    placement = {"constraints": [{"field": "hostname", "operator": "UNIQUE"}]}
+    return web(hosts, "/shop/web", version, instances=2, network=network) | {"placement": placement}
+
+
+def pay_api(hosts: Hosts, *allow: str) -> dict:
+    return web(hosts, "/pay/api", "pay", on=hosts.all[2], network={"allow": allow})
 
 
 def deploy(hosts: Hosts) -> None:
@@ -106,7 +113,7 @@ def deploy(hosts: Hosts) -> None:
     checks = [CHECK | {"interval": 1, "probe": {"command": {"shell": f"{POSTGRES}/pg_isready -h db -U test"}}}]
     database = service(hosts, "/shop/db", f"su app -c \"{command}\"", on=b, healthChecks=checks)
     client = service(hosts, "/shop/client", f"exec /usr/bin/python3 /test/client.py {POSTGRES}/psql", on=a)
-    define(hosts, database, shop_web(hosts, "one"), web(hosts, "/pay/api", "pay", 1), client | {"dependencies": ["db", "web"]})
+    define(hosts, database, shop_web(hosts, "one"), pay_api(hosts), client | {"dependencies": ["db", "web"]})
 
 
 def check_published_ports(hosts: Hosts) -> None:
@@ -174,14 +181,16 @@ def check_policy(hosts: Hosts) -> None:
         assert explain(hosts, target) == (expected, False), target
     assert explain(hosts, "db:5432") == ("port", True)
 
-    define(hosts, web(hosts, "/pay/api", "pay", 1, allow=["/shop"]))
+    define(hosts, pay_api(hosts, "/shop"))
     assert addresses(hosts)["/pay/api"] == api, "a change of the policy restarts nothing"
     wait("the permission", lambda: inside(hosts, "wget -qO- http://api.pay.cluster.internal:8080 || true") == "pay")
 
     # Only the test's packets are dropped, so that the client's requests continue.
     c.run("nft", 'table ip cut { chain in { type filter hook input priority -10; udp dport 8453 iifname "msl-*" drop; }; }')
-    assert explain(hosts, "web") == ("tunnel", False)
+    assert explain(hosts, "/pay/api") == ("tunnel", False)
     c.run("nft", "delete table ip cut")
+    assert explain(hosts, "/pay/api") == ("tunnel", True)
+    hosts.cli("service", "remove", "pay/api")
 
 
 def check_availability(hosts: Hosts, outage_seconds: float) -> None:
@@ -200,7 +209,10 @@ def check_availability(hosts: Hosts, outage_seconds: float) -> None:
             host.run("nft", "flush ruleset")
 
     check("the start")
+    # This puts a new instance on the host that is drained next.
+    hosts.cli("agent", "deactivate", a.name)
     define(hosts, shop_web(hosts, "two"))
+    hosts.cli("agent", "reactivate", a.name)
     check("a rolling update")
     assert report()["pages"] == ["one", "two"], report()
     hosts.cli("agent", "drain", c.name, "--wait")
