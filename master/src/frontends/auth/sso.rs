@@ -7,13 +7,14 @@ use http::Response;
 use identity::api::{Poll, Polled, SsoSettings, Start};
 use identity::oidc::{self, OidcError, Progress, Provider, User};
 use identity::token::Bearer;
-use platform_state::people::{Command, SSO_PREFIX, Sso};
+use platform_state::people::{CLIENT_SECRET_CONTEXT, Command, SSO_PREFIX, Sso};
 use scheduler_api::permissions::check_administrator;
 use tokio::sync::Semaphore;
 
 use super::request::{Call, generate, respond};
 use crate::auth::Realm;
 use crate::frontends::http::body::{ApiError, Body};
+use crate::service::keys;
 
 /// Anonymous clients can start a sign-in, so the number of exchanges with the provider is limited.
 static EXCHANGES: Semaphore = Semaphore::const_new(16);
@@ -52,10 +53,12 @@ pub(super) async fn configure(call: &Call<'_>) -> Result<Response<Body>, ApiErro
     if !settings.allow_http {
         oidc::require_tls(&settings.issuer)?;
     }
-    let sso = settings.stored();
+    let mut sso = settings.stored();
     Box::pin(Provider::discover(sso.clone(), None)).await?;
-    if settings.client_secret.is_some() {
-        return Err(ApiError::NotImplemented("only public clients are supported".into()));
+    if let Some(secret) = settings.client_secret.filter(|it| !it.is_empty()) {
+        let sealed =
+            keys::seal(call.master, call.term, CLIENT_SECRET_CONTEXT, secret.as_bytes()).await;
+        sso.client_secret = Some(sealed.map_err(|error| ApiError::Conflict(error.to_string()))?);
     }
     let response = respond(&SsoSettings::of(&sso));
     call.commit(&sender.principal, Command::ConfigureSso { sso: Some(sso.into()) }).await?;
@@ -100,7 +103,12 @@ pub(super) async fn step(call: &Call<'_>, step: &str) -> Result<Response<Body>, 
 }
 
 async fn exchange(call: &Call<'_>, sso: &Sso, step: &str) -> Result<Outcome, ApiError> {
-    let secret = None;
+    let secret =
+        sso.client_secret.as_ref().map(|it| call.master.keyring.open(CLIENT_SECRET_CONTEXT, it));
+    let secret = secret
+        .transpose()
+        .map_err(|it| ApiError::Conflict(format!("cannot read the client secret: {it}")))?;
+    let secret = secret.map(|it| String::from_utf8_lossy(&it).into_owned());
     let provider = Provider::discover(sso.clone(), secret).await?;
     Ok(match step {
         "start" => {

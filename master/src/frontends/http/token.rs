@@ -27,8 +27,8 @@ const RECHECK: Duration = Duration::from_secs(1);
 
 /// Returns whether the web UI shows its own sign-in form. Otherwise the browser asks for a password.
 pub(crate) fn has_form(master: &Master) -> bool {
-    let platform = &master.committed.machines().scheduler.platform;
-    platform.nodes.is_managed() || platform.people.sso().is_some()
+    master.access.is_managed()
+        || master.committed.machines().scheduler.platform.people.sso().is_some()
 }
 
 /// Returns whether the web UI sent a request.

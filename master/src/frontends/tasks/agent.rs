@@ -102,12 +102,7 @@ impl<'a> Link<'a> {
         request: Builder,
         body: Body,
     ) -> Result<Response<Incoming>, ApiError> {
-        let credentials = if self.master.committed.machines().scheduler.platform.nodes.is_managed()
-        {
-            None
-        } else {
-            self.probe().await?
-        };
+        let credentials = if self.master.access.is_managed() { None } else { self.probe().await? };
         self.exchange(request, credentials, body).await
     }
 

@@ -49,11 +49,7 @@ pub(crate) async fn handle(
         error = token::end(&master.access, parts) => Err(error.into()),
     };
     let mut response = served.unwrap_or_else(ApiError::into_response);
-    let need = if master.committed.machines().scheduler.platform.nodes.is_managed() {
-        "required"
-    } else {
-        "optional"
-    };
+    let need = if master.access.is_managed() { "required" } else { "optional" };
     response.headers_mut().insert(RELAY, HeaderValue::from_static(need));
     response
 }
