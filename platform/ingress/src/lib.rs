@@ -1,1 +1,19 @@
-//! The HTTP proxy of the ingress, and its ACME client.
+//! The ingress: an HTTP proxy, the process that it runs in, and the certificates that it serves.
+//!
+//! The modules are layers, lowest first:
+//!
+//! - [`config`], [`report`]: what a proxy receives and returns. Proxies of different releases exchange them.
+//! - [`statistics`], [`api`]: the sum of the reports, and the bodies of the masters' routes.
+//! - [`certificates`], [`acme`]: signing, checking and ordering certificates.
+//! - [`proxy`]: serves connections.
+//! - [`process`]: runs a proxy beside an agent, and replaces it without closing its sockets.
+#![forbid(unsafe_code)]
+
+pub mod acme;
+pub mod api;
+pub mod certificates;
+pub mod config;
+pub mod process;
+pub mod proxy;
+pub mod report;
+pub mod statistics;

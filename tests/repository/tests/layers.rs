@@ -34,6 +34,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("scheduler/api", "types views routes openapi dispatch change"),
     ("platform/compose", "node yaml syntax model load translate"),
     ("platform/identity", "token session api oidc contexts"),
+    ("platform/ingress", "config report statistics api certificates acme proxy process"),
     ("journal", "runtime types storage reader raft service"),
     ("libmesos", "runtime transport state executor scheduler java"),
     ("master", "config auth telemetry wire views quorum leader sessions service frontends run"),

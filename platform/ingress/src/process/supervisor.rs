@@ -1,0 +1,201 @@
+//! The agent's part: keeps the ports open, one current proxy running, and all proxies configured.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+
+use super::control::Identity;
+use super::link::{self, Link};
+use super::tallies::Tallies;
+use crate::config::{self, Config};
+use crate::proxy::{Listeners, listen};
+use crate::report::{Activity, Report};
+
+/// The time between reports, and between attempts to open a port or start a proxy.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The time between reports after a change, while a withdrawn instance has requests or a proxy is missing.
+const SHORT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How an agent runs its proxies.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Holds the control sockets. It is created when the first proxy starts.
+    pub directory: PathBuf,
+    pub executable: PathBuf,
+    /// The address of the ports.
+    pub address: IpAddr,
+    pub threads: usize,
+    /// Receives the id of each new process, on a thread that may block.
+    pub on_start: fn(u32),
+}
+
+/// Runs a proxy whenever the configuration has settings, and passes each changed report to `publish`.
+///
+/// While the configuration is `None`, running proxies keep the one that they have. So do they after this function has
+/// returned, which it does when the sender is dropped.
+pub async fn supervise(
+    options: Options,
+    mut configs: watch::Receiver<Option<Arc<Config>>>,
+    publish: impl Fn(&Report),
+) {
+    let file = std::fs::metadata(&options.executable);
+    let build =
+        file.map(|it| format!("{}:{}:{}", it.ino(), it.size(), it.mtime())).unwrap_or_default();
+    let mut supervisor = Supervisor {
+        options,
+        build,
+        listeners: Listeners::default(),
+        links: Vec::new(),
+        started: None,
+        tallies: Tallies::default(),
+    };
+    let mut published = Report::default();
+    loop {
+        let config = configs.borrow_and_update().clone();
+        let mut pause = Duration::MAX;
+        if let Some(config) = config {
+            let report = supervisor.reconcile(&config).await;
+            for problem in report.problems.iter().filter(|it| !published.problems.contains(it)) {
+                tracing::warn!("{problem}");
+            }
+            if !config.is_empty() || !supervisor.links.is_empty() {
+                let is_settled =
+                    report.busy.is_empty() && report.version == config::version(&config);
+                pause = if is_settled { INTERVAL } else { SHORT_INTERVAL };
+            }
+            if report != published {
+                publish(&report);
+                published = report;
+            }
+        }
+        if let Ok(Err(_)) = tokio::time::timeout(pause, configs.changed()).await {
+            return;
+        }
+    }
+}
+
+struct Supervisor {
+    options: Options,
+    build: String,
+    /// The agent keeps them open, so that connections wait in their queues while a crashed proxy is replaced.
+    listeners: Listeners,
+    links: Vec<Link>,
+    started: Option<Instant>,
+    tallies: Tallies,
+}
+
+impl Supervisor {
+    async fn reconcile(&mut self, config: &Arc<Config>) -> Report {
+        let mut problems = Vec::new();
+        let (inherited, mut is_complete) = self.connect().await;
+        let ports = config::settings(config).map(|it| [it.http_port, it.https_port]);
+        self.open_ports(ports, inherited, &mut problems);
+        let address = |it: &Option<TcpListener>| it.as_ref()?.local_addr().ok();
+        let addresses = self.listeners.each_ref().map(address);
+        let identity =
+            Identity { build: self.build.clone(), threads: self.options.threads, addresses };
+        let is_current = |it: &Link| it.hello.identity == identity && !it.hello.is_retired;
+        let is_needed = addresses.iter().any(Option::is_some);
+        if is_needed && !self.links.iter().any(is_current) {
+            if let Err(error) = self.start(&identity) {
+                problems.push(format!("cannot start the proxy: {error}"));
+            }
+            is_complete &= self.connect().await.1;
+        }
+        let current = self.links.iter().position(is_current);
+        if is_needed && current.is_none() {
+            problems.push(format!(
+                "the proxy is not running; see {}",
+                self.options.directory.display()
+            ));
+        }
+        let mut all = Activity::default();
+        for (index, mut link) in std::mem::take(&mut self.links).into_iter().enumerate() {
+            let retires = current.map_or(!is_needed, |it| it != index);
+            match link.exchange(config, retires).await {
+                Ok(activity) => {
+                    all.merge(activity);
+                    self.links.push(link);
+                }
+                Err(_) => is_complete = false,
+            }
+        }
+        Report {
+            version: config::version(config).filter(|_| is_complete),
+            busy: all.busy,
+            traffic: self.tallies.add(all.traffic),
+            connections: all.connections,
+            ports: addresses.iter().flatten().map(SocketAddr::port).collect(),
+            problems,
+        }
+    }
+
+    /// Connects to the proxies that have no link. Returns their sockets, and whether every proxy now has a link.
+    async fn connect(&mut self) -> (Vec<TcpListener>, bool) {
+        let (mut inherited, mut is_complete) = (Vec::new(), true);
+        for name in link::sockets(&self.options.directory) {
+            if self.links.iter().any(|it| it.name == name) {
+                continue;
+            }
+            match Link::open(&self.options.directory, name).await {
+                Ok((link, listeners)) => {
+                    self.links.push(link);
+                    inherited.extend(listeners);
+                }
+                Err(error) => is_complete &= error.kind() == io::ErrorKind::ConnectionRefused,
+            }
+        }
+        (inherited, is_complete)
+    }
+
+    fn open_ports(
+        &mut self,
+        ports: Option<[u16; 2]>,
+        mut open: Vec<TcpListener>,
+        problems: &mut Vec<String>,
+    ) {
+        open.extend(std::mem::take(&mut self.listeners).into_iter().flatten());
+        let ip = self.options.address;
+        for (slot, port) in self.listeners.iter_mut().zip(ports.into_iter().flatten()) {
+            let is_wanted = |it: SocketAddr| {
+                it.port() == port
+                    && (it.ip() == ip || it.ip().is_unspecified() && ip.is_unspecified())
+            };
+            *slot = match open.iter().position(|it| it.local_addr().is_ok_and(is_wanted)) {
+                Some(index) => Some(open.swap_remove(index)),
+                None => listen((ip, port).into())
+                    .inspect_err(|it| problems.push(explain(port, it)))
+                    .ok(),
+            };
+        }
+    }
+
+    fn start(&mut self, identity: &Identity) -> io::Result<()> {
+        if self.started.is_some_and(|it| it.elapsed() < INTERVAL) {
+            return Ok(());
+        }
+        self.started = Some(Instant::now());
+        let Options { directory, executable, on_start, .. } = self.options.clone();
+        if let Some(pid) = link::spawn((&executable, &directory), identity, &self.listeners)? {
+            tracing::info!(pid, "started the ingress proxy");
+            tokio::task::spawn_blocking(move || on_start(pid));
+        }
+        Ok(())
+    }
+}
+
+fn explain(port: u16, error: &io::Error) -> String {
+    let cause = match error.kind() {
+        io::ErrorKind::AddrInUse => "another program uses it; stop that program, or".to_owned(),
+        io::ErrorKind::PermissionDenied => "only root may use it;".to_owned(),
+        _ => format!("{error}; check --ingress-address, or"),
+    };
+    format!(
+        "cannot listen on port {port}: {cause} choose other ports with `mesolith ingress configure`"
+    )
+}

@@ -1,0 +1,195 @@
+//! Serves one client connection, and enforces its timeouts.
+//!
+//! Between requests, an HTTP/1 connection is taken back from hyper, whose buffers would be most of its memory.
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use tokio::io::{self, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::client::{Client, Tunnel};
+use super::forward::respond;
+use super::limits::{HEAD_BYTES_MAX, STREAMS_MAX};
+use super::upstream::LocalExecutor;
+use super::wire::{Stream, Wire};
+
+/// The start of an HTTP/2 connection.
+const PREFACE: &[u8] = b"PRI * HTTP/2.0";
+const REQUEST_TIMEOUT: &[u8] =
+    b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+/// The time until the first check of an HTTP/1 connection, and between checks while requests arrive.
+const CHECKS: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
+/// How long a closing connection is still read. Unread data would reset it, and destroy the last response.
+const LINGER: Duration = Duration::from_secs(2);
+
+pub(super) async fn serve(socket: TcpStream, client: Rc<Client>) {
+    let Some(mut wire) = Box::pin(open(socket, client)).await else { return };
+    if !wire.is_http1 {
+        return Box::pin(serve_http2(wire)).await;
+    }
+    while let Some(idle) = Box::pin(serve_http1(wire)).await {
+        wire = idle;
+        let limit = wire.client.shared.limits.idle;
+        if wire.pending.is_empty() && timeout(limit, wire.read_ahead()).await != Ok(true) {
+            return Box::pin(close(wire.stream, b"")).await;
+        }
+    }
+}
+
+/// Completes the TLS handshake, and finds the version of HTTP.
+async fn open(socket: TcpStream, client: Rc<Client>) -> Option<Wire> {
+    let limit = client.shared.limits.head;
+    let opening = async move {
+        let mut is_http1 = true;
+        let stream: Box<dyn Stream> = if client.is_tls {
+            let stream = Box::pin(client.shared.acceptor.accept(socket)).await.ok()?;
+            is_http1 = stream.get_ref().1.alpn_protocol() != Some(b"h2");
+            Box::new(stream)
+        } else {
+            Box::new(socket)
+        };
+        let mut wire = Wire { stream, pending: Bytes::new(), client, is_http1 };
+        while wire.is_http1 && PREFACE.starts_with(&wire.pending) {
+            wire.read_ahead().await.then_some(())?;
+            wire.is_http1 = !wire.pending.starts_with(PREFACE);
+        }
+        Some(wire)
+    };
+    timeout(limit, opening).await.ok()?
+}
+
+/// Measures for how long a condition has held while a counter stood still.
+#[derive(Default)]
+struct Standstill(Option<(u64, Instant)>);
+
+impl Standstill {
+    fn observe(&mut self, holds: bool, counter: u64) -> Duration {
+        let same = self.0.filter(|(seen, _)| *seen == counter);
+        self.0 = holds.then(|| same.unwrap_or_else(|| (counter, Instant::now())));
+        self.0.map_or(Duration::ZERO, |(_, since)| since.elapsed())
+    }
+
+    /// Returns whether the client has accepted nothing for too long.
+    fn is_not_reading(&mut self, client: &Client) -> bool {
+        let is_waiting = client.is_blocked.get() || client.undelivered.get() > 0;
+        self.observe(is_waiting, client.progress.get()) > client.shared.limits.send
+    }
+}
+
+/// Why hyper no longer serves an HTTP/1 connection.
+enum Pause {
+    Idle,
+    SlowHead,
+    Ended,
+}
+
+/// Serves requests until the connection is idle, and then returns it.
+async fn serve_http1(wire: Wire) -> Option<Wire> {
+    let client = wire.client.clone();
+    let (limits, first) = (client.shared.limits, client.requests.get());
+    let mut connection = http1::Builder::new()
+        .header_read_timeout(None)
+        .max_header_size(HEAD_BYTES_MAX)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .writev(false)
+        .serve_connection(TokioIo::new(wire), service_fn(|it| respond(&client, it)));
+    let (mut check, mut seen) = (pin!(sleep(CHECKS[0])), first + 1);
+    let (mut reading, mut head) = (Standstill::default(), Standstill::default());
+    let pause = loop {
+        tokio::select! {
+            biased;
+            _ = &mut connection => break Pause::Ended,
+            () = &mut check => {}
+        }
+        let (requests, has_head) = (client.requests.get(), !client.head.borrow().is_empty());
+        let is_between = client.active.get() == 0 && !client.is_blocked.get();
+        let is_quiet = requests <= std::mem::replace(&mut seen, requests);
+        if is_between && is_quiet && !has_head {
+            break Pause::Idle;
+        } else if head.observe(is_between && has_head, requests) > limits.head {
+            break Pause::SlowHead;
+        } else if reading.is_not_reading(&client) {
+            return None;
+        }
+        check.as_mut().reset(Instant::now() + if is_quiet { limits.head / 10 } else { CHECKS[1] });
+    };
+    let http1::Parts { io, read_buf, .. } = connection.into_parts();
+    let mut wire = io.into_inner();
+    wire.pending = [&read_buf[..], &wire.pending[..]].concat().into();
+    client.head.take();
+    match (pause, client.tunnel.take()) {
+        (Pause::Ended, Some(tunnel)) => Box::pin(join(wire, *tunnel)).await,
+        (Pause::Ended, None) => close(wire.stream, b"").await,
+        (Pause::SlowHead, _) => close(wire.stream, REQUEST_TIMEOUT).await,
+        (Pause::Idle, _) => return Some(wire),
+    }
+    None
+}
+
+/// Sends the last bytes, and waits for the client to close its side.
+async fn close(mut stream: Box<dyn Stream>, last: &[u8]) {
+    let closing = async {
+        stream.write_all(last).await?;
+        // hyper may have done so already.
+        let _ = stream.shutdown().await;
+        io::copy(&mut stream, &mut io::sink()).await
+    };
+    let _ = timeout(LINGER, closing).await;
+}
+
+/// Copies in both directions after a switch of protocols, until one side ends and the other has had time to.
+async fn join(mut wire: Wire, tunnel: Tunnel) {
+    let Ok(instance) = tunnel.upgrade.await else { return };
+    let limit = wire.client.shared.limits.head;
+    wire.is_http1 = false;
+    let (mut from_client, mut to_client) = io::split(wire);
+    let (mut from_instance, mut to_instance) = io::split(TokioIo::new(instance));
+    let mut upward = pin!(async {
+        let _ = io::copy(&mut from_client, &mut to_instance).await;
+        to_instance.shutdown().await
+    });
+    let mut downward = pin!(async {
+        let _ = io::copy(&mut from_instance, &mut to_client).await;
+        to_client.shutdown().await
+    });
+    let _ = tokio::select! {
+        _ = &mut upward => timeout(limit, downward).await,
+        _ = &mut downward => timeout(LINGER, upward).await,
+    };
+}
+
+async fn serve_http2(wire: Wire) {
+    let client = wire.client.clone();
+    let limits = client.shared.limits;
+    let mut connection = pin!(
+        http2::Builder::new(LocalExecutor)
+            .max_concurrent_streams(STREAMS_MAX)
+            .max_header_list_size(HEAD_BYTES_MAX as u32)
+            .max_send_buf_size(HEAD_BYTES_MAX)
+            .serve_connection(TokioIo::new(wire), service_fn(|it| respond(&client, it)))
+    );
+    let (mut reading, mut idle) = (Standstill::default(), Standstill::default());
+    let mut is_closing = false;
+    loop {
+        let requests = client.requests.get();
+        let quiet = idle.observe(client.active.get() == 0, requests);
+        let limit = if requests == 0 { limits.head } else { limits.idle };
+        if quiet > limit + limits.head || reading.is_not_reading(&client) {
+            return;
+        }
+        if !is_closing && (quiet > limit || client.shared.is_retired.get()) {
+            is_closing = true;
+            connection.as_mut().graceful_shutdown();
+        }
+        if timeout(limits.head / 2, &mut connection).await.is_ok() {
+            return;
+        }
+    }
+}

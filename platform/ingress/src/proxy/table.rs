@@ -1,0 +1,178 @@
+//! A worker's routing table, which chooses the instance for a request.
+
+use std::cell::{Cell, RefCell};
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
+use std::net::SocketAddr;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::upstream::Upstream;
+use crate::config::{Config, Endpoint, Entry, Route, Service, Settings};
+use crate::report::{Activity, Traffic};
+
+/// The configuration in the form that requests use.
+#[derive(Default)]
+pub(super) struct Table {
+    pub(super) settings: Settings,
+    /// The responses to ACME challenges, by token.
+    pub(super) challenges: HashMap<String, String>,
+    /// The longest prefix comes first.
+    hosts: HashMap<String, Vec<Rc<Target>>>,
+    /// The targets of each entry, which keep their state while the entry does not change.
+    services: HashMap<String, (Arc<Entry>, Vec<Rc<Target>>)>,
+    /// By instance, address and protocol. Includes those that only running requests hold.
+    upstreams: HashMap<(String, SocketAddr, bool), Weak<Upstream>>,
+    /// The instances of `upstreams` that are not in the configuration.
+    withdrawn: HashSet<String>,
+    traffic: HashMap<String, Rc<RefCell<Traffic>>>,
+}
+
+/// A route with its instances. A request must not hold it while it waits, because that would keep all of them busy.
+pub(super) struct Target {
+    pub(super) rule: Rc<Rule>,
+    stable: Group,
+    canaries: Group,
+    /// Grows by the canaries' percentage with each request. They get the request that completes 100.
+    credit: Cell<u16>,
+}
+
+/// A route without its instances.
+pub(super) struct Rule {
+    pub(super) route: Route,
+    pub(super) traffic: Rc<RefCell<Traffic>>,
+}
+
+#[derive(Default)]
+struct Group {
+    members: Vec<Rc<Upstream>>,
+    next: Cell<usize>,
+}
+
+impl Table {
+    pub(super) fn update(&mut self, config: &Config) {
+        let mut earlier = std::mem::take(&mut self.services);
+        let (mut hosts, mut instances) = (HashMap::<_, Vec<Rc<Target>>>::new(), HashSet::new());
+        self.challenges.clear();
+        for (key, entry) in config {
+            match &**entry {
+                Entry::Settings(settings) => self.settings.clone_from(settings),
+                Entry::Challenge { token, response } => {
+                    self.challenges.insert(token.clone(), response.clone());
+                }
+                Entry::Service(service) => {
+                    let same = earlier.remove(key).filter(|(it, _)| Arc::ptr_eq(it, entry));
+                    let targets = same.map_or_else(|| self.targets(service), |(_, it)| it);
+                    for target in &targets {
+                        hosts
+                            .entry(target.rule.route.host.clone())
+                            .or_default()
+                            .push(target.clone());
+                    }
+                    let endpoints = service.routes.iter().flat_map(|it| &it.endpoints);
+                    instances.extend(endpoints.map(|it| &it.instance));
+                    self.services.insert(key.clone(), (entry.clone(), targets));
+                }
+                Entry::Version(_) | Entry::Certificate(_) => {}
+            }
+        }
+        hosts.values_mut().for_each(|it| it.sort_by_key(|it| Reverse(it.rule.route.prefix.len())));
+        self.hosts = hosts;
+        let known = self.upstreams.keys().map(|(instance, ..)| instance);
+        self.withdrawn = known.filter(|it| !instances.contains(it)).cloned().collect();
+    }
+
+    fn targets(&mut self, service: &Service) -> Vec<Rc<Target>> {
+        let traffic = self.traffic.entry(service.id.clone()).or_default().clone();
+        let target = |route: &Route| {
+            let (mut stable, mut canaries) = (Group::default(), Group::default());
+            for endpoint in &route.endpoints {
+                let is_apart = endpoint.is_canary && route.canary_percent.is_some();
+                let group = if is_apart { &mut canaries } else { &mut stable };
+                group.members.push(self.upstream(endpoint, route.is_h2c));
+            }
+            let route = Route { endpoints: Vec::new(), ..route.clone() };
+            let rule = Rc::new(Rule { route, traffic: traffic.clone() });
+            Rc::new(Target { rule, stable, canaries, credit: Cell::new(0) })
+        };
+        service.routes.iter().map(target).collect()
+    }
+
+    fn upstream(&mut self, endpoint: &Endpoint, is_h2c: bool) -> Rc<Upstream> {
+        let key = (endpoint.instance.clone(), endpoint.address, is_h2c);
+        let known = self.upstreams.entry(key).or_default();
+        let upstream = known.upgrade();
+        let upstream = upstream.unwrap_or_else(|| Rc::new(Upstream::new(endpoint.address, is_h2c)));
+        *known = Rc::downgrade(&upstream);
+        upstream
+    }
+
+    /// Finds the route with the longest prefix of a path. A wildcard applies only to a host without routes of its own.
+    pub(super) fn find(&self, host: &str, path: &str) -> Option<&Target> {
+        let wildcard = || self.hosts.get(&format!("*.{}", host.split_once('.')?.1));
+        let is_below = |it: &&Rc<Target>| {
+            let rest = path.strip_prefix(it.rule.route.prefix.as_str());
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || path == "*")
+        };
+        self.hosts.get(host).or_else(wildcard)?.iter().find(is_below).map(AsRef::as_ref)
+    }
+
+    /// Finds the current instances of a route that a request matched earlier.
+    pub(super) fn find_again(&self, rule: &Rule) -> Option<&Target> {
+        let targets = self.hosts.get(&rule.route.host)?;
+        let is_same = |it: &&Rc<Target>| {
+            let (new, old) = (&it.rule.route, &rule.route);
+            new.prefix == old.prefix && new.is_h2c == old.is_h2c
+        };
+        targets.iter().find(is_same).map(AsRef::as_ref)
+    }
+
+    /// Returns the busy instances, and takes the counts.
+    pub(super) fn activity(&mut self) -> Activity {
+        self.upstreams.retain(|_, it| it.strong_count() > 0);
+        let known = self.upstreams.keys().map(|(instance, ..)| instance);
+        let busy = known.filter(|it| self.withdrawn.contains(*it)).cloned().collect();
+        let counted = self.traffic.iter().filter(|(_, it)| it.borrow().requests() > 0);
+        let traffic = counted.map(|(id, it)| (id.clone(), it.take())).collect();
+        self.traffic.retain(|_, it| Rc::strong_count(it) > 1);
+        Activity { busy, traffic, connections: 0 }
+    }
+
+    pub(super) fn close_idle_connections(&self) {
+        let now = Instant::now();
+        self.upstreams
+            .values()
+            .filter_map(Weak::upgrade)
+            .for_each(|it| it.close_idle_connections(now));
+    }
+}
+
+impl Target {
+    /// Chooses the next instance that the request has not tried, and an avoided one only if there is no other.
+    pub(super) fn choose(&self, now: Instant, tried: &[SocketAddr]) -> Option<Rc<Upstream>> {
+        let mut groups = [&self.stable, &self.canaries];
+        if tried.is_empty() && !self.canaries.members.is_empty() {
+            let credit = self.credit.get() + u16::from(self.rule.route.canary_percent.unwrap_or(0));
+            self.credit.set(credit % 100);
+            groups.rotate_left(usize::from(credit >= 100));
+        }
+        let next = |is_desperate: bool| {
+            let is_usable = |it: &Upstream| {
+                !tried.contains(&it.address) && (is_desperate || !it.is_avoided(now))
+            };
+            groups.iter().find_map(|it| it.next(is_usable))
+        };
+        next(false).or_else(|| next(true))
+    }
+}
+
+impl Group {
+    fn next(&self, is_usable: impl Fn(&Upstream) -> bool) -> Option<Rc<Upstream>> {
+        let (start, count) = (self.next.get(), self.members.len());
+        let mut order = (start..start + count).map(|it| it % count);
+        let index = order.find(|it| is_usable(&self.members[*it]))?;
+        self.next.set(index + 1);
+        Some(self.members[index].clone())
+    }
+}

@@ -1,0 +1,6 @@
+//! Tests the proxy through real sockets.
+
+mod bad_input;
+mod balancing;
+mod fixture;
+mod protocols;
