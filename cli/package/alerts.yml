@@ -121,6 +121,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires within 14 days"
+      - alert: MesolithIngressCertificateExpiring
+        expr: (mesolith_ingress_certificate_expiry_seconds > 0) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.host }} expires within 14 days"
+      - alert: MesolithIngressOrderFailing
+        expr: mesolith_ingress_certificate_failures >= 4
+        labels: {severity: warning}
+        annotations:
+          summary: "The ACME orders for {{ $labels.host }} fail; see mesolith ingress show"
+      - alert: MesolithIngressHostFailing
+        expr: mesolith_ingress_problems > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The ingress of {{ $labels.hostname }} does not serve all its ports; see mesolith ingress show"
       - alert: MesolithReloadFailed
         expr: mesolith_security_last_reload_failed == 1
         labels: {severity: warning}

@@ -34,6 +34,8 @@ from scenarios import (
     groups,
     hosts,
     image_versions,
+    ingress,
+    ingress_local,
     jobs,
     kill,
     leave,
@@ -149,6 +151,8 @@ SCENARIOS = {
     "postgres": services.run_postgres,
     "marathon-client": marathon_client.run,
     "load-balancing": load_balancing.run,
+    "ingress": ingress.run,
+    "ingress-local": ingress_local.run,
     "jobs": jobs.run,
     "preemption": jobs.run_preemption,
     "sessions": sessions.run,
@@ -186,6 +190,7 @@ SCENARIOS = {
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
 ON_REQUEST |= {"nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
+ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec}
 
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)

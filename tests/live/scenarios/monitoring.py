@@ -45,7 +45,8 @@ def run(mesolith: str, rng: random.Random) -> None:
         assert float(samples['journal_commit_duration_seconds_bucket{le="+Inf"}']) > 0
         missing = set(re.findall(r"mesolith_(\w+)", ALERTS.read_text())) - {name.split("{")[0] for name in samples}
         # This series exists only while an agent is unhealthy. The agent-health scenario checks it.
-        assert missing == {"master_agent_unhealthy"}, missing
+        # Those of the ingress exist only with a route. The ingress-local scenario checks them.
+        assert {it for it in missing if not it.startswith("ingress_")} == {"master_agent_unhealthy"}, missing
         check_alerts(Path(cluster.directory))
 
 

@@ -4,9 +4,10 @@ import { request } from "../api";
 import { Action } from "../components/action";
 import { Badge, Card, Header, Load, Meter, Properties, Tabs, Time } from "../components/basics";
 import { Definition, DefinitionField, Field, paged, useWorkloads } from "../components/builtin";
+import { Ingress } from "../components/ingress";
 import { type Column, Rows, Table } from "../components/table";
 import { sentence } from "../format";
-import { link } from "../router";
+import { link, route as currentRoute } from "../router";
 import { Events } from "./history";
 
 interface Summary {
@@ -47,6 +48,7 @@ interface Version {
 interface Service extends Summary {
   frameworkId: string;
   definition: object;
+  template: { routes?: object[] };
   instances: Instance[];
   versions: Version[];
   deployments: { version: string; state: string; cause: string | null }[];
@@ -235,6 +237,7 @@ export function ServicePage({ path }: { path: string[] }): VNode {
               ),
             }}
           />
+          {service.template.routes && !currentRoute().query.at && <Ingress id={service.id} />}
           <Tabs
             tabs={[
               ["instances", "Instances", <Instances service={service} />],

@@ -1,0 +1,149 @@
+"""Compares the ingress's proxy with HAProxy: requests per second, latency and CPU time with keep-alive, and the memory of idle connections.
+
+Both have one thread and the same nginx behind them, and short rounds alternate between them. Needs Debian's `haproxy`, `nginx-light`,
+`wrk` and `nghttp2-client`.
+"""
+
+import argparse
+import contextlib
+import os
+import re
+import resource
+import socket
+import ssl
+import statistics
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "live"))
+
+from cluster import free_ports
+from daemons import cli, wait, workspace
+from web.pebble import self_signed
+
+CONNECTIONS = 64
+IDLE_CONNECTIONS = 10_000
+NGINX = """daemon off; master_process off; pid nginx.pid; error_log stderr; events {{ worker_connections 4096; }}
+http {{ access_log off; keepalive_requests 1000000000; server {{ listen 127.0.0.1:{port}; return 200 "{body}"; }} }}"""
+# It does the work that the ingress does: it routes by host, and replaces the headers that name the client.
+HAPROXY = """global
+  nbthread 1
+  maxconn {connections}
+  ulimit-n {files}
+  no strict-limits
+defaults
+  mode http
+  timeout connect 2s
+  timeout client 75s
+  timeout server 300s
+frontend in
+  bind 127.0.0.1:{http}
+  bind 127.0.0.1:{https} ssl crt {pem} alpn h2,http/1.1
+  http-request set-header x-forwarded-for %[src]
+  http-request set-header x-real-ip %[src]
+  http-request set-header x-forwarded-host %[req.hdr(host)]
+  http-request set-header x-forwarded-proto %[ssl_fc,iif(https,http)]
+  use_backend out if {{ req.hdr(host),field(1,:) -i localhost }}
+backend out
+  http-reuse always
+  server one 127.0.0.1:{instance}
+"""
+
+
+class Proxy:
+    """One of the two, on the last CPU. Everything else runs on the others."""
+
+    def __init__(self, name: str, standalone: str, directory: Path, instance: int) -> None:
+        self.name, self.http = name, free_ports(2)
+        self.https, pem = self.http + 1, directory / "both.pem"
+        if name == "HAProxy":
+            files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+            text = HAPROXY.format(connections=IDLE_CONNECTIONS + 100, files=files, http=self.http, https=self.https, pem=pem, instance=instance)
+            (directory / "haproxy.cfg").write_text(text)
+            command = ["haproxy", "-q", "-f", directory / "haproxy.cfg"]
+        else:
+            command = [standalone, str(self.http), str(self.https), "1", pem, f"127.0.0.1:{instance}"]
+        self.process = subprocess.Popen(["taskset", "-c", str(os.cpu_count() - 1), *command])
+        wait(name, lambda: socket.create_connection(("127.0.0.1", self.https)).close() is None)
+
+    def cpu_seconds(self) -> float:
+        return sum(int(it.read_text().split()[0]) for it in Path(f"/proc/{self.process.pid}/task").glob("*/schedstat")) / 1e9
+
+    def resident_mb(self) -> float:
+        return int(re.search(r"VmRSS:\s*(\d+)", Path(f"/proc/{self.process.pid}/status").read_text())[1]) / 1024
+
+    def close(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+
+def load(proxy: Proxy, protocol: str, seconds: int, log: Path) -> tuple[float, float, float]:
+    """Returns the requests per second, the 99th percentile in milliseconds, and the proxy's CPU time per request in microseconds."""
+    url = f"http://localhost:{proxy.http}/" if protocol == "HTTP/1.1" else f"https://localhost:{proxy.https}/"
+    before = proxy.cpu_seconds()
+    if protocol.startswith("HTTP/2"):
+        log.unlink(missing_ok=True)
+        cli("h2load", f"-D{seconds}", "-c8", f"-m{CONNECTIONS // 8}", f"--log-file={log}", f"--connect-to=127.0.0.1:{proxy.https}", url)
+        rows = [line.split() for line in log.read_text().splitlines()]
+        assert {it[1] for it in rows} == {"200"}
+        count, p99 = len(rows), statistics.quantiles((int(it[2]) for it in rows), n=100)[98] / 1000
+    else:
+        text = cli("wrk", "-t1", f"-c{CONNECTIONS}", f"-d{seconds}s", "--latency", url).stdout
+        assert "Non-2xx" not in text and "Socket errors" not in text, text
+        value, unit = re.search(r"99%\s+([\d.]+)(\w+)", text).groups()
+        count, p99 = int(re.search(r"(\d+) requests in", text)[1]), float(value) * {"us": 0.001, "ms": 1, "s": 1000}[unit]
+    return count / seconds, p99, (proxy.cpu_seconds() - before) / count * 1e6
+
+
+def idle_memory(proxy: Proxy, uses_tls: bool) -> float:
+    """Returns the resident memory with connections that have each had one request."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    with contextlib.ExitStack() as stack:
+        for _ in range(IDLE_CONNECTIONS):
+            connection = socket.create_connection(("127.0.0.1", proxy.https if uses_tls else proxy.http))
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            connection = stack.enter_context(context.wrap_socket(connection, server_hostname="localhost") if uses_tls else connection)
+            connection.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            assert connection.recv(4096).startswith(b"HTTP/1.1 200")
+        time.sleep(2)
+        assert len(os.listdir(f"/proc/{proxy.process.pid}/fd")) > IDLE_CONNECTIONS
+        return proxy.resident_mb()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("standalone", help="the example `standalone` of the crate `ingress`, built with --release")
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=int, default=2, help="the duration of one run")
+    parser.add_argument("--no-memory", action="store_true", help="skip the idle connections")
+    arguments = parser.parse_args()
+    resource.setrlimit(resource.RLIMIT_NOFILE, (min(resource.getrlimit(resource.RLIMIT_NOFILE)[1], 1 << 16),) * 2)
+    os.sched_setaffinity(0, range(max(os.cpu_count() - 1, 1)))
+    with workspace(arguments.standalone) as directory:
+        (directory / "both.pem").write_text("".join(it.read_text() for it in self_signed(directory / "localhost", "DNS:localhost")))
+        instance = free_ports(1)
+        (directory / "nginx.conf").write_text(NGINX.format(port=instance, body="x" * 1024))
+        subprocess.Popen(["nginx", "-p", directory, "-c", "nginx.conf", "-e", "stderr"])
+        wait("nginx", lambda: socket.create_connection(("127.0.0.1", instance)).close() is None)
+        proxies = [Proxy(name, arguments.standalone, directory, instance) for name in ("Mesolith", "HAProxy")]
+        for protocol in ("HTTP/1.1", "HTTP/1.1, TLS", "HTTP/2, TLS")[: 3 * arguments.rounds]:
+            rounds = [[load(it, protocol, arguments.seconds, directory / "h2load.log") for it in proxies] for _ in range(arguments.rounds)]
+            for index, measure in enumerate(("requests per second", "p99 in ms", "CPU per request in µs")):
+                own, peer = (statistics.median(it[side][index] for it in rounds) for side in (0, 1))
+                ratios = sorted(it[0][index] / it[1][index] for it in rounds)
+                ratio = f"{statistics.median(ratios):.2f} ({ratios[0]:.2f}–{ratios[-1]:.2f})"
+                print(f"{protocol}: {measure}: {own:,.1f}; HAProxy {peer:,.1f}; ratio {ratio}", flush=True)
+        for uses_tls in () if arguments.no_memory else (False, True):
+            sizes = []
+            for name in "Mesolith", "HAProxy":
+                with contextlib.closing(Proxy(name, arguments.standalone, directory, instance)) as proxy:
+                    sizes.append(idle_memory(proxy, uses_tls))
+            print(f"idle connections{', TLS' * uses_tls}: MB: {sizes[0]:.1f}; HAProxy {sizes[1]:.1f}; ratio {sizes[0] / sizes[1]:.2f}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,154 @@
+"""The ingress of one host: a port in use, host names, certificates, canaries, withdrawal, upgrades of the proxy, and h2spec."""
+
+import contextlib
+import json
+import os
+import random
+import re
+import shutil
+import socket
+import subprocess
+from pathlib import Path
+from unittest import SkipTest, mock
+
+from cluster import Cluster, descendants, free_ports, is_running, kill
+from daemons import cli, get, wait
+from web.clients import Load, Site, WebSocket, application, exchange
+from web.pebble import self_signed
+
+from scenarios.monitoring import ALERTS
+
+
+class Local:
+    """A local cluster whose ingress has free ports."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.directory, self.http = cluster, Path(cluster.directory), free_ports(2)
+        self.command, self.https = f"{application(self.directory)} $PORT", self.http + 1
+        self.run("ingress", "configure", f"--http-port={self.http}", f"--https-port={self.https}")
+
+    def run(self, *words: str | Path, status: int = 0) -> str:
+        result = cli(self.cluster.mesolith, *words, status=status, env=os.environ | {"MESOLITH_MASTER": self.cluster.addresses()[0]})
+        return result.stdout + result.stderr
+
+    def deploy(self, service: str, *flags: str, status: int = 0) -> str:
+        return self.run("service", "run", service, *flags, "--", self.command, status=status)
+
+    def site(self, name: str, ca: str | None = None) -> Site:
+        return Site(name, "127.0.0.1", self.https, ca)
+
+    def instances(self, service: str) -> dict[str, str]:
+        return {it["id"]: it["state"] for it in json.loads(self.run("service", "show", service, "--json"))["instances"]}
+
+
+def proxies() -> list[int]:
+    def is_proxy(pid: int) -> bool:
+        with contextlib.suppress(OSError):
+            return b"\0ingress-proxy\0" in Path(f"/proc/{pid}/cmdline").read_bytes()
+        return False
+
+    return list(filter(is_proxy, descendants()))
+
+
+def run(mesolith: str, rng: random.Random) -> None:
+    with Cluster(mesolith, masters=1, agents=1) as cluster:
+        local = Local(cluster)
+        assert not proxies()
+        with socket.create_server(("127.0.0.1", local.https)):
+            assert f"cannot listen on port {local.https}: another program" in local.deploy("shop/web", "--host=shop.test", "-eVERSION=1")
+        site = local.site("shop.test", local.run("ingress", "ca"))
+        wait("the free port", lambda: site.get() == (200, "1 127.0.0.1 /"))
+        assert local.site("unknown.example.org").get()[0] == 404
+        check_names(local)
+        check_certificates(local, site)
+        check_update(local, site)
+        check_statistics(local)
+        check_proxy_processes(local, site)
+
+
+def check_names(local: Local) -> None:
+    local.run("namespace", "create", "blog")
+    assert "belongs to the namespace 'shop'" in local.deploy("blog/web", "--host=shop.test/blog", status=1)
+    assert "/shop/web already serves shop.test" in local.deploy("shop/api", "--host=shop.test", status=1)
+    assert "/shop/web routes shop.test" in local.run("ingress", "host", "release", "shop.test", status=1)
+    local.run("ingress", "host", "assign", "*.blog.test", "blog")
+    assert "belongs to the namespace 'blog'" in local.deploy("shop/api", "--host=a.blog.test", status=1)
+    assert "--accept-terms" in local.run("ingress", "acme", "enable", status=1)
+    before = local.instances("shop/web")
+    local.deploy("shop/web", "--host=shop.test", "--host=www.shop.test/app", "--strip-prefix", "-eVERSION=1")
+    wait("the new route", lambda: local.site("www.shop.test").get("/app/x") == (200, "1 127.0.0.1 /x"))
+    assert local.instances("shop/web") == before
+
+
+def check_certificates(local: Local, site: Site) -> None:
+    (chain, key), (_, other_key) = (self_signed(local.directory / it, "DNS:shop.test") for it in ("own", "other"))
+    upload = ["ingress", "certificate", "upload", f"--chain={chain}"]
+    assert "does not belong" in local.run(*upload, f"--key={other_key}", "shop.test", status=1)
+    assert "not valid for www.shop.test" in local.run(*upload, f"--key={key}", "www.shop.test", status=1)
+    local.run(*upload, f"--key={key}", "shop.test")
+    wait("the uploaded certificate", local.site("shop.test", chain.read_text()).certificate)
+    stored = [it.read_bytes() for it in Path(local.cluster.masters["master-1"]["work_dir"]).rglob("*") if it.is_file()]
+    assert any(b"CERTIFICATE" in it for it in stored) and not any(b"PRIVATE KEY" in it for it in stored)
+    local.run("ingress", "certificate", "remove", "shop.test")
+    wait("the cluster's certificate", site.certificate)
+
+
+def check_update(local: Local, site: Site) -> None:
+    """A canary gets its share, and the old instance lives exactly as long as it is in use."""
+    websocket, (old,) = WebSocket(site), local.instances("shop/web")
+    local.deploy("shop/web", "--host=shop.test", "-eVERSION=2", "--canaries=1", "--canary-percent=20", "--detach")
+    with contextlib.closing(site.connect()) as connection:
+        wait("the canary", lambda: exchange(connection)[1].startswith("2"))
+        assert [exchange(connection)[1][0] for _ in range(20)].count("2") == 4
+    local.run("service", "promote", "shop/web", "--detach")
+    wait("the withdrawal", lambda: {site.get()[1][0] for _ in range(20)} == {"2"} and local.instances("shop/web")[old] == "withdrawn")
+    websocket.check()
+    assert "ReleaseInstances" not in json.dumps(local.cluster.journal("master-1"))
+    websocket.close()
+    wait("the old instance to stop", lambda: old not in local.instances("shop/web"))
+    assert "ReleaseInstances" in json.dumps(local.cluster.journal("master-1"))
+
+
+def check_statistics(local: Local) -> None:
+    port = int(local.cluster.addresses()[0].rsplit(":", 1)[1])
+    wait("the counts", lambda: json.loads(get(port, "/metrics/snapshot"))["ingress/shop/web/2xx/requests"] >= 40)
+    shown = local.run("service", "show", "shop/web")
+    assert all(it in shown for it in (f"https://shop.test:{local.https}", " 0 errors, p50 ", "signed by the cluster's CA")), shown
+    metrics = get(port, "/metrics/prometheus")
+    for name in *re.findall(r"mesolith_ingress_\w+", ALERTS.read_text()), "mesolith_ingress_requests_within_total":
+        assert f"\n{name}{{" in metrics, name
+    assert [it["name"] for it in json.loads(get(port, "/ui/api/ingress?service=/shop/web"))["hosts"]] == ["shop.test"]
+
+
+def check_proxy_processes(local: Local, site: Site) -> None:
+    """An agent with other settings replaces the proxy as it would after an upgrade, and a crashed proxy is restarted."""
+    (old,), websocket, idle = proxies(), WebSocket(site), site.connect()
+    assert exchange(idle)[0] == 200
+    with Load([site]) as load, mock.patch.dict(os.environ, MESOLITH_INGRESS_THREADS="9"):
+        local.cluster.kill("agent-1")
+        load.check("the agent's absence")
+        local.cluster.start("agent-1")
+        (new,) = wait("a second proxy", lambda: set(proxies()) - {old})
+        wait("the old proxy to retire", lambda: exchange(idle)[0] == 200 and idle.sock is None)
+        load.check("the handover")
+    websocket.check()
+    websocket.close()
+    wait("the old proxy to exit", lambda: not is_running(old))
+    assert "\nUid:\t0\t" not in Path(f"/proc/{new}/status").read_text()
+    kill(new)
+    wait("the proxy to die", lambda: not is_running(new))
+    assert site.get()[0] == 200
+    local.run("service", "remove", "shop/web")
+    wait("the last proxy to exit", lambda: not proxies())
+
+
+def run_h2spec(mesolith: str, rng: random.Random) -> None:
+    if not shutil.which("h2spec"):
+        raise SkipTest("h2spec is not installed")
+    with Cluster(mesolith, masters=1, agents=1) as cluster:
+        local = Local(cluster)
+        local.deploy("web", "--host=localhost")
+        wait("the route", lambda: local.site("localhost").get()[0] == 200)
+        command = ["h2spec", "--host=localhost", f"--port={local.https}", "--tls", "--insecure", "--timeout=10"]
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
+        assert result.returncode == 0 and " 0 failed" in result.stdout, result.stdout[-5000:]

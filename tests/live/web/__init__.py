@@ -1,0 +1,1 @@
+"""An application, clients and an ACME server for the ingress's scenarios."""
