@@ -36,6 +36,12 @@ fn main() -> ExitCode {
     if words.get(1).is_some_and(|verb| verb == network::host::helper::VERB) {
         return ExitCode::from(agent::network_helper_main(&words.split_off(2)) as u8);
     }
+    if words.get(1).is_some_and(|verb| verb == ingress::process::VERB) {
+        let served = ingress::process::main(&words[2..]);
+        let served =
+            served.inspect_err(|error| say::say(&format!("cannot run the proxy: {error}")));
+        return served.map_or(exit::FAILED.into(), |()| ExitCode::SUCCESS);
+    }
     if let (Some(git_sha), Some(time)) =
         (option_env!("MESOLITH_COMMIT"), option_env!("MESOLITH_COMMIT_TIME"))
         && let Ok(time) = time.parse()

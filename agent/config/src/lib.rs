@@ -12,6 +12,7 @@ mod flags;
 mod gc;
 pub mod image_reference;
 pub mod images;
+pub mod ingress;
 pub mod isolation;
 pub mod linux;
 mod listing;

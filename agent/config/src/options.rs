@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use crate::cluster_dns::ClusterDnsFlags;
+use crate::ingress::IngressFlags;
 use crate::listing::{self, choice, listed_as};
 
 /// Further flags of an agent. [`Config`](crate::Config) cannot gain fields without breaking the programs that construct
@@ -79,6 +80,10 @@ pub struct Options {
     )]
     #[serde(serialize_with = "listing::path")]
     pub node_dir: Option<PathBuf>,
+
+    /// The proxy of the ingress.
+    #[command(flatten)]
+    pub ingress: IngressFlags,
 
     /// Name resolution in containers.
     #[command(flatten)]

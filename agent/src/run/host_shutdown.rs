@@ -8,7 +8,9 @@ use agent_containers::launcher::orphans;
 /// Terminates the current user's containers whose runtime directory is below the canonical path `under`, each with its
 /// grace period. No agent needs to be running. Returns the ids of the containers that outlast the timeout.
 ///
-/// Their tasks fail with `REASON_AGENT_RESTARTED`, as after a reboot.
+/// Their tasks fail with `REASON_AGENT_RESTARTED`, as after a reboot. The proxies of the ingress exit too.
 pub fn stop_containers(under: &Path, timeout: Duration) -> Vec<String> {
-    orphans::terminate_below(under, timeout)
+    let running = orphans::terminate_below(under, timeout);
+    ingress::process::stop_below(under);
+    running
 }

@@ -139,6 +139,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let saved = history_file::run(config.work_dir.clone(), event_loop.data.clone());
     let estimates = oversubscription.run(event_loop.data.clone(), inputs.clone());
     tracing::info!(%address, work_dir = %config.work_dir.display(), "agent started");
+    let proxied = Box::pin(crate::runtime::ingress::run(&config, config.ip, feed.clone()));
     let unregister_signal = unregister_on(unregister_signal, inputs.clone());
     let masters = (config.master.0.clone(), security.connect_options());
     let session = Session::new(
@@ -155,7 +156,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     .reporting_masters_to(known_masters)
     .feeding(feed.clone());
     let ended = tokio::select! {
-        ended = event_loop.run() => match ended? {
+        ended = event_loop.run() => match ended.inspect(|_| crate::runtime::ingress::stop(&config.work_dir))? {
             StopReason::Left => Ok(()),
             StopReason::Removed(reason) => Err(RunError::Removed(reason)),
             StopReason::Gone => Err(RunError::Gone(config.work_dir.clone())),
@@ -168,6 +169,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         () = collected => Ok(()),
         () = pruned => Ok(()),
         () = saved => Ok(()),
+        () = proxied => Ok(()),
         () = saving_feed => Ok(()),
         () = networking => Ok(()),
         () = health.monitor() => Ok(()),

@@ -12,6 +12,7 @@ pub(crate) mod health;
 mod health_report;
 pub(crate) mod history_file;
 pub(crate) mod info;
+pub(crate) mod ingress;
 pub(crate) mod modules;
 pub(crate) mod oversubscribe;
 pub(crate) mod recovery_fence;

@@ -12,6 +12,7 @@ mod explain;
 mod files;
 mod held;
 mod http;
+mod ingress;
 mod leader;
 mod login;
 mod names;

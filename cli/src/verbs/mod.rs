@@ -21,6 +21,7 @@ mod framework_list;
 mod framework_teardown;
 mod holdings;
 mod init;
+mod ingress;
 mod job;
 mod join;
 mod key_file;
@@ -117,6 +118,7 @@ pub(crate) enum Verb {
     PortForward(service::PortForward),
     Network(network::Network),
     Secret(secret::Secret),
+    Ingress(ingress::Ingress),
     Preemption(preemption::Preemption),
     Namespace(namespace::Namespace),
     Admin(namespace::Admin),
@@ -244,6 +246,7 @@ impl Verb {
             Self::Network(verb) => verb.run(),
             Self::Secret(verb) => verb.run(),
             Self::Preemption(verb) => verb.run(),
+            Self::Ingress(verb) => verb.run(),
             Self::Namespace(verb) => verb.run(),
             Self::Admin(verb) => verb.run(),
             Self::Task(Task::List(verb)) => verb.run(),

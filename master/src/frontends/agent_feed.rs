@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
-use network::feed::{REPORT_BYTES_MAX, TOKEN_HEADER, TOPICS_MAX, Table, View};
+use network::feed::{REPORT_BYTES_MAX, TOKEN_HEADER, TOPICS_MAX, Table};
 use statemachine::{AgentId, Session};
 use tokio::sync::watch;
 use tonic::server::Grpc;
@@ -82,10 +82,10 @@ impl OpenFeed {
                 return None;
             }
             if has_changed {
-                let Published { term, index, table } = self.published.borrow_and_update().clone();
+                let published = self.published.borrow_and_update().clone();
                 // A session belongs to one term. Until that term's table is complete, the agent keeps its own.
-                if term == self.session.0 >> 32 {
-                    let view = View { index, agent: self.agent.0.to_string(), table };
+                if published.term == self.session.0 >> 32 {
+                    let view = published.view(self.agent);
                     let message = view.encode_since(self.sent.as_ref());
                     self.sent = Some(view.table);
                     return Some(message);

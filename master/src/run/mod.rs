@@ -308,6 +308,7 @@ fn start(
         agent_faults: shell.faults.clone(),
         feed: crate::service::feed::Hub::default(),
         discovery: shell.discovery.clone(),
+        ingress: crate::service::proxies::SharedProxies::default(),
         rejected_agents: RejectionLog::default(),
         render_pool: RenderPool::for_host(),
         documents,
@@ -323,6 +324,7 @@ fn start(
     let assigner = crate::service::network::assign::spawn(master.clone());
     let store = crate::service::secrets::spawn(master.clone());
     let authority = crate::service::nodes::authority::spawn(master.clone());
+    let ingress = crate::service::ingress::spawn(master.clone());
     let leading = lead(shell);
     let sending = effects::send(master, outgoing);
     async {
@@ -331,6 +333,7 @@ fn start(
             () = fencing.then(|()| std::future::pending()) => {}
         }
         drop((authority, publisher, prober));
+        drop(ingress);
         drop((feed, assigner));
         drop(store);
     }

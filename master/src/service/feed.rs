@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use network::feed::{Reports, TOPICS_MAX, Table};
+use ingress::config::{AGENTS_KEY, KEY_PREFIX};
+use network::feed::{Json, Reports, TOPICS_MAX, Table, View};
 use serde::de::DeserializeOwned;
 use statemachine::AgentId;
 use tokio::sync::{Notify, watch};
@@ -17,6 +18,33 @@ pub(crate) struct Published {
     /// The journal index at which the table last changed.
     pub(crate) index: u64,
     pub(crate) table: Table,
+    /// The table without the ingress's entries, which include private keys.
+    pub(crate) public: Table,
+    /// Whether an agent, by its number, receives the whole table.
+    pub(crate) ingress_hosts: Arc<BTreeMap<String, bool>>,
+}
+
+impl Published {
+    /// Returns the successor with another table.
+    pub(crate) fn replaced(&self, term: u64, index: u64, table: Table) -> Self {
+        let mut public = self.public.clone();
+        for key in table.changed_since(&self.table).filter(|it| !it.starts_with(KEY_PREFIX)) {
+            match table.get::<Json>(key) {
+                Some(value) => public.set(key, &value),
+                None => public.remove(key),
+            }
+        }
+        let ingress_hosts = Arc::new(table.get(AGENTS_KEY).unwrap_or_default());
+        Self { term, index, table, public, ingress_hosts }
+    }
+
+    /// Returns what an agent may receive.
+    pub(crate) fn view(&self, agent: AgentId) -> View {
+        let agent = agent.0.to_string();
+        let table =
+            if self.ingress_hosts.get(&agent) == Some(&true) { &self.table } else { &self.public };
+        View { index: self.index, agent, table: table.clone() }
+    }
 }
 
 /// The published table, and the reports of the agents whose feed is open.

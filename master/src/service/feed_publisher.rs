@@ -18,7 +18,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(5);
 const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(100);
 
 fn sources() -> Vec<Box<dyn Source>> {
-    vec![Box::new(super::network::source::NetworkSource::default())]
+    vec![
+        Box::new(super::network::source::NetworkSource::default()),
+        Box::new(super::ingress::source::IngressSource::default()),
+    ]
 }
 
 /// Publishes whenever this master leads. Dropping the handle stops it.
@@ -62,6 +65,6 @@ fn update(master: &Master, term: u64, sources: &mut [Box<dyn Source>]) {
     }
     if before.term != term || table.changed_since(&before.table).next().is_some() {
         let index = machines.cluster.index;
-        master.feed.published.send_replace(Published { term, index, table });
+        master.feed.published.send_replace(before.replaced(term, index, table));
     }
 }

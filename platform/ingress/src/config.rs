@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// The start of the keys of all entries in the agents' feed.
 pub const KEY_PREFIX: &str = "ingress/";
-/// The key in the feed that lists the numbers of the agents that run proxies, as texts.
+/// The key in the feed that maps the number of each agent to whether it runs a proxy.
 pub const AGENTS_KEY: &str = "ingress-agents";
 
 /// All entries. An unchanged entry keeps its allocation, so comparing two configurations is cheap.

@@ -14,7 +14,7 @@ const SLOT: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub struct Statistics {
     /// The latest tallies of each agent.
-    seen: BTreeMap<u64, BTreeMap<String, Tally>>,
+    seen: BTreeMap<u32, BTreeMap<String, Tally>>,
     services: BTreeMap<String, Counts>,
 }
 
@@ -27,7 +27,7 @@ struct Counts {
 
 impl Statistics {
     /// Counts what an agent's tallies have gained. Its first ones may have been counted by another leader, and are not.
-    pub fn observe(&mut self, agent: u64, tallies: BTreeMap<String, Tally>, now: Instant) {
+    pub fn observe(&mut self, agent: u32, tallies: BTreeMap<String, Tally>, now: Instant) {
         let earlier = self.seen.remove(&agent);
         for (service, tally) in &tallies {
             let Some(earlier) = &earlier else { break };
@@ -45,7 +45,7 @@ impl Statistics {
     }
 
     /// Prunes the agents and services that no longer exist.
-    pub fn retain(&mut self, has_agent: impl Fn(u64) -> bool, has_service: impl Fn(&str) -> bool) {
+    pub fn retain(&mut self, has_agent: impl Fn(u32) -> bool, has_service: impl Fn(&str) -> bool) {
         self.seen.retain(|agent, _| has_agent(*agent));
         self.services.retain(|service, _| has_service(service));
     }

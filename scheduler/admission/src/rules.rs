@@ -129,7 +129,14 @@ fn check_routes(template: &Template, error: Errors<'_>) {
             error(&format!("routes({index})/{field}"), cause);
         } else if !seen.insert((&route.host, route.prefix())) {
             error(&format!("routes({index})"), "repeats the host and path of an earlier route");
-        } else if template.routed_port(route).is_none() {
+        } else if let Some((_, port)) =
+            template.routed_port(route).and_then(|it| template.ports().nth(it))
+        {
+            if port.host.is_none() && matches!(template.network, Network::Bridge { .. }) {
+                let cause = "needs a host port, because other hosts cannot reach an agent's bridge";
+                error(&format!("routes({index})/port"), cause);
+            }
+        } else {
             error(&format!("routes({index})/port"), "must refer to a declared TCP port");
         }
     }

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::Args;
+use ingress::api::Overview;
 use scheduler_api::types::{
     Deployment, Instance, Service, ServiceSummary, Services, UndefinedWorkloads, Version,
 };
@@ -15,6 +16,7 @@ use crate::client::Leader;
 use crate::table::{self, Row, or_dash};
 use crate::verbs::definitions::Outline;
 use crate::verbs::details::{fields, section};
+use crate::verbs::ingress::report::Summary;
 
 /// List services with their health
 #[derive(Debug, Args)]
@@ -91,11 +93,18 @@ impl Row for VersionRow<'_> {
 }
 
 #[derive(Serialize)]
-struct Report(Service);
+struct Report {
+    #[serde(flatten)]
+    service: Service,
+    /// Set for a service with routes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ingress: Option<Overview>,
+}
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (service, outline) = (&self.0.summary, Outline::of(&self.0.template, "instance"));
+        let (service, outline) =
+            (&self.service.summary, Outline::of(&self.service.template, "instance"));
         let counts = format!(
             "{} of {} serving, {} updated",
             service.serving, service.desired, service.updated
@@ -114,17 +123,23 @@ impl fmt::Display for Report {
         let failure = service.last_failure.as_ref();
         let failure = failure
             .map(|it| format!("{} on {} at {}: {}", it.state, it.host, it.timestamp, it.message));
-        let images = self.0.versions.first().map(|it| it.images.join(", ")).unwrap_or_default();
+        let images =
+            self.service.versions.first().map(|it| it.images.join(", ")).unwrap_or_default();
+        let ingress = self.ingress.as_ref().map(Summary::of).unwrap_or_default();
         fields(
             f,
             &[
                 ("Service", &service.id),
                 ("State", &service.state.to_string()),
                 ("Instances", &counts),
+                ("URL", &ingress.urls),
+                ("Traffic", &ingress.traffic),
+                ("Certificate", &ingress.certificates),
+                ("Ingress problem", &ingress.problems),
                 ("Command", &outline.command),
                 ("Image", if images.is_empty() { &outline.image } else { &images }),
                 ("Resources", &outline.resources),
-                ("Network", &network_of(&self.0)),
+                ("Network", &network_of(&self.service)),
                 ("Role", &service.role),
                 ("Version", &service.version),
                 ("Deployment", service.deployment.as_deref().unwrap_or_default()),
@@ -135,7 +150,7 @@ impl fmt::Display for Report {
                 ("Failed task", service.last_failure.as_ref().map_or("", |it| &it.task_id)),
             ],
         )?;
-        section(f, &self.0.instances)
+        section(f, &self.service.instances)
     }
 }
 
@@ -173,7 +188,13 @@ impl List {
 impl Inspect {
     pub(super) async fn show(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         match self.id.resolve(leader).await? {
-            Target::Service(service) => table::print_report(&Report(*service), self.json)?,
+            Target::Service(service) => {
+                let mut ingress = None;
+                if !service.template.routes.is_empty() {
+                    ingress = Some(leader.ingress(Some(&service.summary.id)).await?);
+                }
+                table::print_report(&Report { service: *service, ingress }, self.json)?;
+            }
             Target::Group(members) => table::print(&members, self.json)?,
         }
         Ok(ExitCode::SUCCESS)

@@ -18,6 +18,8 @@ use super::volumes::VolumeFlag;
 use crate::client::Leader;
 use crate::verbs::definitions::network::ServiceNetworkFlags;
 use crate::verbs::definitions::{ContentFlags, amount, container, pair, placement, seconds};
+use crate::verbs::ingress::flags::RouteFlags;
+use crate::verbs::ingress::report::announce;
 
 const EXAMPLES: &str = "\
 Running it again with the same name replaces the definition in a rolling update. The command gets
@@ -26,6 +28,7 @@ its port in $PORT.
 Examples:
   mesolith service run web --instances 3 --health-http / -- 'python3 -m http.server $PORT'
   mesolith service run proxy --image nginx --port http:80
+  mesolith service run shop --image shop --port http:8080 --host shop.example.org
   mesolith service run shipper --per-agent -- ship-logs";
 
 /// Create or update a service without a file
@@ -63,6 +66,9 @@ pub(super) struct Run {
     /// Named port; repeatable. Off the cluster network, a container port selects the bridge [default: one port]
     #[arg(long, value_name = "NAME[:CONTAINER_PORT]")]
     port: Vec<String>,
+
+    #[command(flatten)]
+    routes: RouteFlags,
 
     /// Environment variable; repeatable
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = pair)]
@@ -135,10 +141,17 @@ impl Run {
         }
         let code = self.flags.deploy(leader, &[submission]).await?;
         self.network.report_blocked_ports(leader, &self.id.0).await;
+        if code == ExitCode::SUCCESS && !self.flags.dry_run && !self.routes.routes().is_empty() {
+            announce(leader, &self.id.0).await;
+        }
         Ok(code)
     }
 
     fn definition(&self) -> anyhow::Result<ServiceDefinition> {
+        ensure!(
+            self.routes.routes().is_empty() || !self.port.is_empty() || !self.command.is_empty(),
+            "--host needs the port that the image listens on, such as --port http:8080"
+        );
         let (network, ports) = self.network()?;
         let own = Container {
             user: self.user.clone().filter(|it| !it.is_empty()),
@@ -159,7 +172,13 @@ impl Run {
             id: self.id.0.clone(),
             instances: self.instances,
             per_agent: self.per_agent,
-            template: Template { containers: vec![own], network, volumes, ..Template::default() },
+            template: Template {
+                containers: vec![own],
+                network,
+                volumes,
+                routes: self.routes.routes(),
+                ..Template::default()
+            },
             placement: placement(self.role.as_deref(), self.priority, &self.constraint)?,
             update: Update {
                 canaries: self.canaries,

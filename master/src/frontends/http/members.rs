@@ -67,6 +67,7 @@ pub(super) const OPEN_TO_MEMBERS: &[(&str, &str)] = &[
     ("GET", "ui/api/workloads/**"),
     ("GET", "ui/api/files/*"),
     ("GET", "ui/api/containers"),
+    ("GET", "ui/api/ingress"),
     ("GET", "ui/api/status"),
     ("GET", "ui/api/quorum"),
     ("GET", "ui/api/takeover"),

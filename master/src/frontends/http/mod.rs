@@ -176,6 +176,7 @@ async fn dispatch(
             Ok(Box::pin(tasks::handle(master, route, parts, Payload::Complete(body))).await)
         }
         Route::Routes => routes::handle(master, parts),
+        Route::Ingress => Box::pin(super::ingress::handle(master, parts, body)).await,
         Route::Ping => Ok(marathon::ping(parts)),
         Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),
         Route::Files(endpoint) => Box::pin(files::handle(master, endpoint, parts)).await,

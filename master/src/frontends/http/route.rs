@@ -39,6 +39,7 @@ pub(crate) enum Route {
     Dns,
     /// The APIs of services and jobs.
     Workloads(Api),
+    Ingress,
     /// Marathon's liveness check.
     Ping,
     /// The web UI and its API.
@@ -95,6 +96,7 @@ pub(super) const ROUTES: &[(&str, Route)] = &[
     ("api/volumes", Route::Volumes),
     ("api/network", Route::Network),
     ("api/workloads", Route::Workloads(Api::Workloads)),
+    ("api/ingress", Route::Ingress),
     ("metrics/snapshot", Route::Classic(Endpoint::MetricsSnapshot)),
     ("metrics", Route::Prometheus),
     ("explain", Route::Explain),
@@ -183,7 +185,9 @@ impl Route {
             Self::Ready | Self::Backup | Self::Ping => return None,
             // Its handler authenticates.
             Self::Auth => return None,
-            Self::Network | Self::Workloads(_) | Self::Tasks | Self::Volumes => Realm::Services,
+            Self::Network | Self::Ingress | Self::Workloads(_) | Self::Tasks | Self::Volumes => {
+                Realm::Services
+            }
             Self::Prometheus
             | Self::Routes
             | Self::Explain

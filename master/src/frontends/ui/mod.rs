@@ -40,6 +40,7 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
             status::unhealthy_agents(master, parts, request).await
         }
         (&Method::GET, "takeover") => status::takeover(master, parts).await,
+        (&Method::GET, "ingress") => ingress(master, parts).await,
         (&Method::GET, "quorum") => Ok(status::quorum(master).await),
         (&Method::GET, "files/browse" | "files/read" | "files/download" | "containers") => {
             sandbox::handle(master, parts, request).await
@@ -55,6 +56,12 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
         _ => reads::handle(&master.queries, parts, request).await,
     };
     assets::secure(response, &[])
+}
+
+/// Serves the overview of the ingress under the authentication of its own route.
+async fn ingress(master: &Arc<Master>, parts: &Parts) -> Result<Response<Body>, ApiError> {
+    let principal = master.access.authenticate(Realm::Services, &parts.headers).await?;
+    super::ingress::read(master, parts, master.access.permissions(principal.as_ref())).await
 }
 
 async fn viewer(master: &Master, parts: &Parts) -> Viewer {

@@ -50,7 +50,7 @@ pub(crate) fn trust(master: &Master) -> Option<Trust> {
 }
 
 /// Forwards a request of the web UI to the leader, and relays the response.
-pub(super) async fn to_leader(
+pub(crate) async fn to_leader(
     master: &Master,
     leader: &str,
     client: &Parts,

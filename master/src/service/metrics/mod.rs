@@ -4,6 +4,7 @@
 mod cluster;
 mod frameworks;
 mod host;
+mod ingress;
 mod jobs;
 mod roles;
 mod services;
@@ -36,6 +37,7 @@ pub(crate) fn snapshot(master: &Master, permissions: &Permissions) -> Metrics {
     add_takeover(&mut metrics, master);
     let builtin = Snapshot::latest(master);
     services::add(&mut metrics, &builtin);
+    ingress::add(&mut metrics, master, &builtin);
     jobs::add(&mut metrics, &builtin.machines.scheduler);
     let leads = matches!(master.leadership.now(), LeaderStatus::Leading(_));
     if !leads {

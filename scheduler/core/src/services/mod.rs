@@ -33,7 +33,7 @@ pub use decide::decide;
 pub(crate) use health::{health_failures, passes_checks};
 pub use plan::Hold;
 pub(crate) use plan::{Plan, plan};
-pub use routes::host_owner;
+pub use routes::{host_owner, may_serve};
 pub use stateful::{DataHold, resize_obstacle};
 pub(crate) use stateful::{is_discarded, is_unfenced, return_order};
 pub use status::{Forecast, Status, forecast, status};

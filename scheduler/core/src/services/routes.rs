@@ -40,7 +40,7 @@ pub(super) fn claim_hosts<'a>(
         let invalid = |cause| Rejection::Invalid { id: id.clone(), field: "routes", cause };
         for route in &service.current.spec.template.routes {
             let (host, prefix) = (route.host.as_str(), route.prefix());
-            for event in claim(after, now, host, host_owner(id)).map_err(invalid)? {
+            for event in claim(after, now, host, id).map_err(invalid)? {
                 apply(after, now, &event);
                 events.push(event);
             }
@@ -54,10 +54,22 @@ pub(super) fn claim_hosts<'a>(
     Ok(events)
 }
 
-fn claim(state: &State, now: Time, host: &str, group: &str) -> Result<Vec<Event>, String> {
-    let ingress = &state.platform.ingress;
-    if ingress.hosts.get(host).is_some_and(|it| *it.namespace == *group) {
-        return Ok(Vec::new());
+/// Returns whether no other namespace owns a host name. Groups that are not namespaces share their names, unless an
+/// administrator has reserved them.
+pub fn may_serve(state: &State, service: &Path, host: &str) -> bool {
+    let (group, namespaces) = (host_owner(service), &state.platform.namespaces);
+    state.platform.ingress.foreign_owner(host, group).is_none_or(|(_, owner)| {
+        !(owner.is_reserved || namespaces.contains(group) || namespaces.contains(&owner.namespace))
+    })
+}
+
+fn claim(state: &State, now: Time, host: &str, service: &Path) -> Result<Vec<Event>, String> {
+    let (ingress, mut group) = (&state.platform.ingress, host_owner(service));
+    if may_serve(state, service, host) {
+        if ingress.hosts.contains_key(host) {
+            return Ok(Vec::new());
+        }
+        group = ingress.foreign_owner(host, group).map_or(group, |(_, it)| &*it.namespace);
     }
     let owner = Host { namespace: Arc::from(group), is_reserved: false };
     let command = Command::AssignHost { host: host.into(), owner };

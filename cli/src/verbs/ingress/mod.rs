@@ -1,0 +1,203 @@
+//! `mesolith ingress`: shows and configures the proxies, host names and certificates.
+
+mod acme;
+pub(super) mod flags;
+pub(super) mod report;
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use http::Method;
+use ingress::api::{Assignment, Settings, Upload};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use self::acme::Acme;
+use self::report::Report;
+use super::{Masters, block_on};
+use crate::client::Leader;
+use crate::table;
+
+const EXAMPLES: &str = "\
+Examples:
+  mesolith service run shop/web --image shop --port http:8080 --host shop.example.org
+  mesolith ingress acme enable --accept-terms --email ops@example.org
+  mesolith ingress show";
+
+/// Serve services over HTTPS: routes, certificates and proxies
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Ingress {
+    #[command(flatten)]
+    masters: Masters,
+
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Show the routes with their traffic, the certificates and the proxies
+    #[command(visible_aliases = ["list", "ls"])]
+    Show {
+        /// Print JSON instead of text
+        #[arg(long)]
+        json: bool,
+    },
+    /// Choose the ports, the ingress hosts and the trusted load balancers
+    Configure(Configure),
+    /// Order certificates from Let's Encrypt or another ACME server
+    #[command(subcommand)]
+    Acme(Acme),
+    /// Upload, delete or renew a host's certificate
+    #[command(subcommand)]
+    Certificate(Certificate),
+    /// Reserve a host name for a namespace, or free it
+    #[command(subcommand)]
+    Host(Host),
+    /// Print the certificate of the CA that signs for private names, in PEM
+    Ca,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true)]
+struct Configure {
+    /// Port of HTTP; initially 80
+    #[arg(long, value_name = "PORT")]
+    http_port: Option<u16>,
+
+    /// Port of HTTPS; initially 443
+    #[arg(long, value_name = "PORT")]
+    https_port: Option<u16>,
+
+    /// Run proxies only on the agents that satisfy this, such as `edge:IS:true`; repeatable. The operator is IS, LIKE
+    /// or UNLIKE. Without a value, all agents
+    #[arg(long, value_name = "FIELD:OPERATOR:VALUE", num_args = 0..=1)]
+    constraint: Option<Vec<String>>,
+
+    /// Pass on the X-Forwarded-For and X-Forwarded-Proto headers of clients in this network; repeatable. Without a
+    /// value, of none
+    #[arg(long, value_name = "CIDR", num_args = 0..=1)]
+    trusted_proxy: Option<Vec<ipnet::IpNet>>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Certificate {
+    /// Serve a certificate of your own, which is not renewed
+    Upload {
+        /// Host name, or a wildcard such as `*.example.org`
+        host: String,
+
+        /// PEM file with the host's certificate, followed by the intermediate ones
+        #[arg(long, value_name = "FILE")]
+        chain: PathBuf,
+
+        /// PEM file with the private key
+        #[arg(long, value_name = "FILE")]
+        key: PathBuf,
+    },
+    /// Delete an uploaded certificate; the host then gets an automatic one
+    #[command(visible_alias = "rm")]
+    Remove {
+        /// Host name
+        host: String,
+    },
+    /// Replace an automatic certificate now, even during a backoff
+    Renew {
+        /// Host name
+        host: String,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+enum Host {
+    /// Reserve a host name, or all names under a wildcard, for a namespace
+    Assign {
+        /// Host name, or a wildcard such as `*.example.org`
+        host: String,
+        /// Namespace
+        namespace: String,
+    },
+    /// Free a host name that no service routes, and delete its certificate
+    Release {
+        /// Host name
+        host: String,
+    },
+}
+
+fn route(kind: &str, host: &str) -> String {
+    format!("/{kind}/{}", utf8_percent_encode(&host.to_ascii_lowercase(), NON_ALPHANUMERIC))
+}
+
+fn read(path: &Path) -> anyhow::Result<String> {
+    std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+impl Ingress {
+    pub(super) fn run(self) -> anyhow::Result<ExitCode> {
+        let leader = &self.masters.leader();
+        block_on(Box::pin(async {
+            match self.verb {
+                Verb::Show { json } => {
+                    table::print_report(&Report(leader.ingress(None).await?), json)?
+                }
+                Verb::Configure(it) => {
+                    let settings = Settings {
+                        http_port: it.http_port,
+                        https_port: it.https_port,
+                        constraints: it.constraint,
+                        trusted_proxies: it.trusted_proxy,
+                    };
+                    let changed = leader.change_ingress(Method::PUT, "/settings", &settings).await;
+                    changed.context("cannot configure the ingress")?;
+                }
+                Verb::Acme(it) => it.run(leader).await?,
+                Verb::Certificate(it) => it.run(leader).await?,
+                Verb::Host(Host::Assign { host, namespace }) => {
+                    let (route, body) = (route("hosts", &host), Assignment { namespace });
+                    let changed = leader.change_ingress(Method::PUT, &route, &body).await;
+                    changed.with_context(|| format!("cannot assign {host}"))?;
+                }
+                Verb::Host(Host::Release { host }) => {
+                    let changed =
+                        leader.change_ingress(Method::DELETE, &route("hosts", &host), &()).await;
+                    changed.with_context(|| format!("cannot release {host}"))?;
+                }
+                Verb::Ca => {
+                    let missing = "cannot print the CA: it is created once a service has a --host";
+                    let pem = leader.ingress(None).await?.authority.context(missing)?;
+                    io::stdout().write_all(pem.as_bytes())?;
+                }
+            }
+            Ok(ExitCode::SUCCESS)
+        }))
+    }
+}
+
+impl Certificate {
+    async fn run(self, leader: &Leader) -> anyhow::Result<()> {
+        let (verb, host, changed) = match &self {
+            Self::Upload { host, chain, key } => {
+                let body = Upload { chain: read(chain)?, key: read(key)? };
+                (
+                    "upload",
+                    host,
+                    leader.change_ingress(Method::PUT, &route("certificates", host), &body).await,
+                )
+            }
+            Self::Remove { host } => (
+                "delete",
+                host,
+                leader.change_ingress(Method::DELETE, &route("certificates", host), &()).await,
+            ),
+            Self::Renew { host } => (
+                "renew",
+                host,
+                leader.change_ingress(Method::POST, &route("renewals", host), &()).await,
+            ),
+        };
+        changed.with_context(|| format!("cannot {verb} the certificate of {host}"))
+    }
+}

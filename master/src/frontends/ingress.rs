@@ -1,0 +1,208 @@
+//! `/api/ingress`: shows the ingress, and changes its settings, host names and certificates.
+
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use http::request::Parts;
+use http::{Method, Response, StatusCode, Uri};
+use ingress::certificates::{self, Pair};
+use ingress::{acme, api};
+use platform_state::Rejection;
+use platform_state::ingress::{
+    Acme, CHAIN_BYTES_MAX, Command, EXTERNAL_CONTEXT, ExternalAccount, Host, Issuer, Settings,
+    names,
+};
+use scheduler_api::{Transaction as _, permissions};
+use scheduler_core::model::Path;
+use scheduler_core::services;
+use serde::de::DeserializeOwned;
+
+use crate::auth::Permissions;
+use crate::frontends::http::body::{self, ApiError, Body};
+use crate::frontends::http::{caller, leader, route};
+use crate::frontends::ui::proxy;
+use crate::quorum::leadership::LeaderStatus;
+use crate::service::builtin::{self, Snapshot};
+use crate::service::ingress::hosts::routed;
+use crate::service::ingress::overview::overview;
+use crate::service::ingress::store::Store;
+use crate::service::master::Master;
+
+const BODY_BYTES_MAX: usize = 2 * CHAIN_BYTES_MAX;
+
+pub(crate) async fn handle(
+    master: &Arc<Master>,
+    parts: &Parts,
+    body: Bytes,
+) -> Result<Response<Body>, ApiError> {
+    let path = route::decode(parts.uri.path());
+    let path = path.split_once("/ingress").map_or("", |it| it.1).trim_matches('/');
+    let (kind, host) = path.split_once('/').unwrap_or((path, ""));
+    let rights = caller::permissions(master, parts);
+    if kind.is_empty() {
+        return read(master, parts, rights).await;
+    }
+    let store = Store { master, term: leader::leading(master, &parts.uri)? };
+    authorize(master, &rights, kind, host)?;
+    if body.len() > BODY_BYTES_MAX {
+        return Err(ApiError::TooLarge(BODY_BYTES_MAX));
+    } else if !host.is_empty() {
+        names::check(host).map_err(|it| ApiError::BadRequest(format!("a host name {it}")))?;
+    }
+    let command = match (&parts.method, kind, (!host.is_empty()).then(|| Arc::<str>::from(host))) {
+        (&Method::PUT, "settings", None) => settings(master, parse(&body)?)?,
+        (&Method::PUT, "acme", None) => enable_acme(store, parse(&body)?).await?,
+        (&Method::DELETE, "acme", None) => Command::ConfigureAcme { acme: None },
+        (&Method::PUT, "hosts", Some(host)) => assignment(host, &parse(&body)?)?,
+        (&Method::DELETE, "hosts", Some(host)) => Command::ReleaseHost { host },
+        (&Method::PUT, "certificates", Some(host)) => {
+            let api::Upload { chain, key } = parse(&body)?;
+            let pair = Pair { chain, key };
+            store.prepare(&host, &pair, Issuer::Uploaded).await.map_err(ApiError::BadRequest)?
+        }
+        (&Method::DELETE, "certificates", Some(host)) => Command::DeleteCertificate { host },
+        (&Method::POST, "renewals", Some(host)) => Command::RenewCertificate { host },
+        _ => return Err(ApiError::NotFound),
+    };
+    commit(store, parts, command).await
+}
+
+/// Serves the overview. Only the leader has the reports, so a follower asks it.
+pub(crate) async fn read(
+    master: &Arc<Master>,
+    parts: &Parts,
+    rights: Permissions,
+) -> Result<Response<Body>, ApiError> {
+    if parts.method != Method::GET {
+        return Err(ApiError::MethodNotAllowed("GET", parts.method.to_string()));
+    } else if let LeaderStatus::Following(address) = master.leadership.now() {
+        return proxy::to_leader(master, &address, parts, Bytes::new()).await;
+    }
+    leader::readable(master, &parts.uri).await?;
+    let only = route::parameter(parts.uri.query().unwrap_or_default(), "service");
+    let render = move |master: &Master, snapshot: &Snapshot| {
+        serde_json::to_vec(&overview(master, snapshot, &rights, only.as_deref()))
+            .unwrap_or_default()
+    };
+    let text = builtin::read(master, render).await;
+    text.map(body::json).ok_or_else(|| ApiError::Unavailable("The master is shutting down".into()))
+}
+
+/// Operators manage the certificates of their namespace's host names, and administrators everything.
+fn authorize(
+    master: &Master,
+    rights: &Permissions,
+    kind: &str,
+    host: &str,
+) -> Result<(), ApiError> {
+    let machines = master.committed.machines();
+    let owner =
+        machines.scheduler.platform.ingress.hosts.get(host).filter(|it| !it.namespace.is_empty());
+    let is_operator =
+        owner.is_some_and(|it| permissions::may_change_path(rights, &format!("/{}", it.namespace)));
+    if is_operator && matches!(kind, "certificates" | "renewals") {
+        return Ok(());
+    }
+    permissions::check_administrator(rights).map_err(ApiError::Forbidden)
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    serde_json::from_slice(body)
+        .map_err(|error| ApiError::BadRequest(format!("invalid body: {error}")))
+}
+
+fn settings(master: &Master, given: api::Settings) -> Result<Command, ApiError> {
+    let current = Settings::clone(&master.committed.machines().scheduler.platform.ingress.settings);
+    let constraint = |text: &String| {
+        let invalid =
+            |cause: String| ApiError::BadRequest(format!("invalid constraint '{text}': {cause}"));
+        let parts: Vec<String> = text.splitn(3, ':').map(str::to_owned).collect();
+        let parts: [String; 3] =
+            parts.try_into().map_err(|_| invalid("must be FIELD:OPERATOR:VALUE".into()))?;
+        scheduler_core::ingress::constraint(&parts).map_err(invalid)?;
+        Ok(parts)
+    };
+    let constraints: Option<Result<Vec<_>, ApiError>> =
+        given.constraints.map(|it| it.iter().map(constraint).collect());
+    let settings = Settings {
+        http_port: given.http_port.unwrap_or(current.http_port),
+        https_port: given.https_port.unwrap_or(current.https_port),
+        constraints: constraints.transpose()?.unwrap_or(current.constraints),
+        trusted_proxies: given.trusted_proxies.unwrap_or(current.trusted_proxies),
+    };
+    Ok(Command::ConfigureIngress { settings })
+}
+
+async fn enable_acme(store: Store<'_>, given: api::Acme) -> Result<Command, ApiError> {
+    let invalid = |cause: &str| ApiError::BadRequest(cause.to_owned());
+    let directory = given.directory.unwrap_or_else(|| acme::LETS_ENCRYPT.into());
+    if !given.accept_terms {
+        return Err(invalid("the server's terms of service must be accepted"));
+    } else if !directory.parse::<Uri>().is_ok_and(|it| it.scheme_str() == Some("https")) {
+        return Err(invalid("the directory must be an https URL"));
+    } else if given
+        .email
+        .as_ref()
+        .is_some_and(|it| !it.contains('@') || it.contains([',', ' ', '?']))
+    {
+        return Err(invalid("the email address is invalid"));
+    }
+    let roots = given.roots.map(|it| certificates::certificates_only(&it)).transpose();
+    let roots = roots.map_err(|_| invalid("the server's CA file has no valid PEM certificate"))?;
+    let external = match (given.external_id, given.external_key) {
+        (None, None) => None,
+        (Some(id), Some(key)) => {
+            let key = BASE64_URL_SAFE_NO_PAD.decode(key.trim().trim_end_matches('='));
+            let key =
+                key.map_err(|_| invalid("the key of the external account must be in base64url"))?;
+            let key = store.seal(EXTERNAL_CONTEXT, &key).await.map_err(ApiError::Unavailable)?;
+            Some(ExternalAccount { id, key })
+        }
+        _ => return Err(invalid("an external account needs both an id and a key")),
+    };
+    Ok(Command::ConfigureAcme {
+        acme: Some(Acme { directory, email: given.email, roots, external, account: None }),
+    })
+}
+
+fn assignment(
+    host: Arc<str>,
+    api::Assignment { namespace }: &api::Assignment,
+) -> Result<Command, ApiError> {
+    if !namespace.parse::<Path>().is_ok_and(|it| it.segments().eq([namespace.as_str()])) {
+        return Err(ApiError::BadRequest("the namespace must be a name such as shop".into()));
+    }
+    Ok(Command::AssignHost {
+        host,
+        owner: Host { namespace: namespace.as_str().into(), is_reserved: true },
+    })
+}
+
+async fn commit(
+    store: Store<'_>,
+    parts: &Parts,
+    command: Command,
+) -> Result<Response<Body>, ApiError> {
+    let deciding = store.master.inbox.transact(store.term, 0, caller::operator(parts), move |it| {
+        if let Command::ReleaseHost { host } = &command
+            && let Some(service) = routed(it.states().0).get(&**host)
+        {
+            return Err(services::Rejection::Conflict(format!(
+                "the service {service} routes {host}"
+            )));
+        }
+        it.decide(&services::Command::Platform(command.into())).map(drop)
+    });
+    match deciding.await.map_err(|_| ApiError::OutcomeUnknown)? {
+        Ok(()) => Ok(body::status(StatusCode::NO_CONTENT)),
+        Err(services::Rejection::Platform(it @ Rejection::NotFound(_))) => {
+            Err(ApiError::Unknown(it.to_string()))
+        }
+        Err(services::Rejection::Platform(Rejection::Invalid(text))) => {
+            Err(ApiError::BadRequest(text))
+        }
+        Err(other) => Err(ApiError::Conflict(other.to_string())),
+    }
+}

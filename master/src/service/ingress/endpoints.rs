@@ -1,0 +1,81 @@
+//! Describes the routes of a service for the proxies, with the addresses of its instances.
+
+use std::net::{IpAddr, SocketAddr};
+
+use ingress::config::{self, Endpoint};
+use protocol::v1::TaskStatus;
+use scheduler_core::ingress::{is_canary, routes};
+use scheduler_core::model::{Instance, Service};
+use scheduler_core::services::may_serve;
+use scheduler_core::template::{Network, Route, RouteProtocol};
+
+use crate::quorum::replica::Machines;
+use crate::wire::convert::decode_own;
+
+/// Returns the description, and whether an instance that could serve has no address yet.
+pub(super) fn describe(machines: &Machines, service: &Service) -> (config::Service, bool) {
+    let mut is_incomplete = false;
+    let own =
+        routes(service).iter().filter(|it| may_serve(&machines.scheduler, &service.id, &it.host));
+    let describe = |route: &Route| {
+        let mut endpoints = Vec::new();
+        for instance in service.instances.values().filter(|it| it.accepts_traffic()) {
+            let address = address(machines, service, instance, route);
+            is_incomplete |= address.is_none();
+            endpoints.extend(address.map(|address| Endpoint {
+                instance: instance.id.to_string(),
+                address,
+                is_canary: is_canary(service, instance),
+            }));
+        }
+        config::Route {
+            host: route.host.clone(),
+            prefix: route.prefix().to_owned(),
+            is_h2c: route.protocol == RouteProtocol::H2c,
+            strips_prefix: route.strip_prefix,
+            allows_http: route.allow_http,
+            canary_percent: route.canary_percent,
+            endpoints,
+        }
+    };
+    let routes = own.map(describe).collect();
+    (config::Service { id: service.id.to_string(), routes }, is_incomplete)
+}
+
+/// Returns the address at which every host reaches the routed port of an instance.
+fn address(
+    machines: &Machines,
+    service: &Service,
+    instance: &Instance,
+    route: &Route,
+) -> Option<SocketAddr> {
+    let (cluster, template) =
+        (&machines.cluster.state, &service.version_of(instance).spec.template);
+    // While an update renames or renumbers the port, an old instance serves from the port that it has.
+    let earlier = || {
+        let same = template
+            .routes
+            .iter()
+            .find(|it| it.host == route.host && it.prefix() == route.prefix());
+        template.routed_port(same?)
+    };
+    let position = template.routed_port(route).or_else(earlier)?;
+    let port = *scheduler_render::bind(template, &instance.ports).get(position)?;
+    if let Some(number) = port.host {
+        let agent: SocketAddr =
+            cluster.agents.get(&instance.agent)?.description.address.parse().ok()?;
+        return Some((agent.ip(), number).into());
+    } else if matches!(template.network, Network::Bridge { .. }) {
+        // Another host has other containers at that address.
+        return None;
+    }
+    let task = machines.scheduler.task(cluster, &instance.tasks.get(port.task)?.id)?;
+    let ip: IpAddr = task.statuses.iter().rev().find_map(|status| {
+        let networks = decode_own::<TaskStatus>(&status.payload).container_status?.network_infos;
+        networks.iter().flat_map(|it| &it.ip_addresses).find_map(|it| it.ip_address().parse().ok())
+    })?;
+    let subnet = machines.scheduler.platform.network.hosts.get(&instance.agent).map(|it| it.subnet);
+    let is_routed = template.network.cluster().is_none()
+        || subnet.is_some_and(|it| ipnet::IpNet::V4(it).contains(&ip));
+    is_routed.then(|| (ip, port.container).into())
+}

@@ -1,0 +1,113 @@
+//! Renders the routes, certificates, traffic and proxies that a principal may view.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use ingress::api::{self, Overview};
+use platform_state::ingress::State;
+use scheduler_api::{Context, permissions};
+use scheduler_core::ingress::routes;
+use scheduler_core::model::Service;
+use scheduler_render::timestamp;
+
+use super::endpoints::describe;
+use crate::auth::Permissions;
+use crate::service::builtin::Snapshot;
+use crate::service::master::Master;
+
+const HTTPS_PORT: u16 = 443;
+
+/// Renders the overview, or its part about the service `only`.
+pub(crate) fn overview(
+    master: &Master,
+    snapshot: &Snapshot,
+    rights: &Permissions,
+    only: Option<&str>,
+) -> Overview {
+    let context: Context<'_> = snapshot.context(master, rights);
+    let (state, is_administrator) =
+        (&context.state.platform.ingress, permissions::is_administrator(rights));
+    let services = context.state.services.values().filter(|it| !routes(it).is_empty());
+    let services: Vec<_> = services
+        .filter(|it| only.is_none_or(|id| it.id.as_str() == id) && context.may_view_service(it))
+        .collect();
+    let mut names: BTreeSet<&str> =
+        services.iter().flat_map(|it| routes(it)).map(|it| it.host.as_str()).collect();
+    if only.is_none() {
+        let owned = state
+            .hosts
+            .iter()
+            .filter(|(_, it)| permissions::may_view_path(rights, &format!("/{}", it.namespace)));
+        let stored = state.certificates.keys().filter(|_| is_administrator);
+        names.extend(owned.map(|(name, _)| name).chain(stored).map(|it| &**it));
+    }
+    let settings = &state.settings;
+    Overview {
+        settings: api::Settings {
+            http_port: Some(settings.http_port),
+            https_port: Some(settings.https_port),
+            constraints: Some(settings.constraints.iter().map(|it| it.join(":")).collect()),
+            trusted_proxies: Some(settings.trusted_proxies.clone()),
+        },
+        acme_directory: state.acme.as_ref().map(|it| it.directory.clone()),
+        authority: state.authority.as_ref().map(|it| it.certificate.clone()),
+        hosts: names.into_iter().map(|it| host(state, it)).collect(),
+        services: services.into_iter().map(|it| service(master, snapshot, it)).collect(),
+        proxies: proxies(master, snapshot),
+    }
+}
+
+fn host(state: &State, name: &str) -> api::Host {
+    let certificate =
+        state.uploaded(name).map(|(_, it)| it).or_else(|| state.certificates.get(name));
+    let failure = state.failures.get(name);
+    api::Host {
+        name: name.to_owned(),
+        namespace: state.hosts.get(name).map(|it| it.namespace.to_string()),
+        issuer: certificate.map(|it| it.issuer.name().to_owned()),
+        expires_at: certificate.map(|it| timestamp(it.expires_at)),
+        ordering: state.orders.contains_key(name),
+        failure: failure.map(|it| it.cause.to_string()),
+        retry_at: failure.map(|it| timestamp(it.retry_at)),
+    }
+}
+
+fn service(master: &Master, snapshot: &Snapshot, service: &Service) -> api::Service {
+    let port = snapshot.machines.scheduler.platform.ingress.settings.https_port;
+    let port = if port == HTTPS_PORT { String::new() } else { format!(":{port}") };
+    let routes = describe(&snapshot.machines, service).0.routes.into_iter().map(|it| api::Route {
+        url: format!("https://{}{port}{}", it.host, it.prefix),
+        endpoints: it.endpoints.len(),
+        host: it.host,
+    });
+    let recent = master.ingress.lock().statistics.recent(service.id.as_str(), Instant::now());
+    let traffic = api::Traffic {
+        requests: recent.requests(),
+        errors: recent.errors(),
+        p50_ms: recent.quantile_ms(0.5),
+        p99_ms: recent.quantile_ms(0.99),
+    };
+    api::Service { id: service.id.to_string(), routes: routes.collect(), traffic }
+}
+
+/// Lists the ingress hosts.
+pub(crate) fn proxies(master: &Master, snapshot: &Snapshot) -> Vec<api::Proxy> {
+    let proxies = master.ingress.lock();
+    let all = proxies.agents.iter().filter_map(|(id, it)| {
+        Some(api::Proxy {
+            hostname: snapshot
+                .machines
+                .cluster
+                .state
+                .agents
+                .get(id)?
+                .description
+                .hostname
+                .to_string(),
+            ports: it.report.ports.clone(),
+            connections: it.report.connections,
+            problems: it.problems(),
+        })
+    });
+    all.collect()
+}

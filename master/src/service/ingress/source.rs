@@ -1,0 +1,191 @@
+//! Puts the configuration of the proxies into the agents' feed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+use ingress::config::{self, AGENTS_KEY, Entry, KEY_PREFIX, Version};
+use network::feed::Table;
+use platform_state::ingress::{Certificate, State, key_context};
+use scheduler_core::ingress::{constraints, selects_by};
+use scheduler_core::model::{Path, Service};
+use statemachine::AgentId;
+
+use super::endpoints::describe;
+use crate::quorum::replica::Machines;
+use crate::service::builtin::Snapshot;
+use crate::service::feed_source::Source;
+use crate::service::master::Master;
+use crate::service::proxies::{IngressHost, Withdrawal};
+
+/// How often the ingress hosts and all addresses are checked, which change without a change of a service.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Returns the key of an entry.
+pub(super) fn key(kind: &str, name: &str) -> String {
+    format!("{KEY_PREFIX}{kind}/{name}")
+}
+
+/// What the table was built from.
+#[derive(Default)]
+pub(crate) struct IngressSource {
+    services: OrdMap<Path, Arc<Service>>,
+    state: State,
+    /// The services that have an entry, each with whether it lacks an address.
+    routed: BTreeMap<Path, bool>,
+    /// The hosts whose key this master cannot decrypt yet.
+    locked: BTreeSet<Arc<str>>,
+    agents: usize,
+    refreshed_at: Option<Instant>,
+}
+
+fn changed<'a, K: Ord + Clone, V: PartialEq>(
+    old: &'a OrdMap<K, V>,
+    new: &'a OrdMap<K, V>,
+) -> Vec<K> {
+    let key = |item: DiffItem<'_, '_, K, V>| match item {
+        DiffItem::Add(key, _)
+        | DiffItem::Update { new: (key, _), .. }
+        | DiffItem::Remove(key, _) => key.clone(),
+    };
+    old.diff(new).map(key).collect()
+}
+
+impl Source for IngressSource {
+    fn update(&mut self, master: &Master, machines: &Machines, table: &mut Table) {
+        let (services, state) =
+            (&machines.scheduler.services, &machines.scheduler.platform.ingress);
+        if state.hosts.is_empty() && self.refreshed_at.is_none() {
+            return;
+        }
+        let before = table.clone();
+        let is_due = self.refreshed_at.is_none_or(|it| it.elapsed() >= REFRESH_INTERVAL);
+        if is_due
+            || state.settings != self.state.settings
+            || machines.cluster.state.agents.len() != self.agents
+        {
+            self.agents = machines.cluster.state.agents.len();
+            select_agents(master, table);
+        }
+        let mut ids = changed(&self.services, services);
+        ids.extend(
+            self.routed.iter().filter(|(_, lacks)| is_due || **lacks).map(|(id, _)| id.clone()),
+        );
+        for id in &ids {
+            self.publish_service(machines, id, table);
+        }
+        let mut hosts = changed(&self.state.certificates, &state.certificates);
+        hosts.extend(std::mem::take(&mut self.locked));
+        for host in hosts {
+            self.publish_certificate(master, host, state, table);
+        }
+        self.publish_settings(state, table);
+        let mut proxies = master.ingress.lock();
+        if self.refreshed_at.is_none() || table.changed_since(&before).next().is_some() {
+            proxies.version =
+                Version { term: master.journal.status().term, serial: proxies.version.serial + 1 };
+            table.set(&key("cluster", "version"), &Entry::Version(proxies.version));
+        }
+        if self.refreshed_at.is_none() {
+            proxies.withdrawn.clear();
+        }
+        let first = Withdrawal { version: proxies.version, at: Instant::now() };
+        for id in ids {
+            let earlier = proxies.withdrawn.remove(&id).unwrap_or_default();
+            let service =
+                services.get(&id).filter(|it| !it.current.spec.template.routes.is_empty());
+            let instances = service.into_iter().flat_map(|it| it.instances.values());
+            let waiting =
+                instances.filter(|it| it.stopping.is_some_and(|it| it.kill_at > master.now()));
+            let waiting: BTreeMap<_, _> =
+                waiting.map(|it| (it.id, *earlier.get(&it.id).unwrap_or(&first))).collect();
+            proxies.withdrawn.extend((!waiting.is_empty()).then_some((id, waiting)));
+        }
+        (self.services, self.state) = (services.clone(), state.clone());
+        self.refreshed_at = if is_due { Some(Instant::now()) } else { self.refreshed_at };
+    }
+}
+
+impl IngressSource {
+    fn publish_service(&mut self, machines: &Machines, id: &Path, table: &mut Table) {
+        let service =
+            machines.scheduler.service(id).filter(|it| !it.current.spec.template.routes.is_empty());
+        if let Some((service, is_incomplete)) = service.map(|it| describe(machines, it)) {
+            self.routed.insert(id.clone(), is_incomplete);
+            table.set(&key("service", id.as_str()), &Entry::Service(service));
+        } else if self.routed.remove(id).is_some() {
+            table.remove(&key("service", id.as_str()));
+        }
+    }
+
+    fn publish_certificate(
+        &mut self,
+        master: &Master,
+        host: Arc<str>,
+        state: &State,
+        table: &mut Table,
+    ) {
+        let name = key("certificate", &host);
+        let Some(Certificate { chain, key, .. }) = state.certificates.get(&host).map(AsRef::as_ref)
+        else {
+            return table.remove(&name);
+        };
+        if let Ok(key) = master.keyring.open(&key_context(&host), key) {
+            let (host, key) = (host.to_string(), String::from_utf8_lossy(&key).into_owned());
+            table.set(
+                &name,
+                &Entry::Certificate(config::Certificate { host, chain: chain.clone(), key }),
+            );
+        } else {
+            // An agent keeps its entry if it cannot decode the new one.
+            table.set(&name, &());
+            self.locked.insert(host);
+        }
+    }
+
+    fn publish_settings(&self, state: &State, table: &mut Table) {
+        let (name, settings) = (key("cluster", "settings"), &state.settings);
+        if self.routed.is_empty() {
+            table.remove(&name);
+        } else {
+            let (http_port, https_port) = (settings.http_port, settings.https_port);
+            let trusted_proxies = settings.trusted_proxies.clone();
+            table.set(
+                &name,
+                &Entry::Settings(config::Settings { http_port, https_port, trusted_proxies }),
+            );
+        }
+        for host in changed(&self.state.orders, &state.orders) {
+            match state.orders.get(&host).and_then(|it| it.challenge.clone()) {
+                Some(it) => {
+                    table.set(
+                        &key("challenge", &host),
+                        &Entry::Challenge { token: it.token, response: it.response },
+                    );
+                }
+                None => table.remove(&key("challenge", &host)),
+            }
+        }
+    }
+}
+
+fn select_agents(master: &Master, table: &mut Table) {
+    let snapshot = Snapshot::latest(master);
+    let (view, constraints) = (snapshot.view(), constraints(&snapshot.machines.scheduler));
+    let selected = view.cluster.agents.values().filter(|it| selects_by(&constraints, view, it));
+    let selected: BTreeSet<AgentId> = selected.map(|it| it.id).collect();
+    let all = view.cluster.agents.keys().map(|it| (it.0.to_string(), selected.contains(it)));
+    table.set(AGENTS_KEY, &all.collect::<BTreeMap<_, _>>());
+    let mut proxies = master.ingress.lock();
+    proxies.agents.retain(|id, _| selected.contains(id));
+    for id in selected {
+        let new = || IngressHost {
+            report: ingress::report::Report::default(),
+            seen_at: Instant::now(),
+            is_connected: false,
+        };
+        proxies.agents.entry(id).or_insert_with(new);
+    }
+}
