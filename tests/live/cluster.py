@@ -1,5 +1,6 @@
 """A cluster of real processes, started by `mesolith local`, whose daemons can be killed and restarted."""
 
+import contextlib
 import ctypes
 import glob
 import json
@@ -89,6 +90,7 @@ class Cluster:
         while descendants() and time.monotonic() < deadline:
             for pid in descendants():
                 kill(pid)
+            thaw(self.cgroups)
             reap()
             time.sleep(0.05)
         remove_cgroups(self.cgroups)
@@ -188,6 +190,13 @@ def free_ports(count):
             for each in sockets:
                 each.close()
     raise RuntimeError(f"no {count} free ports in a row")
+
+
+def thaw(prefix):
+    """Lets frozen containers die. A shim that is killed while it kills its container leaves that frozen."""
+    for state in glob.glob(f"/sys/fs/cgroup/freezer/{prefix}*/**/freezer.state", recursive=True):
+        with contextlib.suppress(OSError), open(state, "w") as file:
+            file.write("THAWED")
 
 
 def remove_cgroups(root):
