@@ -7,8 +7,8 @@ use crate::host::View;
 use crate::model::{Operator, Spec};
 use crate::placement::field_value;
 
-/// Sorts instances into the order in which they are stopped: those that do not serve, then outdated ones, then those
-/// that unbalance a `GROUP_BY` constraint, then by index or age.
+/// Sorts instances into the order in which they are stopped: those that do not serve, then those that are out of
+/// contact, then outdated ones, then those that unbalance a `GROUP_BY` constraint, then by index or age.
 pub(super) fn sort_for_stopping(view: View<'_>, spec: &Spec, members: &mut [Member<'_>]) {
     members.sort_by_key(|it| (it.instance.launched_at, it.instance.id));
     if spec.stops_oldest_first {
@@ -33,6 +33,7 @@ pub(super) fn sort_for_stopping(view: View<'_>, spec: &Spec, members: &mut [Memb
         (
             it.is_healthy,
             it.is_serving,
+            !it.is_unconfirmed,
             it.condition,
             is_adopted(it),
             it.is_new,

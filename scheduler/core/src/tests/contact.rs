@@ -249,3 +249,17 @@ fn an_outage_does_not_count_against_the_timeouts_for_unreachable_agents() {
     elect(&mut harness, 1000);
     assert!(harness.instances("web").iter().all(|it| it.stopping.is_none()));
 }
+
+#[test]
+fn a_surplus_instance_is_the_one_out_of_contact_rather_than_one_that_has_just_become_ready() {
+    let update = UpdatePolicy { minimum_ready_ms: 5000, ..spec(1).update };
+    let mut harness = running(Spec { update, ..spec(1) }, 1, Scale::Count(1));
+    harness.run(6, |_| ());
+    let other = harness.add_agent(AGENT, &[]);
+    disconnect(&mut harness, AGENTS[0], Cause::Closed);
+    harness.deploy("web", Spec { update, ..spec(1) }, Scale::Count(2));
+    harness.run(1, |_| ());
+    harness.deploy("web", Spec { update, ..spec(1) }, Scale::Count(1));
+    let kept = harness.instances("web").into_iter().filter(|it| it.stopping.is_none());
+    assert_eq!(kept.map(|it| it.agent).collect::<Vec<_>>(), [other]);
+}
