@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use statemachine::cluster::FeatureLevel;
 
-use crate::client::{Behavior, QuorumOperator, job_owner};
+use crate::client::{Behavior, QuorumOperator, administrator, job_owner};
 use crate::cluster::Node;
 use crate::plan::{Action, Flag};
 use crate::sim_event::{Endpoint, SimEvent};
@@ -64,6 +64,9 @@ fn act(world: &mut World, action: Action) {
         }
         Action::ChangeJob { pick, change } => {
             job_owner::change(pick, change, &world.quorum, &mut world.env);
+        }
+        Action::Administer { subject } => {
+            administrator::change(subject, &world.quorum, &mut world.env);
         }
         Action::SetFlag { flag } => set_flag(world, flag),
         Action::Latency { round_trip_ms } => world.quorum.set_round_trip(round_trip_ms.into()),

@@ -25,7 +25,7 @@ pub use bug::Bug;
 pub use invariants::Violation;
 pub use plan::{
     Action, Definition, JobChange, Kind, Plan, PlanError, Release, STEPS_MAX, ServiceChange, Shape,
-    Step,
+    Step, Subject,
 };
 pub use rng::Rng;
 pub use run::{Outcome, run, violations};

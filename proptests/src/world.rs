@@ -5,7 +5,9 @@ use statemachine::cluster::FeatureLevel;
 
 use crate::act;
 use crate::bug::Bug;
-use crate::client::{Agent, Deployer, Operator, QuorumOperator, Scheduler, job_owner, remedies};
+use crate::client::{
+    Agent, Deployer, Operator, QuorumOperator, Scheduler, administrator, job_owner, remedies,
+};
 use crate::cluster::{AGENT_TIMEOUT_MS, OFFER_TIMEOUT_MS, Quorum, RECONNECT_TIMEOUT_MS};
 use crate::environment::Environment;
 use crate::plan::Plan;
@@ -145,7 +147,8 @@ impl World {
     /// Runs the periodic work of the operators and users, and the periodic checks.
     fn operate(&mut self) {
         let (env, leader) = (&mut self.env, self.quorum.leader());
-        self.operator.tick(leader.map(|it| it.id), env);
+        let leader_id = leader.map(|it| it.id);
+        self.operator.tick(leader_id, env);
         for agent in &self.agents {
             if let Some((leader, session)) = leader.zip(agent.session()) {
                 leader.report_disk(session, agent.is_full(env));
@@ -158,6 +161,8 @@ impl World {
         self.quorum_operator.tick(&mut self.quorum, env);
         if env.healed {
             let is_leaving = self.schedulers.iter().all(|it| it.leaving);
+            crate::client::repeat_teardowns(&self.schedulers, leader_id, env);
+            administrator::tick(self.deployer.needs_secret(), is_leaving, &self.quorum, env);
             self.deployer.tick(is_leaving, &self.quorum, env);
             if self.agents.iter().all(|it| it.session().is_some()) {
                 remedies::release_held_instances(&self.agents, &self.quorum, env);

@@ -7,7 +7,7 @@ use journal::{Journal, runtime};
 use protocol::access::Rights;
 use protocol::agents::HealthFault;
 use protocol::rpc::ConnectOptions;
-use scheduler_api::{Api, Call, Context, HeldPorts, Request};
+use scheduler_api::{Api, Call, Context, HeldPorts, Request, Transaction};
 use scheduler_core::View;
 use statemachine::cluster::FeatureLevel;
 use statemachine::{Command, Session, Settings};
@@ -131,6 +131,13 @@ impl LeaderLoop {
                 }
             }
         });
+    }
+
+    /// Decides a command that needs no preparation. Returns whether it was accepted and committed.
+    pub async fn decide(&self, term: u64, command: scheduler_core::services::Command) -> bool {
+        let decided =
+            self.inbox.transact(term, 0, Caller::default(), move |it| it.decide(&command).is_ok());
+        decided.await.unwrap_or(false)
     }
 
     fn prepare(&self, call: Call<'_>) -> Option<Box<scheduler_api::Prepared>> {

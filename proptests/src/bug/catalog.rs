@@ -191,6 +191,10 @@ bugs! {
     DigestIgnored: "a version runs one image";
     /// A rollback resolves the tag of its image again.
     RollbackResolvesTag: "a version runs one image";
+    /// A changed secret does not make the instances outdated.
+    SecretKeepsInstances: "a task has the secret";
+    /// A service may take the route of another.
+    RouteShared: "a route has one service";
     /// A repeated request with the same key is applied again.
     ReceiptForgotten: "one request starts one run";
     /// Waiting work evicts tasks regardless of their priority.

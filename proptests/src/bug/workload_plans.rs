@@ -1,7 +1,9 @@
 //! The plan in which each planted bug of the built-in scheduler is searched for.
 
 use super::Bug;
-use crate::plan::{Action, Definition, JobChange, Kind, Plan, Release, ServiceChange, Shape, Step};
+use crate::plan::{
+    Action, Definition, JobChange, Kind, Plan, Release, ServiceChange, Shape, Step, Subject,
+};
 
 const SHAPE: Shape = Shape { masters: 1, agents: 3, schedulers: 1, tasks: 0 };
 /// The time in which a cluster forms, or a small deployment ends.
@@ -64,6 +66,11 @@ fn service_steps(bug: Bug) -> Option<Steps> {
             deploy(Definition { release: Release::Unhealthy, minimum_percent: 0, ..pulled }),
             change(ServiceChange::RollBack),
         ],
+        Bug::SecretKeepsInstances => {
+            let set = (SETTLE_MS, Action::Administer { subject: Subject::SharedSecret });
+            vec![set, deploy(Definition { has_secret: true, ..good }), set]
+        }
+        Bug::RouteShared => vec![(500, Action::Administer { subject: Subject::Routes }); 20],
         Bug::KillNotSent | Bug::UpdateNotAcknowledged => vec![deploy(good), deploy(good)],
         Bug::AgendaLostAtFailover => {
             vec![

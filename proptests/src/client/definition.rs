@@ -7,6 +7,8 @@ use crate::plan::{Definition, Kind};
 
 /// The role of all services.
 pub const ROLE: &str = "services";
+/// The secret that services share.
+pub const SECRET: &str = "service/password";
 /// The first delay after a failure.
 pub const BACKOFF_MS: u64 = 2_000;
 /// The deadline of the deployments that have one.
@@ -60,6 +62,11 @@ pub(super) fn document(definition: Definition, program: &Program) -> Value {
     specialize(&mut document, definition, &program.workload);
     if let Some(is_forced) = definition.image_is_forced {
         add_image(&mut document, kind, is_forced);
+    }
+    if definition.has_secret {
+        document["secrets"] = json!({"password": {"source": SECRET}});
+        let field = if kind == Kind::Pod { "environment" } else { "env" };
+        document[field] = json!({"PASSWORD": {"secret": "password"}});
     }
     document
 }

@@ -115,6 +115,11 @@ impl Deployer {
         }
     }
 
+    /// Returns whether one of its definitions uses the shared secret.
+    pub fn needs_secret(&self) -> bool {
+        self.definitions.values().any(|it| it.has_secret)
+    }
+
     fn is_lost(&self, id: &str, oracle: &Oracle) -> bool {
         oracle.workloads.restores > 0 && !self.present.contains(id)
     }

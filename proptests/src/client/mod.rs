@@ -1,5 +1,6 @@
 //! Simulated clients of the masters: agents, schedulers and operators.
 
+pub mod administrator;
 mod agent;
 mod connection;
 pub(crate) mod container;
@@ -18,6 +19,7 @@ pub use connection::Connection;
 pub use container::{Container, ContainerEvent, Containers, ProcessState};
 pub use deployer::Deployer;
 pub use operator::Operator;
+pub(crate) use operator::repeat_teardowns;
 pub use program::Program;
 pub use quorum_operator::QuorumOperator;
 pub use scheduler::{Behavior, Scheduler};

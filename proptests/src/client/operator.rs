@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use statemachine::agent::{Agent, Deactivate, DrainAgent, MarkGone, Reactivate};
 use statemachine::cluster::Weigh;
+use statemachine::framework::Teardown;
 use statemachine::maintenance::{
     Machine, Mode, StartMaintenance, StopMaintenance, Unavailability, UpdateSchedule, Window,
 };
@@ -13,6 +14,7 @@ use statemachine::quota::{Before, Quota, SetQuotas};
 use statemachine::resources::{Name, Scalar};
 use statemachine::{AgentId, Command, Role, State};
 
+use super::Scheduler;
 use crate::cluster::Node;
 use crate::environment::Environment;
 use crate::plan::Action;
@@ -20,6 +22,8 @@ use crate::sim_event::{OPERATOR, Request, SimEvent};
 
 /// The interval between two checks of the cluster.
 const TICK_MS: u64 = 500;
+/// The longest failover timeout that ends within a run.
+const AWAITED_FAILOVER_MS_MAX: u64 = 60_000;
 /// Roles that get quotas and weights: some of the schedulers' roles, and a parent role.
 const ROLES: [&str; 6] = ["*", "eng", "eng/web", "eng/batch", "ops", "keep"];
 
@@ -140,6 +144,24 @@ impl Operator {
 }
 
 /// Builds the schedule with one machine added or removed.
+/// Repeats the teardowns that a restore has lost, as the manual says, unless the framework soon expires by itself.
+pub(crate) fn repeat_teardowns(
+    schedulers: &[Scheduler],
+    leader: Option<Node>,
+    env: &mut Environment,
+) {
+    let state = env.oracle.state().clone();
+    for framework in state.frameworks.values().filter(|it| !it.connection.is_connected()) {
+        if env.oracle.workloads.restores > 0
+            && framework.description.failover_timeout_ms > AWAITED_FAILOVER_MS_MAX
+            && !env.oracle.is_builtin(&state, framework.id)
+            && !schedulers.iter().any(|it| it.owns(&framework.wire_id))
+        {
+            submit(Teardown { framework: framework.id }.into(), leader, env);
+        }
+    }
+}
+
 fn schedule(state: &State, added: Option<Machine>, removed: Option<&Machine>) -> Command {
     let kept = state.maintenance.machines.keys().filter(|machine| Some(*machine) != removed);
     let machines: std::collections::BTreeSet<Machine> = kept.cloned().chain(added).collect();

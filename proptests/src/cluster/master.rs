@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use journal::{Member, runtime};
 use protocol::agents::from_agent;
+use scheduler_core::services::Command;
 use statemachine::cluster::FeatureLevel;
 use statemachine::{Session, Time};
 
@@ -14,6 +15,7 @@ use super::{EPOCH_MS, Node};
 use crate::bug::Bug;
 use crate::environment::Environment;
 use crate::executor::lock;
+use crate::invariants::platform::Fact;
 use crate::invariants::reads;
 use crate::sim_event::UserRequest;
 use crate::sim_event::{End, Endpoint, Generation, OPERATOR, Request, SimEvent, ToClient};
@@ -219,6 +221,18 @@ impl Master {
         });
     }
 
+    /// Queues an administrator's command, if this master leads. `fact` must hold once it is acknowledged.
+    pub fn administer(&self, command: Command, fact: Option<Fact>, env: &Environment) {
+        let Some((term, services)) = self.term().zip(self.services.clone()) else { return };
+        let reporter = self.process.reporter.clone();
+        env.executor.spawn_in(self.id, async move {
+            let is_acknowledged = services.leader.decide(term, command).await;
+            if let Some(fact) = fact.filter(|_| is_acknowledged) {
+                reporter.send(Report::Administered(fact));
+            }
+        });
+    }
+
     /// Passes on an agent's report of whether its disk is full.
     pub fn report_disk(&self, session: Session, is_full: bool) {
         if let Some(services) = &self.services {
@@ -241,17 +255,7 @@ impl Master {
                 self.restart(env);
             }
             Report::Applied { previous, entry, after, services } => {
-                let known = env.oracle.committed();
-                env.oracle.applied(previous, &entry, &after.state);
-                if entry.index.is_multiple_of(COMPARE_EVERY) {
-                    env.oracle.record(env.oracle.services.agrees(entry.index, &services));
-                }
-                if env.oracle.committed() > known {
-                    let events = env.oracle.newest.join(" ");
-                    env.note(format_args!("entry {} is committed: {events}", entry.index));
-                    check_time(after.state.cluster.now, env);
-                    env.oracle.observe(env.now);
-                }
+                check_entry(previous, &entry, (&after.state, &services), env);
             }
             Report::Restored(snapshot, services) => {
                 env.oracle.record(env.oracle.services.agrees(snapshot.index, &services));
@@ -285,6 +289,7 @@ impl Master {
                 env.oracle.record(reads::answered(id, index as usize, known));
                 env.oracle.reads.observed(index as usize);
             }
+            Report::Administered(fact) => env.oracle.administered(fact),
             Report::MembershipChanged(result) => {
                 env.note(format_args!("master {id} changes the membership: {result:?}"));
             }
@@ -321,6 +326,25 @@ impl Master {
                 }
             }
         }
+    }
+}
+
+fn check_entry(
+    previous: u64,
+    entry: &journal::Committed,
+    (state, services): (&statemachine::State, &scheduler_core::State),
+    env: &mut Environment,
+) {
+    let known = env.oracle.committed();
+    env.oracle.applied(previous, entry, state);
+    if entry.index.is_multiple_of(COMPARE_EVERY) {
+        env.oracle.record(env.oracle.services.agrees(entry.index, services));
+    }
+    if env.oracle.committed() > known {
+        let events = env.oracle.newest.join(" ");
+        env.note(format_args!("entry {} is committed: {events}", entry.index));
+        check_time(state.cluster.now, env);
+        env.oracle.observe(env.now);
     }
 }
 

@@ -15,6 +15,7 @@ use super::disk::SimulatedDisk;
 use super::replica::ObservedReplica;
 use super::transport::Link;
 use super::{CLUSTER, Node};
+use crate::invariants::platform::Fact;
 use crate::sim_event::Request;
 
 #[derive(Debug)]
@@ -37,6 +38,8 @@ pub(super) enum Report {
         known: usize,
     },
     MembershipChanged(Result<(), ChangeError>),
+    /// The leader has acknowledged a command of the administrator.
+    Administered(Fact),
 }
 
 #[derive(Clone, Debug)]

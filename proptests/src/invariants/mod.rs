@@ -14,6 +14,7 @@ mod jobs;
 pub mod launches;
 mod limits;
 mod operator_settings;
+pub mod platform;
 pub mod reads;
 mod removals;
 pub mod services;
@@ -70,6 +71,7 @@ pub struct Oracle {
     /// The time of the newest entry, and the scheduler's events in it.
     scheduled: (Time, Vec<scheduler_core::Event>),
     view: view::ReleasedView,
+    acknowledged: platform::Acknowledged,
     removals: removals::Removals,
     fairness: fairness::Fairness,
     agreement: agreement::Agreement,
@@ -90,10 +92,12 @@ impl Oracle {
             agreement,
             tolerated,
             mut workloads,
+            mut acknowledged,
             ..
         } = std::mem::take(self);
         updates.acknowledged.clear();
         workloads.restored();
+        acknowledged.rewind(last as usize);
         *self = Self {
             violation,
             tolerated,
@@ -103,6 +107,7 @@ impl Oracle {
             time,
             volumes,
             workloads,
+            acknowledged,
             ..Self::default()
         };
         for (index, entry) in agreement.entries.range(..=last) {
@@ -176,6 +181,12 @@ impl Oracle {
         self.record(finding);
     }
 
+    /// Checks the effect of a command that the leader has acknowledged to the administrator.
+    pub fn administered(&mut self, fact: platform::Fact) {
+        self.acknowledged.add(self.committed(), fact);
+        self.record(self.acknowledged.check(self.services.state()));
+    }
+
     /// Checks an entry that a replica has applied after entry `previous`.
     pub fn applied(&mut self, previous: u64, entry: &Committed, state: &State) {
         self.record(self.agreement.applied(previous, entry, state));
@@ -228,7 +239,10 @@ impl Oracle {
         for event in decoded.scheduler.iter().flat_map(|record| &record.events) {
             self.newest.push(event.name());
             let finding = self.services.event((entry.index, batch.at), event, [&initial, &after]);
-            self.record(finding);
+            self.record(finding.and(workloads::secrets::set(self.services.state(), event)));
+        }
+        if !decoded.scheduler.is_empty() && !self.services.state().platform.is_empty() {
+            self.record(platform::consistent(self.services.state()));
         }
         let own = self.services.state().framework.and_then(|it| after.frameworks.get(&it));
         self.updates.builtin.extend(own.map(|it| it.wire_id.clone()));
@@ -244,7 +258,7 @@ impl Oracle {
     }
 
     /// Returns whether a framework is the built-in scheduler's, or was in a history that a restore lost.
-    fn is_builtin(&self, state: &State, framework: FrameworkId) -> bool {
+    pub fn is_builtin(&self, state: &State, framework: FrameworkId) -> bool {
         let known = state.frameworks.get(&framework);
         Some(framework) == self.services.state().framework
             || known.is_some_and(|it| self.updates.builtin.contains(&it.wire_id))

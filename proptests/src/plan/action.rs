@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Definition;
+use super::{Definition, Subject};
 
 /// A request of Marathon's API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +57,11 @@ pub enum Flag {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Action {
+    /// An administrator sends a few commands.
+    Administer {
+        /// What they are about.
+        subject: Subject,
+    },
     /// A user changes a job of the built-in scheduler.
     ChangeJob {
         /// Selects the job, and with it the kind of definition.
@@ -395,6 +400,7 @@ impl Action {
             Self::RetireAgent { .. }
             | Self::ChangeService { .. }
             | Self::ChangeJob { .. }
+            | Self::Administer { .. }
             | Self::SetFlag { .. }
             | Self::CrashExecutor { .. }
             | Self::BreakStream { .. }

@@ -64,6 +64,8 @@ pub struct Definition {
     pub extra_mb: u8,
     /// Whether it runs an image whose tag moves, and if so whether it has `forcePullImage`.
     pub image_is_forced: Option<bool>,
+    /// Whether it has a variable from the secret that services share.
+    pub has_secret: bool,
 }
 
 impl Kind {
@@ -122,6 +124,7 @@ impl Definition {
             inactive_after_s: one_of(&[0, 0, 1, 10]),
             extra_mb: one_of(&[0, 0, 0, 8]),
             image_is_forced: None,
+            has_secret: false,
         }
     }
 }

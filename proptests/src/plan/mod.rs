@@ -4,6 +4,7 @@ mod action;
 mod definition;
 mod file;
 mod generate;
+mod platform;
 mod services;
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 pub use action::{Action, Flag, JobChange, ServiceChange};
 pub use definition::{Definition, Kind, Release};
 pub use file::{PlanError, STEPS_MAX};
+pub use platform::Subject;
 
 /// One run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -49,6 +49,7 @@ impl Plan {
             self.steps.insert(0, Step { after_ms: 0, action });
         }
         self.add_images(&mut rng);
+        self.add_platform(&mut rng);
         self
     }
 

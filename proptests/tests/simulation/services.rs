@@ -1,6 +1,8 @@
 //! The built-in scheduler deploys services and runs jobs under faults.
 
-use proptests::{Action, Definition, JobChange, Kind, Plan, ServiceChange, Shape, Step, run};
+use proptests::{
+    Action, Definition, JobChange, Kind, Plan, ServiceChange, Shape, Step, Subject, run,
+};
 
 const SHAPE: Shape = Shape { masters: 3, agents: 3, schedulers: 1, tasks: 2 };
 
@@ -47,6 +49,24 @@ fn an_eviction_and_a_schedule_continue_after_a_failover() {
     let outcome = run(&Plan { seed: 1, shape: Shape { agents: 1, ..SHAPE }, steps }, None, true);
     assert_eq!(outcome.violation, None);
     for event in ["TasksPreempted", "ClaimReleased", "SlotsSkipped"] {
+        assert!(outcome.trace.iter().any(|it| it.contains(event)), "no {event}");
+    }
+}
+
+#[test]
+fn the_administrator_changes_every_subject_across_a_failover_and_a_restore() {
+    let commands = || {
+        let subjects = Subject::ALL.into_iter().cycle().take(8 * Subject::ALL.len());
+        subjects.map(|subject| Step { after_ms: 80, action: Action::Administer { subject } })
+    };
+    let faults = [Action::CrashLeader { down_ms: 1_000 }, Action::Restore { after_ms: 2_000 }];
+    let phases = faults.map(|action| commands().chain([Step { after_ms: 1, action }]));
+    let steps = phases.into_iter().flatten().chain(commands()).collect();
+    let outcome = run(&Plan { seed: 1, shape: SHAPE, steps }, None, true);
+    assert_eq!(outcome.violation, None);
+    let events = "NodeJoined TokensRevoked MembershipChanged ValuesResealed SubnetAssigned \
+                  AddressAssigned HostAssigned RestoreDetected";
+    for event in events.split(' ') {
         assert!(outcome.trace.iter().any(|it| it.contains(event)), "no {event}");
     }
 }

@@ -87,6 +87,11 @@ impl Scheduler {
         self.disk.framework.as_ref().map(|(id, _)| *id)
     }
 
+    /// Returns whether it would subscribe with this framework id.
+    pub fn owns(&self, wire_id: &str) -> bool {
+        self.disk.framework.as_ref().is_some_and(|(_, own)| **own == *wire_id)
+    }
+
     /// Returns an offer that has been outstanding for long and was never delivered to it.
     pub fn undelivered_offer(&self, state: &State, env: &Environment) -> Option<OfferId> {
         let now = env.now;

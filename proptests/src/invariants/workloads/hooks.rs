@@ -1,10 +1,11 @@
 //! Passes the events of hosts, operators and the journal to the checks of workloads.
 
+use scheduler_core::Event;
 use statemachine::Command;
 use statemachine::cluster::FeatureLevel;
 
 use super::process::{Process, Start};
-use super::{States, capacity, discovery};
+use super::{States, capacity, discovery, secrets};
 use crate::client::definition::ROLE;
 use crate::invariants::{Oracle, require};
 
@@ -14,10 +15,13 @@ impl Oracle {
         let (cluster, all) = (self.agreement.state(), &mut self.workloads);
         // Below this level the masters cannot record a digest.
         start.digest.take_if(|_| cluster.cluster.feature_level < FeatureLevel::WORKLOADS);
-        let process = Process::new(task, start);
+        let mut process = Process::new(task, start);
+        let fetched =
+            secrets::fetch(&process, States { cluster, scheduler: self.services.state() });
         let largest = all.largest.get(&process.start.program.workload).copied().unwrap_or_default();
         let record = process.record(cluster);
         let findings = [
+            fetched.map(|it| process.secret = it),
             all.data.alone(&process, all.processes.values()),
             all.data.mounted(&process, largest),
             all.retries.started(&process, record.map(|it| it.launched_at), largest, now),
@@ -75,6 +79,14 @@ impl Oracle {
     pub fn observe(&mut self, now: u64) {
         let states = States { cluster: self.agreement.state(), scheduler: self.services.state() };
         let all = &mut self.workloads;
+        // A changed secret, or the rollback of its deployment, defines services for which no user has sent a request.
+        for event in &self.scheduled.1 {
+            if let Event::ServiceDefined { service, spec: Some(spec), .. } = event
+                && !spec.secrets.is_empty()
+            {
+                all.retries.reset(service.as_str());
+            }
+        }
         all.root.observe(states.cluster);
         let mut exact = Ok(());
         for process in all.processes.values_mut() {
@@ -96,6 +108,8 @@ impl Oracle {
         let is_election = self.newest.contains(&"LeaderElected");
         let findings = [
             exact,
+            secrets::deployed(all, states, &self.scheduled.1),
+            self.acknowledged.check(states.scheduler),
             all.outages.entry(self.scheduled.0, is_election, &self.scheduled.1),
             all.retries.evicted(&self.scheduled.1),
         ];

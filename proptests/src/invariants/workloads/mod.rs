@@ -12,6 +12,7 @@ mod process;
 mod retries;
 mod root;
 mod runs;
+pub(super) mod secrets;
 
 use std::collections::BTreeMap;
 

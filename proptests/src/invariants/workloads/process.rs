@@ -46,6 +46,8 @@ pub(super) struct Process {
     pub(super) task: String,
     pub(super) start: Start,
     pub(super) end: Option<End>,
+    /// The version of the secret that it has fetched.
+    pub(super) secret: Option<statemachine::Time>,
     /// Whether its last health check passed, or it has none.
     pub(super) is_healthy: bool,
     pub(super) was_healthy: bool,
@@ -68,6 +70,7 @@ impl Process {
         Self {
             task: task.to_owned(),
             end: None,
+            secret: None,
             is_healthy: !start.is_checked,
             was_healthy: !start.is_checked,
             is_signalled: false,

@@ -197,6 +197,7 @@ fn update(service: &Service, name: &Name, version: Time) -> Option<Definition> {
         (&it.secrets, &it.needs, &it.template, it.is_confined)
             == (&spec.secrets, &spec.needs, &spec.template, spec.is_confined)
     });
+    let alike = alike.or(crate::planted("SecretKeepsInstances").then_some(&current.spec));
     spec.fingerprint = alike.map_or(spec.fingerprint, |it| it.fingerprint);
     let (id, spec) = (service.id.clone(), Arc::new(spec));
     Some(Definition { id, spec, scale: current.scale, restart: false, restores: Some(current.at) })
