@@ -132,8 +132,9 @@ test("the CLI signs in with a redirect to the loopback interface, unless no grou
   assert(refused.code === 1 && refused.text.includes("is in no group that may sign in"), refused.text);
   const { code, text } = await login("ann");
   assert.equal(code, 0, text);
-  const { principal, groups } = await whoami();
-  assert.deepEqual([principal, groups], ["sso:ann@example.org", GROUPS.ann]);
+  await admin("namespace", "create", "shop", "--operator=group:ops");
+  const { principal, groups, namespaces } = await until(() => whoami().then((it) => it.namespaces.shop && it));
+  assert.deepEqual([principal, groups, namespaces], ["sso:ann@example.org", GROUPS.ann, { shop: "operator" }]);
 });
 
 test("the CLI signs in with a device code, and removing the provider ends the session", async () => {
@@ -146,7 +147,8 @@ test("the CLI signs in with a device code, and removing the provider ends the se
   assert.equal(code, 0, text);
   assert.equal((await whoami()).principal, "sso:bob@example.org");
   await admin("sso", "remove");
-  await until(() => whoami().catch((error) => /was revoked at .* `mesolith login --sso`/.test(error.stderr) && "ended").then((it) => it === "ended"));
+  const rejection = await until(async () => (await whoami().catch((error) => error)).stderr);
+  assert.match(rejection, /was revoked at .* `mesolith login --sso`/);
 });
 
 test("the masters' files have neither the client secret nor a token", () => {

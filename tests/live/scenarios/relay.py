@@ -14,8 +14,8 @@ from daemons import TIMEOUT, wait
 from docker_run.images import save_all
 from managed import Host, Hosts, ip
 
-# Echoes on port 7000 of the container's loopback interface, which nothing else can reach.
-SERVER = "echo started; echo own >/data/file; exec nc -ll -p 7000 -s 127.0.0.1 -e cat"
+# Echoes on port 7000, which is neither declared nor published.
+SERVER = "echo started; echo own >/data/file; exec nc -ll -p 7000 -e cat"
 
 
 class Person:
