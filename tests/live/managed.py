@@ -147,7 +147,7 @@ class Hosts:
             self.runtime_dirs: list[Path] = []
             stack.callback(self.remove_leftovers)
             self.directory = stack.enter_context(workspace(self.mesolith))
-            stack.callback(lambda: self.runtime_dirs.extend(it.resolve() for it in self.directory.glob("*/run") if it.is_symlink()))
+            stack.callback(self.kill_all)
             # Tasks of other users must reach their sandboxes.
             self.directory.chmod(0o755)
             self.registry = self.directory / "registry"
@@ -161,6 +161,20 @@ class Hosts:
 
     def __exit__(self, *error: object) -> None:
         self.stack.__exit__(*error)
+
+    def kill_all(self) -> None:
+        """Kills all processes. A shim that dies while it kills its container leaves that frozen, and then unkillable."""
+        self.runtime_dirs += [it.resolve() for it in self.directory.glob("*/run") if it.is_symlink()]
+
+        def is_done() -> bool:
+            running = [pid for pid in descendants() if is_running(pid)]
+            for pid in running:
+                kill(pid)
+            for state in Path("/sys/fs/cgroup/freezer").glob(f"{self.directory.name}-*/**/freezer.state"):
+                state.write_text("THAWED")
+            return not running
+
+        wait("all processes to die", is_done)
 
     def remove_leftovers(self) -> None:
         for host in self.all:

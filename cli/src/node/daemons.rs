@@ -68,7 +68,17 @@ impl Daemon {
         flags.push(("node-dir", dir.path().into()));
         if self == Self::Master {
             // A first master that has lost its journal must not form a second quorum beside the others.
-            flags.push(flag("join", !host.profile.is_founder || dir.masters()?.len() > 1));
+            let joins = !host.profile.is_founder || dir.masters()?.len() > 1;
+            let journal = host.work_dir.join(self.name());
+            ensure!(
+                joins
+                    || !host.profile.is_announced
+                    || fs::read_dir(&journal).is_ok_and(|mut it| it.next().is_some()),
+                "the only master's journal is missing from {}; restore a backup there, or delete {} to create a new cluster",
+                journal.display(),
+                host.work_dir.display()
+            );
+            flags.push(flag("join", joins));
         } else {
             flags.extend([
                 flag("master", dir.masters()?.join(",")),

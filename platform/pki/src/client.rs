@@ -1,5 +1,6 @@
 //! Calls the masters' `/enroll` routes.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -132,6 +133,17 @@ fn invalid(error: impl ToString) -> Error {
     Error::Invalid(error.to_string())
 }
 
+/// Adds the likely cause if a master's certificate is outside its validity. A running master renews its own.
+fn blame_clock(error: io::Error) -> io::Error {
+    use rustls::CertificateError::{ExpiredContext, NotValidYetContext};
+    match error.get_ref().and_then(|it| it.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::InvalidCertificate(
+            ExpiredContext { .. } | NotValidYetContext { .. },
+        )) => io::Error::other(format!("{error}; synchronize the clocks of both hosts")),
+        _ => error,
+    }
+}
+
 /// A TLS client of the masters.
 #[derive(Debug)]
 pub(crate) struct Client(Arc<ClientConfig>);
@@ -219,7 +231,7 @@ impl Client {
         let connect = async {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
-            TlsConnector::from(self.0.clone()).connect(name, stream).await
+            TlsConnector::from(self.0.clone()).connect(name, stream).await.map_err(blame_clock)
         };
         let stream =
             timeout(CONNECT_TIMEOUT, connect).await.map_err(|_| "the connection timed out")??;

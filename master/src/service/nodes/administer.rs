@@ -110,7 +110,7 @@ async fn next_authority(
     lifetime_ms: Option<u64>,
 ) -> Result<nodes::Authority, OperatorError> {
     let current = authority::current(master, &state(master))?;
-    let next = current.rotate(lifetime_ms.unwrap_or(current.lifetime_ms), pki::now());
+    let next = current.rotate(lifetime_ms.unwrap_or(current.lifetime_ms), super::now(master));
     authority::seal(master, term, &next.map_err(unavailable)?).await
 }
 

@@ -38,7 +38,8 @@ pub(super) fn current(master: &Master, state: &State) -> Result<Authority, Opera
         Err(error) => {
             let local =
                 dir.authority().ok().flatten().filter(|it| *it.certificate == *stored.certificate);
-            local.ok_or_else(|| unavailable(format!("cannot open the CA's key: {error}")))
+            local
+                .ok_or_else(|| OperatorError::Invalid(format!("cannot open the CA's key: {error}")))
         }
     }
 }
@@ -125,7 +126,7 @@ async fn adopt(
     let (authority, trusted) = (current(master, state)?, state.trusted());
     let (master, dir) = (master.clone(), dir.clone());
     let adoption = tokio::task::spawn_blocking(move || {
-        dir.adopt(&authority, &trusted, &dir.subject()?, pki::now())?;
+        dir.adopt(&authority, &trusted, &dir.subject()?, super::now(&master))?;
         master.access.security.reload_certificates();
         Ok::<_, pki::Error>(authority)
     });

@@ -7,7 +7,7 @@ use pki::{Leaf, Peer, Presented, Subject};
 use platform_state::nodes::{Command, State};
 use tokio::time::{Instant, sleep};
 
-use super::{authority, decide, masters, state, unavailable};
+use super::{authority, decide, masters, now, state, unavailable};
 use crate::leader::Caller;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
@@ -29,7 +29,7 @@ pub(crate) fn cluster(master: &Master, state: &State) -> Result<Cluster, Operato
     Ok(Cluster {
         trusted: state.trusted(),
         masters,
-        now_ms: pki::now().0,
+        now_ms: now(master).0,
         version,
         certificate: None,
         node: None,
@@ -61,8 +61,11 @@ pub(crate) async fn join(
     names
         .try_for_each(|it| platform_state::nodes::check_name(it))
         .map_err(OperatorError::Invalid)?;
-    let issued =
-        authority::current(master, &state)?.issue(&subject, &presented.leaf.public_key, pki::now());
+    let issued = authority::current(master, &state)?.issue(
+        &subject,
+        &presented.leaf.public_key,
+        now(master),
+    );
     let certificate = issued.map_err(|error| OperatorError::Invalid(error.to_string()))?;
     let node = Leaf::from_pem(&certificate).and_then(|it| it.node());
     let (name, node) = node.ok_or_else(|| unavailable("the new certificate is malformed"))?;
@@ -99,7 +102,7 @@ pub(crate) async fn renew(
     let stored = current.authority().ok_or_else(|| unavailable("the cluster has no CA yet"))?;
     let hold = Duration::from_millis(HOLD_MAX_MS.min(stored.lifetime_ms / CHECKS_PER_LIFETIME));
     if let Some((peer, (name, node))) =
-        presented.identify(&current, pki::now()).zip(presented.leaf.node())
+        presented.identify(&current, now(master)).zip(presented.leaf.node())
         && current.node(&name) != Some(&node)
     {
         decide(master, term, as_node(caller, peer), Command::RecordCertificate { name, node })
@@ -110,11 +113,11 @@ pub(crate) async fn renew(
         current = state(master);
         let subject = recognize(&current, presented)?;
         let generation = current.authority().map_or(0, |it| it.generation);
-        if !presented.is_trusted || presented.leaf.is_due(generation, pki::now()) {
+        if !presented.is_trusted || presented.leaf.is_due(generation, now(master)) {
             let issued = authority::current(master, &current)?.issue(
                 &subject,
                 &presented.leaf.public_key,
-                pki::now(),
+                now(master),
             );
             return Ok(Cluster {
                 certificate: Some(issued.map_err(unavailable)?),

@@ -7,6 +7,7 @@ pub(crate) mod registration;
 
 use platform_state::nodes::{Command, State};
 use scheduler_core::services::Rejection;
+use statemachine::Time;
 
 use super::builtin::decide_platform;
 use super::master::Master;
@@ -16,6 +17,12 @@ use crate::leader::Caller;
 /// Returns the committed state of the nodes. The clone shares its contents.
 pub(crate) fn state(master: &Master) -> State {
     master.committed.machines().scheduler.platform.nodes.clone()
+}
+
+/// Returns the time for certificates. One from the future would lock its node out, so this is the earlier of the
+/// majority's time and this host's, either of which can be ahead.
+fn now(master: &Master) -> Time {
+    master.now().min(pki::now())
 }
 
 /// Returns the addresses of the quorum's members, in an order that all masters agree on.
