@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use platform_state::namespaces::{prefix_of, prefix_of_job};
 use protocol::access::{Action, runs_as};
-use scheduler_core::model::{JobName, Path, Spec, StopCause};
+use scheduler_core::model::{JobName, Path, Service, Spec, StopCause};
 use scheduler_core::{Event, jobs, services};
 use statemachine::Principal;
 use statemachine::cluster::FeatureLevel;
@@ -187,6 +187,12 @@ fn authorize_jobs(context: Context<'_>, command: &jobs::Command) -> Result<(), E
         jobs::Command::Start { job, .. } => current(job).map_or(Ok(()), |it| may_start(job, it)),
         jobs::Command::Stop(job) | jobs::Command::MarkSuccessful(job) => may_use(job),
     }
+}
+
+/// Returns whether the principal can neither view nor change a service.
+pub fn is_foreign(context: Context<'_>, service: &Service) -> bool {
+    !context.may_view_service(service)
+        && authorize_service(context, &service.id, &service.current.spec).is_err()
 }
 
 /// Checks that the principal may stop or replace a service with this definition.

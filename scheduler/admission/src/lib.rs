@@ -31,7 +31,7 @@ mod rules;
 pub mod schema;
 pub mod secrets;
 
-pub use access::{authorize, authorize_adoption, authorize_any_change};
+pub use access::{authorize, authorize_adoption, authorize_any_change, is_foreign};
 pub use context::{Context, Counts, NetworkMode, Options, TaskAccess, state_name};
 pub use error::{Error, FieldError, Report};
 pub use http::{Attachment, Request, Response};

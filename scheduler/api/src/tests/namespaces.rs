@@ -239,13 +239,17 @@ fn a_namespace_cannot_use_up_the_service_ports() {
 }
 
 #[test]
-fn acls_do_not_reveal_the_deployment_that_locks_a_group() {
+fn another_teams_service_neither_reveals_its_deployment_nor_blocks_a_group() {
     let mut client = Client::new(Api::Workloads);
     let started = client.send("PUT /services", super::typed::service("a/web", "true")).1;
-    let acls = r#"{"permissive":false,"register_frameworks":[{"principals":{"type":"ANY"},"roles":{"values":["b"]}}]}"#;
+    let acls = r#"{"permissive":false,"register_frameworks":[{"principals":{"type":"ANY"},"roles":{"values":["b"]}}],
+        "run_tasks":[{"principals":{"type":"ANY"},"users":{"type":"ANY"}}]}"#;
     client.permissions =
         Rights::new(Some(Arc::new(acls.parse().expect("valid"))), Some("b".into()));
     let (status, body) = client.send("DELETE /groups/a", Value::Null);
     assert_eq!(status, 403);
     assert!(!body.to_string().contains(started["deploymentId"].text()), "{body}");
+    let own = json!({"id": "own", "cmd": "true", "role": "b"});
+    client.apply("PUT /marathon/groups/a", json!({"apps": [own], "groups": []}));
+    assert!(client.harness.state().service(&path("a/web")).is_some());
 }

@@ -7,7 +7,7 @@ use scheduler_core::services::Change;
 use serde_json::Value;
 
 use scheduler_admission::json::Fields;
-use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, schema};
+use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, is_foreign, schema};
 
 use crate::definition::{dependency, read};
 use crate::views::visibility::with_hidden_fields;
@@ -164,27 +164,31 @@ fn replace(
             }
         }
     }
-    delete_omitted(state, id, group, &listed, change);
+    delete_omitted(reader.context, id, group, &listed, change);
 }
 
-/// Deletes the apps and groups that a group's lists omit. Marathon's clients know no pods, so those stay.
+/// Deletes the apps and groups that a group's lists omit. Marathon's clients know no pods, so those stay. So do
+/// the services of another team, which the client could not have listed.
 fn delete_omitted(
-    state: &scheduler_core::State,
+    context: Context<'_>,
     id: &Path,
     group: &Value,
     listed: &BTreeSet<Path>,
     change: &mut Change,
 ) {
+    let state = context.state;
     let is_omitted =
         |member: &&Path| member.parent().as_ref() == Some(id) && !listed.contains(*member);
     if group["apps"].is_array() {
-        let apps = state.services_in(id).filter(|it| it.current.spec.kind == Kind::App);
+        let apps = state
+            .services_in(id)
+            .filter(|it| it.current.spec.kind == Kind::App && !is_foreign(context, it));
         change.deleted.extend(apps.map(|it| &it.id).filter(is_omitted).cloned());
     }
     if group["groups"].is_array() {
-        change
-            .deleted_groups
-            .extend(state.groups_in(id).map(|(id, _)| id).filter(is_omitted).cloned());
+        let is_own = |id: &&Path| !state.services_in(id).any(|it| is_foreign(context, it));
+        let omitted = state.groups_in(id).map(|(id, _)| id).filter(is_omitted);
+        change.deleted_groups.extend(omitted.filter(is_own).cloned());
     }
 }
 
