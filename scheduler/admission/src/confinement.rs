@@ -10,8 +10,6 @@ use scheduler_core::template::{
 
 use crate::context::Context;
 
-/// The lowest port that a namespace gets on the hosts.
-pub(crate) const PORT_MIN: u16 = 1024;
 /// The flags of `docker run` that affect only the container, whatever their value.
 const PARAMETERS: &str = "add-host annotation cap-drop cpus dns dns-option dns-search domainname \
     entrypoint expose group-add health-cmd health-interval health-retries health-start-period \
@@ -34,6 +32,12 @@ pub(crate) fn check(
     check_network(context, &template.network)
 }
 
+/// Returns whether a namespace may have a port on the hosts. The others are privileged, or by default those of masters
+/// and agents, of the cluster network's tunnels, and of tasks on the host network.
+pub(crate) fn is_free_port(port: u16) -> bool {
+    !matches!(port, 0..1024 | 5050..=5053 | 8473 | 31000..=32000 | 51873)
+}
+
 fn require(is_met: bool, cause: &str) -> Result<(), String> {
     if is_met { Ok(()) } else { Err(cause.to_owned()) }
 }
@@ -46,8 +50,8 @@ fn is_listed(list: &str, word: &str) -> bool {
 fn check_network(context: Context<'_>, network: &Network) -> Result<(), String> {
     match network {
         Network::Cluster(it) => require(
-            it.published.iter().all(|it| it.port >= PORT_MIN),
-            "it publishes a port below 1024; publish a higher one, or give it a host name",
+            it.published.iter().all(|it| is_free_port(it.port)),
+            "it publishes a port below 1024, or one that the hosts need; publish another, or give it a host name",
         ),
         _ if context.has_network() => Err("it is not on the cluster network; use that".into()),
         Network::Bridge { labels } => require(labels.is_empty(), "its network has labels"),

@@ -7,10 +7,10 @@ use scheduler_core::State;
 use scheduler_core::model::{JobName, Path, Spec};
 use scheduler_core::services::Change;
 
-use crate::confinement::{self, PORT_MIN};
+use crate::confinement::{self, is_free_port};
 use crate::context::Context;
 
-/// The maximum number of services, of groups, of jobs and of service ports that members give a namespace.
+/// The maximum number of each kind of object that members give a namespace.
 const OBJECTS_MAX: usize = 1000;
 
 /// Returns why a member may not start tasks of a definition. It may keep a priority that an administrator has set.
@@ -46,7 +46,7 @@ pub(crate) fn check_dependencies(
     Ok(())
 }
 
-/// Checks the numbers of services, groups and service ports that a namespace has after a change.
+/// Checks the numbers of services, groups, ports and routes that a namespace has after a change.
 pub(crate) fn check_services(state: &State, root: &Path, change: &Change) -> Result<(), String> {
     let is_own = |id: &Path| prefix_of(id.as_str()) == prefix_of(root.as_str());
     let mut specs: BTreeMap<&Path, &Spec> =
@@ -56,6 +56,12 @@ pub(crate) fn check_services(state: &State, root: &Path, change: &Change) -> Res
         specs.values().flat_map(|it| it.service_ports.iter().copied()).collect()
     };
     let (services_before, groups_before, ports_before) = (specs.len(), groups.len(), ports(&specs));
+    let exposed = |specs: &BTreeMap<&Path, &Spec>| -> usize {
+        let published =
+            |it: &Spec| it.template.network.cluster().map_or(0, |it| it.published.len());
+        specs.values().map(|it| published(it) + it.template.routes.len()).sum()
+    };
+    let exposed_before = exposed(&specs);
     let defined = change.services.iter().filter(|it| is_own(&it.id));
     specs.extend(defined.clone().map(|it| (&it.id, &*it.spec)));
     let named = change.groups.iter().map(|(id, _)| id.clone()).filter(|it| is_own(it));
@@ -66,9 +72,10 @@ pub(crate) fn check_services(state: &State, root: &Path, change: &Change) -> Res
     check_count("services", services_before, specs.len())?;
     check_count("groups", groups_before, groups.len())?;
     check_count("service ports", ports_before.len(), ports_after.len())?;
-    let is_taken = |it: &&u16| **it < PORT_MIN || state.service_ports.contains_key(*it);
+    check_count("published ports and routes", exposed_before, exposed(&specs))?;
+    let is_taken = |it: &&u16| !is_free_port(**it) || state.service_ports.contains_key(*it);
     ports_after.difference(&ports_before).find(is_taken).map_or(Ok(()), |port| {
-        Err(format!("service port {port} is in use or below {PORT_MIN}; use 0 for a free one"))
+        Err(format!("service port {port} is in use or reserved; use 0 for a free one"))
     })
 }
 

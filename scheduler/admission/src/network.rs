@@ -28,7 +28,7 @@ impl Context<'_> {
         platform.nodes.is_managed()
             || match self.options.network {
                 NetworkMode::On => true,
-                NetworkMode::OnDemand => false,
+                NetworkMode::OnDemand => !crate::permissions::has_roles(self.permissions),
                 NetworkMode::Off => platform.network.settings.is_some(),
             }
     }

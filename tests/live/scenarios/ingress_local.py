@@ -68,11 +68,11 @@ def run(mesolith: str, rng: random.Random) -> None:
 
 def check_names(local: Local) -> None:
     local.run("namespace", "create", "blog")
-    assert "belongs to the namespace 'shop'" in local.deploy("blog/web", "--host=shop.test/blog", status=1)
+    assert "belongs to another namespace" in local.deploy("blog/web", "--host=shop.test/blog", status=1)
     assert "/shop/web already serves shop.test" in local.deploy("shop/api", "--host=shop.test", status=1)
     assert "/shop/web routes shop.test" in local.run("ingress", "host", "release", "shop.test", status=1)
     local.run("ingress", "host", "assign", "*.blog.test", "blog")
-    assert "belongs to the namespace 'blog'" in local.deploy("shop/api", "--host=a.blog.test", status=1)
+    assert "belongs to another namespace" in local.deploy("shop/api", "--host=a.blog.test", status=1)
     assert "--accept-terms" in local.run("ingress", "acme", "enable", status=1)
     before = local.instances("shop/web")
     local.deploy("shop/web", "--host=shop.test", "--host=www.shop.test/app", "--strip-prefix", "-eVERSION=1")

@@ -131,9 +131,10 @@ impl State {
 
     fn assign(&self, host: Arc<str>, owner: Host) -> Result<Event, Rejection> {
         check_name(&host)?;
-        if let Some((name, Host { namespace, .. })) = self.foreign_owner(&host, &owner.namespace) {
+        // The other name and its namespace may be hidden from the client.
+        if self.foreign_owner(&host, &owner.namespace).is_some() {
             return Err(Rejection::Conflict(format!(
-                "the host name {name} belongs to the namespace '{namespace}'; once no service \
+                "the host name {host} overlaps one that belongs to another namespace; once no service \
                  routes it, `mesolith ingress host release` frees it"
             )));
         }

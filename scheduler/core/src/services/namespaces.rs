@@ -21,9 +21,10 @@ pub(super) fn check(state: &State, command: &platform_state::Command) -> Result<
         }
         Command::DeleteNamespace { name } if state.platform.namespaces.contains(name) => {
             let own = objects(state).find(|it| it.prefix == Some(&**name));
-            own.map(|Object { kind, name, .. }| {
-                format!("it contains {kind} '{name}'; remove that first")
-            })
+            let secret =
+                || state.platform.secrets.in_folder(name).next().map(|it| ("the secret", &**it));
+            let own = own.map(|it| (it.kind, it.name)).or_else(secret);
+            own.map(|(kind, name)| format!("it contains {kind} '{name}'; remove that first"))
         }
         _ => None,
     };
