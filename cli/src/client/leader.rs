@@ -1,5 +1,6 @@
 //! Finds the leading master by trying each master and following redirects, with retries.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::{Method, StatusCode};
@@ -8,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::address::Address;
 use super::http::{self as wire, HttpError, HttpResponse};
 use super::source::MasterSource;
+use super::trust;
 
 /// Maximum number of redirects followed before the next master is tried.
 const REDIRECTS_MAX: usize = 5;
@@ -36,7 +38,7 @@ pub(crate) struct Leader {
 /// Why no leader was found.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LeaderError {
-    #[error("no master is reachable (check --master or MESOLITH_MASTER{})", context_hint())]
+    #[error("no master is reachable (check --master or MESOLITH_MASTER{})", hint(.0))]
     Unreachable(#[source] HttpError),
     /// A master received a change, but no response confirmed or rejected it.
     #[error(
@@ -172,7 +174,11 @@ impl Leader {
     }
 }
 
-fn context_hint() -> String {
+/// Returns a further remedy for an unreachable master.
+fn hint(error: &HttpError) -> String {
+    if matches!(error, HttpError::Exchange(..)) && trust::trust().is_none() {
+        return "; if the masters use TLS, run `mesolith login`, or set MESOLITH_CA or --ssl-ca-file".into();
+    }
     super::context::selected()
         .map(|(name, _)| format!(", or the context {name}"))
         .unwrap_or_default()
@@ -193,6 +199,9 @@ async fn send(
     headers: &[(&str, &str)],
     body: &[u8],
 ) -> Attempt {
+    if let Err(error) = confirm_plaintext(master).await {
+        return Attempt::Unreachable(error);
+    }
     let mut address = master.clone();
     let mut path = path.to_owned();
     for _ in 0..REDIRECTS_MAX {
@@ -233,6 +242,18 @@ async fn send(
         }
     }
     Attempt::Elsewhere(format!("too many redirects from {master}"))
+}
+
+/// Checks once that the masters use no TLS, before a token is sent without it: its user may have forgotten the CA.
+async fn confirm_plaintext(master: &Address) -> Result<(), HttpError> {
+    static IS_CONFIRMED: AtomicBool = AtomicBool::new(false);
+    if trust::token().is_some() && trust::trust().is_none() && !IS_CONFIRMED.load(Ordering::Relaxed)
+    {
+        let request = wire::request(master, (Method::GET, "/health"), &[], Vec::new());
+        Box::pin(trust::OtherCluster::ANONYMOUS.scope(request)).await?;
+        IS_CONFIRMED.store(true, Ordering::Relaxed);
+    }
+    Ok(())
 }
 
 fn is_json(reply: &HttpResponse) -> bool {

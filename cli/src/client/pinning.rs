@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::context::certificates;
-use super::leader::Leader;
+use super::leader::{Leader, LeaderError};
 use crate::say::chain;
 
 const PEM_LINE_CHARS: usize = 64;
@@ -55,6 +55,12 @@ pub(crate) async fn fetch_ca(leader: &Leader, hash: &str) -> anyhow::Result<Stri
 /// Explains the failure of a request without the cluster's CA, if the cluster has one of its own.
 pub(crate) async fn explain_trust(leader: &Leader, error: anyhow::Error) -> anyhow::Error {
     let Some(hash) = unverified(leader).await.ok().as_deref().and_then(ca_hash) else {
+        // The remedies of other commands do not apply.
+        let error: anyhow::Error = match error.downcast::<LeaderError>() {
+            Ok(LeaderError::Unreachable(cause)) => cause.into(),
+            Ok(other) => other.into(),
+            Err(other) => other,
+        };
         return anyhow!(
             "{}; if the masters use TLS, pass --ssl-ca-file, or put https:// before their addresses",
             chain(&error)

@@ -39,6 +39,10 @@ pub(crate) struct OtherCluster {
 }
 
 impl OtherCluster {
+    /// Sends requests without TLS and without credentials.
+    pub(super) const ANONYMOUS: &'static Self =
+        &Self { trust: None, credential: None, token: None };
+
     /// Loads the files. Like the process-wide settings, the result lives until exit.
     pub(crate) fn load(
         ca_file: Option<&Path>,

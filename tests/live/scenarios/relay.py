@@ -120,6 +120,9 @@ def run(mesolith: str, rng: random.Random) -> None:
         hosts.cli("namespace", "create", "shop", "--operator=ann", "--viewer=bob")
         ann, viewer = Person(hosts, "ann"), Person(hosts, "bob")
         assert "does not match" in viewer.rejected("login", first.ip, f"--ca-hash={'0' * 64}")
+        ci = hosts.environment | {"XDG_CONFIG_HOME": "/nonexistent", "MESOLITH_MASTER": first.ip, "MESOLITH_TOKEN": ann.token}
+        assert "set MESOLITH_CA" in hosts.cli("service", "list", env=ci, check=False).stderr
+        hosts.cli("service", "list", env=ci | {"MESOLITH_CA": ann.run("context", "ca")})
         second.join(for_masters)
         third.join(for_masters)
         task = start_services(hosts, ann, third)

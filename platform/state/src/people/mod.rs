@@ -134,7 +134,7 @@ impl Event {
                 ("token", id.to_string()),
                 ("for", token.principal.to_string()),
                 ("kind", token.kind.name().to_owned()),
-                ("expires", token.expires.to_string()),
+                ("ttl_seconds", (token.expires.since_ms(token.created) / 1000).to_string()),
             ],
             Self::TokensRevoked { ids } => vec![("tokens", ids.join(","))],
             Self::TokensPruned { ids } => vec![("count", ids.len().to_string())],
