@@ -55,7 +55,7 @@ def check_imitation(run: Run, directory: Path) -> None:
     resources = [{"name": name, "type": "SCALAR", "scalar": {"value": value}} for name, value in (("cpus", 0.1), ("mem", 32))]
     task = {"name": "copy", "task_id": {"value": task_id}, "agent_id": {"value": ""}, "resources": resources}
     (directory / "task.json").write_text(json.dumps(task | {"command": {"value": "true", "environment": {"variables": variables}}}))
-    result = run("b", "execute", "--role=b", f"--task=file://{directory}/task.json", status=1)
+    result = run("b", "execute", "--role=b", f"--task=file://{directory}/task.json", status=125)
     assert "available only to the services and jobs" in result.stdout + result.stderr, result
 
 
