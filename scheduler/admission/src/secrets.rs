@@ -13,12 +13,12 @@ use scheduler_core::{jobs, services};
 use crate::context::Context;
 use crate::error::Error;
 use crate::intent::Command;
-use crate::permissions::{check_administrator, is_administrator, may_change_path, may_view_path};
+use crate::permissions::check_administrator;
 
 /// Checks that the principal may set, remove and use a secret.
 pub fn check_use(permissions: &Rights, name: &str) -> Result<(), Error> {
     let folder = folder(name);
-    if may_change_path(permissions, name)
+    if permissions.is_operator_of(folder)
         || permissions.may(Action::RegisterFrameworks, Some(folder))
     {
         return Ok(());
@@ -31,7 +31,7 @@ pub fn check_use(permissions: &Rights, name: &str) -> Result<(), Error> {
 
 /// Returns whether the principal may list a secret.
 pub fn may_view(permissions: &Rights, name: &str) -> bool {
-    may_view_path(permissions, name) || check_use(permissions, name).is_ok()
+    permissions.is_member_of(folder(name)) || check_use(permissions, name).is_ok()
 }
 
 /// Returns the name under which the principal's uploads are recorded.
@@ -41,7 +41,7 @@ pub fn uploader(permissions: &Rights) -> &str {
 
 /// Returns whether the principal may use every stored file.
 pub fn may_use_all_files(permissions: &Rights) -> bool {
-    is_administrator(permissions)
+    permissions.may_all(Action::RegisterFrameworks)
 }
 
 /// Authorizes a client's command. Setting a secret needs no permission for the services that it updates.

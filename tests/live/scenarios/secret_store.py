@@ -32,7 +32,6 @@ READS = [
     "/flags",
     "/keys",
     "/metrics",
-    "/events",
     "/v2/apps?embed=apps.tasks",
     "/v2/apps/shop/web/versions",
     "/v2/deployments",
@@ -143,8 +142,12 @@ def check_rotation(shop: Shop) -> None:
     assert active["values"] >= 2 and retired["values"] == 0 and active["missingOn"] == [cluster.masters[absent]["address"]]
     cluster.start(absent)
     wait("the key's arrival", (Path(cluster.masters[absent]["work_dir"]) / f"keys/{active['id']}.key").exists)
-    transfer = [cluster.mesolith, "quorum", "transfer", cluster.masters[absent]["address"], "--master", ",".join(cluster.addresses())]
-    wait("the transfer", lambda: cluster.leader() == absent or subprocess.run(transfer, capture_output=True, check=False) is None)
+    members = json.loads(user.run("quorum", "show", "--json").stdout)["members"]
+    node = next(str(it["node"]) for it in members if it["address"] == cluster.masters[absent]["address"])
+    transfer = [cluster.mesolith, "quorum", "transfer", node, "--master", ",".join(cluster.addresses())]
+    # It fails until the member has caught up.
+    wait("the transfer", lambda: subprocess.run(transfer, capture_output=True, check=False).returncode == 0)
+    assert user.leader() == absent
     (shop.conf / "app.conf").write_text("two")
     shop.deploy()
     shop.check_serves(shop.values[1], "two")
