@@ -101,7 +101,8 @@ pub(crate) async fn handle(
     let permissions = caller::permissions(master, parts);
     match endpoint {
         Endpoint::Flags => permissions.check(Action::ViewFlags, None),
-        Endpoint::MetricsSnapshot => {
+        // A member receives the cluster's totals, which `mesolith status` shows.
+        Endpoint::MetricsSnapshot if permissions.namespaces().next().is_none() => {
             permissions.check(Action::GetEndpoints, Some("/metrics/snapshot"))
         }
         _ => Ok(()),

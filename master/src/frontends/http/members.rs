@@ -45,6 +45,8 @@ pub(super) const OPEN_TO_MEMBERS: &[(&str, &str)] = &[
     ("GET", "roles"),
     ("GET", "quota"),
     ("GET", "weights"),
+    ("GET", "metrics/snapshot"),
+    ("GET", "takeover"),
     ("GET", "held-agents"),
     ("GET", "unhealthy-agents"),
     ("GET", "v1/hosts/*"),
