@@ -23,6 +23,12 @@ impl Leader {
         serde_json::from_slice(&response).context(UNREADABLE)
     }
 
+    /// Stores a secret without updating its users. Repeating that is harmless, so it needs no receipt in the journal.
+    pub(crate) async fn store_secret(&self, name: &str, value: &[u8]) -> anyhow::Result<()> {
+        let path = format!("{}?deploy=false", route(name));
+        self.exchange_with_key((Method::PUT, &path), None, value).await.map(drop)
+    }
+
     /// Removes a secret that is not in use.
     pub(crate) async fn remove_secret(&self, name: &str) -> anyhow::Result<()> {
         self.exchange(Method::DELETE, &route(name), &[]).await.map(drop)

@@ -57,10 +57,19 @@ impl Leader {
         path: &str,
         body: &[u8],
     ) -> anyhow::Result<Vec<u8>> {
-        let key = new_key();
-        let mut headers = vec![("content-type", "application/json")];
         // The key marks the request as a change, whose outcome is unknown without a response.
-        headers.extend((method != Method::GET).then_some((IDEMPOTENCY_KEY, key.as_str())));
+        let key = (method != Method::GET).then(new_key);
+        self.exchange_with_key((method, path), key.as_deref(), body).await
+    }
+
+    pub(super) async fn exchange_with_key(
+        &self,
+        (method, path): (Method, &str),
+        key: Option<&str>,
+        body: &[u8],
+    ) -> anyhow::Result<Vec<u8>> {
+        let mut headers = vec![("content-type", "application/json")];
+        headers.extend(key.map(|it| (IDEMPOTENCY_KEY, it)));
         let (address, response) =
             self.request((method, path), &headers, body).await.map_err(OperatorError::from)?;
         let status = response.status();

@@ -51,14 +51,14 @@ pub(crate) struct TaskExec {
 
 /// How a command runs in a container.
 #[derive(Debug, Args)]
-pub(super) struct ExecFlags {
+pub(crate) struct ExecFlags {
     /// Forward stdin to the command
     #[arg(long, short)]
-    interactive: bool,
+    pub(super) interactive: bool,
 
     /// Allocate a TTY
     #[arg(long, short)]
-    tty: bool,
+    pub(super) tty: bool,
 
     /// Run as this user instead of the task's
     #[arg(long, short, value_name = "NAME")]

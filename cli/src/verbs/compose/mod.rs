@@ -1,18 +1,40 @@
 //! `mesolith compose`: runs a Compose file on the cluster.
 
 mod config;
+mod control;
+mod down;
+mod inspect;
 mod project;
+mod run;
+mod stack;
+mod up;
 
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 
 use self::project::ProjectFlags;
+use super::{Masters, block_on};
+
+const EXAMPLES: &str = "\
+A project is a group of services. Without -f, the nearest compose.yaml is used, with its
+compose.override.yaml. Commands other than up, run and config also work with only -p.
+
+Examples:
+  mesolith compose up -d
+  mesolith compose -f compose.yaml -f production.yaml up --dry-run
+  mesolith compose logs -f web
+  mesolith compose rollback
+  mesolith compose down";
 
 /// Run the application of a Compose file
 #[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
 pub(crate) struct Compose {
+    #[command(flatten)]
+    masters: Masters,
+
     #[command(flatten)]
     project: ProjectFlags,
 
@@ -22,12 +44,54 @@ pub(crate) struct Compose {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
+    Up(up::Up),
+    Down(down::Down),
+    Ps(inspect::Ps),
+    Logs(inspect::Logs),
+    Exec(control::Exec),
+    Run(run::Run),
+    Restart(control::Restart),
+    Rollback(control::Rollback),
     Config(config::Config),
+    /// Explain how to build images
+    #[command(hide = true)]
+    Build {
+        /// Ignored
+        #[arg(allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
 }
 
 impl Compose {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
-        let Verb::Config(verb) = self.verb;
-        verb.run(&self.project).context("cannot load the project")
+        let (leader, project) = (&self.masters.leader(), &self.project);
+        block_on(Box::pin(async {
+            match self.verb {
+                Verb::Up(verb) => {
+                    verb.run(leader, project).await.context("cannot deploy the project")
+                }
+                Verb::Down(verb) => {
+                    verb.run(leader, project).await.context("cannot remove the project")
+                }
+                Verb::Ps(verb) => {
+                    verb.run(leader, project).await.context("cannot list the services")
+                }
+                Verb::Logs(verb) => verb.run(leader, project).await.context("cannot read the logs"),
+                Verb::Exec(verb) => {
+                    verb.run(leader, project).await.context("cannot run the command")
+                }
+                Verb::Run(verb) => {
+                    verb.run(leader, project).await.context("cannot run the command")
+                }
+                Verb::Restart(verb) => {
+                    verb.run(leader, project).await.context("cannot restart the services")
+                }
+                Verb::Rollback(verb) => verb.run(leader, project).await.context("cannot roll back"),
+                Verb::Config(verb) => verb.run(project).context("cannot load the project"),
+                Verb::Build { .. } => bail!(
+                    "cannot build images: Mesolith has no builder; run `docker compose build --push`, with a registry in each `image`"
+                ),
+            }
+        }))
     }
 }

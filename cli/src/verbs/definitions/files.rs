@@ -37,7 +37,6 @@ impl Files {
     }
 
     /// Adds a file with this content, and returns its mount at `inside`.
-    #[allow(dead_code, reason = "for the configs of Compose files")]
     pub(crate) fn add_content(&mut self, content: Vec<u8>, inside: &str, mode: u32) -> Mount {
         mount(inside, MountSource::File(self.insert(content)), Some(mode))
     }

@@ -101,7 +101,7 @@ impl Start {
 }
 
 /// Starts a run and, unless it is detached, follows it to its end.
-pub(super) async fn start(
+pub(crate) async fn start(
     leader: &Leader,
     name: &str,
     arguments: &str,
@@ -158,7 +158,7 @@ fn progress(job: &Job, run: &Run) -> String {
         .join(": ")
 }
 
-fn task_ids(run: &Run, index: Option<u64>) -> Vec<&str> {
+pub(crate) fn task_ids(run: &Run, index: Option<u64>) -> Vec<&str> {
     let tasks =
         tasks(run).iter().filter(|it| index.is_none_or(|index| u64::from(it.index) == index));
     let has_sandbox =

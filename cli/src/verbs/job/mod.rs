@@ -13,6 +13,8 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 
+pub(super) use self::control::{start, task_ids};
+pub(super) use self::target::{encode, find_if_any};
 use super::{Masters, block_on};
 
 const EXAMPLES: &str = "\

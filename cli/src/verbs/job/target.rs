@@ -6,18 +6,26 @@ use scheduler_api::types::{Attempt, Job, Jobs, Run};
 
 use crate::client::{Leader, ServiceError};
 
-pub(super) fn encode(text: &str) -> String {
+pub(crate) fn encode(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
+/// Reads a job's details, if it exists.
+pub(crate) async fn find_if_any(leader: &Leader, name: &str) -> anyhow::Result<Option<Job>> {
+    // Other names would select another route.
+    if name.is_empty() || name.contains('/') {
+        return Ok(None);
+    }
+    match leader.workloads(&format!("jobs/{}", encode(name))).await {
+        Err(error) if ServiceError::is_not_found(&error) => Ok(None),
+        found => found.map(Some),
+    }
 }
 
 /// Reads a job's details, or fails with the names that are similar.
 pub(super) async fn find(leader: &Leader, name: &str) -> anyhow::Result<Job> {
-    // Other names would select another route.
-    if !name.is_empty() && !name.contains('/') {
-        match leader.workloads(&format!("jobs/{}", encode(name))).await {
-            Err(error) if ServiceError::is_not_found(&error) => {}
-            found => return found,
-        }
+    if let Some(job) = find_if_any(leader, name).await? {
+        return Ok(job);
     }
     let all: Jobs = leader.workloads("jobs").await?;
     let near = replay::near(name, all.jobs.iter().map(|it| it.name.as_str()));

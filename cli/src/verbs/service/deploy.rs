@@ -20,22 +20,22 @@ use crate::verbs::definitions::{evictions, warn_of_ignored};
 
 /// The flags of every command that starts a deployment.
 #[derive(Debug, Args)]
-pub(super) struct DeployFlags {
+pub(crate) struct DeployFlags {
     /// Show what would change and whether it fits, and change nothing
     #[arg(long)]
-    pub(super) dry_run: bool,
+    pub(crate) dry_run: bool,
 
     /// Supersede a running deployment of the same services
     #[arg(long)]
-    pub(super) force: bool,
+    pub(crate) force: bool,
 
     #[command(flatten)]
-    pub(super) wait: WaitFlags,
+    pub(crate) wait: WaitFlags,
 }
 
 /// One request that starts a deployment.
 #[derive(Debug)]
-pub(super) struct Submission {
+pub(crate) struct Submission {
     pub(super) method: Method,
     pub(super) route: String,
     pub(super) body: Value,
@@ -44,7 +44,7 @@ pub(super) struct Submission {
 }
 
 impl Submission {
-    pub(super) fn new(method: Method, route: String, body: &impl Serialize) -> Self {
+    pub(crate) fn new(method: Method, route: String, body: &impl Serialize) -> Self {
         Self { method, route, body: json!(body), label: None }
     }
 
@@ -59,7 +59,7 @@ impl Submission {
     }
 
     /// Validates the change without applying it.
-    pub(super) async fn check(&self, leader: &Leader, force: bool) -> anyhow::Result<Plan> {
+    pub(crate) async fn check(&self, leader: &Leader, force: bool) -> anyhow::Result<Plan> {
         self.send(leader, &format!("dryRun=true&force={force}")).await
     }
 
@@ -77,7 +77,7 @@ impl Submission {
 
 impl DeployFlags {
     /// Validates all submissions, and only then sends them.
-    pub(super) async fn deploy(
+    pub(crate) async fn deploy(
         &self,
         leader: &Leader,
         submissions: &[Submission],

@@ -17,7 +17,7 @@ use crate::verbs::task_exec::{ExecFlags, container_id};
 ///
 /// It prefers an instance that serves.
 #[derive(Debug, Args)]
-pub(super) struct Exec {
+pub(crate) struct Exec {
     #[command(flatten)]
     flags: ExecFlags,
 
@@ -51,7 +51,12 @@ pub(super) struct Choice {
 }
 
 impl Exec {
-    pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
+    pub(crate) fn of(id: &str, flags: ExecFlags, command: Vec<String>) -> Self {
+        let choice = Choice { host: None, container: None };
+        Self { flags, choice, id: ServiceId(id.into()), command }
+    }
+
+    pub(crate) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let service = self.id.find(leader).await?;
         let task = self.choice.task(leader, &service).await?;
         let id = &task.task_id.value;

@@ -52,6 +52,10 @@ enum End {
 }
 
 impl WaitFlags {
+    pub(crate) fn for_at_most(timeout: Duration) -> Self {
+        Self { detach: false, timeout }
+    }
+
     pub(crate) async fn follow_all(
         self,
         leader: &Leader,
@@ -120,8 +124,9 @@ impl WaitFlags {
             // The services that are no longer pending have finished.
             let updated = pending.iter().map(|it| it.updated).sum::<usize>();
             let reached = (shown.len().saturating_sub(pending.len()), updated);
-            let is_stuck =
-                |it: &ServiceSummary| it.waiting > 0 || failure(it, &deployment).is_some();
+            let is_stuck = |it: &ServiceSummary| {
+                it.waiting + it.unhealthy > 0 || failure(it, &deployment).is_some()
+            };
             if reached > best || !pending.iter().any(is_stuck) {
                 (progress_at, best) = (Instant::now(), best.max(reached));
             } else if progress_at.elapsed() >= self.timeout {

@@ -42,7 +42,8 @@ impl Logs {
         loop {
             let services = self.services(leader).await?;
             let framework = services.iter().find_map(|it| it.framework_id.as_deref());
-            let tasks: Vec<&str> = services.iter().flat_map(|it| self.task_ids(it)).collect();
+            let tasks: Vec<&str> =
+                services.iter().flat_map(|it| task_ids(it, self.failed)).collect();
             ensure!(!self.failed || self.follow || !tasks.is_empty(), "no task has failed");
             let code = logs.print(leader, framework.unwrap_or_default(), &tasks).await?;
             if !self.follow {
@@ -78,12 +79,13 @@ impl Logs {
         }
         Ok(services)
     }
+}
 
-    fn task_ids<'a>(&self, service: &'a Service) -> Vec<&'a str> {
-        let tasks = service.instances.iter().flat_map(|it| &it.tasks);
-        let started = tasks.filter(|it| it.state.as_deref() != Some("TASK_STAGING"));
-        let ids: Vec<&str> = started.map(|it| it.id.as_str()).collect();
-        let failed = service.summary.last_failure.iter().map(|it| it.task_id.as_str());
-        if self.failed || ids.is_empty() { failed.collect() } else { ids }
-    }
+/// Returns the tasks that have started, or the last one that failed if there are none or `wants_failed`.
+pub(crate) fn task_ids(service: &Service, wants_failed: bool) -> Vec<&str> {
+    let tasks = service.instances.iter().flat_map(|it| &it.tasks);
+    let started = tasks.filter(|it| it.state.as_deref() != Some("TASK_STAGING"));
+    let ids: Vec<&str> = started.map(|it| it.id.as_str()).collect();
+    let failed = service.summary.last_failure.iter().map(|it| it.task_id.as_str());
+    if wants_failed || ids.is_empty() { failed.collect() } else { ids }
 }

@@ -22,8 +22,10 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 
-pub(super) use self::deploy::print_prediction;
+pub(super) use self::deploy::{DeployFlags, Submission, print_prediction};
+pub(super) use self::exec::Exec;
 pub(super) use self::follow::WaitFlags;
+pub(super) use self::logs::task_ids;
 pub(crate) use self::port_forward::PortForward;
 use super::{Masters, block_on};
 

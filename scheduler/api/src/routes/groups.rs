@@ -24,8 +24,11 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-fn path(id: &str) -> Result<Path, Error> {
-    id.parse().map_err(|error: PathError| Error::invalid("/id", error.to_string()))
+/// Parses the id of a group that the caller may change.
+fn group(context: Context<'_>, id: &str) -> Result<Path, Error> {
+    let id = id.parse().map_err(|error: PathError| Error::invalid("/id", error.to_string()))?;
+    context.authorize_path(&id)?;
+    Ok(id)
 }
 
 fn define(
@@ -34,7 +37,7 @@ fn define(
     id: &str,
     body: DefineGroup,
 ) -> Result<Intent, Error> {
-    let group = path(id)?;
+    let group = group(reader.context, id)?;
     let mut change =
         Change { keeps_volumes: !request.flag("destroyVolumes", false)?, ..Change::default() };
     for (index, mut definition) in body.services.into_iter().enumerate() {
@@ -43,6 +46,10 @@ fn define(
             break;
         } else if let Some(id) = reader.id(&definition.id, &group, &locate("id")) {
             definition.id = id.to_string();
+            if request.body["services"][index]["template"]["network"].is_null() {
+                let current = reader.context.state.service(&id).map(|it| &*it.current.spec);
+                reader.context.apply_default_network(&mut definition.template, current);
+            }
             change.services.extend(
                 reader.service(definition, Source { document: Vec::new(), locate: &locate }),
             );
@@ -57,7 +64,7 @@ fn define(
 }
 
 fn roll_back(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
-    let (context, group) = (reader.context, path(id)?);
+    let (context, group) = (reader.context, group(reader.context, id)?);
     let state = context.state;
     // A deployment that was reversed while it ran and its reversal cancel out.
     let counts = |it: &Deployment| {
@@ -105,7 +112,7 @@ fn reversal(context: Context<'_>, deployment: &Deployment) -> Result<Change, Err
         }
         let service = context.any_service(id)?;
         let mut earlier = service.versions.values().rev().filter(|it| it.at < deployment.version);
-        match earlier.find(|it| !has_failed(it.at) && context.may_view(&it.spec)) {
+        match earlier.find(|it| !has_failed(it.at) && context.may_view_at(id, &it.spec)) {
             _ if action.kind == ActionKind::Start => change.deleted.push(id.clone()),
             Some(version) => change.services.push(Intent::version(id, version)),
             None => {

@@ -1,0 +1,197 @@
+//! `mesolith compose ps` and `logs`.
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use compose::Names;
+use scheduler_api::template::Template;
+use scheduler_api::types::{Job, Service};
+use serde::Serialize;
+use serde_json::json;
+
+use super::project::{Deployed, ProjectFlags};
+use crate::client::{Leader, ServiceError};
+use crate::table::{self, Row, or_dash};
+use crate::verbs::{definitions, job};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// List the project's services and jobs
+#[derive(Debug, Args)]
+pub(super) struct Ps {
+    /// Only these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+
+    /// Format of the output; json is one array
+    #[arg(long, default_value = "table", value_parser = ["table", "json"])]
+    format: String,
+
+    /// Has no effect: stopped services and ended jobs are always listed
+    #[arg(long = "all", short = 'a')]
+    _all: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Line {
+    service: String,
+    image: String,
+    /// That of the service, or of the job's latest run.
+    state: String,
+    /// The serving instances, or the tasks that have succeeded.
+    ready: usize,
+    desired: usize,
+    hosts: BTreeSet<String>,
+    /// The published ports and the routes.
+    ports: Vec<String>,
+    reason: Option<String>,
+}
+
+impl Row for Line {
+    const HEADINGS: &'static [&'static str] =
+        &["SERVICE", "IMAGE", "STATE", "READY", "HOSTS", "PORTS", "REASON"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.service.clone(),
+            or_dash(&self.image),
+            self.state.clone(),
+            format!("{}/{}", self.ready, self.desired),
+            or_dash(&self.hosts.iter().map(String::as_str).collect::<Vec<_>>().join(",")),
+            or_dash(&self.ports.join(",")),
+            or_dash(self.reason.as_deref().unwrap_or_default()),
+        ]
+    }
+}
+
+/// Reads the details of the services and jobs that still exist.
+async fn details(leader: &Leader, deployed: &Deployed) -> anyhow::Result<(Vec<Service>, Vec<Job>)> {
+    let (mut services, mut jobs) = (Vec::new(), Vec::new());
+    for it in &deployed.services {
+        match leader.workloads(&format!("services{}", it.id)).await {
+            Err(error) if ServiceError::is_not_found(&error) => {}
+            found => services.push(found?),
+        }
+    }
+    for it in &deployed.jobs {
+        jobs.extend(job::find_if_any(leader, &it.name).await?);
+    }
+    Ok((services, jobs))
+}
+
+fn ports(template: &Template) -> Vec<String> {
+    let published = template.network.cluster().map_or(&[][..], |it| &it.published);
+    let published = published.iter().map(|it| {
+        let (address, protocol) = (if it.loopback { "127.0.0.1:" } else { "" }, json!(it.protocol));
+        format!("{address}{}->{}/{}", it.port, it.target, protocol.as_str().unwrap_or_default())
+    });
+    let routes = template
+        .routes
+        .iter()
+        .map(|it| format!("https://{}{}", it.host, it.path.as_deref().unwrap_or_default()));
+    published.chain(routes).collect()
+}
+
+impl Ps {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let deployed = flags.deployed(leader).await?.select(&self.services)?;
+        let (services, jobs) = details(leader, &deployed).await?;
+        let services =
+            services.into_iter().map(|Service { summary, template, instances, .. }| Line {
+                service: deployed.names.of_service(&summary.id).unwrap_or_default().into(),
+                image: summary.image.unwrap_or_default(),
+                state: summary.state.to_string(),
+                ready: summary.serving,
+                desired: summary.desired,
+                hosts: instances.into_iter().map(|it| it.host).collect(),
+                ports: ports(&template),
+                reason: summary.reason,
+            });
+        let jobs = jobs.into_iter().map(|Job { summary, template, reason, .. }| {
+            let run = summary.runs.iter().max_by_key(|it| it.number);
+            Line {
+                service: deployed.names.of_job(&summary.name).unwrap_or_default().into(),
+                image: definitions::Outline::of(&template, "task").image,
+                state: run.map_or(summary.state.clone(), |it| it.state.to_string()),
+                ready: run.map_or(0, |it| it.succeeded as usize),
+                desired: run.map_or(0, |it| it.count as usize),
+                hosts: run
+                    .iter()
+                    .flat_map(|it| it.tasks.iter().flatten())
+                    .filter_map(|it| it.host.clone())
+                    .collect(),
+                ports: Vec::new(),
+                reason,
+            }
+        });
+        table::print(&services.chain(jobs).collect::<Vec<_>>(), self.format == "json")?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Print the stdout and stderr of all instances, and of the latest run of each job
+///
+/// A line on stderr names each task. For a service without instances, it prints the last task that failed.
+#[derive(Debug, Args)]
+pub(super) struct Logs {
+    /// Only these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+
+    /// Keep printing, including the output of new instances
+    #[arg(long, short)]
+    follow: bool,
+
+    /// Print only the last LINES lines of each stream
+    #[arg(long, short = 'n', value_name = "LINES")]
+    tail: Option<u64>,
+}
+
+impl Logs {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        self.print(leader, flags.names()?.0).await
+    }
+
+    pub(super) async fn follow(
+        leader: &Leader,
+        names: Names,
+        services: &[String],
+    ) -> anyhow::Result<ExitCode> {
+        Self { services: services.to_vec(), follow: true, tail: None }.print(leader, names).await
+    }
+
+    async fn print(self, leader: &Leader, names: Names) -> anyhow::Result<ExitCode> {
+        let mut logs = definitions::Logs::new(self.tail, self.follow);
+        loop {
+            let deployed =
+                Deployed::read(leader, names.clone(), None).await?.select(&self.services)?;
+            let (services, jobs) = details(leader, &deployed).await?;
+            let frameworks = services
+                .iter()
+                .map(|it| &it.framework_id)
+                .chain(jobs.iter().map(|it| &it.framework_id));
+            let framework = frameworks.flatten().next().map_or("", String::as_str);
+            let runs =
+                jobs.iter().filter_map(|it| it.summary.runs.iter().max_by_key(|it| it.number));
+            let of_services =
+                services.iter().flat_map(|it| crate::verbs::service::task_ids(it, false));
+            let tasks: Vec<&str> =
+                of_services.chain(runs.flat_map(|it| job::task_ids(it, None))).collect();
+            let code = logs.print(leader, framework, &tasks).await?;
+            if !self.follow {
+                return Ok(code);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! A translated project with the content of its files and secrets, and the requests that deploy it.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::{anyhow, bail};
+use compose::{Kind, Project, Secret, Source, Target, Workload};
+use http::Method;
+use scheduler_api::types::{JobChanges, Plan, VolumeState, Volumes};
+use serde_json::{Value, json};
+
+use super::project::warn;
+use crate::client::Leader;
+use crate::say::say;
+use crate::verbs::definitions::files::Files;
+use crate::verbs::service::{DeployFlags, Submission, WaitFlags};
+
+const SECRET_BYTES_MAX: u64 = platform_state::secrets::VALUE_BYTES_MAX as u64;
+/// The permissions of a config that is not a file.
+const CONTENT_MODE: u32 = 0o444;
+
+pub(super) struct Stack {
+    group: String,
+    /// Each comes after those that it needs.
+    pub(super) workloads: Vec<Workload>,
+    files: Files,
+    pub(super) secrets: Vec<(String, Vec<u8>)>,
+}
+
+impl Stack {
+    /// Translates a project, and reads what it mounts. It prints all diagnostics, and changes nothing.
+    pub(super) async fn prepare(
+        leader: &Leader,
+        project: &Project,
+        mut target: Target,
+    ) -> anyhow::Result<Self> {
+        let Volumes { volumes } = leader.workloads("volumes").await?;
+        let kept = volumes.into_iter().filter(|it| it.state != VolumeState::Destroying);
+        target.volumes = kept.map(|it| (it.service, it.name)).collect();
+        let application = match project.translate(&target) {
+            Ok(application) => application,
+            Err(mut errors) if errors.len() == 1 => return Err(errors.remove(0).into()),
+            Err(errors) => {
+                errors.iter().for_each(|it| say(&format!("error: {it}")));
+                bail!("it has {} errors", errors.len());
+            }
+        };
+        warn(&application.warnings);
+        application.notes.iter().for_each(|it| say(&it.to_string()));
+        let (mut workloads, mut files) = (application.workloads, Files::default());
+        workloads.iter_mut().try_for_each(|it| add_uploads(it, &mut files))?;
+        let secrets =
+            application.secrets.into_iter().map(read_secret).collect::<anyhow::Result<_>>()?;
+        let group = compose::Names::new(target.namespace.as_deref(), &project.name).group();
+        Ok(Self { group, workloads, files, secrets })
+    }
+
+    pub(super) fn services(&self) -> Vec<&Workload> {
+        self.workloads.iter().filter(|it| it.kind == Kind::Service).collect()
+    }
+
+    pub(super) fn jobs(&self) -> Vec<&Workload> {
+        self.workloads.iter().filter(|it| it.kind != Kind::Service).collect()
+    }
+
+    fn submission(&self, services: &[&Workload], remove: &[String]) -> Submission {
+        let body = json!({"services": definitions(services), "remove": remove});
+        Submission::new(Method::PUT, format!("groups{}", self.group), &body)
+    }
+
+    /// Validates the deployment of some services and the removal of others, and returns what it would do.
+    pub(super) async fn plan(
+        &self,
+        leader: &Leader,
+        services: &[&Workload],
+        remove: &[String],
+    ) -> anyhow::Result<Plan> {
+        let plan = self.submission(services, remove).check(leader, true).await;
+        plan.map_err(|error| locate(error, "services", services))
+    }
+
+    /// Deploys and waits, unless nothing would change. It supersedes a running deployment of the same services.
+    pub(super) async fn deploy(
+        &self,
+        leader: &Leader,
+        services: &[&Workload],
+        remove: &[String],
+        wait: WaitFlags,
+    ) -> anyhow::Result<ExitCode> {
+        if self.plan(leader, services, remove).await?.services.is_empty() {
+            return Ok(ExitCode::SUCCESS);
+        }
+        let flags = DeployFlags { dry_run: false, force: true, wait };
+        flags.deploy(leader, &[self.submission(services, remove)]).await
+    }
+
+    /// Uploads the files and stores the secrets that differ. No service changes until it is deployed.
+    pub(super) async fn store(&self, leader: &Leader) -> anyhow::Result<()> {
+        self.files.upload(leader).await?;
+        for (name, value) in &self.secrets {
+            leader.store_secret(name, value).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Creates or replaces jobs, or only validates that.
+pub(super) async fn define_jobs(
+    leader: &Leader,
+    jobs: &[&Workload],
+    is_dry_run: bool,
+) -> anyhow::Result<JobChanges> {
+    if jobs.is_empty() {
+        return Ok(JobChanges::default());
+    }
+    let (path, body) = (format!("jobs?dryRun={is_dry_run}"), json!({"jobs": definitions(jobs)}));
+    leader
+        .change_workloads(Method::PUT, &path, &body)
+        .await
+        .map_err(|error| locate(error, "jobs", jobs))
+}
+
+pub(super) async fn delete_job(leader: &Leader, name: &str) -> anyhow::Result<()> {
+    let path = format!("jobs/{}", crate::verbs::job::encode(name));
+    leader.change_workloads::<JobChanges>(Method::DELETE, &path, &()).await.map(drop)
+}
+
+fn definitions<'a>(workloads: &[&'a Workload]) -> Vec<&'a Value> {
+    workloads.iter().map(|it| &it.definition).collect()
+}
+
+/// Replaces the positions in a request, which the master's error names, with places in the Compose file.
+fn locate(error: anyhow::Error, list: &str, workloads: &[&Workload]) -> anyhow::Error {
+    let original = error.to_string();
+    let located = workloads.iter().enumerate().fold(original.clone(), |text, (index, it)| {
+        text.replace(&format!("/{list}({index})/"), &it.place.report("").to_string())
+    });
+    if located == original { error } else { anyhow!(located) }
+}
+
+fn add_uploads(workload: &mut Workload, files: &mut Files) -> anyhow::Result<()> {
+    let Some(mounts) = workload.definition["template"]["containers"][0]["mounts"].as_array_mut()
+    else {
+        return Ok(());
+    };
+    for upload in &workload.uploads {
+        let mut mount = match &upload.source {
+            Source::Content(text) => {
+                files.add_content(text.clone().into_bytes(), &upload.target, CONTENT_MODE)
+            }
+            Source::Path(path) => files
+                .add(Path::new(path), &upload.target)
+                .map_err(|it| upload.place.report(format!("{it:#}")))?,
+        };
+        mount.mode = upload.mode.or(mount.mode);
+        mounts.push(json!(mount));
+    }
+    // A directory is mounted before those in it.
+    mounts.sort_by(|first, second| first["path"].as_str().cmp(&second["path"].as_str()));
+    Ok(())
+}
+
+fn read_secret(Secret { name, source, place }: Secret) -> anyhow::Result<(String, Vec<u8>)> {
+    let mut value = Vec::new();
+    match source {
+        Source::Content(text) => value = text.into_bytes(),
+        Source::Path(path) => {
+            let read = File::open(&path)
+                .and_then(|it| it.take(SECRET_BYTES_MAX + 1).read_to_end(&mut value));
+            read.map_err(|error| place.report(format!("cannot read {path}: {error}")))?;
+        }
+    }
+    if value.len() as u64 > SECRET_BYTES_MAX {
+        return Err(place
+            .report(format!("the secret exceeds {} KiB", SECRET_BYTES_MAX >> 10))
+            .into());
+    }
+    Ok((name, value))
+}

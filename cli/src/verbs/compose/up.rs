@@ -1,0 +1,235 @@
+//! `mesolith compose up`: deploys what has changed.
+
+use std::io::{self, Write};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{bail, ensure};
+use clap::Args;
+use compose::{Kind, Names, Target, Workload};
+use scheduler_api::types::{JobAction, RunState, ServiceState, Services};
+
+use super::inspect::Logs;
+use super::project::{Deployed, ProjectFlags};
+use super::stack::{Stack, define_jobs, delete_job};
+use crate::client::Leader;
+use crate::say::say;
+use crate::verbs::job;
+use crate::verbs::service::{WaitFlags, print_prediction};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Deploy the services that have changed, and then follow the logs
+///
+/// It waits for the deployment, and supersedes a running one. Ctrl-C stops no service.
+#[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
+pub(super) struct Up {
+    /// Only these services and their dependencies
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+
+    /// Exit after the deployment, instead of following the logs
+    #[arg(long, short)]
+    detach: bool,
+
+    /// Like --detach, but also wait until the unchanged services are healthy
+    #[arg(long)]
+    wait: bool,
+
+    #[command(flatten)]
+    timeout: Timeout,
+
+    /// Show what would change and whether it fits, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Remove the project's services and jobs that the files lack; their volumes are retained
+    #[arg(long)]
+    remove_orphans: bool,
+}
+
+/// The flag of every command that waits for a deployment.
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct Timeout {
+    /// Exit with 1, and leave the deployment running, once its instances have failed or found no agent for this long
+    #[arg(long, value_name = "SECONDS", default_value_t = 180)]
+    wait_timeout: u32,
+}
+
+impl Timeout {
+    fn duration(self) -> Duration {
+        Duration::from_secs(self.wait_timeout.into())
+    }
+
+    pub(super) fn flags(self) -> WaitFlags {
+        WaitFlags::for_at_most(self.duration())
+    }
+}
+
+impl Up {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let project = flags.load(&self.services)?;
+        let target = Target {
+            namespace: flags.namespace.clone(),
+            services: self.services.clone(),
+            ..Target::default()
+        };
+        let stack = Stack::prepare(leader, &project, target).await?;
+        let names = Names::new(flags.namespace.as_deref(), &project.name);
+        let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
+        let (old_services, old_jobs) = self.obsolete(&stack, &deployed);
+        let (services, jobs) = (stack.services(), stack.jobs());
+        let mut plan = stack.plan(leader, &services, &old_services).await?;
+        let mut changes = define_jobs(leader, &jobs, true).await?;
+        if self.dry_run {
+            let mut out = io::stdout();
+            print_prediction(&plan)?;
+            changes
+                .jobs
+                .iter()
+                .try_for_each(|it| writeln!(out, "job {}: {}", it.name, it.action))?;
+            old_jobs
+                .iter()
+                .try_for_each(|it| writeln!(out, "job {}: removed", crate::plain::plain(it)))?;
+            stack.secrets.iter().try_for_each(|(it, _)| {
+                writeln!(out, "secret {it}: a new value restarts its services")
+            })?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        stack.store(leader).await?;
+        if !stack.secrets.is_empty() {
+            plan = stack.plan(leader, &services, &old_services).await?;
+            changes = define_jobs(leader, &jobs, true).await?;
+        }
+        let is_changed = !plan.services.is_empty()
+            || changes.jobs.iter().any(|it| it.action != JobAction::Unchanged);
+        let has_run = run_steps(leader, &stack, is_changed, self.timeout).await?;
+        if is_changed {
+            let code = stack.deploy(leader, &services, &old_services, self.timeout.flags()).await?;
+            if code != ExitCode::SUCCESS {
+                return Ok(code);
+            }
+            let scheduled: Vec<_> =
+                jobs.into_iter().filter(|it| it.kind == Kind::Scheduled).collect();
+            define_jobs(leader, &scheduled, false).await?;
+        } else if !has_run && old_jobs.is_empty() {
+            say("no changes");
+        }
+        for name in old_jobs {
+            delete_job(leader, &name).await?;
+        }
+        if self.wait {
+            wait_until_healthy(leader, &services, self.timeout.duration()).await?;
+        } else if !self.detach {
+            say("following the logs; Ctrl-C leaves the services running");
+            return Logs::follow(leader, deployed.names, &self.services).await;
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    /// Returns the services and the jobs to remove: those that have changed their kind, and on request the orphans.
+    fn obsolete(&self, stack: &Stack, deployed: &Deployed) -> (Vec<String>, Vec<String>) {
+        let names = &deployed.names;
+        let is_obsolete = |id: &String| {
+            let is_renamed = |it: &Workload| {
+                it.id != *id && [names.service(&it.name), names.job(&it.name)].contains(id)
+            };
+            if deployed.is_orphan(id) && !self.remove_orphans {
+                say(&format!("warning: the files lack {id}; --remove-orphans removes it"));
+            }
+            stack.workloads.iter().any(is_renamed) || self.remove_orphans && deployed.is_orphan(id)
+        };
+        let services = deployed.services.iter().filter(|it| it.state != ServiceState::Removing);
+        (
+            services.map(|it| it.id.clone()).filter(is_obsolete).collect(),
+            deployed.jobs.iter().map(|it| it.name.clone()).filter(is_obsolete).collect(),
+        )
+    }
+}
+
+/// Deploys the services that a job needs, and waits for them.
+pub(super) async fn deploy_needs(
+    leader: &Leader,
+    stack: &Stack,
+    job: &Workload,
+    timeout: Timeout,
+) -> anyhow::Result<()> {
+    let needed: Vec<_> =
+        stack.services().into_iter().filter(|it| job.needs.contains(&it.name)).collect();
+    let code = stack.deploy(leader, &needed, &[], timeout.flags()).await?;
+    ensure!(
+        code == ExitCode::SUCCESS,
+        "the services that '{}' depends on are not healthy",
+        job.name
+    );
+    Ok(())
+}
+
+/// Runs the steps that have not succeeded, or all of them after a change, and returns whether any ran.
+async fn run_steps(
+    leader: &Leader,
+    stack: &Stack,
+    is_changed: bool,
+    timeout: Timeout,
+) -> anyhow::Result<bool> {
+    let mut has_run = false;
+    for step in stack.workloads.iter().filter(|it| it.kind == Kind::Step) {
+        has_run |= run_step(leader, stack, step, is_changed, timeout).await?;
+    }
+    Ok(has_run)
+}
+
+/// Runs a step unless `is_due` is false and it has succeeded as it is defined, and returns whether it ran.
+pub(super) async fn run_step(
+    leader: &Leader,
+    stack: &Stack,
+    step: &Workload,
+    is_due: bool,
+    timeout: Timeout,
+) -> anyhow::Result<bool> {
+    if let Some(job) = job::find_if_any(leader, &step.id).await?
+        && let Some(latest) = job.summary.runs.iter().max_by_key(|it| it.number)
+    {
+        ensure!(
+            latest.ended_at.is_some(),
+            "'{}' is still running; wait, or run `mesolith job stop {}`",
+            step.name,
+            step.id
+        );
+        if !is_due && latest.state == RunState::Succeeded && latest.due >= job.defined_at {
+            return Ok(false);
+        }
+    }
+    deploy_needs(leader, stack, step, timeout).await?;
+    define_jobs(leader, &[step], false).await?;
+    say(&format!("running '{}'", step.name));
+    let code = job::start(leader, &step.id, "", false).await?;
+    ensure!(
+        code == ExitCode::SUCCESS,
+        "'{}' failed, so the remaining services are unchanged",
+        step.name
+    );
+    Ok(true)
+}
+
+async fn wait_until_healthy(
+    leader: &Leader,
+    wanted: &[&Workload],
+    timeout: Duration,
+) -> anyhow::Result<()> {
+    let started = Instant::now();
+    loop {
+        let Services { services } = leader.workloads("services").await?;
+        let mut own = services.iter().filter(|service| wanted.iter().any(|it| it.id == service.id));
+        let Some(service) = own.find(|it| it.serving < it.desired) else { return Ok(()) };
+        if started.elapsed() >= timeout {
+            bail!("{} is {}; see `mesolith service show {0}`", service.id, service.state);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
