@@ -84,15 +84,16 @@ class Project:
         return {it["service"]: it["state"] for it in json.loads(self.run("compose", "ps", "--format", "json").stdout)}
 
     def changes(self) -> list[dict]:
-        """Returns the journal's events, apart from those that the master records by itself."""
-        events = self.cluster.journal("master-1")
-        return [it for it in events if any(word in it["kind"] for word in ("Deployment", "Secret", "File", "Job", "Run", "Receipt"))]
+        """Returns the journal's events of the kinds that `up` can cause."""
+        words = ("Deployment", "Defined", "Secret", "File", "Key", "Run", "Receipt", "Request")
+        return [it for it in self.cluster.journal("master-1") if any(word in it["event"] for word in words)]
 
 
 def check_first_deployment(project: Project) -> None:
+    initial = project.changes()
     plan = project.run("compose", "up", "--dry-run")
     assert "start /shop/web" in plan.stdout and "./site is uploaded" in plan.stderr, plan
-    assert project.states() == {} and project.changes() == []
+    assert project.states() == {} and project.changes() == initial
     project.run("compose", "up", "--wait")
     assert project.states() == {"row-store": "healthy", "migrate": "succeeded", "web": "healthy"}
     wait("the published port", lambda: http("127.0.0.1:8080/") == (200, "one"))
@@ -101,7 +102,7 @@ def check_first_deployment(project: Project) -> None:
     assert "started 1" in project.run("compose", "logs", "web").stdout
     before = project.changes()
     assert "no changes" in project.run("compose", "up", "-d").stderr
-    assert before and project.changes() == before
+    assert initial != before == project.changes()
 
 
 def check_run(project: Project) -> None:
