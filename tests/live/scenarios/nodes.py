@@ -195,6 +195,39 @@ def check_removals(hosts: Hosts, master: Host, agent: Host, service: Service) ->
     assert result.returncode == 1 and "it was removed" in result.stderr, result
 
 
+def run_recovery(mesolith: str, _: random.Random) -> None:
+    """A cluster returns after all certificates have expired, and after its only master is restored from an older backup."""
+    require_tools()
+    with Hosts(mesolith, 2) as hosts:
+        master, agent = hosts
+        backup, keys, journal = hosts.directory / "backup", hosts.directory / "keys", master.work_dir / "master"
+        save_all(hosts.registry)
+        master.init("--certificate-lifetime=10secs")
+        hosts.cli("backup", "create", backup)
+        hosts.cli("secret", "key", "export", keys, f"--work-dir={master.work_dir}")
+        agent.join(hosts.token())
+        service = Service(hosts, agent)
+        for host in hosts:
+            host.stop()
+        time.sleep(11)
+        for host in hosts:
+            host.start()
+        service.check()
+
+        hosts.cli("node", "rotate-ca", "--certificate-lifetime=1hrs", env=hosts.environment)
+        wait("the new CA", lambda: all(it["ca_generation"] == 2 for it in hosts.nodes().values()))
+        master.stop()
+        shutil.rmtree(journal)
+        result = master.run(*master.command("init", "--foreground"), check=False)
+        assert result.returncode == 1 and "journal is missing" in result.stderr, result
+        restore = ["backup", "restore", backup, f"--work-dir={journal}", f"--address={master.address}", f"--keys={keys}"]
+        master.run(mesolith, *restore)
+        master.start()
+        # The backup has neither this node nor this CA.
+        wait("the agent", lambda: hosts.nodes().get(agent.name, {}).get("agent"))
+        assert {it["ca_generation"] for it in hosts.nodes().values()} == {2} and service.responds()
+
+
 def run_hour(mesolith: str, _: random.Random) -> None:
     """With ten-minute certificates, a service and a login work for an hour that has a leader kill and a CA rotation."""
     require_tools()
