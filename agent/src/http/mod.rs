@@ -48,7 +48,7 @@ use protocol::agents::HealthFault;
 use protocol::redact;
 use protocol::tls::{self, Accepted, Tls};
 use protocol_server::http::request_log::RequestLog;
-use protocol_server::http::{IDLE_TIMEOUT, gzip, keep_last_headers, query};
+use protocol_server::http::{IDLE_TIMEOUT, gzip, keep_last_headers, query, rebinding};
 use protocol_server::limits::{self, Connection, ConnectionLimiter};
 use protocol_server::logging;
 use protocol_server::metrics::host;
@@ -321,14 +321,9 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
     if api.config.access.operators.firewall_rules.as_ref().is_some_and(|it| it.disables(&path)) {
         return reply::text(StatusCode::FORBIDDEN, "This endpoint is disabled by --firewall-rules");
     }
-    let config = &api.config;
-    if !config.access.operators.authenticate_http_readonly
-        && let Err(cause) = protocol_server::http::rebinding::check(
-            config.ip,
-            config.hostname.as_deref(),
-            request.uri(),
-            request.headers(),
-        )
+    let (ip, hostname) = (api.config.ip, api.config.hostname.as_deref());
+    if !api.config.access.operators.authenticate_http_readonly
+        && let Err(cause) = rebinding::check(ip, hostname, request.uri(), request.headers())
     {
         return reply::text(StatusCode::FORBIDDEN, cause);
     }

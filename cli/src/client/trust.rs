@@ -174,7 +174,7 @@ impl TrustFlags {
             (Some(path), ..) => drop(TOKEN.set(read_token(&path)?)),
             (_, Some(path), ..) => drop(CREDENTIAL.set(Credential::load(&path)?)),
             (.., Some(text), _) => {
-                drop(TOKEN.set(text.parse().context("cannot use MESOLITH_TOKEN")?))
+                drop(TOKEN.set(text.parse().context("cannot use MESOLITH_TOKEN")?));
             }
             (.., Some(text)) => drop(TOKEN.set(text.parse().context("cannot use the context")?)),
             _ => {}

@@ -14,6 +14,7 @@ pub const SESSION_SECONDS: u64 = 12 * 3600;
 /// How a client can sign in.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent keys of a response")]
 pub struct Methods {
     /// Whether any route requires authentication.
     pub authenticates: bool,

@@ -178,13 +178,8 @@ impl Route {
     pub(crate) fn realm(self, method: &Method) -> Option<Realm> {
         Some(match self {
             Self::Scheduler => Realm::Scheduler,
-            // A join token or a node's key authenticates these requests.
-            Self::Enroll => return None,
-            Self::Nodes => Realm::ReadWrite,
-            // The backup handler has stricter rules of its own.
-            Self::Ready | Self::Backup | Self::Ping => return None,
-            // Its handler authenticates.
-            Self::Auth => return None,
+            // The handlers of the first three authenticate by rules of their own.
+            Self::Auth | Self::Backup | Self::Enroll | Self::Ready | Self::Ping => return None,
             Self::Network | Self::Ingress | Self::Workloads(_) | Self::Tasks | Self::Volumes => {
                 Realm::Services
             }
@@ -198,6 +193,7 @@ impl Route {
             Self::Held | Self::Takeover if method == Method::GET => Realm::ReadOnly,
             Self::Ui if method.is_safe() => Realm::ReadOnly,
             Self::Operator
+            | Self::Nodes
             | Self::Keys
             | Self::Held
             | Self::Takeover

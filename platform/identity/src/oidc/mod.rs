@@ -167,15 +167,15 @@ impl Provider {
             serde_json::from_value(started).map_err(rejected)?;
         let request = self.client.exchange_device_access_token(&started).map_err(rejected)?;
         // The library polls in a loop, which is left at its first pause.
-        let (pauses, mut paused) = tokio::sync::mpsc::channel::<Duration>(1);
+        let (sender, mut intervals) = tokio::sync::mpsc::channel::<Duration>(1);
         let pause = move |interval: Duration| {
-            let _ = pauses.try_send(interval);
+            let _ = sender.try_send(interval);
             std::future::pending::<()>()
         };
         let granted = tokio::select! {
             biased;
             granted = request.request_async(&self.transport, pause, None) => granted.map_err(rejected)?,
-            Some(interval) = paused.recv() => {
+            Some(interval) = intervals.recv() => {
                 return Ok(if interval > started.interval() { Progress::SlowDown } else { Progress::Pending });
             }
         };

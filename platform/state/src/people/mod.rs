@@ -102,7 +102,7 @@ impl State {
     pub(crate) fn apply(&mut self, at: Time, event: &Event) {
         match event {
             Event::TokenCreated { id, token } => {
-                drop(self.tokens.insert(id.clone(), token.clone()))
+                self.tokens.insert(id.clone(), token.clone());
             }
             Event::TokensRevoked { ids } => {
                 for id in ids {
