@@ -93,13 +93,18 @@ impl Access {
         self
     }
 
-    /// Gives a master, which has authorized its own client, or an administrator all permissions.
-    pub(super) fn by_certificate<B>(realm: Realm, request: &http::Request<B>) -> Option<Caller> {
-        let presented =
-            request.extensions().get::<Arc<Presented>>().filter(|_| realm != Realm::Executor)?;
-        match presented.holder(pki::now())? {
-            Peer::Master(_) | Peer::User(_) => Some(Caller::Operator(Rights::ALL)),
-            Peer::Agent(_) => None,
+    /// Identifies the sender by its certificate or else its headers. A master, which has authorized its own client, and
+    /// an administrator have all permissions.
+    pub(super) async fn identify(
+        &self,
+        realm: Realm,
+        headers: &HeaderMap,
+        extensions: &http::Extensions,
+    ) -> Result<Caller, Box<Reply>> {
+        let presented = extensions.get::<Arc<Presented>>().filter(|_| realm != Realm::Executor);
+        match presented.and_then(|it| it.holder(pki::now())) {
+            Some(Peer::Master(_) | Peer::User(_)) => Ok(Caller::Operator(Rights::ALL)),
+            Some(Peer::Agent(_)) | None => self.authenticate(realm, headers).await,
         }
     }
 

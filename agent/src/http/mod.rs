@@ -176,7 +176,7 @@ pub(crate) async fn serve(
                             }
                         }
                         Either::Right(stream) => {
-                            serve_connection(stream, api, slot, (None, None)).await
+                            serve_connection(stream, api, slot, (None, None)).await;
                         }
                     }
                 });
@@ -346,11 +346,7 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         () if is("/version") => return reply::view(&classic::version(), &query),
         () => Realm::ReadOnly,
     };
-    let caller = match Access::by_certificate(realm, &request) {
-        Some(caller) => Ok(caller),
-        None => api.access.authenticate(realm, request.headers()).await,
-    };
-    let caller = match caller {
+    let caller = match api.access.identify(realm, request.headers(), request.extensions()).await {
         Ok(caller) => caller.confined(request.headers()),
         Err(rejection) => return *rejection,
     };

@@ -1,6 +1,7 @@
 //! The command lines of a node's master and agent. They are derived at each start, so an upgrade can add defaults.
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::fs::{self, DirBuilder};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, symlink};
@@ -31,7 +32,7 @@ pub(crate) enum Daemon {
 
 type Flag = (&'static str, OsString);
 
-fn flag(name: &'static str, value: impl ToString) -> Flag {
+fn flag(name: &'static str, value: impl Display) -> Flag {
     (name, value.to_string().into())
 }
 
@@ -128,7 +129,7 @@ impl Daemon {
         ];
         match self {
             Self::Master => {
-                flags.extend([flag("hostname-lookup", false), flag("dns-port", dns_port)])
+                flags.extend([flag("hostname-lookup", false), flag("dns-port", dns_port)]);
             }
             Self::Agent => flags.extend([
                 flag("hostname", &profile.node.name),

@@ -72,7 +72,7 @@ impl Children {
                         *restart = Some(Instant::now() + RESTART_DELAY);
                     }
                     Some(at) if at <= Instant::now() => {
-                        (*child, *restart) = (spawn(&self.host, *daemon)?, None)
+                        (*child, *restart) = (spawn(&self.host, *daemon)?, None);
                     }
                     Some(_) => {}
                 }

@@ -77,7 +77,7 @@ impl Join {
                 Ok(()) => return host.save().map(|()| host),
                 // The key is kept, because the leader may have recorded it.
                 Err(ClientError::Unavailable(_)) if Instant::now() < deadline => {
-                    sleep(RETRY_INTERVAL).await
+                    sleep(RETRY_INTERVAL).await;
                 }
                 Err(error @ ClientError::Rejected(_)) => {
                     // The rejection is the error to report.

@@ -146,7 +146,10 @@ impl Security {
         match (&self.connect.tls, Tls::load_requesting_certificates(&self.sources.tls)) {
             (Some(current), Ok(Some(next))) => current.replace(&next),
             (_, Err(error)) => {
-                tracing::error!(error = &error as &dyn Error, "cannot load the renewed certificate")
+                tracing::error!(
+                    error = &error as &dyn Error,
+                    "cannot load the renewed certificate"
+                );
             }
             _ => {}
         }

@@ -332,9 +332,6 @@ fn start(
             _ = async { tokio::join!(leading, sending) } => {}
             () = fencing.then(|()| std::future::pending()) => {}
         }
-        drop((authority, publisher, prober));
-        drop(ingress);
-        drop((feed, assigner));
-        drop(store);
+        drop((authority, publisher, prober, ingress, feed, assigner, store));
     }
 }

@@ -129,7 +129,7 @@ fn builder() -> Result<rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier
     builder.with_safe_default_protocol_versions().map_err(invalid)
 }
 
-fn invalid(error: impl ToString) -> Error {
+fn invalid(error: impl std::fmt::Display) -> Error {
     Error::Invalid(error.to_string())
 }
 

@@ -48,6 +48,6 @@ async fn decide(
     })
 }
 
-fn unavailable(error: impl ToString) -> OperatorError {
+fn unavailable(error: impl std::fmt::Display) -> OperatorError {
     OperatorError::Unavailable(error.to_string())
 }
