@@ -62,7 +62,7 @@ fn write_yaml(out: &mut impl Write, value: &Value, indent: usize) -> anyhow::Res
             || inner.as_object().is_some_and(|it| !it.is_empty());
         match key {
             Some(key) if is_block => {
-                write!(out, "{}:\n{:2$}", scalar(&key.as_str().into())?, "", indent + 2)?
+                write!(out, "{}:\n{:2$}", scalar(&key.as_str().into())?, "", indent + 2)?;
             }
             Some(key) => write!(out, "{}: ", scalar(&key.as_str().into())?)?,
             None => write!(out, "- ")?,

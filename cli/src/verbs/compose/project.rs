@@ -12,12 +12,12 @@ use crate::say::say;
 
 #[derive(Debug, Args)]
 pub(super) struct ProjectFlags {
-    /// Compose file, or - for stdin; repeatable, and later files override earlier ones [default: $COMPOSE_FILE, or
+    /// Compose file, or - for stdin; repeatable, and later files override earlier ones [default: `$COMPOSE_FILE`, or
     /// compose.yaml]
     #[arg(long = "file", short = 'f', value_name = "FILE")]
     files: Vec<String>,
 
-    /// Name of the project [default: $COMPOSE_PROJECT_NAME, the file's name key, or the directory's name]
+    /// Name of the project [default: `$COMPOSE_PROJECT_NAME`, the file's name key, or the directory's name]
     #[arg(long, short = 'p', value_name = "NAME")]
     project_name: Option<String>,
 
@@ -29,7 +29,7 @@ pub(super) struct ProjectFlags {
     #[arg(long = "env-file", value_name = "FILE")]
     env_files: Vec<String>,
 
-    /// Also enable the services with this profile; repeatable [default: $COMPOSE_PROFILES]
+    /// Also enable the services with this profile; repeatable [default: `$COMPOSE_PROFILES`]
     #[arg(long = "profile", value_name = "NAME")]
     profiles: Vec<String>,
 

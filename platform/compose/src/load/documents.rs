@@ -151,10 +151,10 @@ impl<'a> Loader<'a> {
     fn interpolate(&mut self, node: &mut Node, variables: &Variables) -> Result<()> {
         match &mut node.value {
             Value::List(all) => {
-                all.iter_mut().try_for_each(|it| self.interpolate(it, variables))?
+                all.iter_mut().try_for_each(|it| self.interpolate(it, variables))?;
             }
             Value::Map(all) => {
-                all.values_mut().try_for_each(|it| self.interpolate(it, variables))?
+                all.values_mut().try_for_each(|it| self.interpolate(it, variables))?;
             }
             Value::Plain(text) | Value::Text(text) if text.contains('$') => {
                 let mut unset = BTreeSet::new();

@@ -49,15 +49,15 @@ impl Canonicalizer<'_> {
                 deduplicate(items, shape);
             }
             (Shape::Any, Value::Map(all)) => {
-                all.values_mut().try_for_each(|it| self.apply(it, shape))?
+                all.values_mut().try_for_each(|it| self.apply(it, shape))?;
             }
             (Shape::Any, Value::List(all)) => {
-                all.iter_mut().try_for_each(|it| self.apply(it, shape))?
+                all.iter_mut().try_for_each(|it| self.apply(it, shape))?;
             }
             (Shape::Command, Value::List(_)) => self.apply(node, Shape::List(&Shape::Text))?,
             (Shape::Ulimit, Value::Map(_)) => self.apply(node, SOFT_AND_HARD)?,
             (Shape::Variables | Shape::Labels, Value::List(_) | Value::Map(_)) => {
-                self.pairs(node, shape)?
+                self.pairs(node, shape)?;
             }
             (_, Value::Plain(_) | Value::Text(_)) => node.value = self.scalar(node, shape)?,
             _ => return Err(mismatch(node, shape)),

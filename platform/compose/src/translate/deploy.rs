@@ -154,10 +154,10 @@ fn placement<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             |it: char| if it.is_alphanumeric() { it.to_string() } else { format!("\\{it}") };
         match (field(name), name.trim(), value.trim()) {
             (Some(field), _, value) if it.as_str().contains("==") => {
-                draft.constrain(field, "IS", value)
+                draft.constrain(field, "IS", value);
             }
             (Some(field), _, value) => {
-                draft.constrain(field, "UNLIKE", &value.chars().map(escape).collect::<String>())
+                draft.constrain(field, "UNLIKE", &value.chars().map(escape).collect::<String>());
             }
             (None, "node.role" | "node.platform.os", _) => {
                 context.warn(

@@ -48,7 +48,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     for it in one_or_many(extension, "allow") {
         match draft.definition["template"]["network"].get_mut("cluster") {
             Some(cluster) if it.as_str().starts_with('/') => {
-                add(&mut cluster["allow"], it.as_str().into())
+                add(&mut cluster["allow"], it.as_str().into());
             }
             Some(_) => context.error(it, "expected an id such as /blog or /blog/web"),
             None => context.error(it, "it cannot be combined with the host network"),

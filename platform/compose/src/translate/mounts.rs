@@ -187,7 +187,9 @@ fn named<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount: &'a Node, 
         return context.error(mount, format!("it would start empty, because its data is in a volume of {other}; see `mesolith service {remedy}`"));
     }
     if !is_persistent {
-        host.into_iter().for_each(|it| draft.constrain("hostname", "IS", it.as_str()));
+        if let Some(it) = host {
+            draft.constrain("hostname", "IS", it.as_str());
+        }
         let name = if is_named { volume.str_of("name").into() } else { context.names.volume(key) };
         let options = volume.get("driver_opts").map_or(json!({}), Node::to_json);
         let is_shared = host.is_some()
@@ -295,6 +297,6 @@ fn source(context: &mut Context<'_>, file: &Node) -> Option<Source> {
         }
         return value.cloned().map(Source::Content);
     }
-    let content = file.get("content").map(|it| Source::Content(it.as_str().into()));
-    content.or(file.get("file").map(|it| Source::Path(it.as_str().into())))
+    let inline = file.get("content").map(|it| Source::Content(it.as_str().into()));
+    inline.or(file.get("file").map(|it| Source::Path(it.as_str().into())))
 }

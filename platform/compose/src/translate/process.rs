@@ -27,10 +27,10 @@ pub(super) fn image<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let remedy = "build it with Docker, push it to a registry, and";
     match (draft.take("build"), image) {
         (Some(it), None) => {
-            context.error(it, format!("Mesolith builds no images; {remedy} name it in `image`"))
+            context.error(it, format!("Mesolith builds no images; {remedy} name it in `image`"));
         }
         (Some(it), Some(_)) => {
-            context.warn(it, format!("ignored: the agents pull `image`; {remedy} run `up` again"))
+            context.warn(it, format!("ignored: the agents pull `image`; {remedy} run `up` again"));
         }
         (None, _) => {}
     }
@@ -155,7 +155,7 @@ pub(super) fn report_remaining(context: &mut Context<'_>, key: &str, node: &Node
         | ("cgroup", "private")
         | ("isolation", "default") => {}
         ("develop" | "attach", _) => {
-            context.warn(node, "ignored: it applies only to Docker Compose")
+            context.warn(node, "ignored: it applies only to Docker Compose");
         }
         ("platform", _) => context
             .warn(node, "ignored: an agent runs its own platform; add a placement constraint"),
@@ -163,13 +163,13 @@ pub(super) fn report_remaining(context: &mut Context<'_>, key: &str, node: &Node
             context.warn(node, "ignored: the agent manages cgroups and storage; remove it");
         }
         ("use_api_socket", _) => {
-            context.error(node, "the cluster has no Docker daemon; remove the service")
+            context.error(node, "the cluster has no Docker daemon; remove the service");
         }
         ("volumes_from", _) => {
-            context.error(node, "not supported; mount the same named volumes instead")
+            context.error(node, "not supported; mount the same named volumes instead");
         }
         ("pre_start", _) => {
-            context.error(node, "not supported; depend on a service that completes instead")
+            context.error(node, "not supported; depend on a service that completes instead");
         }
         _ => context.error(node, "not supported; remove it"),
     }

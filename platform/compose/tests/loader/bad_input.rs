@@ -115,7 +115,7 @@ fn a_typo_in_any_value_loads_or_gives_its_line() {
                 match Project::load(&options) {
                     Ok(_) => loaded += 1,
                     Err(error) => {
-                        assert!(error.file == "compose.yaml" && error.line > 0, "{error}")
+                        assert!(error.file == "compose.yaml" && error.line > 0, "{error}");
                     }
                 }
             }
