@@ -91,6 +91,10 @@ def check_certificates(local: Local, site: Site) -> None:
     assert any(b"CERTIFICATE" in it for it in stored) and not any(b"PRIVATE KEY" in it for it in stored)
     local.run("ingress", "certificate", "remove", "shop.test")
     wait("the cluster's certificate", site.certificate)
+    wait("an automatic certificate", local.site("www.shop.test", site.ca).certificate)
+    chain, key = self_signed(local.directory / "wildcard", "DNS:*.shop.test")
+    local.run("ingress", "certificate", "upload", f"--chain={chain}", f"--key={key}", "*.shop.test")
+    wait("the wildcard to replace it", local.site("www.shop.test", chain.read_text()).certificate)
 
 
 def check_update(local: Local, site: Site) -> None:

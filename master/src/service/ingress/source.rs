@@ -77,6 +77,9 @@ impl Source for IngressSource {
             self.publish_service(machines, id, table);
         }
         let mut hosts = changed(&self.state.certificates, &state.certificates);
+        if hosts.iter().any(|it| it.starts_with('*')) {
+            hosts.extend(state.certificates.keys().cloned());
+        }
         hosts.extend(std::mem::take(&mut self.locked));
         for host in hosts {
             self.publish_certificate(master, host, state, table);
@@ -128,8 +131,10 @@ impl IngressSource {
         table: &mut Table,
     ) {
         let name = key("certificate", &host);
-        let Some(Certificate { chain, key, .. }) = state.certificates.get(&host).map(AsRef::as_ref)
-        else {
+        // A proxy prefers the exact name, so an automatic certificate would hide an uploaded wildcard.
+        let is_replaced = state.uploaded(&host).is_some_and(|(name, _)| *name != host);
+        let stored = state.certificates.get(&host).filter(|_| !is_replaced);
+        let Some(Certificate { chain, key, .. }) = stored.map(AsRef::as_ref) else {
             return table.remove(&name);
         };
         if let Ok(key) = master.keyring.open(&key_context(&host), key) {

@@ -191,7 +191,9 @@ impl Supervisor {
 
 fn explain(port: u16, error: &io::Error) -> String {
     let cause = match error.kind() {
-        io::ErrorKind::AddrInUse => "another program uses it; stop that program, or".to_owned(),
+        io::ErrorKind::AddrInUse => {
+            "another program or a published port uses it; stop that, or".to_owned()
+        }
         io::ErrorKind::PermissionDenied => "only root may use it;".to_owned(),
         _ => format!("{error}; check --ingress-address, or"),
     };

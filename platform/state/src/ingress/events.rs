@@ -75,6 +75,13 @@ impl State {
                 if certificate.issuer != Issuer::Cluster {
                     self.end_order(host);
                 }
+                if certificate.issuer == Issuer::Uploaded {
+                    let pending = self.orders.keys().chain(self.failures.keys());
+                    let served = pending.filter(|it| self.uploaded(it).is_some());
+                    for name in served.cloned().collect::<Vec<_>>() {
+                        self.end_order(&name);
+                    }
+                }
             }
             Event::CertificateRenewalRequested { host } => {
                 self.failures.remove(host);

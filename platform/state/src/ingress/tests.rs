@@ -75,7 +75,9 @@ fn invariants_hold_after_any_commands() {
                 prop_assert!(before.hosts.get(name).is_none_or(|old| old == it));
             }
             let mut pending = state.orders.keys().chain(state.failures.keys());
-            prop_assert!(pending.all(|it| state.hosts.contains_key(it)));
+            prop_assert!(
+                pending.all(|it| state.hosts.contains_key(it) && state.uploaded(it).is_none())
+            );
             prop_assert!(state.acme.is_some() || state.orders.is_empty());
             prop_assert!(before.authority.is_none() || before.authority == state.authority);
             let was_uploaded = before.uploaded(HOSTS[host]).is_some();
