@@ -141,7 +141,7 @@ impl Ingress {
         block_on(Box::pin(async {
             match self.verb {
                 Verb::Show { json } => {
-                    table::print_report(&Report(leader.ingress(None).await?), json)?
+                    table::print_report(&Report(leader.ingress(None).await?), json)?;
                 }
                 Verb::Configure(it) => {
                     let settings = Settings {

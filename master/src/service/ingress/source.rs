@@ -155,11 +155,14 @@ impl IngressSource {
         if self.routed.is_empty() {
             table.remove(&name);
         } else {
-            let (http_port, https_port) = (settings.http_port, settings.https_port);
             let trusted_proxies = settings.trusted_proxies.clone();
             table.set(
                 &name,
-                &Entry::Settings(config::Settings { http_port, https_port, trusted_proxies }),
+                &Entry::Settings(config::Settings {
+                    http_port: settings.http_port,
+                    https_port: settings.https_port,
+                    trusted_proxies,
+                }),
             );
         }
         for host in changed(&self.state.orders, &state.orders) {

@@ -77,7 +77,9 @@ impl Table {
                 Entry::Version(_) | Entry::Certificate(_) => {}
             }
         }
-        hosts.values_mut().for_each(|it| it.sort_by_key(|it| Reverse(it.rule.route.prefix.len())));
+        for targets in hosts.values_mut() {
+            targets.sort_by_key(|it| Reverse(it.rule.route.prefix.len()));
+        }
         self.hosts = hosts;
         let known = self.upstreams.keys().map(|(instance, ..)| instance);
         self.withdrawn = known.filter(|it| !instances.contains(it)).cloned().collect();

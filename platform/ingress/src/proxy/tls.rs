@@ -18,10 +18,13 @@ use crate::config::{Config, Entry};
 /// The name under which the certificate for handshakes without a server name is stored.
 const UNNAMED: &str = "";
 
-/// The certificates by host, each with the entry that it was parsed from.
+/// A certificate with the entry that it was parsed from.
+type Parsed = (Arc<Entry>, Arc<CertifiedKey>);
+
+/// The certificates by host.
 #[derive(Debug)]
 pub(super) struct Certificates {
-    hosts: ArcSwap<HashMap<String, (Arc<Entry>, Arc<CertifiedKey>)>>,
+    hosts: ArcSwap<HashMap<String, Parsed>>,
     /// Completes the handshake for an unknown host, so that its request gets 404.
     fallback: Arc<CertifiedKey>,
 }

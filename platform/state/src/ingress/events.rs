@@ -52,7 +52,7 @@ impl State {
                 }
             }
             Event::IngressAuthorityCreated { authority } => {
-                self.authority = Some(authority.clone())
+                self.authority = Some(authority.clone());
             }
             Event::HostAssigned { host, owner } => {
                 self.hosts.insert(host.clone(), owner.clone());

@@ -56,7 +56,9 @@ fn command(state: &State, kind: u8, host: &str, flag: bool) -> Command {
 
 fn run(state: &mut crate::State, command: Command) -> Result<Vec<crate::Event>, Rejection> {
     let events = state.decide(Time(0), &command.into())?;
-    events.iter().for_each(|it| state.apply(Time(0), it));
+    for event in &events {
+        state.apply(Time(0), event);
+    }
     Ok(events)
 }
 
