@@ -61,7 +61,8 @@ class Proxy:
         self.https, pem = self.http + 1, directory / "both.pem"
         if name == "HAProxy":
             files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-            text = HAPROXY.format(connections=IDLE_CONNECTIONS + 100, files=files, http=self.http, https=self.https, pem=pem, instance=instance)
+            ports = {"http": self.http, "https": self.https, "instance": instance}
+            text = HAPROXY.format(connections=IDLE_CONNECTIONS + 100, files=files, pem=pem, **ports)
             (directory / "haproxy.cfg").write_text(text)
             command = ["haproxy", "-q", "-f", directory / "haproxy.cfg"]
         else:
