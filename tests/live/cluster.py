@@ -215,11 +215,11 @@ def remove_cgroups(root):
 
 
 def unmount_secrets(directory):
-    """Unmounts the memory directories and network namespaces of the containers that were killed with their agent."""
+    """Unmounts what belongs to the containers that were killed with their agent."""
     with open("/proc/self/mountinfo") as mounts:
         points = [line.split()[4] for line in mounts]
     for point in points:
-        if point.startswith(f"{directory}/") and point.endswith(("/memory", "/ns")):
+        if point.startswith(f"{directory}/"):
             ctypes.CDLL(None).umount2(point.encode(), MNT_DETACH)
 
 

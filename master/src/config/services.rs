@@ -47,7 +47,11 @@ impl ServiceFlags {
     }
 
     pub(crate) fn api(&self) -> scheduler_api::Options {
-        scheduler_api::Options { default_role: self.services_role.clone(), network: self.network() }
+        scheduler_api::Options {
+            default_role: self.services_role.clone(),
+            network: self.network(),
+            reserved_ports: Vec::new(),
+        }
     }
 
     pub(crate) fn network(&self) -> scheduler_api::NetworkMode {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use network::model::{DNS_PORT, VXLAN_PORT, WIREGUARD_PORT};
 use scheduler_api::{Api, Call, Context, HeldPorts, Request, Response, Transaction as _};
 use scheduler_core::View;
 use scheduler_core::services::{Command, Rejection};
@@ -50,8 +51,10 @@ pub(crate) struct Snapshot {
 
 impl Builtin {
     pub(crate) fn new(config: &Flags) -> Self {
+        let own = [config.port, config.advertised().1, VXLAN_PORT, WIREGUARD_PORT, DNS_PORT];
+        let reserved_ports = own.into_iter().chain(config.options.dns.dns_port).collect();
         Self {
-            options: config.options.services.api(),
+            options: scheduler_api::Options { reserved_ports, ..config.options.services.api() },
             settings: config.settings(),
             readers: Arc::new(Semaphore::new(CONCURRENT_READS)),
             preparers: Arc::new(Semaphore::new(CONCURRENT_PREPARATIONS)),

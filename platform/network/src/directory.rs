@@ -13,7 +13,7 @@ use crate::model::{
 pub struct Directory {
     /// `None` while the network is off.
     pub settings: Option<Settings>,
-    /// The addresses of the masters.
+    /// The addresses of the masters, and of the agents that have not joined.
     pub masters: Vec<Ipv4Addr>,
     /// By the numbers of their agents.
     pub hosts: BTreeMap<String, Host>,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub const PREFIX: &str = "network/";
 /// The key of the [`Settings`].
 pub const SETTINGS: &str = "network/settings";
-/// The key of the masters' addresses.
+/// The key of the addresses of the masters, and of the agents that have not joined.
 pub const MASTERS: &str = "network/masters";
 /// The prefix of each [`Host`], before its agent's number.
 pub const HOSTS: &str = "network/hosts/";

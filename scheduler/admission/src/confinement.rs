@@ -49,6 +49,9 @@ fn is_listed(list: &str, word: &str) -> bool {
 /// Only the cluster network separates namespaces, so the bridge is allowed only without it.
 fn check_network(context: Context<'_>, network: &Network) -> Result<(), String> {
     match network {
+        Network::Cluster(it) if it.published.iter().any(|it| context.is_offered_port(it.port)) => {
+            Err("it publishes a port that agents offer to tasks; publish another".into())
+        }
         Network::Cluster(it) => require(
             it.published.iter().all(|it| is_free_port(it.port)),
             "it publishes a port below 1024, or one that the hosts need; publish another, or give it a host name",

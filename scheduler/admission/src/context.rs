@@ -25,6 +25,8 @@ pub struct Options {
     pub default_role: String,
     /// The value of `--cluster-network`.
     pub network: NetworkMode,
+    /// The ports of the masters and of the cluster network, which no service may publish.
+    pub reserved_ports: Vec<u16>,
 }
 
 /// When the masters turn the cluster network on, unless the cluster is managed.
@@ -41,7 +43,7 @@ pub enum NetworkMode {
 
 impl Default for Options {
     fn default() -> Self {
-        Self { default_role: "*".into(), network: NetworkMode::Off }
+        Self { default_role: "*".into(), network: NetworkMode::Off, reserved_ports: Vec::new() }
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use scheduler_core::model::{Path, Spec};
 use scheduler_core::template::{CLUSTER_NETWORK, ClusterNetwork, Labels, Network, Template};
 use serde::{Serialize, Serializer};
+use statemachine::resources::{Name, Value};
 
 use crate::context::{Context, NetworkMode};
 
@@ -31,6 +32,26 @@ impl Context<'_> {
                 NetworkMode::OnDemand => !crate::permissions::has_roles(self.permissions),
                 NetworkMode::Off => platform.network.settings.is_some(),
             }
+    }
+
+    /// Returns whether a daemon of the cluster listens on a port. After a reboot, an agent could publish it first.
+    fn is_reserved_port(&self, port: u16) -> bool {
+        let mut agents = self.view.cluster.agents.values();
+        self.options.reserved_ports.contains(&port)
+            || agents.any(|it| {
+                protocol::address::split(&it.description.address).is_some_and(|it| it.1 == port)
+            })
+    }
+
+    /// Returns whether an agent offers a port to tasks.
+    pub(crate) fn is_offered_port(&self, port: u16) -> bool {
+        let resources = self.view.cluster.agents.values().flat_map(|it| it.total.iter());
+        resources.filter(|it| it.name == Name::Ports).any(|it| match &it.value {
+            Value::Ranges(all) => {
+                all.iter().any(|(first, last)| (first..=last).contains(&u64::from(port)))
+            }
+            Value::Scalar(_) | Value::Set(_) => false,
+        })
     }
 
     /// Completes a template that names no network. A workload that is on the host network stays there.
@@ -105,6 +126,11 @@ pub(crate) fn check(
     }
     if !(is_service || settings.aliases.is_empty() && settings.published.is_empty()) {
         error("template/network/cluster", "a job has no aliases or published ports");
+    }
+    let mut published = settings.published.iter().take(PUBLISHED_MAX);
+    if let Some(it) = published.find(|it| context.is_reserved_port(it.port)) {
+        let cause = format!("the cluster itself uses port {}; publish another", it.port);
+        error("template/network/cluster/published", &cause);
     }
     check_settings(settings, &mut |field, cause| {
         error(&format!("template/network/cluster/{field}"), cause)

@@ -124,6 +124,7 @@ def check_published_ports(hosts: Hosts) -> None:
     for name, network, cause in (
         ("/shop/other", {"published": [{"port": 8081, "target": 1}]}, "/shop/web publishes port 8081/tcp"),
         ("/pay/other", {"published": [{"port": 8081, "target": 1}]}, "another service publishes"),
+        ("/shop/other", {"published": [{"port": 5051, "target": 1}]}, "the cluster itself uses port 5051"),
         ("/shop/other", {"aliases": ["db"]}, "belongs to /shop/db"),
         ("/shop/other", {"aliases": ["www_1"]}, "belongs to /shop/web"),
         ("/shop/other", {"aliases": ["a; flush ruleset"]}, "names of letters"),

@@ -115,7 +115,10 @@ fn update_hosts(master: &Master, states: States<'_>, table: &mut Table) {
     });
     replace(table, HOSTS, hosts);
     let addresses = master.addresses();
-    let hosts = addresses.iter().filter_map(|it| protocol::address::split(it));
+    let joined = &states.scheduler.platform.network.hosts;
+    let others = states.cluster.agents.values().filter(|it| !joined.contains_key(&it.id));
+    let all = addresses.iter().map(String::as_str).chain(others.map(|it| &*it.description.address));
+    let hosts = all.filter_map(protocol::address::split);
     let masters: BTreeSet<Ipv4Addr> = hosts.filter_map(|(host, _)| host.parse().ok()).collect();
     table.set(MASTERS, &masters);
 }

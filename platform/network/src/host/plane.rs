@@ -73,6 +73,7 @@ impl Plane {
                 config.cluster_dns.clone(),
             ),
             kernel: Kernel::new(&path),
+            ports: Ports::new(&path),
             status: Status { subnet: Tunnel::load(&path).map(|it| it.subnet), ..Status::default() },
             config,
             path,
@@ -82,7 +83,6 @@ impl Plane {
             is_stale: true,
             lock: None,
             locked_out_at: None,
-            ports: Ports::default(),
             is_serving_names: false,
             overlap: None,
             retried_at: Instant::now(),
@@ -225,7 +225,7 @@ impl Plane {
     pub(super) fn leave(&mut self) {
         if self.lock.is_some() {
             self.helper.dismiss();
-            (self.ports, self.status.subnet) = (Ports::default(), None);
+            (self.ports, self.status.subnet) = (Ports::new(&self.path), None);
             if let Err(error) = self.kernel.clear() {
                 tracing::warn!(%error, "cannot remove the cluster network from this host");
             }
@@ -237,7 +237,8 @@ fn overlap(Settings { range, .. }: Settings, directory: &Directory) -> Option<St
     let route = overlapping_route(range)
         .map(|(to, interface)| format!("this host's route to {to} on {interface}"));
     let master = directory.masters.iter().find(|it| range.contains(*it));
-    let other = route.or_else(|| master.map(|it| format!("the master at {it}")))?;
+    let other =
+        route.or_else(|| master.map(|it| format!("the address {it} of a master or an agent")))?;
     Some(format!(
         "the range {range} overlaps {other}; choose another with `mesolith network configure --range`"
     ))

@@ -1,9 +1,11 @@
 //! Reserves published ports with sockets, so that neither the network nor a host program takes over the other's port.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rustix::net::sockopt::set_socket_reuseaddr;
@@ -14,6 +16,10 @@ use crate::model::HostPort;
 
 /// A port that was in use must have been free for this long, so that its program can restart.
 const FREE_DELAY: Duration = Duration::from_secs(10);
+/// The same for a port that an earlier agent process found in use. After a reboot, its program may start later.
+const BOOT_DELAY: Duration = Duration::from_secs(60);
+/// Lists the ports that are in use.
+const FILE: &str = "blocked-ports.json";
 
 /// A port, and whether it is reserved only on 127.0.0.1.
 type Binding = (HostPort, bool);
@@ -21,14 +27,35 @@ type Binding = (HostPort, bool);
 #[derive(Debug)]
 enum Reservation {
     Held { _socket: OwnedFd },
-    Blocked { cause: String, seen_at: Instant },
+    Blocked { cause: String, until: Instant },
 }
 
 /// The published ports of one host, each with its service.
-#[derive(Debug, Default)]
-pub(super) struct Ports(BTreeMap<Binding, (String, Reservation)>);
+#[derive(Debug)]
+pub(super) struct Ports {
+    all: BTreeMap<Binding, (String, Reservation)>,
+    path: PathBuf,
+    /// The contents of the file.
+    recorded: Vec<HostPort>,
+}
 
 impl Ports {
+    pub(super) fn new(directory: &Path) -> Self {
+        let path = directory.join(FILE);
+        let recorded = fs::read(&path).ok().and_then(|it| serde_json::from_slice(&it).ok());
+        Self { all: BTreeMap::new(), path, recorded: recorded.unwrap_or_default() }
+    }
+
+    /// Writes the file if it is outdated. A failure is repeated at the next change.
+    fn record(&mut self) {
+        let blocked = self.blocked();
+        if blocked != self.recorded
+            && serde_json::to_vec(&blocked).is_ok_and(|it| fs::write(&self.path, it).is_ok())
+        {
+            self.recorded = blocked;
+        }
+    }
+
     /// Reserves the ports that are new, and releases those that are no longer published.
     pub(super) fn update(&mut self, directory: &Directory, publishes: bool) {
         let mut wanted = BTreeMap::new();
@@ -37,24 +64,35 @@ impl Ports {
                 wanted.entry(it.port).or_insert((it.is_loopback, &workload.path));
             }
         }
-        self.0.retain(|(port, is_loopback), _| {
+        self.all.retain(|(port, is_loopback), _| {
             wanted.get(port).is_some_and(|it| it.0 == *is_loopback)
         });
         for (port, (is_loopback, service)) in wanted {
-            let entry = self.0.entry((port, is_loopback));
-            let (owner, _) = entry.or_insert_with(|| (String::new(), reserve((port, is_loopback))));
+            let first = || {
+                if self.recorded.contains(&port) {
+                    Reservation::Blocked {
+                        cause: "it was in use before".into(),
+                        until: Instant::now() + BOOT_DELAY,
+                    }
+                } else {
+                    reserve((port, is_loopback))
+                }
+            };
+            let (owner, _) =
+                self.all.entry((port, is_loopback)).or_insert_with(|| (String::new(), first()));
             owner.clone_from(service);
         }
+        self.record();
     }
 
     /// Tries the blocked ports again, and returns whether one is now reserved.
     pub(super) fn retry(&mut self) -> bool {
         let mut has_changed = false;
-        for (binding, (_, reservation)) in &mut self.0 {
-            let Reservation::Blocked { seen_at, .. } = *reservation else { continue };
+        for (binding, (_, reservation)) in &mut self.all {
+            let Reservation::Blocked { until, .. } = *reservation else { continue };
             let attempt = reserve(*binding);
             let is_free = matches!(attempt, Reservation::Held { .. });
-            if !is_free || seen_at.elapsed() >= FREE_DELAY {
+            if !is_free || Instant::now() >= until {
                 (*reservation, has_changed) = (attempt, has_changed || is_free);
             }
         }
@@ -62,18 +100,18 @@ impl Ports {
     }
 
     pub(super) fn held(&self) -> BTreeSet<HostPort> {
-        let held = self.0.iter().filter(|(_, (_, it))| matches!(it, Reservation::Held { .. }));
+        let held = self.all.iter().filter(|(_, (_, it))| matches!(it, Reservation::Held { .. }));
         held.map(|((port, _), _)| *port).collect()
     }
 
     pub(super) fn blocked(&self) -> Vec<HostPort> {
         let blocked =
-            self.0.iter().filter(|(_, (_, it))| matches!(it, Reservation::Blocked { .. }));
+            self.all.iter().filter(|(_, (_, it))| matches!(it, Reservation::Blocked { .. }));
         blocked.map(|((port, _), _)| *port).collect()
     }
 
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
-        self.0.iter().filter_map(|((port, _), (service, reservation))| match reservation {
+        self.all.iter().filter_map(|((port, _), (service, reservation))| match reservation {
             Reservation::Blocked { cause, .. } => Some(format!(
                 "cannot publish port {port} of {service}: {cause}; stop the program that uses it, or publish another port"
             )),
@@ -85,7 +123,9 @@ impl Ports {
 fn reserve(binding: Binding) -> Reservation {
     match open(binding) {
         Ok(socket) => Reservation::Held { _socket: socket },
-        Err(error) => Reservation::Blocked { cause: error.to_string(), seen_at: Instant::now() },
+        Err(error) => {
+            Reservation::Blocked { cause: error.to_string(), until: Instant::now() + FREE_DELAY }
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use crate::policy;
 /// The bit of the conntrack mark that tells the [guard](super::guard) that these rules have accepted a connection.
 pub(super) const APPROVED: &str = "0x00100000";
 /// The ports of the ingress, which every container may connect to.
-const INGRESS_PORTS: [u16; 2] = [80, 443];
+const INGRESS_PORTS: &str = "{ 80, 443 }";
 
 /// The sets, maps and base chains. They come before those of iptables, so that their verdict on a rejection counts.
 pub(super) const DECLARATIONS: &str = "
@@ -22,6 +22,7 @@ pub(super) const DECLARATIONS: &str = "
     map endpoints { typeof ip daddr . numgen random mod 1 : ip daddr; }
     map ports { type inet_proto . inet_service : verdict; }
     map loopback_ports { type inet_proto . inet_service : verdict; }
+    map public_ports { type inet_proto . inet_service : verdict; }
     map zones { type ipv4_addr : mark; }
     set allowed { type ipv4_addr . mark; }
     set sources { type ifname . ipv4_addr; }
@@ -29,7 +30,6 @@ pub(super) const DECLARATIONS: &str = "
     set confined { type ipv4_addr; }
     set hosts { type ipv4_addr; }
     set peers { type ipv4_addr; }
-    set public { type inet_proto . inet_service; }
     chain verify { type filter hook prerouting priority -301; }
     chain prerouting { type nat hook prerouting priority -101; }
     chain output { type nat hook output priority -101; }
@@ -73,9 +73,6 @@ impl Desired<'_> {
         for peer in self.peers() {
             ruleset.add("peers", Term::Address(peer.address), None);
         }
-        for number in INGRESS_PORTS {
-            ruleset.add("public", Term::Port(HostPort { number, is_udp: false }), None);
-        }
         for (address, workload) in self.containers {
             ruleset.add("sources", Term::Source(*address), None);
             ruleset.add("hairpins", Term::Twice(*address), None);
@@ -94,9 +91,11 @@ impl Desired<'_> {
     fn translations(&self) -> [(&'static str, String); 3] {
         let (range, subnet, gateway) =
             (self.settings.range, self.own.subnet, gateway(self.own.subnet));
+        // A host program may have a published port on another host, so a confined container is served from here.
         let prerouting = format!(
             r#"{}
             iifname "mslv*" ip daddr vmap @services
+            ip saddr @confined iifname "mslv*" ip daddr @hosts meta l4proto . th dport vmap @public_ports
             ip daddr != 127.0.0.0/8 fib daddr type local meta l4proto . th dport vmap @ports"#,
             redirect_dns(gateway)
         );
@@ -130,7 +129,7 @@ impl Desired<'_> {
             ip saddr != @confined goto approve
             meta l4proto icmp goto approve
             ip daddr {range} meta l4proto {{ tcp, udp }} th dport {DNS_PORT} goto approve
-            tcp dport {{ 80, 443 }} goto approve
+            tcp dport {INGRESS_PORTS} goto approve
             goto refuse"#
         );
         let forward = r#"ct state established,related accept
@@ -151,7 +150,7 @@ impl Desired<'_> {
             ip daddr 169.254.0.0/16 goto refuse
             ct status dnat goto refuse
             ip daddr != @hosts goto approve
-            meta l4proto . th dport @public goto approve
+            tcp dport {INGRESS_PORTS} goto approve
             goto refuse"
         );
         [
@@ -168,17 +167,11 @@ impl Desired<'_> {
     fn add_ports(&self, ruleset: &mut Ruleset, workload: &Workload) {
         for published in &workload.published {
             let (port, verdict) = (published.port, Term::Forward(published.port));
-            if !published.is_loopback {
-                ruleset.add("public", Term::Port(port), None);
-            }
             let endpoints = workload.endpoints().enumerate();
             let endpoints: Vec<_> =
                 endpoints.map(|(index, it)| format!("{index} : {it}")).collect();
             // Without a rule, the socket that reserves the port refuses connections.
-            if endpoints.is_empty()
-                || !self.ports.contains(&port)
-                || ruleset.chains.contains_key(&verdict.chain())
-            {
+            if endpoints.is_empty() || ruleset.chains.contains_key(&verdict.chain()) {
                 continue;
             }
             let rule = format!(
@@ -190,7 +183,12 @@ impl Desired<'_> {
             );
             ruleset.chains.insert(verdict.chain(), rule);
             let map = if published.is_loopback { "loopback_ports" } else { "ports" };
-            ruleset.add(map, Term::Port(port), Some(verdict));
+            if self.ports.contains(&port) {
+                ruleset.add(map, Term::Port(port), Some(verdict));
+            }
+            if !published.is_loopback {
+                ruleset.add("public_ports", Term::Port(port), Some(verdict));
+            }
         }
     }
 

@@ -142,8 +142,8 @@ impl Cluster {
 
     fn apply(&mut self) {
         let directory = &self.directory;
-        let ports =
-            directory.workloads.values().flat_map(|it| &it.published).map(|it| it.port).collect();
+        let published = directory.workloads.values().flat_map(|it| &it.published).map(|it| it.port);
+        let ports = published.filter(|it| it.number != PORT).collect();
         for Node { namespace, host, kernel, .. } in &mut self.nodes {
             let all = directory
                 .workloads
@@ -312,6 +312,12 @@ fn a_published_port_answers_on_every_host() {
             assert_eq!(namespace.reach(Ipv4Addr::LOCALHOST, port), Ok("web".into()));
         }
     }
+    // A port that a host program has stays closed to a container in a namespace.
+    cluster.nodes[0].namespace.serve("host");
+    cluster.service("/a/web").published.push(port(PORT, false));
+    cluster.apply();
+    assert_eq!(cluster.outside.reach(cluster.nodes[0].host.address, PORT), Ok("host".into()));
+    assert_eq!(other.reach(cluster.nodes[0].host.address, PORT), Ok("web".into()));
     cluster.service("/a/web").published.clear();
     cluster.apply();
     assert_eq!(cluster.outside.reach(cluster.nodes[0].host.address, 8080), REFUSED);
