@@ -52,11 +52,23 @@ def compare(measurements: dict[str, Callable[[], float]]) -> dict[str, float]:
     return {name: statistics.median(it[name] for it in rounds) for name in measurements}
 
 
+def connect_manually(own: Host, other: Host, number: int) -> str:
+    """Sets up one end of a VXLAN link without any rule, and returns a network namespace that is routed through it."""
+    holder = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; exec sleep infinity"], stdout=subprocess.PIPE)
+    holder.stdout.readline()
+    namespace, peer = f"/proc/{holder.pid}/ns/net", 3 - number
+    ip(f"link add manual type vxlan id 7 dstport 4789 local {own.ip} remote {other.ip} dev eth0 udpcsum", *own.enter)
+    ip(f"address add 10.78.0.{number}/24 dev manual; link set manual up; route add 10.78.{peer}.0/24 via 10.78.0.{peer}", *own.enter)
+    ip(f"link add inner mtu 1450 type veth peer eth0 mtu 1450 netns {holder.pid}", *own.enter)
+    ip(f"address add 10.78.{number}.1/24 dev inner; link set inner up", *own.enter)
+    ip(f"address add 10.78.{number}.2/24 dev eth0; link set eth0 up; route add default via 10.78.{number}.1", *enter(namespace))
+    own.run("sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
+    return namespace
+
+
 def throughput(client: str, server: str, address: str, plain: list[Host]) -> None:
-    for number, (own, other) in enumerate((plain, plain[::-1]), 1):
-        link = f"link add manual type vxlan id 7 dstport 4789 local {own.ip} remote {other.ip} dev eth0 udpcsum"
-        ip(f"{link}; address add 10.78.0.{number}/24 dev manual; link set manual up", *own.enter)
-    for namespace in (server, plain[1].netns):
+    near, far = connect_manually(*plain, 1), connect_manually(*plain[::-1], 2)
+    for namespace in (server, far, plain[1].netns):
         subprocess.Popen([*enter(namespace), "iperf3", "--server"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def iperf(namespace: str, target: str) -> float:
@@ -64,8 +76,13 @@ def throughput(client: str, server: str, address: str, plain: list[Host]) -> Non
         report = wait("iperf3", lambda: json.loads(subprocess.run(command, capture_output=True, check=False).stdout)["end"])
         return report["sum_received"]["bits_per_second"] / 1e9
 
-    ours, manual = compare({"ours": lambda: iperf(client, address), "manual": lambda: iperf(plain[0].netns, "10.78.0.2")}).values()
-    print(f"iperf3: {ours:.2f} Gbit/s between containers, {manual:.2f} between the ends of a manual link: {ours / manual:.0%}")
+    ours, routed, bare = compare({
+        "ours": lambda: iperf(client, address),
+        "routed": lambda: iperf(near, "10.78.2.2"),
+        "bare": lambda: iperf(plain[0].netns, "10.78.0.2"),
+    }).values()
+    print(f"iperf3 through a service address: {ours:.2f} Gbit/s")
+    print(f"  manual link between containers: {routed:.2f} ({ours / routed:.0%}); between the hosts: {bare:.2f} ({ours / bare:.0%})")
 
 
 def connection_rate(hosts: Hosts, client: str, server: str, address: str) -> None:
