@@ -43,7 +43,7 @@ enum Verb {
         #[arg(long, value_name = "BITS")]
         subnet_prefix: Option<u8>,
 
-        /// Encrypt the traffic between hosts with WireGuard. Every agent then needs `wg` [default: unchanged, or off]
+        /// Encrypt the traffic between hosts with `WireGuard`. Every agent then needs `wg` [default: unchanged, or off]
         #[arg(long, value_parser = ["on", "off"])]
         encryption: Option<String>,
     },
@@ -145,10 +145,12 @@ impl fmt::Display for Report {
                 if *encryption { "WireGuard" } else { "VXLAN" }
             )?,
             None if *is_available => {
-                f.write_str("The cluster network starts when a service or job needs it")?
+                f.write_str("The cluster network starts when a service or job needs it")?;
             }
             None => {
-                f.write_str("The cluster network is off; `mesolith network configure` turns it on")?
+                f.write_str(
+                    "The cluster network is off; `mesolith network configure` turns it on",
+                )?;
             }
         }
         section(f, hosts)?;

@@ -26,7 +26,7 @@ pub struct Overview {
     pub is_default: bool,
     /// Set once the network is on.
     pub range: Option<Ipv4Net>,
-    /// Whether the tunnels use WireGuard.
+    /// Whether the tunnels use `WireGuard`.
     pub encryption: bool,
     /// All agents, whether or not they have joined.
     pub hosts: Vec<HostOverview>,
@@ -74,7 +74,7 @@ pub struct Configuration {
     pub range: Option<Ipv4Net>,
     /// The prefix length of each agent's subnet.
     pub subnet_prefix: Option<u8>,
-    /// Whether the tunnels use WireGuard.
+    /// Whether the tunnels use `WireGuard`.
     pub encryption: Option<bool>,
 }
 

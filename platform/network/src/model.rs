@@ -28,7 +28,7 @@ pub const NAME: &str = "mesolith-cluster";
 pub const WORKLOAD_LABEL: &str = "mesolith.workload";
 /// The UDP port of the VXLAN tunnels.
 pub const VXLAN_PORT: u16 = 8473;
-/// The UDP port of the WireGuard tunnels.
+/// The UDP port of the `WireGuard` tunnels.
 pub const WIREGUARD_PORT: u16 = 51_873;
 /// The port of the name server on a host's gateway address. Containers reach it as port 53.
 pub const DNS_PORT: u16 = 8453;
@@ -40,7 +40,7 @@ pub struct Settings {
     pub range: Ipv4Net,
     /// Contains the addresses of services.
     pub services: Ipv4Net,
-    /// Selects WireGuard instead of VXLAN.
+    /// Selects `WireGuard` instead of VXLAN.
     pub is_encrypted: bool,
 }
 
@@ -53,7 +53,7 @@ pub struct Host {
     pub address: Ipv4Addr,
     /// Contains its gateway and its containers.
     pub subnet: Ipv4Net,
-    /// Its WireGuard key, in base64.
+    /// Its `WireGuard` key, in base64.
     pub public_key: Option<String>,
     /// Whether it serves published ports.
     pub publishes: bool,
@@ -163,7 +163,7 @@ pub struct Status {
     pub subnet: Option<Ipv4Net>,
     /// The address at which its tunnel ends, if it can join.
     pub address: Option<Ipv4Addr>,
-    /// Its WireGuard key, if the network is encrypted.
+    /// Its `WireGuard` key, if the network is encrypted.
     pub public_key: Option<String>,
     /// The MTU of its containers, once its kernel is configured.
     pub mtu: Option<u32>,

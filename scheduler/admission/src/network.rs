@@ -133,7 +133,7 @@ pub(crate) fn check(
         error("template/network/cluster/published", &cause);
     }
     check_settings(settings, &mut |field, cause| {
-        error(&format!("template/network/cluster/{field}"), cause)
+        error(&format!("template/network/cluster/{field}"), cause);
     });
 }
 

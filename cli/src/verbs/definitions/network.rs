@@ -78,7 +78,9 @@ impl NetworkFlag {
             Choice::Cluster => {
                 let mut ports: Vec<_> =
                     template.containers.iter_mut().flat_map(|it| &mut it.ports).collect();
-                ports.iter_mut().for_each(|it| it.host = None);
+                for port in &mut ports {
+                    port.host = None;
+                }
                 // A single port without a number is the one that the service publishes.
                 if let [port] = &mut ports[..] {
                     let tcp = settings.published.iter().find(|it| it.protocol == Transport::Tcp);

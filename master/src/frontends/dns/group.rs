@@ -54,7 +54,7 @@ pub(super) struct Group {
 impl Group {
     pub(super) fn new(scope: Scope, members: Vec<Member>) -> Self {
         let addresses = sorted(members.iter().flat_map(|it| it.addresses(scope)).copied());
-        let mut local = HashMap::<_, Vec<_>>::new();
+        let mut local = HashMap::<_, Vec<IpAddr>>::new();
         for member in members.iter().filter(|it| !it.entry.local_addresses.is_empty()) {
             for host in &member.agent {
                 local
@@ -63,7 +63,9 @@ impl Group {
                     .extend(member.entry.local_addresses.iter().copied());
             }
         }
-        local.values_mut().for_each(|it: &mut Vec<IpAddr>| it.sort_unstable());
+        for addresses in local.values_mut() {
+            addresses.sort_unstable();
+        }
         Self { scope, members, addresses, local, endpoints: None }
     }
 

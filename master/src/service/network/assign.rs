@@ -29,7 +29,7 @@ const SLOW_PAUSE: Duration = Duration::from_millis(100);
 const REJECTION_PAUSE: Duration = Duration::from_secs(5);
 /// The maximum number of services in one command.
 const SERVICES_MAX: usize = 1000;
-/// The length of a WireGuard key in base64.
+/// The length of a `WireGuard` key in base64.
 const KEY_BYTES: usize = 44;
 
 /// Runs whenever this master leads. Dropping the handle stops it.

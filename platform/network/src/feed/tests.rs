@@ -17,7 +17,7 @@ fn changes_and_snapshots_reproduce_the_table() {
     leader.table.remove("a/7");
     leader.table.set("b", &());
     leader.index = 2;
-    assert_eq!(Vec::from_iter(leader.table.changed_since(&sent)), ["a/6", "a/7", "b"]);
+    assert_eq!(leader.table.changed_since(&sent).collect::<Vec<_>>(), ["a/6", "a/7", "b"]);
     agent.apply(&leader.encode_since(Some(&sent))).expect("a change");
     assert_eq!(agent, leader);
     assert_eq!(agent.table.keys("a/29").count(), 11);

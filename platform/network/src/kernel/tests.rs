@@ -197,7 +197,7 @@ impl Drop for Cluster {
 }
 
 fn echo(mut stream: &TcpStream) {
-    let (sent, mut received) = ([7; 20_000].to_vec(), vec![0; 20_000]);
+    let (sent, mut received) = (vec![7; 20_000], vec![0; 20_000]);
     stream.write_all(&sent).expect("an open connection");
     stream.read_exact(&mut received).expect("an open connection");
     assert_eq!(sent, received);

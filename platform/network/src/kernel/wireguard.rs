@@ -1,4 +1,4 @@
-//! Creates a WireGuard interface, and sets its keys and peers with `wg`.
+//! Creates a `WireGuard` interface, and sets its keys and peers with `wg`.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};

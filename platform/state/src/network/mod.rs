@@ -39,7 +39,7 @@ pub struct Host {
     pub subnet: Ipv4Net,
     /// The address at which its tunnel ends.
     pub address: Ipv4Addr,
-    /// Its WireGuard key, in base64.
+    /// Its `WireGuard` key, in base64.
     pub public_key: Option<Arc<str>>,
 }
 

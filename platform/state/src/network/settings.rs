@@ -18,7 +18,7 @@ pub struct Settings {
     pub range: Ipv4Net,
     /// The prefix length of an agent's subnet.
     pub subnet_prefix: u8,
-    /// Selects WireGuard instead of VXLAN.
+    /// Selects `WireGuard` instead of VXLAN.
     pub is_encrypted: bool,
 }
 
@@ -48,7 +48,7 @@ impl Settings {
         all.filter(move |it| !services.contains(&it.network()))
     }
 
-    pub(super) fn validate(&self) -> Result<(), String> {
+    pub(super) fn validate(self) -> Result<(), String> {
         let (range, first) = (self.range, self.range.network());
         let (shortest, longest) = (RANGE_PREFIXES.start(), RANGE_PREFIXES.end());
         let prefixes = range.prefix_len().saturating_add(SERVICE_BITS)..=SUBNET_PREFIX_MAX;

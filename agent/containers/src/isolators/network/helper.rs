@@ -75,7 +75,7 @@ impl HostFiles {
             let address = words.next().and_then(|it| it.parse::<Ipv4Addr>().ok());
             if let Some(address) = address.filter(|it| !it.is_loopback()) {
                 words.for_each(|name| {
-                    entries.entry(name.to_ascii_lowercase()).or_default().push(address)
+                    entries.entry(name.to_ascii_lowercase()).or_default().push(address);
                 });
             }
         }
