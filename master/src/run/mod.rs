@@ -318,13 +318,7 @@ fn start(
         started: clock::wall(),
     });
     services.open(master.clone());
-    let publisher = discovery::spawn(master.clone());
-    let prober = crate::service::probes::spawn(master.clone());
-    let feed = crate::service::feed_publisher::spawn(master.clone());
-    let assigner = crate::service::network::assign::spawn(master.clone());
-    let store = crate::service::secrets::spawn(master.clone());
-    let authority = crate::service::nodes::authority::spawn(master.clone());
-    let ingress = crate::service::ingress::spawn(master.clone());
+    let background = spawn_background(&master);
     let leading = lead(shell);
     let sending = effects::send(master, outgoing);
     async {
@@ -332,6 +326,19 @@ fn start(
             _ = async { tokio::join!(leading, sending) } => {}
             () = fencing.then(|()| std::future::pending()) => {}
         }
-        drop((authority, publisher, prober, ingress, feed, assigner, store));
+        drop(background);
     }
+}
+
+/// Starts the background tasks, which run until the result is dropped.
+fn spawn_background(master: &Arc<Master>) -> impl Send + use<> {
+    (
+        discovery::spawn(master.clone()),
+        crate::service::probes::spawn(master.clone()),
+        crate::service::feed_publisher::spawn(master.clone()),
+        crate::service::network::assign::spawn(master.clone()),
+        crate::service::secrets::spawn(master.clone()),
+        crate::service::nodes::authority::spawn(master.clone()),
+        crate::service::ingress::spawn(master.clone()),
+    )
 }
