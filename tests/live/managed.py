@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import Any, Self
 from unittest import SkipTest
 
-from cluster import descendants, is_running, kill, remove_cgroups
+from cluster import descendants, is_running, kill, remove_cgroups, unmount_secrets
 from daemons import TIMEOUT, wait, workspace
 
 CLONE_NEWNET = 0x40000000
@@ -180,6 +180,7 @@ class Hosts:
         for host in self.all:
             remove_cgroups(host.environment()["MESOLITH_CGROUPS_ROOT"])
         for directory in self.runtime_dirs:
+            unmount_secrets(directory)
             shutil.rmtree(directory, ignore_errors=True)
 
     def __iter__(self) -> Iterator[Host]:

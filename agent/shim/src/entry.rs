@@ -23,7 +23,7 @@ use crate::container::process_tree;
 use crate::container::program::join_new_keyring;
 use crate::runtime_directory::RuntimeDirectory;
 use crate::supervisor::Supervisor;
-use crate::{exec_in_container, fork_server};
+use crate::{exec_in_container, fork_server, memory_directory};
 
 /// How many containers one shim runs. Each leaks the memory that its first process allocated before `exec`.
 const CONTAINERS_MAX: u32 = 32;
@@ -143,6 +143,8 @@ fn run(
     directory.record_started(&running.process())?;
     channel::report(&Report::Updated);
     let exit = running.supervise()?;
+    // The agent may be stopped. If this fails, it repeats the removal with the runtime directory.
+    let _ = memory_directory::remove(&directory.0);
     // Only this process knows the status, so it waits for disk space.
     if may_continue && exit.killed.is_none() && is_nearly_new(own_process) {
         let record = retry_while_disk_is_full(DISK_FULL_RETRY_DELAY, || directory.add_exit(&exit));

@@ -8,6 +8,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
+use agent_model::layout;
 use agent_sys::remove;
 use nix::mount::{MsFlags, mount};
 
@@ -34,24 +35,31 @@ pub fn create(runtime: &Path) -> io::Result<PathBuf> {
         return Ok(path);
     }
     fs::remove_dir(&path)?;
-    // Only this process can predict the name, and creation fails if it exists.
     let shared = nix::unistd::mkdtemp(format!("{SHARED_PREFIX}{}", "X".repeat(6)).as_str())?;
     symlink(&shared, &path).inspect_err(|_| drop(fs::remove_dir(&shared)))?;
     Ok(shared)
 }
 
-/// Deletes the content, which a copy of the mount in another container's namespace would keep. Call it before the
-/// runtime directory is removed.
-pub fn clear(runtime: &Path) -> io::Result<()> {
+/// Deletes the directory, if there is one.
+pub fn remove(runtime: &Path) -> io::Result<()> {
     let path = path(runtime);
-    let cleared = match fs::read_link(&path) {
+    let removed = match fs::read_link(&path) {
         Ok(shared) if shared.to_string_lossy().starts_with(SHARED_PREFIX) => {
-            remove::remove(&shared)
+            remove::remove(&shared).and_then(|()| fs::remove_file(&path))
         }
         Ok(_) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => remove::clear(&path),
+        // Cleared first, because a copy of the mount in another container's namespace would keep the content.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+            remove::clear(&path).and_then(|()| remove::remove(&path))
+        }
         Err(error) => Err(error),
     };
-    cleared
+    removed
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+/// Deletes the directories of all containers of an agent, after they were killed with their shims.
+pub fn remove_all(work_dir: &Path) -> io::Result<()> {
+    let containers = fs::read_dir(work_dir.join(layout::RUN)).into_iter().flatten().flatten();
+    containers.map(|it| it.path()).filter(|it| it.is_dir()).try_for_each(|it| remove(&it))
 }

@@ -215,7 +215,7 @@ impl RuntimeDirectory {
         let missing = || io::Error::new(io::ErrorKind::NotFound, "no spec file");
         let mut spec: Spec = read(&self.spec())?.ok_or_else(missing)?;
         if spec.has_secrets {
-            // After a reboot, only the cleanup reads the spec.
+            // It is gone after the container's exit, when only the cleanup reads the spec.
             let environment = read(&memory_directory::path(&self.0).join(ENVIRONMENT))?;
             spec.environment = environment.unwrap_or_default();
         }

@@ -74,6 +74,9 @@ impl Cluster {
     pub(crate) async fn end(self) {
         self.children.end().await;
         for member in &self.plan.members {
+            if let Err(error) = agent_shim::memory_directory::remove_all(&member.work_dir) {
+                say(&format!("cannot remove the secrets of {}: {error}", member.name));
+            }
             if let Err(error) = network::host::remove(&member.work_dir) {
                 crate::say::say(&format!(
                     "cannot remove the cluster network of {}: {error}",

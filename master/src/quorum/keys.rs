@@ -57,11 +57,11 @@ impl KeySender {
         Self { options, channels: Mutex::default() }
     }
 
-    /// Sends a member the keys that it lacks, and returns the ids of those that it then has.
+    /// Sends the master with this address and incarnation the keys that it lacks, and returns the ids of those that it then has.
     pub(crate) async fn send(
         &self,
         keyring: &Keyring,
-        member: &MemberStatus,
+        member: (&str, &str),
     ) -> Result<BTreeSet<u64>, Status> {
         let held = self.ask(member, Bytes::new()).await?;
         let missing = keyring.export(&held);
@@ -87,14 +87,18 @@ impl KeySender {
         Ok(channels.entry(address.to_owned()).or_insert(channel).clone())
     }
 
-    async fn ask(&self, member: &MemberStatus, body: Bytes) -> Result<BTreeSet<u64>, Status> {
-        let mut client = rpc::quorum_client(self.channel(&member.address)?);
+    async fn ask(
+        &self,
+        (address, incarnation): (&str, &str),
+        body: Bytes,
+    ) -> Result<BTreeSet<u64>, Status> {
+        let mut client = rpc::quorum_client(self.channel(address)?);
         let mut request = Request::new(Frame { body });
         request.metadata_mut().insert(HEADER, MetadataValue::from_static("1"));
         let response = tokio::time::timeout(TIMEOUT, client.ask(request)).await;
         let frame = response.map_err(|_| Status::deadline_exceeded("no response"))??.into_inner();
         let held = serde_json::from_slice::<Held>(&frame.body).ok();
-        let held = held.filter(|it| it.incarnation == member.incarnation);
+        let held = held.filter(|it| it.incarnation == incarnation);
         held.map(|it| it.ids).ok_or_else(|| Status::not_found("another master has this address"))
     }
 }

@@ -160,7 +160,13 @@ impl Quorum for QuorumService {
         request: Request<ChangeRequest>,
     ) -> Result<Response<ChangeReply>, Status> {
         let journal = self.journal()?;
-        change(&journal, &self.connect_options, &self.features, request.into_inner()).await?;
+        change(
+            &journal,
+            (&self.connect_options, &self.keyring),
+            &self.features,
+            request.into_inner(),
+        )
+        .await?;
         let status = Some(show(&journal, &self.features));
         Ok(Response::new(ChangeReply { status }))
     }
@@ -186,7 +192,7 @@ fn frames(incoming: Streaming<Frame>) -> Frames {
 
 async fn change(
     journal: &Journal,
-    connect_options: &ConnectOptions,
+    (connect_options, keyring): (&ConnectOptions, &keyring::Keyring),
     features: &FeatureGate,
     request: ChangeRequest,
 ) -> Result<(), Status> {
@@ -197,12 +203,14 @@ async fn change(
             let guard = features.lock_for_join().await;
             let (next, member) =
                 identify_joiner(journal, connect_options, &guard, &request.address).await?;
+            send_keys(journal, (connect_options, keyring), &member).await?;
             journal.add(next, member).await
         }
         Kind::Replace => {
             let guard = features.lock_for_join().await;
             let (next, member) =
                 identify_joiner(journal, connect_options, &guard, &request.address).await?;
+            send_keys(journal, (connect_options, keyring), &member).await?;
             journal.replace(node, next, member).await
         }
         Kind::Remove => journal.remove(node).await,
@@ -214,6 +222,25 @@ async fn change(
         ChangeError::Invalid(_) => Status::invalid_argument(error.to_string()),
         ChangeError::Stopped(_) => Status::unavailable(error.to_string()),
         ChangeError::TooLate(..) => Status::deadline_exceeded(error.to_string()),
+    })
+}
+
+/// Gives a joining master the encryption keys before it receives a value. Only the leader can add it.
+async fn send_keys(
+    journal: &Journal,
+    (options, keyring): (&ConnectOptions, &keyring::Keyring),
+    Member { address, incarnation }: &Member,
+) -> Result<(), Status> {
+    let is_leader = matches!(&*journal.leadership().borrow(), Leadership::Leader { .. });
+    if !is_leader || keyring.ids().is_empty() {
+        return Ok(());
+    }
+    let sender = keys::KeySender::new(options.clone());
+    sender.send(keyring, (address, incarnation)).await.map(drop).map_err(|error| {
+        Status::unavailable(format!(
+            "cannot send the encryption keys to {address}: {}",
+            error.message()
+        ))
     })
 }
 

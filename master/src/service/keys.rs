@@ -87,7 +87,8 @@ pub(crate) async fn share(master: &Master) -> Vec<(MemberStatus, BTreeSet<u64>)>
         if member.node == own {
             return (member, master.keyring.ids());
         }
-        let held = master.key_sender.send(&master.keyring, &member).await;
+        let held =
+            master.key_sender.send(&master.keyring, (&member.address, &member.incarnation)).await;
         if let Err(error) = &held {
             tracing::debug!(address = member.address, %error, "cannot send encryption keys");
         }

@@ -61,7 +61,7 @@ class Shop:
 
     def deploy(self, *flags: str, status: int = 0) -> subprocess.CompletedProcess:
         contents = ["--secret=PASSWORD=shop/password", "--secret=run/password=shop/password", f"--file=conf={self.conf}"]
-        command = ["--health-command", HEALTH, *flags, "--", "exec /usr/bin/python3 -S conf/server.py"]
+        command = ["--health-command", HEALTH, "--env=PLAIN=plain-value", *flags, "--", "exec /usr/bin/python3 -S conf/server.py"]
         return self.user.run("service", "run", "shop/web", "-n2", *contents, *command, status=status)
 
     def instances(self) -> list[str]:
@@ -98,6 +98,7 @@ def check_updates(shop: Shop) -> None:
     shop.set(first)
     shop.deploy()
     shop.check_serves(first, "one")
+    assert "shop/password" in user.run("service", "show", "shop/web").stdout
     before = shop.instances()
     shop.set(first)
     shop.deploy()
@@ -174,6 +175,8 @@ def check_nothing_leaks(shop: Shop) -> None:
             if path.is_file() and not path.is_symlink() and path.stat().st_dev == disk and not is_key:
                 texts[str(path)] = path.read_bytes()
     assert all(any(part in name for name in texts) for part in ("agent.redb", "/spec", "master-1.log", "backup/tail.redb"))
+    # The search would find a plain variable.
+    assert all(b"plain-value" in text for name, text in texts.items() if name.endswith(("backup/tail.redb", "/v2/apps?embed=apps.tasks")))
     assert [name for name, text in texts.items() if any(it in text for it in hidden)] == []
 
 
@@ -207,7 +210,7 @@ def check_restores(shop: Shop, backup: Path) -> None:
     cluster.start("master-2")
     wait("the new master", lambda: http(f"{second['address']}/health")[0] == 200)
     shop.user.run("quorum", "add", second["address"])
-    wait("its keys", lambda: len(list(Path(second["work_dir"]).glob("keys/*.key"))) == 2)
+    assert len(list(Path(second["work_dir"]).glob("keys/*.key"))) == 2
 
 
 def run(mesolith: str, rng: random.Random) -> None:
@@ -222,3 +225,8 @@ def run(mesolith: str, rng: random.Random) -> None:
         shop.export("master-3")
         check_nothing_leaks(shop)
         check_restores(shop, backup)
+        # The shims delete the values even without their agent.
+        assert list(user.directory.glob("agent-1/run/*/memory/environment"))
+        user.cluster.kill("agent-1")
+        cli(mesolith, "agent", "stop-containers", "--under", user.directory)
+        assert list(user.directory.glob("agent-1/run/*/memory")) == []

@@ -79,7 +79,7 @@ pub fn remove_unknown(runtime_dir: &Path, known: &BTreeSet<String>) -> io::Resul
         }
         tracing::warn!(directory = %entry.path().display(), "removing unknown container");
         kill_container(&directory);
-        if let Err(error) = memory_directory::clear(&directory.0).and(remove(&directory.0)) {
+        if let Err(error) = memory_directory::remove(&directory.0).and(remove(&directory.0)) {
             // Not fatal, since the directory conflicts with nothing.
             let directory = directory.0.display();
             tracing::warn!(%directory, %error, "cannot clean up unknown container");

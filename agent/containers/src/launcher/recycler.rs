@@ -76,7 +76,7 @@ impl Recycler {
     pub(super) fn remove(&self, directory: &RuntimeDirectory) -> io::Result<()> {
         let spare = self.spare_path(directory).filter(|it| fs::rename(&directory.0, &it.0).is_ok());
         let Some(spare) = spare else {
-            return memory_directory::clear(&directory.0).and(remove(&directory.0));
+            return memory_directory::remove(&directory.0).and(remove(&directory.0));
         };
         // Checked after the move, when no file can be added by path.
         let has_only_own_files = fs::read_dir(&spare.0).is_ok_and(|it| it.count() == OWN_FILES);

@@ -1,5 +1,7 @@
 //! What `service run` and `job run` share: a container and its placement from flags, and their description.
 
+use std::collections::BTreeSet;
+
 use anyhow::anyhow;
 use scheduler_api::template::{
     Command, Container, Image, Placement, Resources, Rule, Runtime, Template, Variable,
@@ -43,6 +45,9 @@ pub(crate) struct Outline {
     pub(crate) command: String,
     pub(crate) image: String,
     pub(crate) resources: String,
+    pub(crate) secrets: String,
+    /// The paths of the uploaded files and directories.
+    pub(crate) files: String,
 }
 
 impl Outline {
@@ -52,7 +57,10 @@ impl Outline {
             return Self::default();
         };
         let Resources { cpus, mem, .. } = container.resources;
+        let uploaded = container.mounts.iter().filter(|it| it.is_uploaded());
         Self {
+            secrets: Vec::from_iter(container.secrets().collect::<BTreeSet<_>>()).join(", "),
+            files: uploaded.map(|it| it.path.as_str()).collect::<Vec<_>>().join(", "),
             command: match &container.command {
                 Command::Shell(text) => text.clone(),
                 Command::Exec { program, arguments, .. } => {

@@ -147,6 +147,8 @@ impl fmt::Display for Report {
                 ("Command", &outline.command),
                 ("Image", &outline.image),
                 ("Resources", &outline.resources),
+                ("Secrets", &outline.secrets),
+                ("Files", &outline.files),
                 ("Runs", &results),
                 ("Waiting", job.reason.as_deref().unwrap_or_default()),
             ],

@@ -139,6 +139,8 @@ impl fmt::Display for Report {
                 ("Command", &outline.command),
                 ("Image", if images.is_empty() { &outline.image } else { &images }),
                 ("Resources", &outline.resources),
+                ("Secrets", &outline.secrets),
+                ("Files", &outline.files),
                 ("Network", &network_of(&self.service)),
                 ("Role", &service.role),
                 ("Version", &service.version),
