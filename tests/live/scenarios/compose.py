@@ -28,7 +28,7 @@ services:
   row_store:
     <<: *common
     user: app
-    command: sh -c 'exec nc -ll -p 5432 -e sh -c "read row && echo \\\\$$row >>/home/app/seed; cat /home/app/seed"'
+    command: sh -c 'exec nc -ll -p 5432 -e sh -c "read row && echo \\$$row >>/home/app/seed; cat /home/app/seed"'
     volumes: ["rows:/home/app"]
     networks: [back]
     healthcheck: {test: "netstat -ltn | grep 5432", interval: 200ms}

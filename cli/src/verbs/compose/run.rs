@@ -86,8 +86,7 @@ impl Run {
         };
         let stack = Stack::prepare(leader, &project, target).await?;
         let (own, needed) = stack.workloads.split_last().context("the service does not exist")?;
-        stack.plan(leader, &stack.services(), &[]).await?;
-        define_jobs(leader, &stack.jobs(), true).await?;
+        stack.validate(leader, &[]).await?;
         stack.store(leader).await?;
         for step in needed.iter().filter(|it| it.kind == Kind::Step) {
             run_step(leader, &stack, step, false, self.timeout).await?;

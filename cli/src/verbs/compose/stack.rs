@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use anyhow::{anyhow, bail};
 use compose::{Kind, Project, Secret, Source, Target, Workload};
 use http::Method;
-use scheduler_api::types::{JobChanges, Plan, VolumeState, Volumes};
+use scheduler_api::types::{JobChanges, Plan, Secrets, VolumeState, Volumes};
 use serde_json::{Value, json};
 
 use super::project::warn;
@@ -79,6 +79,34 @@ impl Stack {
     ) -> anyhow::Result<Plan> {
         let plan = self.submission(services, remove).check(leader, true).await;
         plan.map_err(|error| locate(error, "services", services))
+    }
+
+    /// Validates all workloads before anything is stored. The master rejects the mount of a secret that does not exist
+    /// yet, so such mounts are left out.
+    pub(super) async fn validate(
+        &self,
+        leader: &Leader,
+        remove: &[String],
+    ) -> anyhow::Result<(Plan, JobChanges)> {
+        let mut absent: Vec<&str> = self.secrets.iter().map(|(name, _)| name.as_str()).collect();
+        if !absent.is_empty() {
+            let Secrets { secrets } = leader.workloads("secrets").await?;
+            absent.retain(|name| secrets.iter().all(|it| it.name != *name));
+        }
+        let mut workloads = self.workloads.clone();
+        for it in &mut workloads {
+            if let Some(mounts) =
+                it.definition["template"]["containers"][0]["mounts"].as_array_mut()
+            {
+                mounts.retain(|it| {
+                    it["source"]["secret"].as_str().is_none_or(|name| !absent.contains(&name))
+                });
+            }
+        }
+        let (services, jobs): (Vec<&Workload>, Vec<&Workload>) =
+            workloads.iter().partition(|it| it.kind == Kind::Service);
+        let plan = self.plan(leader, &services, remove).await?;
+        Ok((plan, define_jobs(leader, &jobs, true).await?))
     }
 
     /// Deploys and waits, unless nothing would change. It supersedes a running deployment of the same services.

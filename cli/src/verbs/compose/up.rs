@@ -84,8 +84,7 @@ impl Up {
         let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
         let (old_services, old_jobs) = self.obsolete(&stack, &deployed);
         let (services, jobs) = (stack.services(), stack.jobs());
-        let mut plan = stack.plan(leader, &services, &old_services).await?;
-        let mut changes = define_jobs(leader, &jobs, true).await?;
+        let (mut plan, mut changes) = stack.validate(leader, &old_services).await?;
         if self.dry_run {
             let mut out = io::stdout();
             print_prediction(&plan)?;
