@@ -122,26 +122,18 @@ async fn serve(
         return builtin::read(master, read).await.map(respond).ok_or_else(no_leader);
     }
     let (resolved_api, mut resolved) = api.resolve(request.clone());
-    let pending = match Upload::of(&resolved).filter(|_| resolved_api == Api::Workloads) {
+    let upload = Upload::of(&resolved).filter(|_| resolved_api == Api::Workloads);
+    let pending = if let Some(upload) = upload {
+        match secrets::attachment((master, term), &permissions, (upload, &resolved), body).await {
+            Ok(attachment) => resolved.attachment = Some(attachment),
+            Err(error) => return Ok(respond(error.into())),
+        }
         // An upload can be repeated. It gets no receipt, whose key would be a hash of the secret.
-        Some(upload) => {
-            match secrets::attachment((master, term), &permissions, (upload, &resolved), body).await
-            {
-                Ok(attachment) => resolved.attachment = Some(attachment),
-                Err(error) => return Ok(respond(error.into())),
-            }
-            PendingChange {
-                api: resolved_api,
-                request: resolved,
-                body: Bytes::new(),
-                key: None,
-                permissions,
-            }
-        }
-        None => {
-            let key = change::workload_key(parts, &body);
-            PendingChange { api, request: request.clone(), body, key, permissions }
-        }
+        let (api, request) = (resolved_api, resolved);
+        PendingChange { api, request, body: Bytes::new(), key: None, permissions }
+    } else {
+        let key = change::workload_key(parts, &body);
+        PendingChange { api, request: request.clone(), body, key, permissions }
     };
     let changed = builtin::change(master, term, caller::operator(parts), pending).await;
     if let (Api::Marathon, Changed::Decided(response) | Changed::Nothing(response)) =

@@ -24,6 +24,7 @@ use crate::cgroups::tree::Tree;
 
 /// The container that a shim runs. Everything is resolved, except the program in the `PATH` of `environment`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent stored setting")]
 pub struct Spec {
     /// The address of the agent that launched it.
     #[serde(default)]

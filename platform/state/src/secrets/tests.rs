@@ -17,7 +17,9 @@ fn sealed(key: u64, plaintext: u8, nonce: usize) -> Sealed {
 
 fn run(state: &mut State, command: Command) -> Result<usize, Rejection> {
     let events = state.decide(Time(5), &command.into())?;
-    events.iter().for_each(|it| state.apply(Time(5), it));
+    for event in &events {
+        state.apply(Time(5), event);
+    }
     Ok(events.len())
 }
 

@@ -91,7 +91,7 @@ fn list(context: Context<'_>) -> Secrets {
                         .extend((version != secret.current).then(|| id.to_string()));
                 }
                 Workload::Job(name) if context.job(&name).is_ok() => {
-                    shown.jobs.push(name.to_string())
+                    shown.jobs.push(name.to_string());
                 }
                 Workload::Service(_) | Workload::Job(_) => {}
             }
