@@ -146,7 +146,6 @@ SCENARIOS = {
     "secrets": secret_store.run,
     "secrets-access": secret_access.run,
     "workload-history": workload_history.run,
-    "compose": compose.run,
     "image-versions": image_versions.run,
     "volume-archives": volume_archives.run,
     "leave-marathon": leave_marathon.run,
@@ -190,6 +189,7 @@ SCENARIOS = {
 }
 # These are slow, or need root or software that CI does not install. They run only when named.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
+ON_REQUEST["compose"] = compose.run
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec}
