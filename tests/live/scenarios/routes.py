@@ -1,0 +1,204 @@
+"""No route of a master or an agent shows or changes a namespace for anybody but its members.
+
+The routes come from the daemons' own tables. One without a line in `tenants/samples.py` fails the scenario.
+"""
+
+import hashlib
+import json
+import random
+import re
+import string
+import urllib.parse
+from collections.abc import Iterator
+
+from daemons import wait
+from tenants import samples
+from tenants.site import AGENT_PORT, MASTER_PORT, Caller, Site, Stream, site_of, template
+
+# Every value of the namespace contains this word, and no request does.
+PRIVATE = "hushhush"
+DENIED = (401, 403, 404)
+SCHEDULER_APIS = ("/api/workloads/", "/v2/", "/scheduler/", "/v1/scheduler/")
+POD = {"name": "main", "resources": {"cpus": 0.1, "mem": 32}, "image": {"kind": "DOCKER", "id": "plain"}}
+POD |= {"exec": {"command": {"shell": "exec sleep 1000"}}}
+NETWORKS = [{"mode": "container", "name": "mesolith-cluster"}]
+
+
+def populate(site: Site) -> dict[str, str]:
+    """Gives `zebra` one object of every kind, and returns the values for the samples."""
+    ann, admin = site.ann, site.admin
+    ann.workloads("PUT", "secrets/zebra/password", PRIVATE)
+    own = {"environment": {"WORD": PRIVATE, "PASSWORD": {"secret": "zebra/password"}}, "labels": {PRIVATE: PRIVATE}}
+    web = template(f"echo {PRIVATE} | tee /data/rows; exec sleep 1000", **own, ports=[{"name": PRIVATE, "container": 80}])
+    web["containers"][0]["mounts"] = [{"path": "/data", "source": {"volume": "data"}}]
+    web["volumes"] = [{"name": "data", "size": 8}]
+    routed = web | {"routes": [{"host": "zebra.test"}, {"host": f"{PRIVATE}.test"}]}
+    nowhere = {"constraints": [{"field": "hostname", "operator": "IS", "value": PRIVATE}]}
+    ann.workloads("PUT", "services", {"services": [{"id": "zebra/old", "template": web}, {"id": "zebra/web", "template": routed}]})
+    stuck = {"id": "zebra/stuck", "template": template("true", **own), "placement": nowhere}
+    deployment = ann.workloads("PUT", "services", {"services": [stuck]})["deploymentId"]
+    ann.call("POST", "/v2/pods", {"id": "zebra/pod", "containers": [POD], "networks": NETWORKS, "labels": own["labels"]})
+    ann.workloads("PUT", "jobs", {"jobs": [{"name": "zebra.backup", "template": template(f"echo {PRIVATE}", **own)}]})
+    ann.workloads("POST", "jobs/zebra.backup/start")
+    ann.call("POST", "/api/auth/tokens", {"description": PRIVATE})
+    admin.workloads("PUT", "preemption/roles/zebra", {"priority": 0})
+    admin.run("role", "set", "zebra", "--weight", "3")
+    site.bob.workloads("PUT", "services", {"services": [{"id": "blog/web", "template": template("exec sleep 1000")}]})
+    for name in ("zebra/web", "zebra/old", "zebra/pod", "blog/web"):
+        site.healthy(name)
+    ann.workloads("DELETE", "services/zebra/old")
+    wait("the removal", lambda: ann.send("GET", "/api/workloads/services/zebra/old")[0] == 404)
+    wait("the run", lambda: "succeeded" in json.dumps(ann.workloads("GET", "jobs/zebra.backup")["runs"]))
+    return describe(site) | {"deployment": deployment}
+
+
+def describe(site: Site) -> dict[str, str]:
+    tasks = site.admin.call("POST", "/api/v1", {"type": "GET_TASKS"})["get_tasks"]["tasks"]
+    task = next(it for it in tasks if it["task_id"]["value"].startswith("zebra_web"))
+    framework, container = task["framework_id"]["value"], task["statuses"][-1]["container_status"]["container_id"]
+    resource = next({k: v for k, v in it.items() if k != "allocation_info"} for it in task["resources"] if "disk" in it)
+    session = {"container_id": {"value": "session", "parent": container}, "command": {"value": "true"}}
+    image = {"type": "DOCKER", "docker": {"image": "plain"}}
+    objects = {
+        "template": template("true"),
+        "app": {"id": "/zebra/app", "container": image, "networks": NETWORKS},
+        "pod": {"id": "/zebra/new", "containers": [POD], "networks": NETWORKS},
+        "job": {"name": "zebra.new", "command": "true", "container": {"image": "plain", "network": "USER", "networkName": NETWORKS[0]["name"]}},
+        "session": {"type": "LAUNCH_NESTED_CONTAINER_SESSION", "launch_nested_container_session": session},
+        "resource": resource,
+        "disk": {k: v for k, v in resource.items() if k != "disk"},
+    }
+    return {name: json.dumps(it) for name, it in objects.items()} | {
+        "framework": framework,
+        "digest": hashlib.sha256(b"file").hexdigest(),
+        "agent": task["agent_id"]["value"],
+        "task": task["task_id"]["value"],
+        "ids": f"framework_id={framework}&task_id={task['task_id']['value']}",
+        "container": container["value"],
+        "volume": urllib.parse.quote(resource["disk"]["persistence"]["id"]),
+        "instance": site.admin.call("GET", "/v2/pods/zebra/pod::status")["instances"][0]["id"],
+        "version": site.admin.call("GET", "/v2/apps/zebra/web")["app"]["version"],
+        "index": str(site.admin.call("GET", "/ui/api/summary")["index"]),
+    }
+
+
+def unknown_routes(site: Site) -> Iterator[str]:
+    """Yields the routes that the daemons have and the samples lack."""
+
+    def missing(rows: list[list[str]], patterns: dict[str, str]) -> Iterator[str]:
+        lines = [f"{method} {path.split('?')[0]}" for _, method, path, _ in rows]
+        return (name for name, pattern in patterns.items() if not any(re.fullmatch(pattern, it) for it in lines))
+
+    def own_prefix(prefixes: list[str]) -> dict[str, str]:
+        longer = {it: "|".join(re.escape(other) for other in prefixes if other.startswith(f"{it}/")) or "$" for it in prefixes}
+        return {it: rf"\w+ (?!{longer[it]}){re.escape(it)}(/.*)?" for it in prefixes}
+
+    tables, rows = site.admin.call("GET", "/routes"), samples.master()
+    yield from missing(rows, own_prefix(tables["prefixes"]))
+    yield from missing(rows, {it: it.replace("/**", "(/.+)?").replace("*", "[^/]+") for it in tables["open_to_members"]})
+    for path, methods in site.admin.workloads("GET", "openapi.json")["paths"].items():
+        pattern = re.sub(r"\{\w+\}", ".+", "/api/workloads" + path.removeprefix("/api/workloads"))
+        yield from missing(rows, {f"{it} {path}": f"{it.upper()} {pattern}" for it in methods if it != "parameters"})
+    yield from set(tables["operator_calls"]) - {*samples.MEMBER_CALLS.split(), *samples.ADMIN_CALLS}
+    yield from set(tables["scheduler_calls"]) - set(samples.SCHEDULER_CALLS.split())
+    of_agent = json.loads(site.root.send("GET", "/routes", port=AGENT_PORT)[1])
+    yield from missing(samples.rows(samples.AGENT_ROUTES), own_prefix(of_agent["prefixes"]))
+
+
+def allowed(site: Site, access: str) -> list[Caller]:
+    """Returns the callers of `try_route` that a request may succeed for."""
+    members = [site.ann, site.vic, site.bob]
+    return {
+        "public": [],
+        "user": [*members, site.guest],
+        "member": members,
+        "viewer": [site.ann, site.vic],
+        "operator": [site.ann],
+        "ignored": [site.ann, site.bob],
+        "own": [site.ann, site.bob],
+        "admin": [],
+    }[access]
+
+
+def try_route(site: Site, agent: Caller, row: list[str], values: dict[str, str], port: int) -> Iterator[str]:
+    """Sends one sample as every caller, and yields what is wrong."""
+    access, method, path, body = (string.Template(it).substitute(values) for it in row)
+    words = [PRIVATE, "zebra", *(values[it] for it in ("deployment", "container"))]
+    hidden = [it for it in words if it not in path + body]
+    is_endless = path == "/v2/events" or '"SUBSCRIBE"' in body
+    # The host's certificate is a master's, which an agent serves.
+    nodes = [site.node] if port == MASTER_PORT else []
+    for caller in (site.anonymous, site.guest, *nodes, agent, site.bob, site.vic, site.ann):
+        is_allowed, target = caller in allowed(site, access), path
+        if caller is site.ann and access in ("operator", "ignored") and method != "GET":
+            # A request that its owner could not make would prove nothing. `owned` tries those without a dry run.
+            if not path.startswith(SCHEDULER_APIS):
+                continue
+            target += ("&" if "?" in path else "?") + "dryRun=true"
+        status, text = caller.send(method, target, body or None, port, is_endless)
+        if access == "public":
+            is_right = status < 500
+        elif is_allowed:
+            is_right = status < 300 or (status == 409 and method != "GET")
+        else:
+            # As in Chronos, an unknown job is a bad request.
+            is_unknown = status == 400 and "scheduler/" in path and "does not exist" in text
+            is_right = is_unknown or status in (DENIED[:2] if access == "admin" else DENIED)
+        leaked = [it for it in hidden if it in text] if caller not in (site.ann, site.vic) else []
+        if leaked or not is_right:
+            place = text.find(leaked[0]) if leaked else 0
+            yield f"{method} {target} as {caller.name}: {status}, {leaked=}: {text[max(place - 100, 0) : place + 200]}"
+        if caller is site.bob and not is_allowed and access != "public" and "zebra" in path + body:
+            absent = caller.send(method, path.replace("zebra", "yacht"), body.replace("zebra", "yacht") or None, port)
+            if absent[0] != status:
+                yield f"{method} {path} reveals that it exists: {status} instead of {absent}"
+
+
+def objects(site: Site) -> list:
+    """Returns everything that a request could have changed."""
+    paths = ("services/zebra/web", "volumes", "jobs", "namespaces", "administrators", "preemption", "secrets")
+    found = [site.admin.workloads("GET", it) for it in paths]
+    found += [site.admin.call("GET", it) for it in ("/v2/groups", "/quota", "/weights", "/maintenance/schedule")]
+    found.append([it["id"] for it in site.admin.call("GET", "/v2/deployments")])
+    return [*found, sorted((it["id"], it["state"]) for it in site.admin.call("GET", "/tasks")["tasks"])]
+
+
+def changes(site: Site) -> list[str]:
+    """Returns the journal's records of the principals that may change nothing of `zebra`."""
+    lines = site.admin.run("replay", "log", f"{site.host.work_dir}/master", "--json").stdout.splitlines()
+    return [it for it in lines if json.loads(it).get("principal") in ("bob", "vic", "guest")]
+
+
+def owned(site: Site, values: dict[str, str]) -> None:
+    """Makes the changes that have no dry run as the operator."""
+    ann, task = site.ann, f"/api/tasks/{values['framework']}/{values['task']}"
+    assert PRIVATE in ann.run("service", "exec", "zebra/web", "cat", "/data/rows").stdout
+    assert ann.send("POST", f"{task}/port-forward?port=80")[0] not in DENIED
+    assert ann.send("POST", f"/api/volumes/{values['agent']}/import?role=zebra&id={values['volume']}")[0] == 409
+    assert ann.send("POST", "/api/ingress/renewals/zebra.test")[0] not in DENIED
+    assert ann.send("POST", "/kill-task", f"frameworkId={values['framework']}&taskId={values['task']}")[0] == 202
+
+
+def run(mesolith: str, rng: random.Random) -> None:
+    with site_of(mesolith, hosts=2) as site:
+        subscriptions = [("GET", "/v2/events", None), ("POST", "/api/v1", {"type": "SUBSCRIBE"})]
+        streams = {it: [Stream(it.open(*request)) for request in subscriptions] for it in (site.bob, site.vic)}
+        agent, values = site.join_agent(), populate(site)
+        unknown = list(unknown_routes(site))
+        assert not unknown, f"add these routes to tests/live/tenants/samples.py: {unknown}"
+
+        before = objects(site), changes(site)
+        tables = [(samples.master(), MASTER_PORT), (samples.rows(samples.AGENT_ROUTES), AGENT_PORT)]
+        faults = [fault for rows, port in tables for row in rows for fault in try_route(site, agent, row, values, port)]
+        assert not faults, "\n".join(faults)
+        assert (objects(site), changes(site)) == before
+        owned(site, values)
+
+        site.bob.workloads("PUT", "services", {"services": [{"id": "blog/last", "template": template("exec sleep 1000")}]})
+        for stream in streams[site.bob]:
+            wait("the last event", lambda stream=stream: "blog_last" in stream.text)
+            assert not re.search(f"zebra|{PRIVATE}|{values['deployment']}", stream.text), stream.text
+        assert all("zebra_web" in it.text and "blog" not in it.text for it in streams[site.vic])
+        site.admin.run("namespace", "revoke", "zebra", "vic")
+        wait("the end of the former member's streams", lambda: all(it.has_ended for it in streams[site.vic]))
+        assert site.vic.send("GET", "/api/workloads/services/zebra/web")[0] == 403

@@ -1,0 +1,1 @@
+"""Two teams in a managed cluster, and a request for every route."""

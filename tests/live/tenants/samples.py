@@ -1,0 +1,366 @@
+"""A request for every route, about the namespace `zebra`, with the least access that it needs.
+
+Each line is ACCESS METHOD PATH [BODY]. `$name` is a value from the running cluster.
+
+| access   | who succeeds                                                                  |
+|----------|-------------------------------------------------------------------------------|
+| public   | any client; other credentials decide                                          |
+| user     | any principal but a node                                                      |
+| member   | the member of any namespace, with a filtered response                         |
+| viewer   | the members of `zebra`                                                        |
+| operator | its operators                                                                 |
+| ignored  | its operators; for another team, the request succeeds and has no effect       |
+| own      | the operator of any namespace, for itself                                     |
+| admin    | administrators                                                                |
+"""
+
+TYPED = """
+member   GET    /openapi.json
+member   GET    /services
+viewer   GET    /services/zebra/web
+operator PUT    /services {"services": [{"id": "zebra/stuck", "template": $template}]}
+operator PUT    /services {"services": [{"id": "zebra/new", "template": $template}]}
+operator DELETE /services/zebra/web
+operator POST   /services/zebra/web/scale {"instances": 0}
+operator POST   /services/zebra/web/restart
+operator POST   /services/zebra/web/rollback {"version": "$version"}
+operator POST   /services/zebra/web/wipe {"instance": "0"}
+operator POST   /services/zebra/old/wipe {}
+operator POST   /services/zebra/old/move-volumes {"to": "zebra/other"}
+operator DELETE /groups/zebra
+operator PUT    /groups/zebra {"remove": ["web"]}
+operator POST   /groups/zebra/rollback
+operator PUT    /marathon/apps [$app]
+operator PUT    /marathon/apps/zebra/app $app
+operator PUT    /marathon/pods/zebra/new $pod
+admin    PUT    /marathon/groups {"groups": []}
+operator PUT    /marathon/groups/zebra {"apps": []}
+member   GET    /volumes
+member   GET    /undefined
+member   GET    /deployments
+viewer   GET    /deployments/$deployment
+operator POST   /deployments/$deployment/promote
+operator POST   /deployments/$deployment/cancel
+operator POST   /deployments/$deployment/rollback
+member   GET    /drains/$agent
+member   GET    /jobs
+viewer   GET    /jobs/zebra.backup
+operator PUT    /jobs {"jobs": [{"name": "zebra.backup", "template": $template}]}
+operator PUT    /chronos/jobs $job
+operator POST   /jobs/zebra.backup/start
+operator POST   /jobs/zebra.backup/stop
+operator POST   /jobs/zebra.backup/suspend
+operator POST   /jobs/zebra.backup/resume
+operator DELETE /jobs/zebra.backup
+member   GET    /preemption
+admin    PUT    /preemption/roles/zebra {"priority": 0}
+admin    DELETE /preemption/roles/zebra
+admin    POST   /adoption {"frameworkId": "$framework"}
+member   GET    /secrets
+operator PUT    /secrets/zebra/password changed
+operator DELETE /secrets/zebra/password
+member   GET    /files
+own      PUT    /files/$digest?dryRun=true file
+member   GET    /namespaces
+viewer   GET    /namespaces/zebra
+admin    PUT    /namespaces/zebra {"members": [{"name": "bob", "level": "operator"}]}
+admin    DELETE /namespaces/zebra
+admin    POST   /namespaces/zebra/members {"name": "bob", "level": "operator"}
+admin    GET    /administrators
+admin    PUT    /administrators/bob
+admin    DELETE /administrators/admin
+"""
+
+MARATHON = """
+member   GET    /apps?embed=apps.tasks
+viewer   GET    /apps/zebra/web
+viewer   GET    /apps/zebra/*
+viewer   GET    /apps/zebra/*/tasks
+viewer   GET    /apps/zebra/web/tasks
+viewer   GET    /apps/zebra/web/versions
+viewer   GET    /apps/zebra/web/versions/$version
+operator POST   /apps $app
+operator PUT    /apps [$app]
+operator PUT    /apps/zebra/web {"instances": 0}
+operator PATCH  /apps/zebra/web {"instances": 0}
+operator DELETE /apps/zebra/web
+operator POST   /apps/zebra/web/restart
+operator DELETE /apps/zebra/web/tasks
+operator DELETE /apps/zebra/web/tasks/$task?wipe=true
+member   GET    /tasks
+ignored  POST   /tasks/delete {"ids": ["$task"]}
+member   GET    /groups
+viewer   GET    /groups/zebra
+viewer   GET    /groups/zebra/apps
+operator POST   /groups {"id": "/zebra/group"}
+operator PUT    /groups/zebra {"scaleBy": 0}
+operator DELETE /groups/zebra
+admin    PUT    /groups {"scaleBy": 0}
+admin    DELETE /groups
+member   GET    /pods
+member   GET    /pods/::status
+viewer   GET    /pods/zebra/pod
+viewer   GET    /pods/zebra/pod::status
+viewer   GET    /pods/zebra/pod::versions
+operator POST   /pods $pod
+operator PUT    /pods/zebra/new $pod
+operator DELETE /pods/zebra/pod
+operator DELETE /pods/zebra/pod::instances/$instance
+member   GET    /deployments
+operator DELETE /deployments/$deployment
+operator DELETE /deployments/$deployment?force=true
+member   GET    /queue?embed=lastUnusedOffers
+operator DELETE /queue/zebra/stuck/delay
+member   GET    /events
+member   GET    /info
+member   GET    /leader
+admin    DELETE /leader
+viewer   GET    /mesolith/services/zebra/web
+"""
+
+CHRONOS = """
+member   GET    /jobs
+member   GET    /jobs/summary
+member   GET    /jobs/search?any=a
+member   GET    /stats/median
+member   GET    /graph/csv
+member   GET    /graph/dot
+viewer   GET    /job/zebra.backup
+viewer   GET    /job/stat/zebra.backup
+operator POST   /iso8601 $job
+operator POST   /dependency $job
+operator PUT    /job/zebra.backup
+operator PUT    /job/success/zebra.backup
+operator DELETE /job/zebra.backup
+operator DELETE /task/kill/zebra.backup
+viewer   GET    /mesolith/jobs/zebra.backup
+"""
+
+UI = """
+member   GET    /status
+member   GET    /quorum
+member   GET    /takeover
+member   GET    /summary
+member   GET    /timeline
+member   GET    /frameworks
+member   GET    /offers
+member   GET    /tasks
+member   GET    /tasks?search=instance
+member   GET    /agents
+member   GET    /unhealthy-agents
+member   GET    /reservations
+member   GET    /roles
+viewer   GET    /task?$ids
+viewer   GET    /containers?$ids
+viewer   GET    /files/browse?$ids
+viewer   GET    /files/read?$ids&path=stdout&offset=0
+viewer   GET    /files/download?$ids&path=stdout
+admin    GET    /files/browse?agent_id=$agent&path=/
+admin    GET    /files/read?agent_id=$agent&path=/slave/log
+admin    GET    /maintenance
+admin    GET    /state?workloads=true
+admin    GET    /get-state
+admin    GET    /diff?from=1&workloads=true
+admin    GET    /log
+admin    GET    /resolve?$ids
+admin    GET    /entry?index=1
+admin    GET    /why?$ids
+admin    GET    /why-not?framework_id=$framework
+operator POST   /kill?$ids {}
+admin    POST   /call {"type": "GET_STATE"}
+"""
+
+OTHERS = """
+public   GET    /
+public   GET    /ui/
+public   GET    /health
+public   GET    /ready
+public   GET    /ping
+public   GET    /version
+public   GET    /redirect
+member   GET    /state
+member   GET    /master/state
+member   GET    /state-summary
+member   GET    /slaves
+member   GET    /frameworks
+member   GET    /tasks
+member   GET    /roles
+member   GET    /quota
+member   GET    /weights
+member   GET    /held-agents
+member   GET    /unhealthy-agents
+member   GET    /v1/hosts/web-zebra.marathon.mesos
+member   GET    /v1/services/_web-zebra._tcp.marathon.mesos
+member   GET    /v1/enumerate
+member   GET    /v1/axfr
+member   GET    /v1/version
+admin    GET    /v1/config
+operator POST   /kill-task frameworkId=$framework&taskId=$task
+admin    GET    /routes
+admin    GET    /flags
+admin    GET    /metrics
+member   GET    /metrics/snapshot
+admin    GET    /system/stats.json
+admin    GET    /logging/toggle?level=1&duration=1mins
+admin    GET    /explain?framework_id=$framework
+admin    GET    /events
+admin    GET    /backup
+admin    GET    /outcome?operation=1
+admin    GET    /files/browse?path=/master
+admin    GET    /files/read?path=/master/log
+admin    GET    /files/download?path=/master/log
+admin    GET    /files/debug
+member   GET    /takeover
+admin    POST   /takeover/switch-back
+admin    POST   /held-agents
+admin    POST   /teardown frameworkId=$framework
+admin    GET    /maintenance/schedule
+admin    POST   /maintenance/schedule {}
+admin    GET    /maintenance/status
+admin    POST   /machine/down [{"hostname": "a"}]
+admin    POST   /machine/up [{"hostname": "a"}]
+admin    POST   /quota {"role": "zebra", "guarantee": []}
+admin    DELETE /quota/zebra
+admin    PUT    /weights [{"role": "zebra", "weight": 2}]
+admin    POST   /reserve slaveId=$agent&resources=[]
+admin    POST   /unreserve slaveId=$agent&resources=[]
+admin    POST   /create-volumes slaveId=$agent&volumes=[]
+admin    POST   /destroy-volumes slaveId=$agent&volumes=[]
+viewer   GET    /api/tasks/$framework/$task?access=logs
+operator GET    /api/tasks/$framework/$task?access=exec
+viewer   POST   /api/tasks/$framework/$task/agent {"type": "READ_FILE", "read_file": {"path": "stdout", "offset": 0}}
+operator POST   /api/tasks/$framework/$task/agent {"type": "READ_FILE", "read_file": {"path": "data/rows", "offset": 0}}
+operator POST   /api/tasks/$framework/$task/agent $session
+operator POST   /api/tasks/$framework/$task/port-forward?port=80
+operator GET    /api/volumes/$agent?role=zebra&id=$volume
+operator GET    /api/volumes/$agent/export?role=zebra&id=$volume&live=true
+operator POST   /api/volumes/$agent/import?role=zebra&id=$volume&replace=true
+public   GET    /api/auth/methods
+public   POST   /api/auth/sso/start {}
+public   POST   /api/auth/sso/finish {}
+public   POST   /api/auth/sso/device {}
+public   POST   /api/auth/sso/poll {}
+user     GET    /api/auth/whoami
+user     GET    /api/auth/tokens
+admin    POST   /api/auth/tokens {"principal": "admin"}
+admin    DELETE /api/auth/tokens?principal=admin
+admin    GET    /api/auth/sso
+admin    PUT    /api/auth/sso {"issuer": "https://issuer.invalid", "clientId": "a"}
+admin    DELETE /api/auth/sso
+public   GET    /enroll/authority
+public   POST   /enroll/join {}
+public   POST   /enroll/renew {}
+member   GET    /api/network
+viewer   GET    /api/network/explain?from=zebra/web&to=pod
+admin    PUT    /api/network {}
+member   GET    /api/ingress
+member   GET    /ui/api/ingress
+operator PUT    /api/ingress/certificates/zebra.test {"chain": "", "key": ""}
+operator DELETE /api/ingress/certificates/zebra.test
+operator POST   /api/ingress/renewals/zebra.test
+admin    PUT    /api/ingress/hosts/zebra.test {"namespace": "blog"}
+admin    DELETE /api/ingress/hosts/zebra.test
+admin    PUT    /api/ingress/settings {}
+admin    DELETE /api/ingress/acme
+admin    GET    /keys
+admin    POST   /keys/rotate
+admin    POST   /keys/import
+admin    GET    /nodes
+admin    POST   /nodes/remove {"name": "a"}
+admin    GET    /nodes/tokens
+admin    POST   /nodes/tokens {}
+admin    POST   /nodes/tokens/revoke {"id": "a"}
+admin    POST   /nodes/rotate-ca {}
+"""
+
+# The calls of the operator API that members may make, with their messages.
+MEMBER_CALLS = """GET_HEALTH GET_VERSION GET_METRICS GET_LOGGING_LEVEL GET_STATE GET_AGENTS GET_FRAMEWORKS GET_EXECUTORS
+GET_OPERATIONS GET_TASKS GET_ROLES GET_WEIGHTS GET_MASTER GET_QUOTA GET_MAINTENANCE_STATUS GET_MAINTENANCE_SCHEDULE SUBSCRIBE"""
+AGENT = '"agent_id": {"value": "$agent"}'
+CPU = '{"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}, "reservations": [{"type": "DYNAMIC", "role": "zebra"}]}'
+ADMIN_CALLS = {
+    "GET_FLAGS": "",
+    "SET_LOGGING_LEVEL": '"level": 1, "duration": {"nanoseconds": 1000000000}',
+    "LIST_FILES": '"path": "/master"',
+    "READ_FILE": '"path": "/master/log", "offset": 0',
+    "UPDATE_WEIGHTS": '"weight_infos": [{"role": "zebra", "weight": 2}]',
+    "RESERVE_RESOURCES": f'{AGENT}, "resources": [{CPU}]',
+    "UNRESERVE_RESOURCES": f'{AGENT}, "resources": [{CPU}]',
+    "CREATE_VOLUMES": f'{AGENT}, "volumes": [$resource]',
+    "DESTROY_VOLUMES": f'{AGENT}, "volumes": [$resource]',
+    "GROW_VOLUME": f'{AGENT}, "volume": $resource, "addition": $disk',
+    "SHRINK_VOLUME": f'{AGENT}, "volume": $resource, "subtract": {{"value": 1}}',
+    "UPDATE_MAINTENANCE_SCHEDULE": '"schedule": {}',
+    "START_MAINTENANCE": '"machines": [{"hostname": "a"}]',
+    "STOP_MAINTENANCE": '"machines": [{"hostname": "a"}]',
+    "DRAIN_AGENT": AGENT,
+    "DEACTIVATE_AGENT": AGENT,
+    "REACTIVATE_AGENT": AGENT,
+    "MARK_AGENT_GONE": AGENT,
+    "UPDATE_QUOTA": '"quota_configs": [{"role": "zebra"}]',
+    "SET_QUOTA": '"quota_request": {"role": "zebra", "guarantee": [{"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}]}',
+    "REMOVE_QUOTA": '"role": "zebra"',
+    "TEARDOWN": '"framework_id": {"value": "$framework"}',
+}
+SCHEDULER_CALLS = """SUBSCRIBE TEARDOWN ACCEPT DECLINE ACCEPT_INVERSE_OFFERS DECLINE_INVERSE_OFFERS REVIVE KILL SHUTDOWN ACKNOWLEDGE
+ACKNOWLEDGE_OPERATION_STATUS RECONCILE RECONCILE_OPERATIONS MESSAGE REQUEST SUPPRESS UPDATE_FRAMEWORK"""
+
+# An agent serves only masters and the certificate of `admin`.
+AGENT_ROUTES = """
+public   GET    /health
+public   GET    /version
+admin    GET    /routes
+admin    GET    /state
+admin    GET    /slave(1)/state
+admin    GET    /flags
+admin    GET    /containers
+admin    GET    /monitor/statistics
+admin    GET    /metrics
+admin    GET    /metrics/snapshot
+admin    GET    /metrics/prometheus
+admin    GET    /system/stats.json
+admin    GET    /logging/toggle?level=1&duration=1mins
+admin    GET    /files/debug
+admin    GET    /files/browse?path=/frameworks/$framework/executors/$task/runs/latest
+admin    GET    /files/read?path=/frameworks/$framework/executors/$task/runs/latest/stdout&offset=0
+admin    GET    /files/download?path=/frameworks/$framework/executors/$task/runs/latest/stdout
+admin    GET    /volumes/export?role=zebra&id=$volume&live=true
+admin    POST   /volumes/import?role=zebra&id=$volume&replace=true
+admin    POST   /port-forward?port=80
+admin    POST   /api/v1 {"type": "GET_STATE"}
+admin    POST   /api/v1 $session
+admin    POST   /api/v1/executor {"type": "SUBSCRIBE", "framework_id": {"value": "$framework"}, "executor_id": {"value": "$task"}}
+admin    POST   /api/v1/resource_provider {}
+"""
+
+
+def rows(table: str, prefix: str = "") -> list[list[str]]:
+    """Splits a table into access, method, path and body."""
+    split = [[*line.split(maxsplit=3), ""][:4] for line in table.strip().splitlines()]
+    return [[access, method, prefix + path, body] for access, method, path, body in split]
+
+
+def at(moment: str, table: list[list[str]]) -> list[list[str]]:
+    """Returns the reads of a table at a past moment."""
+    reads = [it for it in table if it[1] == "GET"]
+    return [[access, method, f"{path}{'&' if '?' in path else '?'}at={moment}", body] for access, method, path, body in reads]
+
+
+def master() -> list[list[str]]:
+    def call(name: str, message: str) -> str:
+        return f'{{"type": "{name}", "{name.lower()}": {{{message}}}}}'
+
+    ui = rows(UI, "/ui/api") + [it for it in rows(TYPED, "/ui/api/workloads") if it[1] == "GET"]
+    scheduler = '{{"type": "{}", "framework_id": {{"value": "$framework"}}, "subscribe": {{"framework_info": {{"user": "", "name": ""}}}}}}'
+    return [
+        *rows(TYPED, "/api/workloads"),
+        *rows(MARATHON, "/v2"),
+        *rows(CHRONOS, "/scheduler"),
+        *rows(CHRONOS, "/v1/scheduler"),
+        *ui,
+        *at("$index", ui),
+        *rows(OTHERS),
+        *(["member", "POST", "/api/v1", call(it, "")] for it in MEMBER_CALLS.split()),
+        *(["admin", "POST", "/api/v1", call(*it)] for it in ADMIN_CALLS.items()),
+        *(["admin", "POST", "/api/v1/scheduler", scheduler.format(it)] for it in SCHEDULER_CALLS.split()),
+    ]
