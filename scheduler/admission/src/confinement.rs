@@ -1,6 +1,7 @@
 //! The templates that reach nothing outside their namespace. Members may define only those.
 //!
-//! The rules list what is allowed. The agent adds Docker's isolation to such a task, on either runtime.
+//! The rules list what is allowed, and name every field, so that a new one does not compile without a decision. The
+//! agent adds Docker's isolation to such a task, on either runtime.
 
 use platform_state::namespaces::prefix_of;
 use scheduler_core::template::{
@@ -27,9 +28,11 @@ pub(crate) fn check(
     namespace: &str,
     template: &Template,
 ) -> Result<(), String> {
-    template.containers.iter().try_for_each(|it| check_container(namespace, template, it))?;
-    template.pod.iter().try_for_each(|it| check_linux(it.linux.as_ref()))?;
-    check_network(context, &template.network)
+    // Routes lead only to its own instances, and a host name belongs to one namespace.
+    let Template { containers, pod, network, volumes: _, routes: _ } = template;
+    containers.iter().try_for_each(|it| check_container(namespace, template, it))?;
+    pod.iter().try_for_each(|it| check_linux(it.linux.as_ref()))?;
+    check_network(context, network)
 }
 
 /// Returns whether a namespace may have a port on the hosts. The others are privileged, or by default those of masters
@@ -67,32 +70,53 @@ fn check_container(
     template: &Template,
     container: &Container,
 ) -> Result<(), String> {
-    let image = container.image.as_deref();
+    let Container {
+        image,
+        artifacts,
+        environment,
+        mounts,
+        health_checks,
+        linux,
+        // These reach only the container, or resources that are allocated to it.
+        name: _,
+        command: _,
+        default_arguments: _,
+        user: _,
+        resources: _,
+        limits: _,
+        labels: _,
+        ports: _,
+        readiness_checks: _,
+        kill_grace_period: _,
+        tty: _,
+    } = container;
+    let image = image.as_deref();
     check_image(namespace, image.ok_or("it runs on the host filesystem; give it an image")?)?;
     require(
-        container.artifacts.is_empty(),
+        artifacts.is_empty(),
         "the agent would fetch its URIs with the host's files and network; download them in the container",
     )?;
-    for variable in container.environment.values() {
+    for variable in environment.values() {
         if let Variable::Secret { secret } = variable {
             check_secret(namespace, secret)?;
         }
     }
-    container.mounts.iter().try_for_each(|it| check_mount(namespace, template, it))?;
-    let probes_host = container.health_checks.iter().any(|it| match &it.probe {
+    mounts.iter().try_for_each(|it| check_mount(namespace, template, it))?;
+    let probes_host = health_checks.iter().any(|it| match &it.probe {
         Probe::Http { port, from, .. } | Probe::Tcp { port, from, .. } => {
             *from == Vantage::Client && matches!(port, PortReference::Number(_))
         }
         Probe::Command(_) => false,
     });
     require(!probes_host, "a health check connects to a port of the host; use the port's index")?;
-    check_linux(container.linux.as_ref())
+    check_linux(linux.as_ref())
 }
 
 fn check_image(namespace: &str, image: &Image) -> Result<(), String> {
-    require(!image.privileged, "it is privileged")?;
-    image.pull_secret.iter().try_for_each(|it| check_secret(namespace, it))?;
-    match image.parameters.iter().find(|it| !is_harmless(it)) {
+    let Image { name: _, runtime: _, force_pull: _, pull_secret, privileged, parameters } = image;
+    require(!privileged, "it is privileged")?;
+    pull_secret.iter().try_for_each(|it| check_secret(namespace, it))?;
+    match parameters.iter().find(|it| !is_harmless(it)) {
         Some(it) => Err(format!("the Docker parameter {:.64?} can reach the host", it.key)),
         None => Ok(()),
     }

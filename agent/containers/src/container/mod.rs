@@ -141,9 +141,11 @@ impl Container {
                 may_be_cached,
                 logins: None,
                 is_for_docker: true,
+                is_private: false,
             });
         }
-        ImageRequest::of(info.mesos.as_ref()?.image.as_ref()?)
+        let request = ImageRequest::of(info.mesos.as_ref()?.image.as_ref()?)?;
+        Some(ImageRequest { is_private: self.is_confined(), ..request })
     }
 
     /// Returns whether an image is provisioned for its root filesystem or a volume.

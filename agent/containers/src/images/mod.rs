@@ -105,6 +105,8 @@ pub struct ImageRequest<'a> {
     pub logins: Option<&'a [u8]>,
     /// Whether a DOCKER container requests it.
     pub is_for_docker: bool,
+    /// Whether only requests with the same `logins` may find the image in the store.
+    pub is_private: bool,
 }
 
 impl<'a> ImageRequest<'a> {
@@ -118,6 +120,7 @@ impl<'a> ImageRequest<'a> {
             may_be_cached: image.cached(),
             logins,
             is_for_docker: false,
+            is_private: false,
         })
     }
 }
@@ -281,7 +284,13 @@ mod tests {
         let silent = format!("{}/image", registry.local_addr().expect("an address"));
         let get = |name| {
             images.get(
-                ImageRequest { name, may_be_cached: true, logins: None, is_for_docker: false },
+                ImageRequest {
+                    name,
+                    may_be_cached: true,
+                    logins: None,
+                    is_for_docker: false,
+                    is_private: false,
+                },
                 "container",
             )
         };

@@ -179,8 +179,13 @@ mod tests {
     async fn pruning_keeps_excluded_and_used_images() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let mut images = crate::images::tests::images(work.path());
-        let request =
-            |name| ImageRequest { name, may_be_cached: true, logins: None, is_for_docker: false };
+        let request = |name| ImageRequest {
+            name,
+            may_be_cached: true,
+            logins: None,
+            is_for_docker: false,
+            is_private: false,
+        };
         let names = images.directory.join("names");
         fs::create_dir_all(&names).expect("created");
         for (name, layers) in [("a", ["1", "2"]), ("b", ["1", "3"]), ("c", ["1", "4"])] {

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::store::PulledImage;
 use super::{Image, ImageError, ImageRequest, Images, failed, load, local, registry};
+use crate::download::digest_text;
 
 const IGNORED_HELPERS: &str = "credential helpers in a task's Docker config are ignored; name them in the agent's --docker-config";
 
@@ -50,16 +51,17 @@ impl Images {
             }
             result => result,
         }?;
-        if let Err(error) = self.name_by_digest(&reference, &image) {
+        if let Err(error) = self.name_by_digest(pull, &image) {
             tracing::warn!(error = error_chain(&error), "cannot record the digest of an image");
         }
         Ok(image)
     }
 
     /// Lets a later request for the image's digest be served without the registry, also after its tag has moved.
-    fn name_by_digest(&self, reference: &Reference, image: &Image) -> Result<(), ImageError> {
+    fn name_by_digest(&self, pull: Pull<'_>, image: &Image) -> Result<(), ImageError> {
         let Some(version) = image.manifest_digest.clone() else { return Ok(()) };
-        let name_file = self.name_file(&Reference { version, ..reference.clone() });
+        let name_file =
+            self.name_file(pull.request, &Reference { version, ..pull.reference.clone() });
         if name_file.exists() {
             return Ok(());
         }
@@ -74,15 +76,24 @@ impl Images {
     /// Returns whether a request can be served without a pull, and reserves the image if so.
     pub(crate) fn is_cached(&self, request: ImageRequest<'_>, container_id: &str) -> bool {
         let reference = Reference::parse(request.name).filter(|_| request.may_be_cached);
-        reference.is_some_and(|it| self.cached(&self.name_file(&it), container_id).is_some())
+        reference
+            .is_some_and(|it| self.cached(&self.name_file(request, &it), container_id).is_some())
     }
 
-    fn name_file(&self, reference: &Reference) -> PathBuf {
-        self.directory.join("names").join(reference.file_name())
+    fn name_file(&self, request: ImageRequest<'_>, reference: &Reference) -> PathBuf {
+        let name = match request.logins.filter(|_| request.is_private) {
+            // No reference has such a file name, because it has no '%'.
+            Some(logins) => {
+                let named = [reference.file_name().as_bytes(), b"\0", logins].concat();
+                digest_text(&ring::digest::digest(&ring::digest::SHA256, &named))
+            }
+            None => reference.file_name(),
+        };
+        self.directory.join("names").join(name)
     }
 
     async fn get_once(&self, pull: Pull<'_>) -> Result<Image, ImageError> {
-        let name_file = self.name_file(pull.reference);
+        let name_file = self.name_file(pull.request, pull.reference);
         let cached = || {
             pull.request.may_be_cached.then(|| self.cached(&name_file, pull.container_id)).flatten()
         };
@@ -178,7 +189,7 @@ impl Images {
         let session =
             Box::pin(registry::Session::open(&self.flags, default, reference, logins, &self.web))
                 .await?;
-        let name_file = self.name_file(pull.reference);
+        let name_file = self.name_file(pull.request, pull.reference);
         let stored = fs::read(&name_file)
             .ok()
             .and_then(|it| serde_json::from_slice::<Image>(&it).ok()?.manifest_digest);
