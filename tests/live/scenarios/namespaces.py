@@ -88,7 +88,7 @@ def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, hosts=1) as site:
         assert site.bob.run("job", "run", "blog.hello", "--image", "plain", "--", "echo hello").stdout.strip() == "hello"
         assert "blog.backup" in site.bob.run("job", "run", "hello", "--image", "plain", "--", "true", status=1).stderr
-        assert "blog" not in site.vic.run("task", "list").stdout
+        assert "blog" not in site.vic.run("status").stdout + site.vic.run("task", "list").stdout
         confinement(site)
         links(site)
         quota(site)

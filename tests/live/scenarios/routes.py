@@ -10,6 +10,7 @@ import re
 import string
 import urllib.parse
 from collections.abc import Iterator
+from pathlib import Path
 
 from daemons import wait
 from tenants import samples
@@ -17,6 +18,7 @@ from tenants.site import AGENT_PORT, MASTER_PORT, Caller, Site, Stream, site_of,
 
 # Every value of the namespace contains this word, and no request does.
 PRIVATE = "hushhush"
+PROTOS = Path(__file__).parents[3] / "protocol/proto/mesolith"
 DENIED = (401, 403, 404)
 SCHEDULER_APIS = ("/api/workloads/", "/v2/", "/scheduler/", "/v1/scheduler/")
 POD = {"name": "main", "resources": {"cpus": 0.1, "mem": 32}, "image": {"kind": "DOCKER", "id": "plain"}}
@@ -154,6 +156,24 @@ def try_route(site: Site, agent: Caller, row: list[str], values: dict[str, str],
                 yield f"{method} {path} reveals that it exists: {status} instead of {absent}"
 
 
+def try_grpc(site: Site, agent: Caller) -> Iterator[str]:
+    """Calls every gRPC method with an empty message, and yields those that serve a member or, for the quorum, an agent."""
+    methods = ["agents.Feed/Watch", "agents.Secrets/Fetch"]
+    for file in PROTOS.glob("*.proto"):
+        for service, block in re.findall(r"^service (\w+) \{(.*?)^\}", file.read_text(), re.DOTALL | re.MULTILINE):
+            methods += [f"{file.stem}.{service}/{it}" for it in re.findall(r"rpc (\w+)", block)]
+    assert "quorum.Quorum/Append" in methods, methods
+    for method in set(methods) - {"quorum.Quorum/Identify"}:
+        for caller in (site.anonymous, site.bob, *([agent] if method.startswith("quorum") else [])):
+            # A session is rejected only after its hello.
+            message = b"\x0a\x00" if method.endswith("/Session") else b""
+            with caller.open("POST", f"/mesolith.{method}", len(message).to_bytes(5, "big") + message) as response:
+                text = f"{response.getheaders()} {response.read()}"
+                # The codes are PERMISSION_DENIED and UNAUTHENTICATED.
+                if response.getheader("grpc-status") not in ("7", "16") and not re.search("authentication failed|no%20session", text):
+                    yield f"{method} as {caller.name}: {text}"
+
+
 def objects(site: Site) -> list:
     """Returns everything that a request could have changed."""
     paths = ("services/zebra/web", "volumes", "jobs", "namespaces", "administrators", "preemption", "secrets")
@@ -190,6 +210,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         before = objects(site), changes(site)
         tables = [(samples.master(), MASTER_PORT), (samples.rows(samples.AGENT_ROUTES), AGENT_PORT)]
         faults = [fault for rows, port in tables for row in rows for fault in try_route(site, agent, row, values, port)]
+        faults += try_grpc(site, agent)
         assert not faults, "\n".join(faults)
         assert (objects(site), changes(site)) == before
         owned(site, values)
