@@ -63,15 +63,12 @@ impl Reader<'_> {
 
     /// Returns why a role is not that of the definition's namespace.
     pub(super) fn check_home_role(&self, role: &str, is_stateful: bool) -> Option<String> {
-        match &self.home {
-            Some(home) => {
-                let own = home.role(is_stateful);
-                (role != own).then(|| format!("must be '{own}' in this namespace, or be omitted"))
-            }
-            None => {
-                let owner = self.context.state.platform.namespaces.namespace_of(role)?;
-                Some(format!("role '{role}' belongs to the namespace '{owner}'"))
-            }
+        if let Some(home) = &self.home {
+            let own = home.role(is_stateful);
+            return (role != own)
+                .then(|| format!("must be '{own}' in this namespace, or be omitted"));
         }
+        let owner = self.context.state.platform.namespaces.namespace_of(role)?;
+        Some(format!("role '{role}' belongs to the namespace '{owner}'"))
     }
 }
