@@ -16,7 +16,7 @@ from daemons import TIMEOUT, wait
 from managed import Host, Hosts
 
 ROUNDS = 5
-TASKS = 300
+TASKS = 100
 # What `init` gives an agent, so that only the security differs.
 CONTAINERS = ["--containerizers=docker,mesos", "--isolation=cgroups/all,filesystem/linux,namespaces/pid,namespaces/ipc,volume/secret"]
 

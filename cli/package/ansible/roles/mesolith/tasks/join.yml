@@ -17,10 +17,12 @@
     msg: This host is a node, but no host in {{ mesolith_masters_group }} is. Restore the masters first.
   when: _mesolith_node.stat.exists and _mesolith_existing | length == 0
 
-# It prints tokens.
-- name: Create the cluster
+- name: Create the cluster, and revoke the tokens that it prints
   ansible.builtin.shell:
-    cmd: mesolith init {{ _mesolith_host_flags | map('quote') | join(' ') }} >/dev/null
+    cmd: |
+      set -e
+      printed=$(mesolith init {{ _mesolith_host_flags | map('quote') | join(' ') }})
+      for id in $(echo "$printed" | grep '^mesolith join' | cut -d. -f3); do {{ _mesolith_cli }} node token revoke "$id"; done
   when: _mesolith_existing | length == 0 and inventory_hostname == _mesolith_masters[0]
   changed_when: true
 
