@@ -17,11 +17,17 @@ use super::access::Caller;
 use super::flat::{allocation_role, flat, reservation};
 use super::reply::{self, Reply};
 use super::request::Query;
+use super::routes::PREFIXES;
 use super::views::{self, RunningContainer, Stage};
 use crate::runtime::event_loop::AgentData;
 
 pub(super) fn version() -> Value {
     wire(&build_info::version())
+}
+
+pub(super) fn routes(caller: &Caller, query: &Query) -> Result<Reply, Box<Reply>> {
+    caller.check(Action::ViewFlags, None)?;
+    Ok(reply::view(&json!({"prefixes": PREFIXES}), query))
 }
 
 pub(super) fn flags(api: &Api) -> Value {

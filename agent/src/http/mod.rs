@@ -352,7 +352,7 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
     };
     let reply = match () {
         () if !routes::PREFIXES.iter().any(|it| is(it)) => reply::not_found(),
-        () if is("/routes") => routes::list(&caller, &query).unwrap_or_else(|error| *error),
+        () if is("/routes") => classic::routes(&caller, &query).unwrap_or_else(|error| *error),
         () if is("/api/v1/executor") => return executor::handle(api, &caller, request).await,
         () if is("/api/v1/resource_provider") && request.method() != Method::POST => {
             reply::only_post(request.method())

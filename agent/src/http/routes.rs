@@ -1,11 +1,4 @@
-//! The agent's route table, and `/routes`, which lists it so that an audit of access can cover all of it.
-
-use protocol::access::Action;
-use serde_json::json;
-
-use super::access::Caller;
-use super::reply::{self, Reply};
-use super::request::Query;
+//! The agent's route table, which `/routes` lists so that an audit of access can cover all of it.
 
 /// A path below none of these is not served. The live scenario `routes` fails for an entry that it does not try.
 pub(super) const PREFIXES: &[&str] = &[
@@ -32,8 +25,3 @@ pub(super) const PREFIXES: &[&str] = &[
     "/volumes/export",
     "/volumes/import",
 ];
-
-pub(super) fn list(caller: &Caller, query: &Query) -> Result<Reply, Box<Reply>> {
-    caller.check(Action::ViewFlags, None)?;
-    Ok(reply::view(&json!({"prefixes": PREFIXES}), query))
-}

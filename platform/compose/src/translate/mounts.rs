@@ -184,7 +184,10 @@ fn named<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount: &'a Node, 
         &if is_persistent { context.names.service(draft.name) } else { String::new() },
     ) {
         let remedy = if is_persistent { "move-volumes" } else { "export-volume" };
-        return context.error(mount, format!("it would start empty, because its data is in a volume of {other}; see `mesolith service {remedy}`"));
+        let message = format!(
+            "it would start empty, because its data is in a volume of {other}; see `mesolith service {remedy}`"
+        );
+        return context.error(mount, message);
     }
     if !is_persistent {
         if let Some(it) = host {
@@ -228,7 +231,10 @@ fn persistent(
         None => String::new(),
     };
     if !cause.is_empty() {
-        return context.error(mount, format!("{cause}; use a named volume with `{EXTENSION}: {{host: HOSTNAME}}`, which keeps its users on that agent"));
+        let message = format!(
+            "{cause}; use a named volume with `{EXTENSION}: {{host: HOSTNAME}}`, which keeps its users on that agent"
+        );
+        return context.error(mount, message);
     }
     let size = context
         .setting(own, ("size", "a size such as 10g"), |it| units::bytes(it).filter(|it| *it > 0));
