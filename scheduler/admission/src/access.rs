@@ -40,6 +40,7 @@ pub fn authorize(
         Command::Services(command) => authorize_services(context, command)?,
     }
     let events = decide()?;
+    authorize_groups(context, command, &events)?;
     authorize_events(context, &events)?;
     Ok(events)
 }
@@ -249,6 +250,27 @@ fn is_forbidden_root(context: Context<'_>, user: &str) -> bool {
     !context.view.settings.root_submissions && matches!(user, "root" | "0")
 }
 
+/// Requires the default role for a change of groups outside the principal's namespaces that involves no service.
+fn authorize_groups(
+    context: Context<'_>,
+    command: &Command,
+    events: &[Event],
+) -> Result<(), Error> {
+    let names_service = matches!(command, Command::Services(services::Command::Change(it)) if !it.services.is_empty());
+    let is_foreign = |event: &Event| {
+        matches!(event, Event::GroupDefined { group, .. } | Event::GroupDeleted { group, .. }
+            if !context.permissions.is_operator_of(prefix_of(group.as_str())))
+    };
+    if names_service
+        || !events.iter().any(is_foreign)
+        || events.iter().any(|it| it.service().is_some())
+    {
+        return Ok(());
+    }
+    let role = Some(&*context.options.default_role);
+    context.permissions.check(Action::RegisterFrameworks, role).map_err(Error::Forbidden)
+}
+
 /// Authorizes the events of a decision. The principal must be allowed to run both the current and the new definition
 /// of every service that it affects.
 fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error> {
@@ -269,12 +291,6 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
         service.filter(|_| !operates(id)).map_or(Ok(()), |it| may_destroy_of(it.owner.as_ref()))
     };
     let can_keep = context.view.cluster.cluster.feature_level >= FeatureLevel::WORKLOADS;
-    let changes_groups = events.iter().any(|it| {
-        matches!(it, Event::GroupDefined { group, .. } | Event::GroupDeleted { group, .. } if !operates(group))
-    });
-    if changes_groups && events.iter().all(|it| it.service().is_none()) {
-        check(Action::RegisterFrameworks, &context.options.default_role)?;
-    }
     for event in events {
         event.service().map_or(Ok(()), may_run)?;
         match event {

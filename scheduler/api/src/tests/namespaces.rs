@@ -250,6 +250,8 @@ fn another_teams_service_neither_reveals_its_deployment_nor_blocks_a_group() {
     assert_eq!(status, 403);
     assert!(!body.to_string().contains(started["deploymentId"].text()), "{body}");
     let own = json!({"id": "own", "cmd": "true", "role": "b"});
-    client.apply("PUT /marathon/groups/a", json!({"apps": [own], "groups": []}));
+    for _ in 0..2 {
+        client.apply("PUT /marathon/groups/a", json!({"apps": [own], "groups": []}));
+    }
     assert!(client.harness.state().service(&path("a/web")).is_some());
 }
