@@ -103,7 +103,7 @@ impl Data {
     }
 
     /// Checks that no running process has one of the new one's volumes. An operator who declares an agent gone or its
-    /// machine down vouches that its processes have ended.
+    /// machine down vouches that its processes have ended, and so does one who wipes an instance that is out of contact.
     pub(super) fn alone<'a>(
         &self,
         process: &Process,
@@ -111,8 +111,9 @@ impl Data {
     ) -> Result<(), Violation> {
         let new = &process.start;
         let mut running = all.filter(|it| it.end.is_none());
-        let writer = running.find(|Process { start: old, .. }| {
-            let is_fenced = self.gone.contains(&old.agent) || self.down.contains(&old.agent);
+        let writer = running.find(|Process { start: old, is_fenced, .. }| {
+            let is_fenced =
+                *is_fenced || self.gone.contains(&old.agent) || self.down.contains(&old.agent);
             !is_fenced && old.external.iter().any(|it| new.external.contains(it))
                 || old.host == new.host && old.volumes.iter().any(|it| new.volumes.contains(it))
         });

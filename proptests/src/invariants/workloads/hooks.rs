@@ -92,6 +92,7 @@ impl Oracle {
         for process in all.processes.values_mut() {
             let had_served = process.has_served;
             process.observe(states, now);
+            process.note_wipe(states.cluster, &self.scheduled.1);
             if process.has_served && !had_served {
                 exact = exact.and(all.images.served(process, all.restores));
             }

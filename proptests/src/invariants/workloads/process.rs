@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use scheduler_core::Event;
+use scheduler_core::model::StopCause;
 use statemachine::task::Task;
 use statemachine::{State, TaskKey, TaskState};
 
@@ -55,6 +57,8 @@ pub(super) struct Process {
     pub(super) is_signalled: bool,
     /// Whether the scheduler has ever let it receive traffic.
     pub(super) has_served: bool,
+    /// Whether a user has wiped it while its agent was out of contact, and so declared that it no longer writes.
+    pub(super) is_fenced: bool,
     /// Whether the masters have decided to stop it.
     pub(super) is_condemned: bool,
     /// Whether its service could do without it at some time since that decision.
@@ -75,6 +79,7 @@ impl Process {
             was_healthy: !start.is_checked,
             is_signalled: false,
             has_served: false,
+            is_fenced: false,
             is_condemned: false,
             is_covered: false,
             is_presumed_alive: [false; 2],
@@ -92,6 +97,18 @@ impl Process {
         let framework = cluster.framework_by_wire_id(&self.start.framework)?.id;
         let task = cluster.tasks.get(&TaskKey { framework, task: self.task.as_str().into() });
         task.filter(|it| !it.state.is_terminal())
+    }
+
+    /// Notes a user's wipe among the events of a committed entry.
+    pub(super) fn note_wipe(&mut self, cluster: &State, events: &[Event]) {
+        let is_wiped = events.iter().any(|event| {
+            matches!(event, Event::InstanceWithdrawn { instance, stopping, .. }
+                if stopping.cause == StopCause::Wiped && self.task.contains(&instance.to_string()))
+        });
+        if is_wiped {
+            let agent = self.record(cluster).and_then(|it| cluster.agents.get(&it.agent));
+            self.is_fenced |= agent.is_none_or(|it| !it.connection.is_connected());
+        }
     }
 
     /// Follows a committed entry.

@@ -124,6 +124,7 @@ impl Scheduler {
         let mut decision = services::decide(&self.state, view.now, seed, command)?;
         let level = view.cluster.cluster.feature_level;
         services::complete(&self.state, (level, caller), command, &mut decision.events)?;
+        services::keep_writers(&self.state, view.cluster, &mut decision.events);
         let mut step = Step { scheduler: self, host };
         if let Command::Adopt(adoption) = command {
             step.adopt(adoption.framework, &decision.events)?;

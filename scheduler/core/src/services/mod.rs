@@ -35,7 +35,7 @@ pub use plan::Hold;
 pub(crate) use plan::{Plan, plan};
 pub use routes::{host_owner, may_serve};
 pub use stateful::{DataHold, resize_obstacle};
-pub(crate) use stateful::{is_discarded, is_unfenced, return_order};
+pub(crate) use stateful::{is_discarded, is_unfenced, keep_writers, return_order};
 pub use status::{Forecast, Status, forecast, status};
 pub(crate) use stop::withdrawal;
 pub use survey::{Condition, condition, is_in_contact};

@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 
 use statemachine::{AgentId, TaskState, Time};
 
-use super::survey::{Condition, Member, Standing, Timer};
+use super::survey::{Condition, Member, Standing, Timer, is_in_contact};
+use crate::event::Event;
 use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
@@ -99,6 +100,24 @@ pub(crate) fn is_unfenced(view: View<'_>, service: &Service, instance: &Instance
         && !instance.is_stopped()
         && !view.cluster.agents.contains_key(&instance.agent)
         && !is_discarded(view, service, instance)
+}
+
+/// Turns the wipe of an exclusive volume's writer into an ordinary kill while its agent is in contact. The operator then
+/// cannot mean that it has stopped writing, and the agent may become unreachable before the kill.
+pub(crate) fn keep_writers(state: &State, cluster: &statemachine::State, events: &mut [Event]) {
+    for event in events {
+        let Event::InstanceWithdrawn { service, instance, stopping } = event else { continue };
+        let Some(service) = state.services.get(&*service) else { continue };
+        let is_writer = service.instances.get(&*instance).is_some_and(|it| {
+            service.version_of(it).spec.is_exclusive
+                && it.reservation.is_none()
+                && !it.is_stopped()
+                && is_in_contact(cluster, it)
+        });
+        if is_writer && stopping.cause == StopCause::Wiped {
+            stopping.cause = StopCause::Requested;
+        }
+    }
 }
 
 /// Decides whether to forget an instance with data. Returns `None` for any other, whose policy decides.

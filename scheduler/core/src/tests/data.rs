@@ -287,6 +287,19 @@ fn an_exclusive_volume_never_gets_a_second_writer() {
 }
 
 #[test]
+fn a_wipe_does_not_fence_a_writer_whose_agent_is_in_contact() {
+    let mut harness = Harness::new(&[AGENT; 2]);
+    harness.deploy("disk", Spec { is_exclusive: true, ..spec(1) }, Scale::Count(1));
+    harness.run(1, |_| ());
+    let first = harness.instances("disk")[0].clone();
+    harness.request(&Command::Wipe(vec![(path("disk"), first.id)])).expect("accepted");
+    disconnect(&mut harness, first.agent);
+    harness.pass_ms(600_000);
+    harness.run(5, |it| assert!(it.cluster().tasks.values().all(|it| it.agent == first.agent)));
+    assert_reason(&harness, "disk", "may still write");
+}
+
+#[test]
 fn scaling_down_stops_the_highest_index() {
     let mut harness = running(3);
     harness.deploy("db", database(1, 100), Scale::Count(2));
