@@ -27,8 +27,8 @@ pub(super) fn secret(state: &scheduler_core::State, now: Time, rng: &mut Rng) ->
         3 => (collection(state, now)?, None),
         4 => (secrets::Command::ActivateKey { key: rng.next_u64() }, None),
         _ => {
-            let stale = state.platform.sealed().into_iter().filter(|it| Some(it.key) != key);
-            let values = stale.map(|it| Replacement::of(&it, seal(key, plaintext(&it), rng)));
+            let outdated = state.platform.sealed().into_iter().filter(|it| Some(it.key) != key);
+            let values = outdated.map(|it| Replacement::of(&it, seal(key, plaintext(&it), rng)));
             (secrets::Command::ResealValues { values: values.collect() }, None)
         }
     };

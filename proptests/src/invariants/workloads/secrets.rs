@@ -57,11 +57,11 @@ pub(in crate::invariants) fn set(
     else {
         return Ok(());
     };
-    let stale = state.services.values().filter(|it| !it.is_removed).find(|it| {
+    let outdated = state.services.values().filter(|it| !it.is_removed).find(|it| {
         let spec = &it.current.spec;
         spec.template.secrets().any(|it| *it == **name) && spec.secrets.get(name) != Some(version)
     });
-    require(stale.is_none(), "a changed secret updates its services", || {
-        format!("{:?}", stale.map(|it| &it.id))
+    require(outdated.is_none(), "a changed secret updates its services", || {
+        format!("{:?}", outdated.map(|it| &it.id))
     })
 }
