@@ -29,7 +29,9 @@ fn node(role: Role, key: u8, ip: u8) -> Node {
 
 fn run(state: &mut crate::State, now: u64, command: &Command) -> Result<Vec<Event>, Rejection> {
     let events = decide(state, Time(now), command)?;
-    events.iter().for_each(|event| state.nodes.apply(Time(now), event));
+    for event in &events {
+        state.nodes.apply(Time(now), event);
+    }
     Ok(events)
 }
 
