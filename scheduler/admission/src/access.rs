@@ -130,7 +130,7 @@ fn is_only_member(context: Context<'_>, namespace: &str) -> bool {
 
 fn for_administrators(context: Context<'_>, cause: &str) -> Error {
     let name = permissions::name(context.permissions);
-    Error::Forbidden(format!("Not authorized {name} (only an administrator is): {cause}"))
+    Error::Forbidden(format!("Not authorized {name} without being an administrator: {cause}"))
 }
 
 /// Checks that the principal may take over a framework, whose user becomes the default of all services and jobs.

@@ -59,7 +59,9 @@ fn check_network(context: Context<'_>, network: &Network) -> Result<(), String> 
             it.published.iter().all(|it| is_free_port(it.port)),
             "it publishes a port below 1024, or one that the hosts need; publish another, or give it a host name",
         ),
-        _ if context.has_network() => Err("it is not on the cluster network; use that".into()),
+        _ if context.has_network() => {
+            Err("it is not on the cluster network; name no other network".into())
+        }
         Network::Bridge { labels } => require(labels.is_empty(), "its network has labels"),
         _ => Err("it uses the host network or a named network; use the bridge".into()),
     }

@@ -34,6 +34,11 @@ impl Context<'_> {
             }
     }
 
+    /// Returns whether the principal can use only the cluster network, which is then its default in every format.
+    pub fn requires_network(&self) -> bool {
+        self.has_network() && !crate::permissions::has_roles(self.permissions)
+    }
+
     /// Returns whether a daemon of the cluster listens on a port. After a reboot, an agent could publish it first.
     fn is_reserved_port(&self, port: u16) -> bool {
         let mut agents = self.view.cluster.agents.values();

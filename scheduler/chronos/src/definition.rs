@@ -9,7 +9,7 @@ use scheduler_admission::schema::normalize;
 use scheduler_admission::{Context, Reader, Source};
 use scheduler_core::jobs::{Calendar, java_zone, parse_duration_ms};
 use scheduler_core::model::{Job, JobName, JobSpec, Recurrence, Timetable, Trigger};
-use scheduler_core::template::{Placement, Rule, Seconds, Template};
+use scheduler_core::template::{CLUSTER_NETWORK, Placement, Rule, Seconds, Template};
 use serde_json::{Value, json};
 
 use crate::schema::JOB;
@@ -45,6 +45,18 @@ pub(crate) fn read(
     let (errors, mut given) = (reader.report.errors.len(), given.clone());
     if given["container"].as_object().is_some_and(serde_json::Map::is_empty) {
         given.extract("container");
+    }
+    let lacks_network = |it: &&mut Value| {
+        it.is_object()
+            && ["network", "networkName", "networkInfos"]
+                .into_iter()
+                .all(|field| it[field].is_null())
+    };
+    if reader.context.requires_network()
+        && let Some(container) = given.get_mut("container").filter(lacks_network)
+    {
+        container.set("network", "USER");
+        container.set("networkName", CLUSTER_NETWORK);
     }
     let mut job = normalize(JOB, &given, path, &mut reader.report);
     if reader.report.errors.len() > errors {

@@ -63,9 +63,9 @@ def describe(site: Site) -> dict[str, str]:
     image = {"type": "DOCKER", "docker": {"image": "plain"}}
     objects = {
         "template": template("true"),
-        "app": {"id": "/zebra/app", "container": image, "networks": NETWORKS},
+        "app": {"id": "/zebra/app", "container": image},
         "pod": {"id": "/zebra/new", "containers": [POD], "networks": NETWORKS},
-        "job": {"name": "zebra.new", "command": "true", "container": {"image": "plain", "network": "USER", "networkName": NETWORKS[0]["name"]}},
+        "job": {"name": "zebra.new", "command": "true", "container": {"image": "plain"}},
         "session": {"type": "LAUNCH_NESTED_CONTAINER_SESSION", "launch_nested_container_session": session},
         "resource": resource,
         "disk": {k: v for k, v in resource.items() if k != "disk"},

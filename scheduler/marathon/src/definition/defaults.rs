@@ -4,7 +4,7 @@
 use scheduler_admission::json::Fields;
 use scheduler_admission::{Reader, Report};
 use scheduler_core::model::{Kind, Path};
-use scheduler_core::template::{Artifact, Network, Port, Template};
+use scheduler_core::template::{Artifact, CLUSTER_NETWORK, Network, Port, Template};
 use serde_json::{Value, json};
 
 use super::shape::Shape;
@@ -25,6 +25,12 @@ pub(super) fn apply(
     document: &mut Value,
     path: &str,
 ) {
+    let names_network = !document["networks"].items().is_empty()
+        || !document["ipAddress"].is_null()
+        || !document["container"]["docker"]["network"].is_null();
+    if !names_network && reader.context.requires_network() {
+        document.set("networks", json!([{"mode": "container", "name": CLUSTER_NETWORK}]));
+    }
     let running = reader.context.state.service(id).map(|it| &it.current.spec.template);
     let is_kept = running.is_some_and(|running| {
         let mut released = document.clone();
