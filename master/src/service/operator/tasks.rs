@@ -5,7 +5,7 @@ use std::time::Duration;
 use protocol::access::Action;
 use protocol::pb;
 use protocol::v1::{DurationInfo, KillPolicy};
-use scheduler_api::TaskAccess;
+use scheduler_api::{Error, TaskAccess};
 use statemachine::TaskKey;
 use statemachine::task::Kill;
 
@@ -26,13 +26,15 @@ pub(crate) async fn kill(
     let state = master.committed.state();
     let framework = state.framework_by_wire_id(framework_id).ok_or_else(unknown)?;
     let principal = framework.description.principal.as_deref().unwrap_or_default();
-    let is_operator = change.permissions.namespaces().next().is_some() && {
+    let by_membership = change.permissions.namespaces().next().map(|_| {
         let snapshot = Snapshot::latest(master);
         let context = snapshot.context(master, &change.permissions);
-        context.authorize_task(framework.id, task_id, TaskAccess::Kill).is_ok()
-    };
-    if !is_operator {
-        change.check(Action::TeardownFrameworks, Some(principal))?;
+        context.authorize_task(framework.id, task_id, TaskAccess::Kill)
+    });
+    match (by_membership, change.check(Action::TeardownFrameworks, Some(principal))) {
+        (Some(Ok(())), _) | (_, Ok(())) => {}
+        (Some(Err(Error::Forbidden(text))), _) => return Err(OperatorError::Forbidden(text)),
+        (_, Err(denial)) => return Err(denial),
     }
     let key = TaskKey { framework: framework.id, task: task_id.into() };
     if !state.tasks.contains_key(&key) {
