@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use platform_state::nodes::Role;
 use serde::{Deserialize, Serialize};
 
 use crate::authority::Subject;
+use crate::certificate::Role;
 
 /// GET, public: returns a [`Cluster`].
 pub const AUTHORITY: &str = "/enroll/authority";

@@ -5,17 +5,16 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use platform_state::{Sealed, nodes};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SubjectPublicKeyInfo,
 };
 use serde::{Deserialize, Serialize};
-use statemachine::Time;
 use time::OffsetDateTime;
 
 use crate::Error;
-use crate::certificate::{ADMINISTRATOR, BACKDATE_MS, Peer};
+use crate::certificate::{ADMINISTRATOR, BACKDATE_MS, Leaf, Peer, Role};
+use crate::clock::Time;
 use crate::encoding::{fingerprint, hex, pem_blocks, pem_certificates, random};
 
 const DAY_MS: u64 = 86_400_000;
@@ -60,7 +59,7 @@ pub struct Subject {
     /// Its name, which is its agent's hostname.
     pub name: Arc<str>,
     /// What it runs.
-    pub role: nodes::Role,
+    pub role: Role,
     /// The address at which the other nodes reach it.
     pub ip: IpAddr,
     /// Further DNS names and addresses.
@@ -68,9 +67,11 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// Describes a recorded node.
-    pub fn of(name: &Arc<str>, node: &nodes::Node) -> Self {
-        Self { name: name.clone(), role: node.role, ip: node.ip, alt_names: node.alt_names.clone() }
+    /// Returns the node that holds a certificate.
+    pub(crate) fn named_by(leaf: &Leaf) -> Option<Self> {
+        let (role, name) = leaf.peer.as_ref()?.as_node()?;
+        let (ip, alt_names) = (leaf.names.first()?.parse().ok()?, leaf.names.get(2..)?.to_vec());
+        Some(Self { name: name.clone(), role, ip, alt_names })
     }
 }
 
@@ -99,28 +100,6 @@ impl Authority {
         }
         let certificate = params.self_signed(&key)?.pem();
         Ok(Self { generation, certificate, chain, key: key.serialize_pem(), lifetime_ms })
-    }
-
-    /// Combines the replicated form with its opened key.
-    pub fn from_stored(stored: &nodes::Authority, key: &[u8]) -> Self {
-        Self {
-            generation: stored.generation,
-            certificate: stored.certificate.to_string(),
-            chain: stored.chain.to_string(),
-            key: String::from_utf8_lossy(key).into_owned(),
-            lifetime_ms: stored.lifetime_ms,
-        }
-    }
-
-    /// Returns the replicated form, given the sealed [`key`](Self::key).
-    pub fn to_stored(&self, key: Sealed) -> nodes::Authority {
-        nodes::Authority {
-            generation: self.generation,
-            certificate: self.certificate.as_str().into(),
-            chain: self.chain.as_str().into(),
-            key,
-            lifetime_ms: self.lifetime_ms,
-        }
     }
 
     /// Returns the SHA-256 hash of the first certificate in PEM text, by which tokens and people identify a CA.

@@ -4,12 +4,12 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use platform_state::nodes::{Node, Role};
-use statemachine::Time;
+use serde::{Deserialize, Serialize};
 use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Name;
 
+use crate::clock::Time;
 use crate::encoding::{fingerprint, pem_certificates};
 
 /// Starts the principal of a node.
@@ -18,6 +18,25 @@ pub const NODE_PREFIX: &str = "node:";
 pub const ADMINISTRATOR: &str = "admin";
 /// How long before its issue a certificate is valid, for peers whose clocks are behind.
 pub(crate) const BACKDATE_MS: u64 = 300_000;
+
+/// What a node's certificate allows it to run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// A master, and usually an agent too.
+    Master,
+    /// An agent.
+    Agent,
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Master => "master",
+            Self::Agent => "agent",
+        })
+    }
+}
 
 /// The holder of a certificate, by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,7 +121,7 @@ pub struct Leaf {
     pub expires: Time,
     issued: Time,
     /// The subject alternative names. A node's start with its address and its name.
-    names: Vec<Arc<str>>,
+    pub(crate) names: Vec<Arc<str>>,
 }
 
 impl Leaf {
@@ -139,20 +158,6 @@ impl Leaf {
     /// Returns whether it is time to replace it: after half of its lifetime, or after a rotation to `generation`.
     pub fn is_due(&self, generation: u64, now: Time) -> bool {
         self.generation < generation || self.is_past(2, now)
-    }
-
-    /// Returns the name and the record of the node that holds it.
-    pub fn node(&self) -> Option<(Arc<str>, Node)> {
-        let (role, name) = self.peer.as_ref()?.as_node()?;
-        let node = Node {
-            role,
-            key: self.key.clone(),
-            ip: self.names.first()?.parse().ok()?,
-            alt_names: self.names.get(2..)?.to_vec(),
-            generation: self.generation,
-            expires: self.expires,
-        };
-        Some((name.clone(), node))
     }
 }
 

@@ -26,7 +26,8 @@ use tokio_rustls::rustls::{
 use crate::api::{self, Cluster};
 use crate::authority::{Authority, Subject, self_signed};
 use crate::certificate::{Leaf, Peer};
-use crate::encoding::{now, pem_blocks, pem_certificates};
+use crate::clock::now;
+use crate::encoding::{pem_blocks, pem_certificates};
 use crate::token::JoinToken;
 use crate::{Error, NodeDir};
 

@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use rcgen::{KeyPair, PublicKeyData};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use statemachine::Time;
 
 use crate::Error;
 use crate::api::Cluster;
 use crate::authority::{Authority, Subject};
 use crate::certificate::Leaf;
+use crate::clock::Time;
 use crate::encoding::{hex, random};
 
 const KEY: &str = "node.key";
@@ -164,11 +164,11 @@ impl NodeDir {
 
     /// Returns the node that the certificate names.
     pub fn subject(&self) -> Result<Subject, Error> {
-        let node = Leaf::from_pem(&self.certificate()?).and_then(|it| it.node());
+        let node = Leaf::from_pem(&self.certificate()?).and_then(|it| Subject::named_by(&it));
         let invalid = || {
             Error::Read(self.certificate_file(), io::Error::other("it is not a node's certificate"))
         };
-        node.map(|(name, node)| Subject::of(&name, &node)).ok_or_else(invalid)
+        node.ok_or_else(invalid)
     }
 
     /// Renews a master's certificates with its own copy of the CA. It leaves the node's to the leader until that is

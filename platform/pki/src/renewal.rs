@@ -9,7 +9,8 @@ use tokio::time::sleep;
 
 use crate::api::{self, Cluster};
 use crate::client::{Client, ClientError};
-use crate::encoding::{now, random};
+use crate::clock::now;
+use crate::encoding::random;
 use crate::{Error, NodeDir};
 
 /// The pause between two requests. It doubles while they fail, or yield one certificate after another.

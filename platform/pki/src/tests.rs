@@ -3,10 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use platform_state::Sealed;
-use platform_state::nodes::Command;
 use rcgen::{KeyPair, PublicKeyData};
-use statemachine::Time;
 use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
@@ -52,8 +49,7 @@ fn a_certificate_describes_its_node() {
     let node = Subject { alt_names, ..subject("m1", Role::Master, "10.0.0.1") };
     let chain = issue(&authority, &node);
     let leaf = Leaf::from_pem(&chain).expect("a leaf");
-    let (name, record) = leaf.node().expect("a node");
-    assert_eq!((Subject::of(&name, &record), record.generation), (node, 1));
+    assert_eq!((Subject::named_by(&leaf), leaf.generation), (Some(node), 1));
     assert_eq!(Peer::parse(&leaf.peer.clone().expect("a peer").to_string()), leaf.peer);
     for (name, expected) in
         [("10.0.0.1", true), ("m1", true), ("lb.example.org", true), ("m2", false)]
@@ -106,11 +102,15 @@ fn a_wrong_clock_is_named() {
 }
 
 #[test]
+#[cfg(feature = "state")]
 fn only_current_holders_are_identified() {
+    use platform_state::Sealed;
+    use platform_state::nodes::Command;
+
     let (first, mut state) = (authority(), platform_state::State::default());
     let run = |state: &mut platform_state::State, command: Command| {
-        for event in state.decide(NOW, &command.into()).expect("accepted") {
-            state.apply(NOW, &event);
+        for event in state.decide(statemachine::Time(NOW.0), &command.into()).expect("accepted") {
+            state.apply(statemachine::Time(NOW.0), &event);
         }
     };
     let install = |it: &Authority| Command::InstallAuthority {

@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use platform_state::nodes::Role;
 
+use crate::certificate::Role;
 use crate::encoding::{fingerprint, hex, random};
 
 const PREFIX: &str = "mesolith1";

@@ -132,7 +132,8 @@ def check_identities(hosts: Hosts, agent: Host) -> None:
         assert hosts.request("GET", path, address=master.address, anonymous=True)[0] == 401
         assert hosts.request("GET", path, address=master.address, anonymous=True, headers={"mesolith-peer": "user admin"})[0] == 401
         assert hosts.request("GET", path, address=master.address, certificate=agent.certificate, headers=forged)[0] == 401
-    for method, path in (("GET", "/state"), ("GET", "/nodes"), ("POST", "/nodes/tokens"), ("GET", "/backup"), ("POST", "/api/v1/scheduler")):
+    reads = [("GET", path) for path in ("/state", "/nodes", "/backup")]
+    for method, path in (*reads, ("POST", "/nodes/tokens"), ("POST", "/api/v1/scheduler")):
         assert hosts.request(method, path, certificate=agent.certificate)[0] == 401, path
     for certificate, status in ((agent.certificate, "16"), (first.administrator, "16"), (None, "16")):
         with contextlib.closing(http.client.HTTPSConnection(first.address, context=hosts.context(certificate))) as connection:
@@ -150,7 +151,8 @@ def check_identities(hosts: Hosts, agent: Host) -> None:
     for name, address, cause in ((first.name, agent.ip, "cannot register the agent of host"), (agent.name, first.ip, "cannot register at")):
         flags = [f"--master={first.address}", f"--node-dir={agent.work_dir}/node", f"--hostname={name}", f"--advertise-ip={address}"]
         flags += [f"--work-dir={hosts.directory}/as-{name}", "--port=5061", "--isolation=posix/cpu,posix/mem"]
-        with subprocess.Popen([*agent.enter, hosts.mesolith, "agent", *flags], env=agent.environment(), stderr=subprocess.DEVNULL) as process:
+        command = [*agent.enter, hosts.mesolith, "agent", *flags]
+        with subprocess.Popen(command, env=agent.environment(), stderr=subprocess.DEVNULL) as process:
             try:
                 wait("the rejection", lambda cause=cause: cause in first.log())
             finally:

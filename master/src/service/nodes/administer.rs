@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use journal::MemberStatus;
 use pki::api::{NewToken, NodeInfo, Nodes, Remove, Rotate, TokenInfo};
-use pki::{Authority, JoinToken, Role};
+use pki::{Authority, JoinToken};
 use platform_state::nodes::{self, Command, Node, State};
 use statemachine::agent::{Agent, MarkGone};
 
@@ -33,7 +33,7 @@ fn member<'a>(members: &'a [MemberStatus], name: &str, node: &Node) -> Option<&'
         .iter()
         .find(|it| is_own(host(it)))
         .or_else(by_alt_name)
-        .filter(|_| node.role == Role::Master)
+        .filter(|_| node.role == nodes::Role::Master)
 }
 
 /// Describes the CA and all nodes.
@@ -51,7 +51,7 @@ pub(crate) fn list(master: &Master) -> Result<Nodes, OperatorError> {
     };
     let nodes = state.nodes().map(|(name, node)| NodeInfo {
         name: name.to_string(),
-        role: node.role,
+        role: node.role.into(),
         ip: node.ip,
         quorum: member(&status.members, name, node).map(|it| standing(it).to_owned()),
         agent: agents.get(&**name).map(|id| cluster.agent_text(*id)),
@@ -73,7 +73,7 @@ pub(crate) fn tokens(master: &Master) -> Vec<TokenInfo> {
     let usable = state.tokens().filter(|(_, token)| token.is_usable(now));
     let info = usable.map(|(id, it)| TokenInfo {
         id: id.to_string(),
-        role: it.role,
+        role: it.role.into(),
         expires_ms: it.expires.0,
         token: None,
     });
@@ -89,8 +89,8 @@ pub(crate) async fn create_token(
     let hash = Authority::hash(&stored(master, &state(master))?.certificate);
     let token = JoinToken::generate(role, masters(master), hash);
     let (id, hash) = (token.id.as_str().into(), pki::fingerprint(token.secret.as_bytes()).into());
-    decide(master, change.term, change.caller, Command::CreateJoinToken { id, hash, role, ttl_ms })
-        .await?;
+    let command = Command::CreateJoinToken { id, hash, role: role.into(), ttl_ms };
+    decide(master, change.term, change.caller, command).await?;
     let expires_ms = master.now().after_ms(ttl_ms).0;
     Ok(TokenInfo { token: Some(token.reveal()), id: token.id, role, expires_ms })
 }
@@ -154,7 +154,7 @@ pub(crate) async fn remove(
         agents().iter().try_for_each(|agent| check_empty(&name, agent))?;
     }
     let mut next = None;
-    if node.role == Role::Master {
+    if node.role == nodes::Role::Master {
         leave_quorum(master, &name, node).await?;
         next = Some(next_authority(master, change.term, None).await?);
     }

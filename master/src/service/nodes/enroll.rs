@@ -69,7 +69,7 @@ pub(crate) async fn join(
     let certificate = issued.map_err(|error| OperatorError::Invalid(error.to_string()))?;
     let node = Leaf::from_pem(&certificate).and_then(|it| it.node());
     let (name, node) = node.ok_or_else(|| unavailable("the new certificate is malformed"))?;
-    let caller = as_node(caller, &Peer::node(node.role, name.clone()));
+    let caller = as_node(caller, &Peer::node(node.role.into(), name.clone()));
     let command = Command::JoinNode { token: token.into(), hash: hash.into(), name, node };
     decide(master, term, caller, command).await?;
     Ok(Cluster { certificate: Some(certificate), ..cluster })

@@ -7,7 +7,6 @@ pub(crate) mod registration;
 
 use platform_state::nodes::{Command, State};
 use scheduler_core::services::Rejection;
-use statemachine::Time;
 
 use super::builtin::decide_platform;
 use super::master::Master;
@@ -21,8 +20,8 @@ pub(crate) fn state(master: &Master) -> State {
 
 /// Returns the time for certificates. One from the future would lock its node out, so this is the earlier of the
 /// majority's time and this host's, either of which can be ahead.
-fn now(master: &Master) -> Time {
-    master.now().min(pki::now())
+fn now(master: &Master) -> pki::Time {
+    pki::Time(master.now().0).min(pki::now())
 }
 
 /// Returns the addresses of the quorum's members, in an order that all masters agree on.
