@@ -65,6 +65,9 @@ impl Children {
                 let Some(status) = status.filter(|it| !it.success()) else { continue };
                 match *restart {
                     None => {
+                        if *daemon == Daemon::Agent {
+                            self.host.check_membership().await?;
+                        }
                         say(&format!(
                             "the {} has exited with {status}; restarting it in {RESTART_DELAY:?}",
                             daemon.name()

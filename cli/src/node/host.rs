@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use pki::client::ClientError;
 use pki::{NodeDir, Profile};
 
 /// The default of `--work-dir`.
@@ -22,6 +23,14 @@ pub(crate) fn node_dir(work_dir: &Path) -> NodeDir {
 }
 
 impl Host {
+    /// Fails if the leader no longer accepts this node. Masters that do not respond are no error.
+    pub(crate) async fn check_membership(&self) -> anyhow::Result<()> {
+        match pki::client::status(&self.dir()).await {
+            Err(error @ ClientError::Rejected(_)) => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
     /// Reads a work directory. Returns `None` if it holds no node.
     pub(crate) fn find(work_dir: &Path) -> anyhow::Result<Option<Self>> {
         let work_dir = std::path::absolute(work_dir).context("invalid --work-dir")?;

@@ -148,7 +148,7 @@ fn describe(host: &Host, cluster: &Cluster) {
     say(&format!("node '{}' is ready at {}: {}", node.name, node.ip, daemons.join(" and ")));
     if node.role == Role::Master && cluster.masters.len().is_multiple_of(2) {
         say(&format!(
-            "{} masters tolerate no more failures than one fewer; join another",
+            "the cluster has {} masters; join one more, because an even number tolerates no additional failure",
             cluster.masters.len()
         ));
     }

@@ -62,6 +62,10 @@ impl Join {
         let token = self.token()?;
         if let Some(mut host) = self.host.existing()? {
             token.iter().try_for_each(|token| check_same(&host, token))?;
+            // The other modes find that out while they wait for the daemons.
+            if self.host.mode()? == start::Mode::None {
+                host.check_membership().await?;
+            }
             self.host.update(&mut host)?;
             return Ok(host);
         }

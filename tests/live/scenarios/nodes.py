@@ -193,8 +193,9 @@ def check_removals(hosts: Hosts, master: Host, agent: Host, service: Service) ->
     agent.stop()
     # Not even a new agent id gets it back in.
     shutil.rmtree(agent.work_dir / "agent")
-    result = agent.run(*agent.command("join", "--foreground"), check=False)
-    assert result.returncode == 1 and "it was removed" in result.stderr, result
+    for mode in ("--foreground", "--no-start"):
+        result = agent.run(*agent.command("join", mode), check=False)
+        assert result.returncode == 1 and "it was removed" in result.stderr, result
 
 
 def run_recovery(mesolith: str, _: random.Random) -> None:

@@ -176,8 +176,8 @@ fn check_empty(name: &str, agent: &Agent) -> Result<(), OperatorError> {
         return Ok(());
     }
     Err(OperatorError::Invalid(format!(
-        "node '{name}' has {tasks} tasks and {volumes} persistent volumes; run `mesolith agent drain {name}` and move \
-         the volumes first, or pass --force to lose them"
+        "node '{name}' has {tasks} tasks and {volumes} persistent volumes; run `mesolith agent drain --wait {name}` and \
+         move the volumes first, or pass --force to lose them"
     )))
 }
 
