@@ -46,6 +46,18 @@ pub(crate) fn leader(master: &Master) -> Result<String, ApiError> {
     }
 }
 
+/// Fails if this master has left the quorum, so that its state receives no further change, such as a revocation.
+pub(crate) fn check_membership(master: &Master) -> Result<(), ApiError> {
+    let is_member = || {
+        let status = master.journal.status();
+        status.members.iter().any(|it| it.node == status.node)
+    };
+    if matches!(master.leadership.now(), LeaderStatus::Leading(_)) || is_member() {
+        return Ok(());
+    }
+    Err(ApiError::Unavailable("This master is not a member of the quorum; use another".to_owned()))
+}
+
 fn unavailable(leader_status: LeaderStatus) -> ApiError {
     ApiError::Unavailable(match leader_status {
         LeaderStatus::Recovering => "Master has not finished recovery".to_owned(),

@@ -57,6 +57,7 @@ pub(super) fn adopt_cookie(parts: &mut Parts) {
 /// Returns the token of a request if it has a valid one, and fails with the cause if it has an invalid one.
 pub(crate) async fn check(master: &Master, parts: &Parts) -> Result<Option<Bearer>, ApiError> {
     let Some(bearer) = tokens::presented(&parts.headers).transpose()? else { return Ok(None) };
+    leader::check_membership(master)?;
     let verify = || master.access.verify(&bearer);
     let is_known = || !matches!(verify(), Err(TokenError::Unknown(_)));
     let mut result = verify();
