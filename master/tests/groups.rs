@@ -215,6 +215,11 @@ async fn a_new_leader_resends_an_undelivered_group() {
     assert!(repeated.starts_executor);
     // An agent that has received the group gets only later directives.
     let mut returned = Agent::connect(&second, reregistration(&agent, &group, true)).await;
+    // It reports both tasks as running, and the journal has no such update.
+    match returned.next().await {
+        Some(to_agent::Message::Reconcile(request)) => assert_eq!(request.tasks.len(), 2),
+        other => panic!("not the request for their updates: {other:?}"),
+    }
     let mut back = info("pods");
     back["id"] = json!({"value": scheduler.framework_id});
     let scheduler = Scheduler::subscribe(&second, back).await;

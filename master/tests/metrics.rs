@@ -167,9 +167,10 @@ async fn metrics_have_mesos_names_and_are_documented() {
             "{name} is not in docs/reference/metrics.md"
         );
     }
-    // These exist only for a task outcome that has occurred, or an agent that is unhealthy.
-    let is_conditional =
-        |name: &str| name.starts_with("master/task_") || name.starts_with("master/agent/");
+    // These exist only for a task outcome that has occurred, an agent that is unhealthy, or a route.
+    let is_conditional = |name: &str| {
+        ["master/task_", "master/agent/", "ingress/"].iter().any(|it| name.starts_with(it))
+    };
     for it in documented.iter().filter(|it| !is_conditional(it.name)) {
         assert!(
             found.keys().any(|name| matches_pattern(it.name, name)),

@@ -81,7 +81,9 @@ impl Error {
 impl From<Rejection> for Error {
     fn from(rejection: Rejection) -> Self {
         match rejection {
-            Rejection::NotFound(_) => Self::NotFound(rejection.to_string()),
+            Rejection::NotFound(_) | Rejection::Platform(Platform::NotFound(_)) => {
+                Self::NotFound(rejection.to_string())
+            }
             Rejection::Locked(deployments) => Self::Locked(deployments),
             Rejection::Invalid { id, field, cause } => {
                 let path = if field == "volumes" { "container/volumes" } else { field };
@@ -93,7 +95,6 @@ impl From<Rejection> for Error {
             Rejection::Conflict(cause) | Rejection::Platform(Platform::Conflict(cause)) => {
                 Self::Conflict(cause)
             }
-            Rejection::Platform(Platform::NotFound(_)) => Self::NotFound(rejection.to_string()),
             Rejection::Platform(Platform::Invalid(cause)) => Self::BadRequest(cause),
             Rejection::FeatureLevel => Self::Unavailable(rejection.to_string()),
         }

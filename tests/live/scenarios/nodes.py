@@ -179,12 +179,7 @@ def rotate(hosts: Hosts, agent: Host) -> None:
 def check_removals(hosts: Hosts, master: Host, agent: Host, service: Service) -> None:
     result = hosts.cli("node", "remove", agent.name, check=False)
     assert result.returncode == 1 and "has 1 tasks" in result.stderr, result
-    token = service.as_user("token", "create").strip()
-    members = json.loads(hosts.cli("quorum", "show", "--json"))["members"]
-    hosts.cli("quorum", "transfer", next(str(it["node"]) for it in members if it["address"] == master.address))
     service.as_user("node", "remove", master.name)
-    as_user = {"address": master.address, "token": token}
-    wait("the removed master to reject tokens", lambda: hosts.request("GET", "/api/auth/whoami", **as_user)[0] == 503)
     assert len(json.loads(hosts.cli("quorum", "show", "--json"))["members"]) == 2
     # The removed master's copy of the CA is worthless.
     assert hosts.request("GET", "/nodes", certificate=master.administrator)[0] == 401

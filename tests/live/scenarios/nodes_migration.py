@@ -58,3 +58,11 @@ def run(mesolith: str, _: random.Random) -> None:
         wait("the agent after the last restart", lambda: registrations() > seen and agent_is_active())
         [after] = json.loads(hosts.cli("task", "list", "--json"))
         assert (after["task_id"], after["state"]) == (task["task_id"], "TASK_RUNNING") and is_running(pid), after
+
+        # A removed master receives no revocation, so it must accept no token.
+        leaving, token = masters[-1], hosts.cli("token", "create").strip()
+        members = json.loads(hosts.cli("quorum", "show", "--json"))["members"]
+        node = next(str(it["node"]) for it in members if it["address"] == leaving.address)
+        wait("the transfer", lambda: hosts.cli("quorum", "transfer", node, check=False).returncode == 0)
+        hosts.cli("node", "remove", leaving.name)
+        wait("its rejection", lambda: hosts.request("GET", "/api/auth/whoami", address=leaving.address, token=token)[0] == 503)

@@ -43,7 +43,7 @@ impl Down {
         let names = &deployed.names;
         let is_meant = |id: &str| match &self.services[..] {
             [] => self.remove_orphans || !deployed.is_orphan(id),
-            named => named.iter().any(|it| names.service(it) == id || names.job(it) == id),
+            selected => selected.iter().any(|it| names.service(it) == id || names.job(it) == id),
         };
         let services = deployed.services.iter().filter(|it| it.state != ServiceState::Removing);
         let (remove, mut kept): (Vec<_>, Vec<_>) =
@@ -55,9 +55,9 @@ impl Down {
                 kept.push(job.name.clone());
             }
         }
-        kept.iter().for_each(|it| {
-            say(&format!("warning: the files lack {it}; --remove-orphans removes it"))
-        });
+        for it in kept {
+            say(&format!("warning: the files lack {it}; --remove-orphans removes it"));
+        }
         let mut code = ExitCode::SUCCESS;
         if !remove.is_empty() {
             let route = format!("groups{}?destroyVolumes={}", names.group(), self.volumes);

@@ -43,7 +43,9 @@ impl Stack {
             Ok(application) => application,
             Err(mut errors) if errors.len() == 1 => return Err(errors.remove(0).into()),
             Err(errors) => {
-                errors.iter().for_each(|it| say(&format!("error: {it}")));
+                for it in &errors {
+                    say(&format!("error: {it}"));
+                }
                 bail!("it has {} errors", errors.len());
             }
         };
