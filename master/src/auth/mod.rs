@@ -8,6 +8,7 @@ pub(crate) mod permissions;
 pub(crate) mod rate_limit;
 pub(crate) mod tokens;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
 use http::HeaderMap;
@@ -34,6 +35,8 @@ pub(crate) struct Access {
     strict_acls: grants::StrictAcls,
     is_managed: bool,
     accepts_unmanaged_agents: bool,
+    /// Whether the leader rejects this master as a node.
+    pub(crate) is_rejected_node: Arc<AtomicBool>,
 }
 
 /// Mesos's authentication realms.

@@ -127,6 +127,7 @@ async fn run_master(
     let modules = MasterModules::start(&config.modules)?;
     let access = node::access(&config, access.with_modules(&config.modules, &modules.all)?);
     access.warn_of_exposure();
+    let is_rejected = Arc::clone(&access.is_rejected_node);
     let reloads = Arc::clone(&security).watch();
     let identity = Identity::load_or_create(&config.work_dir).map_err(RunError::Journal)?;
     let (join_state, join_updates) = watch::channel(JoinState::Waiting(identity.clone()));
@@ -152,7 +153,7 @@ async fn run_master(
         services.clone(),
         threads.handle(),
     ));
-    let _node = node::spawn(&config, security, join_updates.clone());
+    let _node = node::spawn(&config, security, is_rejected, join_updates.clone());
     let result = tokio::select! {
         () = stop.cancelled() => Ok(()),
         () = reloads => Ok(()),

@@ -1,6 +1,7 @@
 //! Runs a master as a node: renews its certificate, and asks the leader to add it to the quorum.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use pki::NodeDir;
@@ -37,11 +38,13 @@ pub(super) fn access(config: &Flags, access: Access) -> Access {
 pub(super) fn spawn(
     config: &Flags,
     security: Arc<Security>,
+    is_rejected: Arc<AtomicBool>,
     join_state: watch::Receiver<JoinState>,
 ) -> Option<AbortOnDropHandle<()>> {
     let dir = NodeDir::new(config.options.node_dir.as_ref()?);
     let (own, joins, options) = (config.address(), config.join, security.connect_options());
-    let renewal = Renewal::new(dir, Arc::new(move || security.reload_certificates()));
+    let renewal = Renewal::new(dir, Arc::new(move || security.reload_certificates()))
+        .reporting_to(is_rejected);
     let masters = renewal.masters();
     Some(AbortOnDropHandle::new(tokio::spawn(async move {
         let joining = async {

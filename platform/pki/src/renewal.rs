@@ -1,6 +1,7 @@
 //! Keeps a daemon's certificate, trusted CAs and list of masters current, with one long poll to the leader.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -31,6 +32,7 @@ pub struct Renewal {
     loaded: (String, String),
     leader: Option<String>,
     seen: String,
+    is_rejected: Arc<AtomicBool>,
 }
 
 impl std::fmt::Debug for Renewal {
@@ -46,7 +48,14 @@ impl Renewal {
         let loaded = (dir.trusted().unwrap_or_default(), dir.certificate().unwrap_or_default());
         // The other daemon of this host may have replaced a file since it was loaded.
         reload();
-        Self { dir, reload, masters, loaded, leader: None, seen: String::new() }
+        let is_rejected = Arc::default();
+        Self { dir, reload, masters, loaded, leader: None, seen: String::new(), is_rejected }
+    }
+
+    /// Records in a flag whether the leader's latest response has rejected this node, as it does after its removal.
+    #[must_use]
+    pub fn reporting_to(self, is_rejected: Arc<AtomicBool>) -> Self {
+        Self { is_rejected, ..self }
     }
 
     /// Returns the masters' addresses, which follow changes of the quorum.
@@ -58,7 +67,11 @@ impl Renewal {
     pub async fn run(mut self) {
         let (mut unsettled, mut logged) = (0, String::new());
         loop {
-            match self.poll().await {
+            let result = self.poll().await;
+            if matches!(result, Ok(_) | Err(ClientError::Rejected(_))) {
+                self.is_rejected.store(result.is_err(), Ordering::Relaxed);
+            }
+            match result {
                 Ok(false) => (unsettled, logged) = (0, String::new()),
                 Ok(true) => unsettled += 1,
                 Err(error) => {

@@ -1,5 +1,7 @@
 //! Decides whether to serve a request, redirect it to the leader or return 503.
 
+use std::sync::atomic::Ordering;
+
 use http::Uri;
 
 use super::body::ApiError;
@@ -52,10 +54,17 @@ pub(crate) fn check_membership(master: &Master) -> Result<(), ApiError> {
         let status = master.journal.status();
         status.members.iter().any(|it| it.node == status.node)
     };
-    if matches!(master.leadership.now(), LeaderStatus::Leading(_)) || is_member() {
-        return Ok(());
+    let has_left = match master.leadership.now() {
+        LeaderStatus::Leading(_) => false,
+        // A follower does not always receive the entry that removes it, but the leader then rejects its node.
+        LeaderStatus::Electing if master.access.is_rejected_node.load(Ordering::Relaxed) => true,
+        _ => !is_member(),
+    };
+    if has_left {
+        let cause = "This master is not a member of the quorum; use another";
+        return Err(ApiError::Unavailable(cause.to_owned()));
     }
-    Err(ApiError::Unavailable("This master is not a member of the quorum; use another".to_owned()))
+    Ok(())
 }
 
 fn unavailable(leader_status: LeaderStatus) -> ApiError {
