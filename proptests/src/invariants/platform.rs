@@ -1,11 +1,11 @@
 //! The platform's state is consistent after every entry, and keeps what the masters have acknowledged.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use platform_state::Sealed;
 use scheduler_core::State;
-use scheduler_core::services::{host_owner, secrets};
+use scheduler_core::services::{host_owner, may_serve, secrets};
 
 use super::{Violation, require};
 
@@ -104,15 +104,22 @@ fn nodes(state: &platform_state::nodes::State) -> Result<(), String> {
     Ok(())
 }
 
+/// Groups that are not namespaces may share a host name, and a route stops being served when its group or the name's
+/// owner becomes a namespace.
 fn routes(state: &State) -> Result<(), String> {
-    let (ingress, mut served) = (&state.platform.ingress, BTreeSet::new());
+    let (platform, mut defined, mut groups) = (&state.platform, BTreeSet::new(), BTreeMap::new());
     for service in state.services.values().filter(|it| !it.is_removed) {
-        let owner = host_owner(&service.id);
+        let group = host_owner(&service.id);
         for route in &service.current.spec.template.routes {
             let host = route.host.as_str();
-            let is_own = ingress.hosts.get(host).is_some_and(|it| *it.namespace == *owner)
-                && ingress.foreign_owner(host, owner).is_none();
-            if !is_own || !served.insert((host, route.path.as_deref())) {
+            let is_shared_with_namespace = may_serve(state, &service.id, host) && {
+                let first: &str = groups.entry(host).or_insert(group);
+                first != group && [first, group].iter().any(|it| platform.namespaces.contains(it))
+            };
+            if is_shared_with_namespace
+                || !platform.ingress.hosts.contains_key(host)
+                || !defined.insert((host, route.path.as_deref()))
+            {
                 return Err(format!("{} serves {route:?}", service.id));
             }
         }
