@@ -94,7 +94,9 @@ class Cluster:
             reap()
             time.sleep(0.05)
         remove_cgroups(self.cgroups)
-        unmount_secrets(self.directory)
+        # A daemon's directory can itself be a mount, which belongs to the scenario.
+        for directory in glob.glob(f"{self.directory}/*"):
+            unmount_secrets(directory)
 
     def addresses(self):
         return [member["address"] for member in self.masters.values()]
