@@ -132,7 +132,7 @@ test("a phone shows every navigation link and the state column without scrolling
     await screenshot(`${view}-phone`);
     assert.equal(await page.evaluate("document.documentElement.scrollWidth"), PHONE.width, view);
     const links = await page.getByRole("navigation", { name: "Pages" }).getByRole("link").all();
-    assert.deepEqual(await Promise.all(links.map(fits)), Array(12).fill(true), view);
+    assert.deepEqual(await Promise.all(links.map(fits)), Array(13).fill(true), view);
     for (const heading of await page.getByRole("columnheader", { name: /^(State|Verdict)/ }).all()) assert(await fits(heading), view);
   }
 });
