@@ -160,6 +160,7 @@ SCENARIOS = {
     "load-balancing": load_balancing.run,
     "ingress": ingress.run,
     "ingress-local": ingress_local.run,
+    "compose": compose.run,
     "jobs": jobs.run,
     "preemption": jobs.run_preemption,
     "sessions": sessions.run,
@@ -195,7 +196,6 @@ SCENARIOS = {
 }
 # These are slow, or need root or software that CI does not install. They run only when named.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
-ON_REQUEST["compose"] = compose.run
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec}
