@@ -30,7 +30,7 @@ pub struct Methods {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Identity {
-    /// Absent if the cluster authenticates nobody.
+    /// Absent if the cluster has no authentication.
     pub principal: Option<String>,
     /// Whether the principal is an administrator.
     pub administrator: bool,

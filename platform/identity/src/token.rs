@@ -25,7 +25,7 @@ pub struct Bearer {
     pub(crate) secret: String,
 }
 
-/// Why a token authenticates nobody. The text names the remedy.
+/// Why a token is rejected. The text names the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// The text does not have the form of a token.

@@ -51,7 +51,7 @@ pub(crate) struct PortForward {
     #[arg(long, conflicts_with_all = ["host", "container"])]
     task: bool,
 
-    /// Local address to listen on; whoever can connect to it reaches the task
+    /// Local address to listen on; any client that can connect to it reaches the task
     #[arg(long, value_name = "IP", default_value_t = Ipv4Addr::LOCALHOST.into())]
     address: IpAddr,
 

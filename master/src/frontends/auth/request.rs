@@ -46,7 +46,7 @@ impl Sender {
         let principal = master.access.authenticate(Realm::Services, &parts.headers).await?;
         let principal = principal.ok_or_else(|| {
             ApiError::Conflict(
-                "this cluster authenticates nobody; create it with `mesolith init`, or start its masters with \
+                "this cluster has no authentication; create it with `mesolith init`, or start its masters with \
                  --authenticate-http-readwrite"
                     .into(),
             )

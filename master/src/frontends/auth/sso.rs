@@ -82,7 +82,7 @@ enum Outcome {
 pub(super) async fn step(call: &Call<'_>, step: &str) -> Result<Response<Body>, ApiError> {
     let sso = configured(call)?;
     if !call.master.access.requires(Realm::Services) {
-        return Err(ApiError::Conflict("this cluster authenticates nobody".into()));
+        return Err(ApiError::Conflict("this cluster has no authentication".into()));
     }
     let permit = tokio::time::timeout(QUEUE_TIMEOUT, EXCHANGES.acquire()).await;
     let _permit = permit.map_err(|_| {
