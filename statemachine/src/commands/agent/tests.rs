@@ -167,6 +167,22 @@ fn reregistration_sends_updates_only_for_unreachable_tasks() {
 }
 
 #[test]
+fn a_task_that_finished_while_unreachable_is_not_reconciled_as_gone() {
+    let (mut world, framework) = running(true);
+    world.disconnect(AGENT);
+    world.pass_ms(600_000);
+    let mut hello = reregistration(&mut world);
+    hello.tasks[0].state = TaskState::Finished;
+    world.must(hello);
+    world.sent();
+    let tasks = vec![crate::task::Question { task: "t".into(), agent: None }];
+    world.must(crate::task::Reconcile { framework, tasks });
+    assert_eq!(only(&mut world, framework).state, TaskState::Unreachable);
+    world.update(framework, "t", TaskState::Finished, 9).expect("accepted");
+    assert_eq!(only(&mut world, framework).state, TaskState::Finished);
+}
+
+#[test]
 fn an_agent_whose_resources_do_not_cover_its_tasks_is_rejected() {
     let (mut world, framework) = running(true);
     world.disconnect(AGENT);

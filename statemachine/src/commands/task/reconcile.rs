@@ -66,7 +66,13 @@ pub(crate) fn reconcile_task(
     }
     let agent = task.map(|task| task.agent.into()).or_else(|| question.agent.clone());
     let ours = agent.as_ref().and_then(NamedAgent::ours);
-    let (received, message, unreachable_at) = status_by_agent(state, ours);
+    let (received, message, unreachable_at) = match status_by_agent(state, ours) {
+        // The agent is back, and its update with the task's outcome is on its way.
+        (TaskState::Gone, ..) if task.is_some() => {
+            (TaskState::Unreachable, "Reconciliation: Task awaits its agent's update", None)
+        }
+        status => status,
+    };
     let received = if state.is_partition_aware(framework) { received } else { TaskState::Lost };
     let mut status = Status::by_master(received, Reason::RECONCILIATION, message, now);
     status.unreachable_at = unreachable_at;
