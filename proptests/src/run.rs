@@ -231,13 +231,13 @@ fn left_over(world: &World) -> String {
     });
     let agents: Vec<_> = agents.collect();
     format!(
-        "{} services, {} reservations, {} tasks, {} executors, {} offers; {}",
+        "{} services, {} tasks, {} executors, {} offers; {}; reservations: {:?}",
         world.env.oracle.services.state().services.len(),
-        reservations(state).count(),
         state.tasks.len(),
         state.executors.len(),
         state.offers.len(),
-        agents.join("; ")
+        agents.join("; "),
+        reservations(state).filter(|it| is_of_service(it)).collect::<Vec<_>>()
     )
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use statemachine::Time;
+
 use super::process::Process;
 use crate::invariants::{Violation, require};
 
@@ -9,9 +11,19 @@ use crate::invariants::{Violation, require};
 #[derive(Debug, Default)]
 pub(super) struct Images {
     /// The digests of each definition, by its service and the time at which the user wrote it.
-    served: BTreeMap<(String, u64), BTreeSet<String>>,
+    served: BTreeMap<(String, u64), Served>,
     /// The number of restarts that a user has requested for each service. Each may resolve the tag again.
     restarts: BTreeMap<String, usize>,
+}
+
+/// What one definition has served.
+#[derive(Debug)]
+struct Served {
+    /// The version of the secret with which it first served.
+    first_secret: Option<Time>,
+    /// The digests. A version that a new secret superseded before it served has no digest, so a rollback to it resolves the
+    /// tag again. Its digests are kept apart, by the version of its secret.
+    digests: BTreeMap<Option<Time>, BTreeSet<String>>,
 }
 
 impl Images {
@@ -24,8 +36,12 @@ impl Images {
         let (Some(digest), program) = (&process.start.digest, &process.start.program) else {
             return Ok(());
         };
-        let digests =
-            self.served.entry((program.workload.clone(), program.written_at)).or_default();
+        let served = self
+            .served
+            .entry((program.workload.clone(), program.written_at))
+            .or_insert_with(|| Served { first_secret: process.secret, digests: BTreeMap::new() });
+        let superseded = process.secret.filter(|it| Some(*it) < served.first_secret);
+        let digests = served.digests.entry(superseded).or_default();
         digests.insert(digest.clone());
         let restarts = self.restarts.get(&program.workload).copied().unwrap_or_default();
         require(
