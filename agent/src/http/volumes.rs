@@ -22,6 +22,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use nix::unistd::{Uid, User};
 use protocol::access::Action;
+use task_secrets::GroupVolume;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::{block_in_place, spawn_blocking};
@@ -39,6 +40,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// How long the rest of a rejected archive is read, so that its sender receives the response.
 const LINGER: Duration = Duration::from_secs(5);
+/// The maximum size of an archive for a group volume: 1 PiB.
+const GROUP_MEGABYTES_MAX: f64 = 1_073_741_824.0;
 const IN_USE: &str = "A task uses the volume";
 
 /// The volumes that are being exported or imported.
@@ -74,7 +77,13 @@ impl Transfer {
 
     fn is_used(&self, state: &State) -> bool {
         let tasks = state.tasks.values().filter(|it| !it.is_terminal());
-        let of_tasks = tasks.filter_map(|it| it.info.as_ref()).flat_map(|it| &it.resources);
+        let tasks = tasks.filter_map(|it| it.info.as_ref());
+        let mounts = tasks.clone().flat_map(|it| &it.container).flat_map(|it| &it.volumes);
+        let sources = mounts.filter_map(|it| it.source.as_ref()?.docker_volume.as_ref());
+        if sources.filter_map(GroupVolume::parse).any(|it| it.id == self.volume.id) {
+            return true;
+        }
+        let of_tasks = tasks.flat_map(|it| &it.resources);
         let executors = state.executors.values().filter(|it| !it.has_ended);
         let mut resources = of_tasks.chain(executors.flat_map(|it| &it.info.resources));
         resources.any(|it| it.disk.is_some() && Volume::of(it).as_ref() == Some(&self.volume))
@@ -193,7 +202,13 @@ fn extract(
     if !is_empty && query.get("replace") != Some("true") {
         return Err(reject(StatusCode::PRECONDITION_FAILED, "The volume is not empty"));
     }
-    let bytes_max = ((transfer.megabytes + 1.0) * f64::from(1 << 20)) as u64;
+    // The size of a group volume is no limit.
+    let megabytes = if GroupVolume::has_id(&transfer.volume.id) {
+        GROUP_MEGABYTES_MAX
+    } else {
+        transfer.megabytes
+    };
+    let bytes_max = ((megabytes + 1.0) * f64::from(1 << 20)) as u64;
     let mut staged = StagedImport::extract(&path, archive, bytes_max).map_err(|error| {
         let text = format!("The volume is unchanged: {}", error_chain(&error));
         Box::new(reply::bad_request(text))

@@ -136,6 +136,17 @@ impl Console {
     }
 }
 
+/// Forwards stdin, with its end, to a container whose output is read elsewhere.
+pub(super) async fn feed_stdin(
+    agent: &Containers,
+    container_id: ContainerId,
+) -> anyhow::Result<()> {
+    let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS);
+    std::thread::spawn(move || read(&sender, None, false, &CancellationToken::new()));
+    agent.feed(container_id, receiver).await?;
+    Ok(())
+}
+
 /// Forwards stdin until it ends. An attached task does not receive the end of file.
 fn read(
     sender: &mpsc::Sender<ProcessIo>,

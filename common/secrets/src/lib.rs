@@ -6,9 +6,11 @@
 #![forbid(unsafe_code)]
 
 mod cache;
+mod group_volume;
 mod reference;
 pub mod rpc;
 mod store;
 
+pub use group_volume::GroupVolume;
 pub use reference::Reference;
 pub use store::{Content, File, Store, StoreError};

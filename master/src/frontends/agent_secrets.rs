@@ -84,7 +84,9 @@ fn deliver(
             spec,
             (normalize(name), mount.mode.unwrap_or(Mount::SECRET_MODE)),
         ),
-        _ if mount.is_uploaded() => Ok(files(machines, mount, &request.wanted)),
+        MountSource::File(_) | MountSource::Directory(_) | MountSource::Group(_) => {
+            Ok(files(machines, mount, &request.wanted))
+        }
         _ => Err(denied()),
     }
 }
@@ -119,7 +121,7 @@ fn files(machines: &Machines, mount: &Mount, wanted: &[String]) -> Fetched {
         }
     });
     Fetched {
-        is_directory: matches!(mount.source, MountSource::Directory(_)),
+        is_directory: matches!(mount.source, MountSource::Directory(_) | MountSource::Group(_)),
         entries: entries.collect(),
     }
 }

@@ -79,6 +79,10 @@ impl Wire for BuiltinWire {
         scheduler_render::reservation_labels(framework, service, instance).into()
     }
 
+    fn volume_mount(&self, name: &str) -> Bytes {
+        scheduler_render::volume_mount(name).into()
+    }
+
     fn launch(&self, cluster: &State, launch: &Launch<'_>) -> Result<Operation, String> {
         let role = &launch.version.spec.needs.role;
         let operation = scheduler_render::instance(cluster, launch, |it| {

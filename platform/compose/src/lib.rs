@@ -20,4 +20,7 @@ pub mod yaml;
 
 pub use load::{Options, Project};
 pub use node::{Diagnostic, Node, Place, Value, plain_scalar};
-pub use translate::{Application, Kind, Names, OneOff, Secret, Source, Target, Upload, Workload};
+pub use translate::{
+    ANONYMOUS_SUFFIX, Application, BIND_SUFFIX, Kind, Names, OneOff, Secret, Source, Target,
+    Upload, Workload, volume_name,
+};

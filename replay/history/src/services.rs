@@ -59,7 +59,14 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .maybe("rollback_of", *rollback_of),
         Event::DeploymentAdvanced { deployment }
         | Event::CanariesPromoted { deployment, .. }
+        | Event::ServiceArchived { deployment, .. }
+        | Event::RolloutStarted { deployment, .. }
         | Event::RolloutFinished { deployment, .. } => it.text("deployment", deployment),
+        Event::ExitsChanged { exits, .. } => it
+            .text("task_id", &exits.task)
+            .number("succeeded", exits.succeeded)
+            .number("failed", exits.failed)
+            .number("retries", exits.retries),
         Event::RolloutProgressed { deployment, healthy, .. } => {
             it.text("deployment", deployment).number("healthy_instances", *healthy)
         }

@@ -233,6 +233,11 @@ fn authorize_use(context: Context<'_>, spec: &Spec) -> Result<(), Error> {
 fn authorize_definition(context: Context<'_>, spec: &Spec) -> Result<(), Error> {
     authorize_use(context, spec)?;
     check_root(context, spec)?;
+    if spec.template.has_group_volumes() {
+        for action in [Action::ReserveResources, Action::CreateVolumes] {
+            context.permissions.check(action, Some(&spec.needs.role)).map_err(Error::Forbidden)?;
+        }
+    }
     context.permissions.check_priority(spec.priority).map_err(Error::Forbidden)
 }
 

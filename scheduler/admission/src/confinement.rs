@@ -177,6 +177,7 @@ fn check_mount(namespace: &str, template: &Template, mount: &Mount) -> Result<()
             ))
         }
         MountSource::Volume(_)
+        | MountSource::Group(_)
         | MountSource::Scratch(_)
         | MountSource::File(_)
         | MountSource::Directory(_) => Ok(()),

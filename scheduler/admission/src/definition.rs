@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 pub use scheduler_core::model::Timetable;
 use scheduler_core::model::{self, Constraint, Field, Operator, Spec};
-use scheduler_core::template::{Placement, Rule, Seconds, Template, is_default};
+use scheduler_core::template::{Lifecycle, Placement, Rule, Seconds, Template, is_default};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +37,8 @@ pub struct ServiceDefinition {
     /// Stops the oldest instances first, instead of the youngest.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stops_oldest_first: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lifecycle: Lifecycle,
 }
 
 /// How a deployment replaces instances.
@@ -53,7 +55,7 @@ pub struct Update {
     pub minimum_ready: Option<Seconds>,
     /// A deployment without progress for this long fails.
     pub deadline: Option<Seconds>,
-    /// Rolls a failed deployment back. It requires a deadline.
+    /// Rolls a failed deployment back. It requires a deadline, or a restart policy that gives up.
     pub auto_rollback: bool,
     /// The delay between withdrawing an instance and killing it: by default 5 with ports, and otherwise 0. With
     /// routes it is the longest wait for the proxies to finish its requests, and 30 by default.

@@ -37,6 +37,7 @@ impl ServiceDefinition {
             },
             unreachable: Some(spec.unreachable.map_or(Unreachable::Keep, unreachable)),
             stops_oldest_first: spec.stops_oldest_first,
+            lifecycle: spec.lifecycle.clone(),
         }
     }
 }

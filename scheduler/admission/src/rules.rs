@@ -6,12 +6,14 @@ use std::collections::BTreeSet;
 
 use platform_state::secrets::is_digest;
 use scheduler_core::model::Path;
+use scheduler_core::services::DEPENDENCIES_MAX;
 use scheduler_core::template::{
-    Amount, Command, Container, Limit, Limits, MountSource, Network, PortReference, Probe, Runtime,
-    Template, Variable,
+    Amount, Command, Container, Lifecycle, Limit, Limits, MountSource, Network, PortReference,
+    Probe, Restart, Runtime, Template, Variable,
 };
 use task_checks::CHECKS_MAX;
 
+use crate::definition::Update;
 use crate::schema::ITEMS_MAX;
 
 /// The maximum number of containers in a pod.
@@ -142,14 +144,71 @@ fn check_routes(template: &Template, error: Errors<'_>) {
     }
 }
 
+fn is_plain(name: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&name.len())
+        && !name.starts_with('.')
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+}
+
+/// Checks that a service or job mounts only the volumes of its own group.
+pub(crate) fn check_group(name: &str, template: &Template, error: Errors<'_>) {
+    if !template.has_group_volumes() {
+        return;
+    }
+    let group = match name.strip_prefix('/') {
+        Some(path) => path.rsplit_once('/').map(|(it, _)| format!("/{it}")),
+        None => name.rsplit_once('.').map(|(it, _)| format!("/{}", it.replace('.', "/"))),
+    };
+    let group = group.filter(|it| it.parse::<Path>().is_ok_and(|path| path.as_str() == it));
+    if template.group_volumes().any(|it| Some(&it.group) != group.as_ref()) {
+        let cause = "a group volume must name the group of its service, such as /shop for /shop/db \
+                     and for the job shop.backup";
+        error("template", cause);
+    } else if !template.volumes.is_empty() {
+        error("template", "cannot have both group volumes and volumes of its own");
+    }
+}
+
+/// Checks the restart policy and the prerequisites of a service.
+pub(crate) fn check_lifecycle(
+    lifecycle: &Lifecycle,
+    template: &Template,
+    update: Update,
+    error: Errors<'_>,
+) {
+    let Lifecycle { restart, retries, step, waits_for, rollback: _ } = lifecycle;
+    if update.auto_rollback
+        && update.deadline.is_none()
+        && *restart != Restart::Never
+        && retries.is_none()
+    {
+        error("update/autoRollback", "requires a deadline");
+    }
+    if *restart != Restart::Always && (template.pod.is_some() || !template.volumes.is_empty()) {
+        error("lifecycle/restart", "must be always in a pod, and with volumes of its own");
+    }
+    if retries.is_some() && *restart != Restart::OnFailure {
+        error("lifecycle/retries", "requires the policy onFailure");
+    }
+    if *step && (*restart == Restart::Always || update.canaries > 0) {
+        error("lifecycle/step", "requires the policy onFailure or never, and no canaries");
+    }
+    if waits_for.len() > DEPENDENCIES_MAX || waits_for.iter().any(|it| !is_name(&it.service)) {
+        let cause = format!("must name at most {DEPENDENCIES_MAX} services, without their group");
+        error("lifecycle/waitsFor", &cause);
+    }
+}
+
+/// Returns whether a text is one segment of an id.
+fn is_name(text: &str) -> bool {
+    text.split('.').all(is_label)
+}
+
 fn check_volumes(template: &Template, error: Errors<'_>) {
     let mut names = BTreeSet::new();
     for (index, volume) in template.volumes.iter().enumerate() {
         let (name, field) = (&volume.name, format!("volumes({index})"));
-        let is_plain = (1..=NAME_BYTES_MAX).contains(&name.len())
-            && !name.starts_with('.')
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-        if !is_plain || !names.insert(name) {
+        if !is_plain(name) || !names.insert(name) {
             error(&field, "a persistent volume needs a unique, plain name such as \"data\"");
         }
         if [volume.size].iter().chain(&volume.max_size).any(|it| !(1..=VOLUME_MB_MAX).contains(it))
@@ -244,6 +303,20 @@ fn check_mounts(template: &Template, container: &Container, error: Errors<'_>) {
             MountSource::External(volume) if volume.driver.is_empty() => {
                 error(&field, "an external volume must name its driver");
             }
+            MountSource::Group(_) if !container.is_docker() || !mount.path.starts_with('/') => {
+                error(&field, "a group volume requires the runtime docker, and an absolute path");
+            }
+            MountSource::Group(it)
+                if !is_plain(&it.name) || !(1..=VOLUME_MB_MAX).contains(&it.size) =>
+            {
+                error(
+                    &field,
+                    "a group volume needs a plain name such as \"data\", and a size in MB",
+                );
+            }
+            MountSource::Group(it) if !it.seed.is_empty() && !it.no_copy => {
+                error(&field, "a seed requires noCopy");
+            }
             _ => {}
         }
     }
@@ -271,7 +344,11 @@ fn check_files(container: &Container, error: Errors<'_>) {
                 "a file must have a SHA-256 hash in lowercase hexadecimal, and a mode of at most 511 (0o777)",
             );
         }
-        let MountSource::Directory(files) = &mount.source else { continue };
+        let files = match &mount.source {
+            MountSource::Directory(files) => files,
+            MountSource::Group(volume) => &volume.seed,
+            _ => continue,
+        };
         let is_below_file =
             |path: &str| path.match_indices('/').any(|(end, _)| files.contains_key(&path[..end]));
         if files.len() > ITEMS_MAX || files.keys().any(|it| !is_relative(it) || is_below_file(it)) {

@@ -75,6 +75,7 @@ pub fn check_references(
                 let current = service.map(|it| &*it.current.spec);
                 check_secrets(context, &it.spec, current, !it.spec.definition.is_empty())?;
                 let earlier = service.into_iter().flat_map(|it| it.versions.values());
+                let earlier = earlier.chain(state.archive.get(&it.id).map(|it| &it.version));
                 check_files(context, &it.spec, earlier.map(|it| &*it.spec), is_dry_run)
             })
         }

@@ -81,9 +81,9 @@ fn treatment(service: &Service) -> Treatment {
     let version = service.target().unwrap_or(&service.current);
     if version.scale == Scale::PerAgent {
         Treatment::StopLast
-    } else if version.spec.needs.is_stateful() {
+    } else if version.spec.needs.is_stateful() || version.spec.template.has_group_volumes() {
         Treatment::Stop
-    } else if version.spec.is_exclusive {
+    } else if version.spec.is_exclusive || version.spec.lifecycle.step {
         Treatment::Restart
     } else {
         Treatment::Replace

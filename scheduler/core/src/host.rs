@@ -94,6 +94,9 @@ pub trait Wire: Debug + Sync {
     /// Encodes the labels that identify a stateful instance's reservation.
     fn reservation_labels(&self, framework: &str, service: &Path, instance: Uuid) -> Bytes;
 
+    /// Encodes the v1 `Volume` of a persistent volume with this name.
+    fn volume_mount(&self, name: &str) -> Bytes;
+
     /// Builds the LAUNCH or `LAUNCH_GROUP` of an instance, or returns why its definition is unusable.
     fn launch(
         &self,

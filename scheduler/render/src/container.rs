@@ -11,8 +11,10 @@ use scheduler_core::template::{
     CLUSTER_NETWORK, Command, ExternalVolume, Image, Ipc, IpcMode, Labels, Linux, Mount,
     MountSource, NamedNetwork, Network, Runtime, Seccomp, Template,
 };
+use scheduler_core::volumes::group_volume_on;
 use statemachine::Time;
-use task_secrets::Reference;
+use statemachine::agent::Agent;
+use task_secrets::{GroupVolume, Reference};
 
 use crate::ports::BoundPort;
 
@@ -29,6 +31,7 @@ pub(crate) struct Shared<'a> {
     pub(crate) ports: Vec<BoundPort<'a>>,
     /// Identifies the service or job on the cluster network.
     pub(crate) workload: String,
+    pub(crate) agent: Option<&'a Agent>,
 }
 
 impl Shared<'_> {
@@ -220,6 +223,13 @@ fn mount(shared: &Shared<'_>, Mount { path, source, read_only, mode: _ }: &Mount
             volume.set_mode(volume::Mode::Ro);
             rendered.set_type(source::Type::Secret);
             rendered.secret = Some(Reference::Mount(path).encode());
+        }
+        // The agent rejects a volume without an id.
+        MountSource::Group(it) => {
+            let id = shared.agent.and_then(|agent| group_volume_on(agent, it)?.volume_id());
+            let (role, id) = id.map_or(("", ""), |(role, id)| (&**role, &**id));
+            rendered.set_type(source::Type::DockerVolume);
+            rendered.docker_volume = Some(GroupVolume { role, id, no_copy: it.no_copy }.encode());
         }
         // The scheduler enforces `shared`.
         MountSource::External(ExternalVolume { name, driver, options, size, shared: _ }) => {

@@ -1,6 +1,7 @@
 //! The ids of tasks and instances, and the labels of reservations, in Marathon's form.
 
 use prost::Message;
+use protocol::v1;
 use scheduler_core::model::{Path, Uuid};
 
 /// Returns Marathon's id of an instance, such as `prod_web.instance-<uuid>`.
@@ -15,6 +16,12 @@ pub fn reservation_labels(framework: &str, service: &Path, instance: Uuid) -> Ve
         ("marathon_task_id".into(), instance_name(service, instance)),
     ];
     crate::container::labels(&labels.into()).unwrap_or_default().encode_to_vec()
+}
+
+/// Encodes the `Volume` of a persistent volume, which a task with that resource sees in its sandbox.
+pub fn volume_mount(name: &str) -> Vec<u8> {
+    let (mode, container_path) = (v1::volume::Mode::Rw as i32, name.to_owned());
+    v1::Volume { mode, container_path, ..v1::Volume::default() }.encode_to_vec()
 }
 
 /// Parses the service and instance that start a task id or an instance id.

@@ -28,6 +28,7 @@ pub fn instance(
         stored: &launch.version.spec.secrets,
         ports: bind(template, &instance.ports),
         workload: launch.service.to_string(),
+        agent: cluster.agents.get(&instance.agent).map(AsRef::as_ref),
     };
     let name = launch.service.segments().rev().collect::<Vec<_>>().join(".");
     let host = hostname(cluster, instance.agent);
@@ -90,6 +91,7 @@ pub fn attempt(
         stored: &launch.job.spec.task.secrets,
         ports: Vec::new(),
         workload: format!("job:{}", launch.job.name),
+        agent: cluster.agents.get(&attempt.agent).map(AsRef::as_ref),
     };
     let tasks = template.containers.iter().map(|container| {
         let mut generated = environment::common(hostname(cluster, attempt.agent), &attempt.task);

@@ -178,17 +178,20 @@ pub(crate) struct DockerSupport {
     pub(crate) flags: DockerFlags,
     pub(crate) user: DockerUser,
     pub(crate) volumes: DockerVolumes,
+    /// The persistent volumes, among which are the group volumes.
+    pub(crate) directories: Arc<VolumeDirectories>,
     /// Whether MESOS containers may use Docker volumes too.
     pub(crate) serves_mesos_volumes: bool,
 }
 
 impl DockerSupport {
-    fn new(config: &Config) -> Self {
+    fn new(config: &Config, directories: Arc<VolumeDirectories>) -> Self {
         let user = config.docker.docker_user.unwrap_or(DockerUser::Task);
         Self {
             flags: config.docker.clone(),
             user,
             volumes: DockerVolumes::new(config),
+            directories,
             serves_mesos_volumes: config.isolation.has_docker_volumes(),
         }
     }
@@ -267,8 +270,10 @@ impl Isolation {
         }
         let names: Vec<&str> = isolators.iter().map(|isolator| isolator.name()).collect();
         tracing::info!(isolators = names.join(","), "isolators enabled");
-        let docker =
-            context.enabled.contains(&IsolatorKind::FileSystem).then(|| DockerSupport::new(config));
+        let docker = context
+            .enabled
+            .contains(&IsolatorKind::FileSystem)
+            .then(|| DockerSupport::new(config, context.volumes.clone()));
         Ok(Self { isolators, optional: context.enabled, hidden, network, docker, mounts_error })
     }
 

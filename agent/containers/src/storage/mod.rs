@@ -5,5 +5,6 @@ pub(crate) mod confined_path;
 pub mod root_volumes;
 pub(crate) mod sandbox;
 pub mod secret_resolver;
+pub(crate) mod seed;
 pub mod volume_directories;
 pub mod volume_paths;

@@ -67,7 +67,7 @@ impl Restart {
         let own = deployed
             .services
             .iter()
-            .filter(|it| !self.services.is_empty() || !deployed.is_orphan(&it.id));
+            .filter(|it| !self.services.is_empty() || !(it.step || deployed.is_orphan(&it.id)));
         let submissions: Vec<_> = own
             .map(|it| Submission::new(Method::POST, format!("services{}/restart", it.id), &()))
             .collect();
@@ -79,6 +79,8 @@ impl Restart {
 }
 
 /// Undo the project's running deployment, or else its latest one, for all of its services
+///
+/// It restores removed services, and runs no step. Each further rollback goes one deployment further back.
 #[derive(Debug, Args)]
 pub(super) struct Rollback {
     /// Show what would change and whether it fits, and change nothing

@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::Args;
+use compose::{ANONYMOUS_SUFFIX, BIND_SUFFIX};
 use http::Method;
-use scheduler_api::types::{DefineGroup, ServiceState, VolumeState, Volumes, WipeVolumes};
+use scheduler_api::template::Template;
+use scheduler_api::types::{DefineGroup, ServiceState, Volume, VolumeState, Volumes, WipeVolumes};
 
-use super::project::ProjectFlags;
+use super::inspect::details;
+use super::project::{Deployed, ProjectFlags};
 use super::stack::delete_job;
 use super::up::Timeout;
 use crate::client::Leader;
@@ -21,7 +24,7 @@ pub(super) struct Down {
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
 
-    /// Also destroy their persistent volumes
+    /// Also destroy their named volumes; those that stand for local directories are kept
     #[arg(long, short)]
     volumes: bool,
 
@@ -40,7 +43,7 @@ impl Down {
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
         let deployed = flags.deployed(leader).await?.select(&self.services)?;
-        let names = &deployed.names;
+        let (names, mounted) = (&deployed.names, self.mounted(leader, &deployed).await?);
         let is_meant = |id: &str| match &self.services[..] {
             [] => self.remove_orphans || !deployed.is_orphan(id),
             selected => selected.iter().any(|it| names.service(it) == id || names.job(it) == id),
@@ -68,21 +71,65 @@ impl Down {
         } else if deployed.jobs.is_empty() {
             say(&format!("{} has no services to remove", names.group()));
         }
-        let Volumes { volumes } = leader.workloads("volumes").await?;
-        let retained =
-            volumes.into_iter().filter(|it| it.retained && it.state != VolumeState::Destroying);
-        let owners: BTreeSet<String> = retained
-            .map(|it| it.service)
-            .filter(|it| names.of_service(it).is_some() && is_meant(it))
-            .collect();
-        for id in owners {
-            if self.volumes {
-                let (path, body) = (format!("services{id}/wipe"), WipeVolumes { instance: None });
-                leader.change_workloads::<()>(Method::POST, &path, &body).await?;
-            } else {
-                say(&format!("the volumes of {id} are retained; `down -v` destroys them"));
-            }
+        if code == ExitCode::SUCCESS {
+            self.settle_volumes(leader, flags, &names.group(), mounted).await?;
         }
         Ok(code)
+    }
+
+    /// Returns the volumes that the selected services mount, or `None` if all services are meant.
+    async fn mounted(
+        &self,
+        leader: &Leader,
+        deployed: &Deployed,
+    ) -> anyhow::Result<Option<BTreeSet<String>>> {
+        if self.services.is_empty() {
+            return Ok(None);
+        }
+        let (services, jobs) = details(leader, deployed).await?;
+        let templates =
+            services.iter().map(|it| &it.template).chain(jobs.iter().map(|it| &it.template));
+        Ok(Some(templates.flat_map(Template::group_volumes).map(|it| it.name.clone()).collect()))
+    }
+
+    /// Destroys or names the volumes that nothing mounts any more. As in Docker, `-v` spares local directories, and
+    /// the volumes that the files lack.
+    async fn settle_volumes(
+        &self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+        group: &str,
+        mounted: Option<BTreeSet<String>>,
+    ) -> anyhow::Result<()> {
+        let (Volumes { volumes }, declared) =
+            (leader.workloads("volumes").await?, flags.volumes()?);
+        let is_meant = |it: &Volume| {
+            it.shared
+                && it.service == group
+                && it.state != VolumeState::Destroying
+                && mounted.as_ref().is_none_or(|all| all.contains(&it.name))
+        };
+        for Volume { name, instance, retained, .. } in volumes.into_iter().filter(is_meant) {
+            let is_declared = !name.ends_with(BIND_SUFFIX)
+                && (name.ends_with(ANONYMOUS_SUFFIX)
+                    || declared.as_ref().is_none_or(|all| all.contains(&name)));
+            if !retained {
+                say(&format!(
+                    "the volume '{name}' is kept, because another service or job mounts it"
+                ));
+            } else if !is_declared {
+                say(&format!(
+                    "the volume '{name}' is kept; `mesolith service wipe {group} {name}` destroys it"
+                ));
+            } else if self.volumes {
+                let (path, body) =
+                    (format!("services{group}/wipe"), WipeVolumes { instance: Some(instance) });
+                leader.change_workloads::<()>(Method::POST, &path, &body).await?;
+                say(&format!("the volume '{name}' is destroyed"));
+            } else {
+                say(&format!("the volume '{name}' is kept; `down -v` destroys it"));
+            }
+        }
+        Ok(())
     }
 }

@@ -40,7 +40,7 @@ struct Line {
     image: String,
     /// That of the service, or of the job's latest run.
     state: String,
-    /// The serving instances, or the tasks that have succeeded.
+    /// The instances that serve, and the instances and tasks that have succeeded.
     ready: usize,
     desired: usize,
     hosts: BTreeSet<String>,
@@ -67,7 +67,10 @@ impl Row for Line {
 }
 
 /// Reads the details of the services and jobs that still exist.
-async fn details(leader: &Leader, deployed: &Deployed) -> anyhow::Result<(Vec<Service>, Vec<Job>)> {
+pub(super) async fn details(
+    leader: &Leader,
+    deployed: &Deployed,
+) -> anyhow::Result<(Vec<Service>, Vec<Job>)> {
     let (mut services, mut jobs) = (Vec::new(), Vec::new());
     for it in &deployed.services {
         match leader.workloads(&format!("services{}", it.id)).await {
@@ -107,7 +110,7 @@ impl Ps {
                 service: deployed.names.of_service(&summary.id).unwrap_or_default().into(),
                 image: summary.image.unwrap_or_default(),
                 state: summary.state.to_string(),
-                ready: summary.serving,
+                ready: summary.serving + summary.completed,
                 desired: summary.desired,
                 hosts: instances.into_iter().map(|it| it.host).collect(),
                 ports: ports(&template),
@@ -137,7 +140,7 @@ impl Ps {
 
 /// Print the stdout and stderr of all instances, and of the latest run of each job
 ///
-/// A line on stderr names each task. For a service without instances, it prints the last task that failed.
+/// A line on stderr names each task. For a service without instances, it prints the last task that exited.
 #[derive(Debug, Args)]
 pub(super) struct Logs {
     /// Only these services

@@ -1,11 +1,13 @@
 //! `mesolith compose`: runs a Compose file on the cluster.
 
+mod attach;
 mod config;
 mod control;
 mod down;
 mod inspect;
 mod project;
 mod run;
+mod seeds;
 mod stack;
 mod up;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use compose::{Diagnostic, Names, Options, Project};
+use compose::{Diagnostic, Names, Options, Project, volume_name};
 use scheduler_api::types::{JobSummary, Jobs, ServiceSummary, Services};
 
 use crate::client::Leader;
@@ -91,6 +91,15 @@ impl ProjectFlags {
             _ => Project::load(&options).map(|it| (it.name, Some(it.service_names)))?,
         };
         Ok((Names::new(self.namespace.as_deref(), &name), declared))
+    }
+
+    /// Returns the names on the cluster of the volumes that the files declare, or `None` without a file.
+    pub(super) fn volumes(&self) -> anyhow::Result<Option<BTreeSet<String>>> {
+        if self.project_name.is_some() && self.files.is_empty() {
+            return Ok(None);
+        }
+        let project = Project::load(&self.options(&[])?)?;
+        Ok(Some(project.model.entries_of("volumes").map(|(it, _)| volume_name(it)).collect()))
     }
 
     pub(super) async fn deployed(&self, leader: &Leader) -> anyhow::Result<Deployed> {

@@ -1,23 +1,28 @@
 //! `mesolith compose run`: runs a command in a new container of a service.
 
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::Args;
-use compose::{Kind, OneOff, Target};
+use compose::{OneOff, Target};
 use uuid::Uuid;
 
+use super::attach;
 use super::project::ProjectFlags;
 use super::stack::{Stack, define_jobs, delete_job};
-use super::up::{Timeout, deploy_needs, run_step};
+use super::up::Timeout;
 use crate::client::Leader;
+use crate::exit;
+use crate::interrupt::Interrupts;
 use crate::say::say;
 use crate::verbs::definitions::pair;
 use crate::verbs::job;
 
 /// Run a command once in a new container of a service, after deploying its dependencies
 ///
-/// The command runs as a job, without stdin or a terminal, and its exit status becomes that of `run`.
+/// The command runs as a job, and its exit status becomes that of `run`. It gets stdin, and a TTY if stdin and stdout
+/// are terminals.
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct Run {
@@ -49,9 +54,17 @@ pub(super) struct Run {
     #[arg(long = "rm")]
     _remove: bool,
 
-    /// Has no effect: the command never has a terminal
-    #[arg(long = "no-tty", short = 'T')]
-    _no_tty: bool,
+    /// Do not allocate a TTY
+    #[arg(long, short = 'T', alias = "no-TTY")]
+    no_tty: bool,
+
+    /// Has no effect: stdin is always forwarded
+    #[arg(long = "interactive", short = 'i')]
+    _interactive: bool,
+
+    /// Has no effect: a terminal always gets a TTY
+    #[arg(long = "tty", short = 't')]
+    _tty: bool,
 
     #[command(flatten)]
     timeout: Timeout,
@@ -69,6 +82,8 @@ impl Run {
     ) -> anyhow::Result<ExitCode> {
         let (service, command) = self.words.split_first().context("no service is named")?;
         let project = flags.load(std::slice::from_ref(service))?;
+        let has_terminal =
+            !self.no_tty && !self.detach && io::stdin().is_terminal() && io::stdout().is_terminal();
         let one_off = OneOff {
             service: service.clone(),
             name: format!("{service}-run-{:.8}", Uuid::new_v4().to_string()),
@@ -78,6 +93,8 @@ impl Run {
             user: self.user,
             working_directory: self.workdir,
             skips_dependencies: self.no_deps,
+            has_input: !self.detach,
+            has_terminal,
         };
         let target = Target {
             namespace: flags.namespace.clone(),
@@ -85,22 +102,29 @@ impl Run {
             ..Target::default()
         };
         let stack = Stack::prepare(leader, &project, target).await?;
-        let (own, needed) = stack.workloads.split_last().context("the service does not exist")?;
+        let own = stack.workloads.last().context("the service does not exist")?;
         stack.validate(leader, &[]).await?;
         stack.store(leader).await?;
-        for step in needed.iter().filter(|it| it.kind == Kind::Step) {
-            run_step(leader, &stack, step, false, self.timeout).await?;
+        if !stack.plan(leader, &stack.services(), &[]).await?.services.is_empty() {
+            let code = stack.deploy(leader, &[], self.timeout.flags()).await?;
+            ensure!(
+                code == ExitCode::SUCCESS,
+                "the services that '{service}' depends on have failed"
+            );
         }
-        deploy_needs(leader, &stack, own, self.timeout).await?;
         define_jobs(leader, &[own], false).await?;
-        let code = job::start(leader, &own.id, "", self.detach).await?;
         if self.detach {
             say(&format!("the job is {}", own.id));
-            return Ok(code);
+            return job::start(leader, &own.id, "", true).await;
         }
+        let mut interrupts = Interrupts::new().context("cannot install signal handlers")?;
+        let code = tokio::select! {
+            code = attach::run(leader, &own.id, has_terminal) => code,
+            number = interrupts.next() => Ok((exit::SIGNALLED + number).into()),
+        };
         let status = exit_status(leader, &own.id).await?;
         delete_job(leader, &own.id).await?;
-        Ok(status.map_or(code, ExitCode::from))
+        Ok(status.map_or(code?, ExitCode::from))
     }
 }
 

@@ -6,12 +6,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{anyhow, bail};
-use compose::{Kind, Project, Secret, Source, Target, Workload};
+use compose::{Project, Secret, Source, Target, Workload};
 use http::Method;
 use scheduler_api::types::{JobChanges, Plan, Secrets, VolumeState, Volumes};
 use serde_json::{Value, json};
 
 use super::project::warn;
+use super::seeds::add_seeds;
 use crate::client::Leader;
 use crate::say::say;
 use crate::verbs::definitions::files::Files;
@@ -53,6 +54,9 @@ impl Stack {
         application.notes.iter().for_each(|it| say(&it.to_string()));
         let (mut workloads, mut files) = (application.workloads, Files::default());
         workloads.iter_mut().try_for_each(|it| add_uploads(it, &mut files))?;
+        for workload in workloads.iter_mut().filter(|it| !it.seeds.is_empty()) {
+            add_seeds(leader, (workload, &target.volumes), &mut files).await?;
+        }
         let secrets =
             application.secrets.into_iter().map(read_secret).collect::<anyhow::Result<_>>()?;
         let group = compose::Names::new(target.namespace.as_deref(), &project.name).group();
@@ -60,11 +64,11 @@ impl Stack {
     }
 
     pub(super) fn services(&self) -> Vec<&Workload> {
-        self.workloads.iter().filter(|it| it.kind == Kind::Service).collect()
+        self.workloads.iter().filter(|it| it.kind.is_service()).collect()
     }
 
     pub(super) fn jobs(&self) -> Vec<&Workload> {
-        self.workloads.iter().filter(|it| it.kind != Kind::Service).collect()
+        self.workloads.iter().filter(|it| !it.kind.is_service()).collect()
     }
 
     fn submission(&self, services: &[&Workload], remove: &[String]) -> Submission {
@@ -106,24 +110,20 @@ impl Stack {
             }
         }
         let (services, jobs): (Vec<&Workload>, Vec<&Workload>) =
-            workloads.iter().partition(|it| it.kind == Kind::Service);
+            workloads.iter().partition(|it| it.kind.is_service());
         let plan = self.plan(leader, &services, remove).await?;
         Ok((plan, define_jobs(leader, &jobs, true).await?))
     }
 
-    /// Deploys and waits, unless nothing would change. It supersedes a running deployment of the same services.
+    /// Deploys all services and waits. It supersedes a running deployment of the same services.
     pub(super) async fn deploy(
         &self,
         leader: &Leader,
-        services: &[&Workload],
         remove: &[String],
         wait: WaitFlags,
     ) -> anyhow::Result<ExitCode> {
-        if self.plan(leader, services, remove).await?.services.is_empty() {
-            return Ok(ExitCode::SUCCESS);
-        }
         let flags = DeployFlags { dry_run: false, force: true, wait };
-        flags.deploy(leader, &[self.submission(services, remove)]).await
+        flags.deploy(leader, &[self.submission(&self.services(), remove)]).await
     }
 
     /// Uploads the files and stores the secrets that differ. No service changes until it is deployed.

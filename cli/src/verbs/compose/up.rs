@@ -4,24 +4,23 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{bail, ensure};
+use anyhow::bail;
 use clap::Args;
-use compose::{Kind, Names, Target, Workload};
-use scheduler_api::types::{JobAction, RunState, ServiceState, Services};
+use compose::{Names, Target, Workload};
+use scheduler_api::types::{JobAction, ServiceState, Services};
 
 use super::inspect::Logs;
 use super::project::{Deployed, ProjectFlags};
 use super::stack::{Stack, define_jobs, delete_job};
 use crate::client::Leader;
 use crate::say::say;
-use crate::verbs::job;
 use crate::verbs::service::{WaitFlags, print_prediction};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Deploy the services that have changed, and then follow the logs
 ///
-/// It waits for the deployment, and supersedes a running one. Ctrl-C stops no service.
+/// It waits for the deployment, and supersedes a running one. After Ctrl-C, the deployment continues.
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct Up {
@@ -105,19 +104,18 @@ impl Up {
             plan = stack.plan(leader, &services, &old_services).await?;
             changes = define_jobs(leader, &jobs, true).await?;
         }
-        let is_changed = !plan.services.is_empty()
-            || changes.jobs.iter().any(|it| it.action != JobAction::Unchanged);
-        let has_run = run_steps(leader, &stack, is_changed, self.timeout).await?;
-        if is_changed {
-            let code = stack.deploy(leader, &services, &old_services, self.timeout.flags()).await?;
+        let changes_jobs = changes.jobs.iter().any(|it| it.action != JobAction::Unchanged);
+        if !plan.services.is_empty() {
+            let code = stack.deploy(leader, &old_services, self.timeout.flags()).await?;
             if code != ExitCode::SUCCESS {
                 return Ok(code);
             }
-            let scheduled: Vec<_> =
-                jobs.into_iter().filter(|it| it.kind == Kind::Scheduled).collect();
-            define_jobs(leader, &scheduled, false).await?;
-        } else if !has_run && old_jobs.is_empty() {
+        } else if !changes_jobs && old_jobs.is_empty() {
             say("no changes");
+        }
+        // A release that is rolled back must not replace the scheduled jobs.
+        if changes_jobs {
+            define_jobs(leader, &jobs, false).await?;
         }
         for name in old_jobs {
             delete_job(leader, &name).await?;
@@ -151,71 +149,6 @@ impl Up {
     }
 }
 
-/// Deploys the services that a job needs, and waits for them.
-pub(super) async fn deploy_needs(
-    leader: &Leader,
-    stack: &Stack,
-    job: &Workload,
-    timeout: Timeout,
-) -> anyhow::Result<()> {
-    let needed: Vec<_> =
-        stack.services().into_iter().filter(|it| job.needs.contains(&it.name)).collect();
-    let code = stack.deploy(leader, &needed, &[], timeout.flags()).await?;
-    ensure!(
-        code == ExitCode::SUCCESS,
-        "the services that '{}' depends on are not healthy",
-        job.name
-    );
-    Ok(())
-}
-
-/// Runs the steps that have not succeeded, or all of them after a change, and returns whether any ran.
-async fn run_steps(
-    leader: &Leader,
-    stack: &Stack,
-    is_changed: bool,
-    timeout: Timeout,
-) -> anyhow::Result<bool> {
-    let mut has_run = false;
-    for step in stack.workloads.iter().filter(|it| it.kind == Kind::Step) {
-        has_run |= run_step(leader, stack, step, is_changed, timeout).await?;
-    }
-    Ok(has_run)
-}
-
-/// Runs a step unless `is_due` is false and it has succeeded as it is defined, and returns whether it ran.
-pub(super) async fn run_step(
-    leader: &Leader,
-    stack: &Stack,
-    step: &Workload,
-    is_due: bool,
-    timeout: Timeout,
-) -> anyhow::Result<bool> {
-    if let Some(job) = job::find_if_any(leader, &step.id).await?
-        && let Some(latest) = job.summary.runs.iter().max_by_key(|it| it.number)
-    {
-        ensure!(
-            latest.ended_at.is_some(),
-            "'{}' is still running; wait, or run `mesolith job stop {}`",
-            step.name,
-            step.id
-        );
-        if !is_due && latest.state == RunState::Succeeded && latest.due >= job.defined_at {
-            return Ok(false);
-        }
-    }
-    deploy_needs(leader, stack, step, timeout).await?;
-    define_jobs(leader, &[step], false).await?;
-    say(&format!("running '{}'", step.name));
-    let code = job::start(leader, &step.id, "", false).await?;
-    ensure!(
-        code == ExitCode::SUCCESS,
-        "'{}' failed, so the remaining services are unchanged",
-        step.name
-    );
-    Ok(true)
-}
-
 async fn wait_until_healthy(
     leader: &Leader,
     wanted: &[&Workload],
@@ -225,7 +158,9 @@ async fn wait_until_healthy(
     loop {
         let Services { services } = leader.workloads("services").await?;
         let mut own = services.iter().filter(|service| wanted.iter().any(|it| it.id == service.id));
-        let Some(service) = own.find(|it| it.serving < it.desired) else { return Ok(()) };
+        let Some(service) = own.find(|it| it.serving + it.completed < it.desired) else {
+            return Ok(());
+        };
         if started.elapsed() >= timeout {
             bail!("{} is {}; see `mesolith service show {0}`", service.id, service.state);
         }

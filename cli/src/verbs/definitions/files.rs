@@ -41,6 +41,11 @@ impl Files {
         mount(inside, MountSource::File(self.insert(content)), Some(mode))
     }
 
+    /// Adds the files of another set.
+    pub(crate) fn append(&mut self, mut other: Self) {
+        self.0.append(&mut other.0);
+    }
+
     /// Returns whether there is nothing to upload.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -100,6 +100,7 @@ impl WaitFlags {
                 conclude(leader, &deployment, &printed).await;
                 return Ok(End::Ended(Box::new(deployment)));
             }
+            let pending: Vec<_> = pending.into_iter().filter(|it| !it.queued).collect();
             for service in &pending {
                 let line = progress(service, &deployment);
                 if shown.insert(service.id.clone(), line.clone()).as_ref() != Some(&line) {
@@ -182,9 +183,14 @@ async fn print_output(leader: &Leader, id: &str, deployment: &Deployment) {
 }
 
 fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
-    let mut line =
-        format!("{}: {}/{} updated and healthy", service.id, service.updated, service.desired);
+    let (id, desired) = (&service.id, service.desired);
+    let mut line = if service.step {
+        format!("{id}: {}/{desired} completed, {} running", service.completed, service.running)
+    } else {
+        format!("{id}: {}/{desired} updated and healthy", service.updated)
+    };
     let counts = [
+        (if service.step { 0 } else { service.completed }, "exited"),
         (service.staged, "staged"),
         (service.unhealthy, "unhealthy"),
         (service.stopping, "stopping"),

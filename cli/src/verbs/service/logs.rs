@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Print the stdout and stderr of all instances
 ///
-/// A line on stderr names each task. While no instance exists, it prints the last task that failed.
+/// A line on stderr names each task. While no instance exists, it prints the last task that exited.
 #[derive(Debug, Args)]
 pub(super) struct Logs {
     /// Id of a service or group
@@ -87,5 +87,10 @@ pub(crate) fn task_ids(service: &Service, wants_failed: bool) -> Vec<&str> {
     let started = tasks.filter(|it| it.state.as_deref() != Some("TASK_STAGING"));
     let ids: Vec<&str> = started.map(|it| it.id.as_str()).collect();
     let failed = service.summary.last_failure.iter().map(|it| it.task_id.as_str());
-    if wants_failed || ids.is_empty() { failed.collect() } else { ids }
+    match &service.summary.last_exit {
+        _ if wants_failed => failed.collect(),
+        _ if !ids.is_empty() => ids,
+        Some(task) => vec![task],
+        None => failed.collect(),
+    }
 }

@@ -1,6 +1,7 @@
 //! Reads documents, and follows their `include` and `extends`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::Path;
 
 use super::files::{self, parent};
@@ -27,6 +28,8 @@ pub(super) struct Scope {
 pub(super) struct Loader<'a> {
     options: &'a Options,
     pub(super) warnings: Vec<Diagnostic>,
+    /// If set, these texts by their paths stand for the whole filesystem.
+    pub(super) texts: Option<BTreeMap<&'static str, &'a str>>,
     /// The parsed files. Standard input can be read only once.
     parsed: BTreeMap<String, Vec<Node>>,
     /// The files whose `include` is being followed.
@@ -43,6 +46,7 @@ impl<'a> Loader<'a> {
         Self {
             options,
             warnings: Vec::new(),
+            texts: None,
             parsed: BTreeMap::new(),
             including: Vec::new(),
             reported: BTreeSet::new(),
@@ -59,8 +63,18 @@ impl<'a> Loader<'a> {
     }
 
     fn read(&self, path: &str, referrer: &Place) -> Result<String> {
-        files::read(path)
-            .map_err(|it| referrer.report(format!("cannot read {}: {it}", self.shown(path))))
+        let text = match self.texts.as_ref().map(|all| all.get(path)) {
+            None => files::read(path),
+            Some(Some(text)) => files::decode(text.as_bytes().to_vec()),
+            Some(None) => {
+                Err(io::Error::other("there are no local files; put everything into one"))
+            }
+        };
+        text.map_err(|it| referrer.report(format!("cannot read {}: {it}", self.shown(path))))
+    }
+
+    pub(super) fn is_file(&self, path: &str) -> bool {
+        self.texts.as_ref().map_or_else(|| Path::new(path).is_file(), |all| all.contains_key(path))
     }
 
     fn warn_of_unset(&mut self, names: BTreeSet<String>, place: &Place) {
@@ -97,8 +111,7 @@ impl<'a> Loader<'a> {
         let is_disabled =
             variables.get("COMPOSE_DISABLE_ENV_FILE").is_some_and(|it| it == "1" || it == "true");
         let default = Some(format!("{directory}/.env"));
-        let default =
-            default.filter(|it| files.is_empty() && !is_disabled && Path::new(it).is_file());
+        let default = default.filter(|it| files.is_empty() && !is_disabled && self.is_file(it));
         let mut found = Variables::new();
         for path in files.iter().chain(&default) {
             self.env_file(

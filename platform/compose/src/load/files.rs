@@ -12,6 +12,11 @@ pub(super) fn read(path: &str) -> io::Result<String> {
         if path == "-" { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
     let mut bytes = Vec::new();
     source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    decode(bytes)
+}
+
+/// Returns the text of a file's content.
+pub(super) fn decode(bytes: Vec<u8>) -> io::Result<String> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other(format!("it exceeds {} MiB", FILE_BYTES_MAX >> 20)));
     }

@@ -24,6 +24,9 @@ const OVERRIDE_NAMES: [&str; 4] = [
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 ];
+/// The paths of the texts of a project without files.
+const TEXT_PATH: &str = "/compose.yaml";
+const VARIABLES_PATH: &str = "/.env";
 const SECTIONS: [&str; 4] = ["networks", "volumes", "secrets", "configs"];
 
 /// The flags that select a project, and the environment of the command.
@@ -57,16 +60,42 @@ pub struct Project {
     /// The environment, with the variables of `.env`.
     pub variables: BTreeMap<String, String>,
     pub warnings: Vec<Diagnostic>,
+    /// Whether it came from a text, so that no path in it may be read.
+    pub(crate) is_self_contained: bool,
 }
 
 impl Project {
     /// Loads a project. It only reads files.
     pub fn load(options: &Options) -> Result<Self, Diagnostic> {
         let mut loader = Loader::new(options);
-        let (files, mut scope) = locate(&mut loader, options)?;
-        let name = project_name(&mut loader, options, &files, &scope)?;
+        let (files, scope) = locate(&mut loader, options)?;
+        Self::read(loader, options, &files, scope)
+    }
+
+    /// Loads a project from one text, with `variables` in the syntax of `.env`. Neither this nor the translation reads
+    /// a file or the environment.
+    pub fn from_text(
+        text: &str,
+        name: Option<String>,
+        variables: &str,
+    ) -> Result<Self, Diagnostic> {
+        let options = Options { name, ..Options::default() };
+        let mut loader = Loader::new(&options);
+        loader.texts = Some([(TEXT_PATH, text), (VARIABLES_PATH, variables)].into());
+        let mut scope = Scope { directory: "/".into(), variables: Variables::new() };
+        loader.add_variables(&mut scope.variables, &[VARIABLES_PATH.into()], "/")?;
+        Self::read(loader, &options, &[TEXT_PATH.into()], scope)
+    }
+
+    fn read(
+        mut loader: Loader<'_>,
+        options: &Options,
+        files: &[String],
+        mut scope: Scope,
+    ) -> Result<Self> {
+        let name = project_name(&mut loader, options, files, &scope)?;
         scope.variables.insert("COMPOSE_PROJECT_NAME".into(), name.clone());
-        let mut model = loader.project(&files, &scope)?;
+        let mut model = loader.project(files, &scope)?;
         complete(&mut model, PROJECT)?;
         *model.entry("name") = model.place.text(&name);
         normalize::normalize(&mut model, &scope.variables);
@@ -80,7 +109,8 @@ impl Project {
         remove_unused(&mut model);
         complete(&mut model, PROJECT)?;
         let Scope { directory, variables } = scope;
-        Ok(Self { name, directory, model, service_names, variables, warnings: loader.warnings })
+        let (is_self_contained, warnings) = (loader.texts.is_some(), loader.warnings);
+        Ok(Self { name, directory, model, service_names, variables, warnings, is_self_contained })
     }
 
     /// Returns what `docker compose config --format json` prints.
@@ -164,7 +194,9 @@ fn project_name(
     let declared = loader.declared_name(files, &scope.variables)?;
     let candidates = [&declared, scope.directory.rsplit('/').next().unwrap_or_default()];
     let name = candidates.into_iter().map(normalize).find(|it| !it.is_empty());
-    name.ok_or_else(|| Diagnostic::general("the directory gives the project no name; pass -p NAME"))
+    name.ok_or_else(|| {
+        Diagnostic::general("the project has no name; add the key `name`, or pass -p NAME")
+    })
 }
 
 /// Removes the services whose profiles are not active.

@@ -1,7 +1,5 @@
 //! Makes explicit what a project implies: names, the default network, dependencies and inherited variables.
 
-use std::path::Path;
-
 use super::SECTIONS;
 use super::documents::Loader;
 use crate::node::{Node, Result, Value};
@@ -118,7 +116,7 @@ pub(super) fn read_files(
             let mut found = Variables::new();
             for file in files.items() {
                 let path = file.str_of("path");
-                if file.get("required").is_none() || Path::new(path).exists() {
+                if file.get("required").is_none() || loader.is_file(path) {
                     loader.env_file(
                         (path, &file.place),
                         file.get("format").is_some(),

@@ -10,7 +10,7 @@ pub struct Target {
     /// All enabled services if empty.
     pub services: Vec<String>,
     pub one_off: Option<OneOff>,
-    /// The persistent volumes that exist, each as the id of its service and its name.
+    /// The persistent volumes that exist, each as the id of its group or service and its name.
     pub volumes: Vec<(String, String)>,
 }
 
@@ -26,6 +26,9 @@ pub struct OneOff {
     pub user: Option<String>,
     pub working_directory: Option<String>,
     pub skips_dependencies: bool,
+    /// Whether its stdin stays open for a client.
+    pub has_input: bool,
+    pub has_terminal: bool,
 }
 
 /// A translated project.
@@ -51,18 +54,27 @@ pub struct Workload {
     /// A service or job of the typed API, without the mounts of `uploads`.
     pub definition: serde_json::Value,
     pub uploads: Vec<Upload>,
-    /// The names of its direct and indirect dependencies.
-    pub needs: Vec<String>,
+    /// The local directories that its new volumes start with. `definition` has their mounts, without the files.
+    pub seeds: Vec<Upload>,
 }
 
 /// How a [`Workload`] runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Service,
-    /// A job that must succeed before the workloads that need it are deployed.
+    /// A service that runs once in each deployment, and must succeed.
     Step,
     /// A job with a schedule.
     Scheduled,
+    /// The job of a [`OneOff`].
+    Run,
+}
+
+impl Kind {
+    /// Returns whether the definition is that of a service, and not of a job.
+    pub fn is_service(self) -> bool {
+        matches!(self, Self::Service | Self::Step)
+    }
 }
 
 /// Content that is mounted read-only.

@@ -20,6 +20,8 @@ pub(super) struct Context<'a> {
     pub(super) services: BTreeMap<&'a str, &'a Node>,
     pub(super) secrets: BTreeMap<String, Secret>,
     pub(super) notes: Vec<Diagnostic>,
+    /// The source in the files of each group volume.
+    pub(super) volumes: BTreeMap<String, String>,
     /// The services whose success another one waits for.
     steps: BTreeSet<&'a str>,
     errors: Vec<Diagnostic>,
@@ -39,6 +41,9 @@ pub(super) struct Draft<'a> {
     pub(super) parameters: Vec<(&'static str, String)>,
     pub(super) mounts: Vec<Value>,
     pub(super) uploads: Vec<Upload>,
+    pub(super) seeds: Vec<Upload>,
+    /// Whether its only instance writes to a group volume.
+    pub(super) has_data: bool,
     /// Whether an old and a new instance would compete for files or ports of the host.
     pub(super) is_exclusive: bool,
 }
@@ -57,6 +62,7 @@ impl<'a> Context<'a> {
             services,
             secrets: BTreeMap::new(),
             notes: Vec::new(),
+            volumes: BTreeMap::new(),
             errors: Vec::new(),
             warnings: Vec::new(),
         }
@@ -125,10 +131,18 @@ impl<'a> Context<'a> {
         self.project.model.get(section)?.get(name)
     }
 
+    /// Returns whether the project has a group volume on the cluster.
+    pub(super) fn has_volume(&self, name: &str) -> bool {
+        let group = self.names.group();
+        self.target.volumes.iter().any(|(owner, it)| *owner == group && it == name)
+    }
+
     pub(super) fn kind(&self, name: &str) -> Kind {
         let Some(service) = self.services.get(name) else { return Kind::Service };
         let setting = |key| service.get(EXTENSION).and_then(|it| it.get(key));
-        if setting("schedule").is_some() {
+        if self.target.one_off.as_ref().is_some_and(|it| it.name == name) {
+            Kind::Run
+        } else if setting("schedule").is_some() {
             Kind::Scheduled
         } else if self.steps.contains(name)
             || setting("job").is_some_and(|it| it.as_str() == "true")
@@ -191,6 +205,8 @@ impl<'a> Draft<'a> {
             parameters: Vec::new(),
             mounts: Vec::new(),
             uploads: Vec::new(),
+            seeds: Vec::new(),
+            has_data: false,
             is_exclusive: false,
         }
     }
@@ -215,10 +231,6 @@ impl<'a> Draft<'a> {
 
     pub(super) fn is_global(&self) -> bool {
         self.deployed(&["mode"]).is_some_and(|it| it.as_str() == "global")
-    }
-
-    pub(super) fn is_stateful(&self) -> bool {
-        self.definition["template"]["volumes"].is_array()
     }
 
     pub(super) fn constrain(&mut self, field: &str, operator: &str, value: &str) {

@@ -1,9 +1,9 @@
-//! Translates health checks, dependencies, restart policies, placement and update settings.
+//! Translates health checks, placement and update settings.
 
 use serde_json::json;
 
 use super::application::Kind;
-use super::context::{Context, Draft, EXTENSION, number, seconds};
+use super::context::{Context, Draft, number, seconds};
 use crate::node::Node;
 
 /// Docker's default interval and timeout of a health check.
@@ -12,14 +12,10 @@ const CHECK_SECONDS: f64 = 30.0;
 const STARTUP_SECONDS: f64 = 300.0;
 /// The time that an update with `failure_action` has to pull an image and start an instance.
 const DEADLINE_SECONDS: f64 = 60.0;
-/// The retries of a job whose restart policy names no number.
-const RETRIES: u32 = 10;
 
 pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     draft.take("deploy");
     draft.take("scale");
-    dependencies(context, draft);
-    restart(context, draft);
     placement(context, draft);
     let modes =
         ["replicated", "replicated-job", if draft.kind == Kind::Service { "global" } else { "" }];
@@ -29,15 +25,13 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     if let Some(it) = draft.deployed(&["endpoint_mode"]).filter(|it| it.as_str() != "vip") {
         context.warn(it, format!("ignored: tasks.{} resolves to the instances", draft.name));
     }
-    if let Some(it) = draft.deployed(&["rollback_config"]) {
-        context
-            .warn(it, "ignored: a rollback uses the update_config of the version that it restores");
-    }
     let check = draft.take("healthcheck").filter(|it| !is_disabled(it));
     if draft.kind != Kind::Service {
-        draft.definition["count"] = draft.instances().into();
-        for it in check.into_iter().chain(draft.deployed(&["update_config"])) {
-            context.warn(it, "ignored: the service runs as a job; remove it");
+        let key = if draft.kind.is_service() { "instances" } else { "count" };
+        draft.definition[key] = draft.instances().into();
+        let config = draft.deployed(&["update_config"]).filter(|_| draft.kind != Kind::Step);
+        for it in check.into_iter().chain(config) {
+            context.warn(it, "ignored: the service runs to completion; remove it");
         }
         return;
     }
@@ -73,7 +67,7 @@ fn health_check(context: &mut Context<'_>, draft: &mut Draft<'_>, check: &Node) 
     let retries = check.str_of("retries").parse::<u32>().ok().filter(|it| *it > 0).unwrap_or(3);
     context.ignore(check, &["start_interval"], "the check always runs at `interval`; shorten that");
     // Killing a database would only start its recovery again.
-    let (grace, failures) = if draft.is_stateful() || draft.is_exclusive {
+    let (grace, failures) = if draft.has_data || draft.is_exclusive {
         (start, 0)
     } else {
         (start.max(STARTUP_SECONDS), retries)
@@ -87,55 +81,6 @@ fn health_check(context: &mut Context<'_>, draft: &mut Draft<'_>, check: &Node) 
         "maxFailures": failures,
     }]);
     start + interval * f64::from(retries)
-}
-
-fn dependencies<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
-    for (name, it) in draft.take("depends_on").into_iter().flat_map(Node::entries) {
-        let Some(&other) = context.services.get(name) else { continue };
-        let has_check =
-            other.get("healthcheck").is_some_and(|it| it.get("test").is_some() && !is_disabled(it));
-        if context.kind(name) == Kind::Scheduled {
-            context.error(it, "nothing can wait for a scheduled job; remove the dependency");
-        } else if it.str_of("condition") == "service_healthy" && !has_check {
-            context.warn(
-                it,
-                format!("it waits only until '{name}' runs; give that service a `healthcheck`"),
-            );
-        }
-        // A link implies the key.
-        if draft.node.get("links").is_none() {
-            context.ignore(it, &["restart"], "the dependency keeps its address when it restarts");
-        }
-    }
-}
-
-fn restart<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
-    let (short, long) = (draft.take("restart"), draft.deployed(&["restart_policy"]));
-    let (condition, attempts) = match (long, short.map_or("", Node::as_str)) {
-        (Some(it), _) => {
-            (it.get("condition").map_or("any", Node::as_str), it.str_of("max_attempts"))
-        }
-        (None, text) => text.split_once(':').unwrap_or((text, "")),
-    };
-    let Some(node) = long.or(short) else { return };
-    let delay = seconds(node.str_of("delay"));
-    context.ignore(node, &["window"], "the delay between restarts grows instead");
-    match (draft.kind, condition) {
-        (Kind::Service, "any" | "always" | "unless-stopped") if attempts.is_empty() => {}
-        (Kind::Service, "any" | "no" | "none" | "on-failure") => context.warn(
-            node,
-            format!("a service restarts whenever it exits; to run it once, set `job: true` in {EXTENSION}"),
-        ),
-        (_, "no" | "none") => {}
-        (_, "any" | "always" | "unless-stopped" | "on-failure") => {
-            draft.definition["retries"] = attempts.parse().unwrap_or(RETRIES).into();
-            draft.definition["retryDelay"] = delay.unwrap_or(1.0).into();
-        }
-        _ => context.error(node, "expected no, always, unless-stopped or on-failure"),
-    }
-    if let Some(delay) = delay.filter(|_| draft.kind == Kind::Service) {
-        draft.definition["backoff"] = json!({"initial": delay, "maximum": delay.max(300.0)});
-    }
 }
 
 fn placement<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
@@ -185,12 +130,15 @@ fn update<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, startup: f64) {
     let config = draft.deployed(&["update_config"]);
     let get = |key: &str| config?.get(key);
     let count = f64::from(draft.instances().max(1));
-    let must_stop = draft.is_stateful() || draft.is_exclusive;
+    let must_stop = draft.has_data || draft.is_exclusive;
     let order = get("order").map(|it| (it, it.as_str() == "stop-first"));
-    if let Some((it, false)) = order.filter(|_| draft.is_stateful()) {
-        context.warn(it, "ignored: an instance with a volume stops before its successor starts");
+    if let Some((it, false)) = order.filter(|_| draft.has_data) {
+        context.warn(
+            it,
+            "ignored: the only instance with a volume stops before its successor starts; run two",
+        );
     }
-    let stops_first = draft.is_stateful() || order.map_or(must_stop, |(_, it)| it);
+    let stops_first = draft.has_data || order.map_or(must_stop, |(_, it)| it);
     let default = if stops_first || config.is_some() { 1.0 } else { count };
     let batch = get("parallelism").map_or(default, number);
     let share = if batch > 0.0 { (batch / count).min(1.0) } else { 1.0 };

@@ -8,12 +8,17 @@ use crate::node::Node;
 
 const OF_SERVICES: [&str; 7] =
     ["allow", "canaries", "constraints", "deadline", "ingress", "job", "priority"];
+const OF_STEPS: [&str; 4] = ["constraints", "deadline", "job", "priority"];
 const OF_JOBS: [&str; 5] = ["constraints", "job", "priority", "schedule", "time_zone"];
 const OF_ROUTES: [&str; 7] =
     ["allow_http", "canary_percent", "host", "path", "port", "protocol", "strip_prefix"];
 
 pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
-    let keys = if draft.kind == Kind::Service { &OF_SERVICES[..] } else { &OF_JOBS[..] };
+    let keys = match draft.kind {
+        Kind::Service => &OF_SERVICES[..],
+        Kind::Step => &OF_STEPS[..],
+        Kind::Scheduled | Kind::Run => &OF_JOBS[..],
+    };
     let Some(extension) = context.extension(draft.node, keys) else { return };
     let own = Some(extension);
     context.flag(own, "job");

@@ -4,19 +4,22 @@ mod application;
 mod context;
 mod deploy;
 mod extension;
+mod lifecycle;
 mod mounts;
 mod names;
 mod network;
 mod process;
 mod resources;
+mod volumes;
+mod volumes_from;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde_json::json;
 
 pub use self::application::{Application, Kind, OneOff, Secret, Source, Target, Upload, Workload};
 use self::context::{Context, Draft};
-pub use self::names::Names;
+pub use self::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, Names, volume_name};
 use crate::load::Project;
 use crate::node::{Diagnostic, Node};
 
@@ -24,7 +27,7 @@ use crate::node::{Diagnostic, Node};
 type Part = for<'a> fn(&mut Context<'a>, &mut Draft<'a>);
 
 /// A later part may depend on what an earlier one has set.
-const PARTS: [Part; 9] = [
+const PARTS: [Part; 10] = [
     process::image,
     process::command,
     process::settings,
@@ -33,6 +36,7 @@ const PARTS: [Part; 9] = [
     network::translate,
     resources::translate,
     deploy::translate,
+    lifecycle::translate,
     extension::translate,
 ];
 
@@ -40,6 +44,7 @@ impl Project {
     /// Translates the selected services and their dependencies. It reads no file's content.
     pub fn translate(&self, target: &Target) -> Result<Application, Vec<Diagnostic>> {
         let mut model = self.model.clone();
+        volumes_from::expand(&mut model);
         if let Some(run) = &target.one_off {
             add_one_off(&mut model, run);
         }
@@ -75,7 +80,9 @@ fn add_one_off(model: &mut Node, run: &OneOff) {
     }
     let extension = copy.entry(context::EXTENSION).make_map();
     extension.retain(|key, _| key == "constraints" || key == "priority");
-    extension.insert("job".into(), place.plain(true));
+    for (key, is_set) in [("stdin_open", run.has_input), ("tty", run.has_terminal)] {
+        copy.make_map().extend(is_set.then(|| (key.to_owned(), place.plain(true))));
+    }
     let list = |all: &[String]| place.list(all.iter().map(|it| place.text(it)));
     if let Some(entrypoint) = &run.entrypoint {
         *copy.entry("entrypoint") = list(std::slice::from_ref(entrypoint));
@@ -103,21 +110,13 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
     for (key, it) in std::mem::take(&mut draft.keys) {
         process::report_remaining(context, key, it);
     }
-    let Draft { kind, mut definition, mut container, parameters, mounts, uploads, .. } = draft;
+    let Draft { kind, mut definition, mut container, parameters, mounts, uploads, seeds, .. } =
+        draft;
     let parameter = |(key, value): (&str, String)| json!({"key": key, "value": value});
     container["image"]["parameters"] = parameters.into_iter().map(parameter).collect();
     container["mounts"] = mounts.into();
     definition["template"]["containers"] = json!([container]);
-    let needs: Vec<&str> =
-        context.in_order(&[name.to_owned()]).into_iter().filter(|it| *it != name).collect();
-    let id =
-        if kind == Kind::Service { context.names.service(name) } else { context.names.job(name) };
-    if kind == Kind::Service {
-        let services = needs.iter().filter(|it| context.kind(it) == Kind::Service);
-        definition["dependencies"] =
-            json!(services.map(|it| context.names.service(it)).collect::<BTreeSet<_>>());
-    }
-    definition[if kind == Kind::Service { "id" } else { "name" }] = id.as_str().into();
-    let needs = needs.into_iter().map(Into::into).collect();
-    Workload { name: name.into(), id, place: node.place.clone(), kind, definition, uploads, needs }
+    let id = if kind.is_service() { context.names.service(name) } else { context.names.job(name) };
+    definition[if kind.is_service() { "id" } else { "name" }] = id.as_str().into();
+    Workload { name: name.into(), id, place: node.place.clone(), kind, definition, uploads, seeds }
 }

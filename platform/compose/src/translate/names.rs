@@ -3,6 +3,19 @@
 /// The names that routes use after a service's id.
 const RESERVED: [&str; 3] = ["restart", "tasks", "versions"];
 
+const VOLUME_NAME_BYTES_MAX: usize = 63;
+/// Ends the name of a volume that stands for a local directory.
+pub const BIND_SUFFIX: &str = ".bind";
+/// Ends the name of an anonymous volume that `volumes_from` shares.
+pub const ANONYMOUS_SUFFIX: &str = ".anonymous";
+
+/// Derives the name of a volume on the cluster from a text, such as its key. It keeps the end of a long one.
+pub fn volume_name(text: &str) -> String {
+    let name = text.replace(|it: char| !it.is_ascii_alphanumeric() && !"_.".contains(it), "-");
+    let name = name[name.len().saturating_sub(VOLUME_NAME_BYTES_MAX)..].trim_matches(['.', '-']);
+    if name.is_empty() { "volume".into() } else { name.into() }
+}
+
 /// Derives names from the path of a project's group.
 #[derive(Clone, Debug)]
 pub struct Names {
@@ -58,7 +71,7 @@ impl Names {
         format!("{}/{name}", self.segments.join("/"))
     }
 
-    /// Returns the name of a volume that is no persistent volume.
+    /// Returns the name of a volume that is no group volume.
     pub(super) fn volume(&self, name: &str) -> String {
         format!("{}_{name}", self.segments.join("_"))
     }

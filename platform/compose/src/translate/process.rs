@@ -165,8 +165,11 @@ pub(super) fn report_remaining(context: &mut Context<'_>, key: &str, node: &Node
         ("use_api_socket", _) => {
             context.error(node, "the cluster has no Docker daemon; remove the service");
         }
-        ("volumes_from", _) => {
-            context.error(node, "not supported; mount the same named volumes instead");
+        ("post_start" | "pre_stop", _) => {
+            context.error(
+                node,
+                "hooks are not supported; run the command in the service's entrypoint",
+            );
         }
         ("pre_start", _) => {
             context.error(node, "not supported; depend on a service that completes instead");

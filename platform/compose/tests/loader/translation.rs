@@ -56,8 +56,8 @@ fn names_networks_and_ports_reach_the_cluster_network() {
     let Application { workloads, warnings, .. } = translate(text, &target).expect("valid");
     let [db, web] = [0, 1].map(|it| &workloads[it].definition);
     assert_eq!(
-        (&db["id"], &web["dependencies"]),
-        (&json!("/team/shop/my-db"), &json!(["/team/shop/my-db"]))
+        (&db["id"], &web["lifecycle"]["waitsFor"]),
+        (&json!("/team/shop/my-db"), &json!([{"service": "my-db", "until": "started"}]))
     );
     let published = json!([{"port": 1, "target": 2, "protocol": "udp", "loopback": true}]);
     let expected =
@@ -106,57 +106,113 @@ fn a_local_mount_is_uploaded_unless_it_holds_data() {
         let Application { workloads, notes, .. } =
             web(&format!("volumes:\n- {mount}")).expect("valid");
         assert_eq!(workloads[0].uploads.len(), usize::from(is_upload), "{mount}");
-        assert_eq!(workloads[0].definition["template"]["volumes"].is_null(), is_upload, "{mount}");
+        assert_eq!(volume(&workloads[0].definition).is_null(), is_upload, "{mount}");
+        assert_eq!(workloads[0].seeds.is_empty(), is_upload || mount.contains("absent"), "{mount}");
         assert_eq!(notes[0].message.contains("uploaded"), is_upload, "{mount}");
     }
 }
 
+fn volume(definition: &Value) -> &Value {
+    &definition["template"]["containers"][0]["mounts"][0]["source"]["group"]
+}
+
 #[test]
 fn existing_data_is_never_replaced_by_an_upload_or_an_empty_volume() {
-    let target = |service: &str, name: &str| Target {
-        volumes: vec![(service.into(), name.into())],
+    let target = |owner: &str, name: &str| Target {
+        volumes: vec![(owner.into(), name.into())],
         ..Target::default()
     };
     let bound = translate(
-        "services: {web: {image: a, volumes: ['./site:/app']}}",
-        &target("/shop/web", "app.bind"),
+        "services: {web: {image: a, volumes: ['./site:/app:ro']}}",
+        &target("/shop", "site.bind"),
     );
-    assert_eq!(
-        bound.expect("valid").workloads[0].definition["template"]["volumes"][0]["name"],
-        "app.bind"
-    );
+    assert_eq!(volume(&bound.expect("valid").workloads[0].definition)["name"], "site.bind");
     let named = |volume| {
         format!(
             "services: {{web: {{image: a, volumes: ['data:/a']}}}}\nvolumes: {{data: {volume}}}"
         )
     };
-    assert!(translate(&named("{}"), &target("/shop/web", "data")).is_ok());
-    assert!(translate(&named("{}"), &target("/other/db", "data")).is_ok());
-    assert!(
-        translate(&named("{}"), &target("/shop/old", "data"))
-            .expect_err("renamed")
-            .contains("move-volumes")
-    );
-    let pinned = translate(&named("{x-mesolith: {host: a}}"), &target("/shop/web", "data"));
-    assert!(pinned.expect_err("another kind of volume").contains("export-volume"));
+    for (volume, owner, is_valid) in [
+        ("{}", "/shop", true),
+        ("{}", "/other/db", true),
+        ("{}", "/shop/web", false),
+        ("{driver: nfs}", "/shop", false),
+    ] {
+        let error = translate(&named(volume), &target(owner, "data")).err();
+        assert_eq!(error.map(|it| it.contains("export and wipe")), (!is_valid).then_some(true));
+    }
 }
 
 #[test]
-fn the_users_of_a_pinned_volume_run_on_its_host_and_stop_first() {
-    let own = definition("volumes: ['pinned:/a']\nscale: 3");
+fn only_the_single_writer_of_a_volume_stops_first() {
+    for (keys, is_exclusive) in [
+        ("volumes: ['data:/a']\ndeploy: {update_config: {order: start-first}}", true),
+        ("volumes: ['data:/a:ro']", false),
+        ("volumes: ['data:/a']\nscale: 3", false),
+    ] {
+        let own = definition(keys);
+        assert_eq!(volume(&own)["exclusive"], is_exclusive, "{keys}");
+        assert_eq!(own["update"]["maximumSurge"] == 0.0, is_exclusive, "{keys}");
+    }
     assert_eq!(
-        own["placement"]["constraints"],
+        definition("volumes: ['pinned:/a']")["placement"]["constraints"],
         json!([{"field": "hostname", "operator": "IS", "value": "one"}])
     );
-    assert_eq!(
-        own["template"]["containers"][0]["mounts"][0]["source"]["external"]["name"],
-        "shop_pinned"
-    );
-    let minimum = own["update"]["minimumHealthy"].as_f64().expect("a share");
-    assert_eq!(
-        (json!((minimum * 3.0).ceil()), &own["update"]["maximumSurge"]),
-        (json!(2.0), &json!(0.0))
-    );
+}
+
+#[test]
+fn volumes_from_shares_named_and_anonymous_volumes() {
+    let text = "services:\n  a: {image: a, volumes: [/x]}\n  b: {image: a, volumes_from: [a], volumes: ['data:/y']}\n  \
+                c: {image: a, volumes_from: ['b:ro']}\nvolumes: {data: }";
+    let workloads = translate(text, &Target::default()).expect("valid").workloads;
+    let mounts = |at: usize| {
+        let all = workloads[at].definition["template"]["containers"][0]["mounts"].as_array();
+        let line = |it: &Value| json!([it["path"], it["source"]["group"]["name"], it["readOnly"]]);
+        all.expect("a list").iter().map(line).collect::<Value>()
+    };
+    assert_eq!(mounts(0), json!([["/x", "a-x.anonymous", false]]));
+    assert_eq!(mounts(2), json!([["/y", "data", true], ["/x", "a-x.anonymous", true]]));
+}
+
+#[test]
+fn restart_policies_become_those_of_the_cluster() {
+    for (keys, policy, retries) in [
+        ("", "onFailure", None),
+        ("ports: ['80:80']", "always", None),
+        ("restart: 'no'", "never", None),
+        ("restart: unless-stopped", "always", None),
+        ("restart: on-failure:3", "onFailure", Some(3)),
+        (
+            "deploy: {restart_policy: {condition: on-failure, max_attempts: 2}}",
+            "onFailure",
+            Some(2),
+        ),
+    ] {
+        let expected = json!({"restart": policy, "retries": retries, "step": false});
+        assert_eq!(definition(keys)["lifecycle"], expected, "{keys}");
+    }
+}
+
+#[test]
+fn a_text_reaches_no_file() {
+    let load = |keys: &str| {
+        let text = format!("\u{feff}services:\r\n  web: {{image: $IMAGE, {keys}}}\r\n");
+        let project =
+            Project::from_text(&text, Some("shop".into()), "IMAGE=a").map_err(|it| vec![it]);
+        project.and_then(|it| it.translate(&Target::default()))
+    };
+    let own = load("env_file: [{path: /etc/passwd, required: false}]").expect("valid").workloads;
+    assert_eq!(own[0].definition["template"]["containers"][0]["image"]["name"], "a");
+    for keys in [
+        "env_file: /etc/passwd",
+        "label_file: /etc/passwd",
+        "extends: {file: /etc/passwd, service: a}",
+        "volumes: ['./etc:/a']",
+        "secrets: [a]}\nsecrets: {a: {file: /etc/passwd}",
+    ] {
+        let errors = load(keys).expect_err(keys);
+        assert!(errors[0].message.contains("no local files") && errors[0].line > 1, "{errors:?}");
+    }
 }
 
 #[test]
@@ -168,8 +224,8 @@ fn a_service_that_another_awaits_is_a_step_also_when_selected_alone() {
     let Application { workloads, secrets, .. } =
         translate(text, &selected).expect("web is not translated");
     let kinds: Vec<_> = workloads.iter().map(|it| (it.id.as_str(), it.kind)).collect();
-    assert_eq!(kinds, [("/shop/db", Kind::Service), ("shop.migrate", Kind::Step)]);
-    assert_eq!(workloads[1].definition["retries"], 2);
+    assert_eq!(kinds, [("/shop/db", Kind::Service), ("/shop/migrate", Kind::Step)]);
+    assert_eq!(workloads[1].definition["lifecycle"]["retries"], 2);
     assert_eq!(
         (secrets[0].name.as_str(), &secrets[0].source),
         ("shop/key", &Source::Content("outer".into()))
@@ -183,7 +239,7 @@ fn a_service_that_another_awaits_is_a_step_also_when_selected_alone() {
     let once = translate(text, &Target { one_off: Some(run), ..Target::default() })
         .expect("valid")
         .workloads;
-    assert_eq!((once.len(), once[0].id.as_str(), once[0].kind), (1, "shop.run-1", Kind::Step));
+    assert_eq!((once.len(), once[0].id.as_str(), once[0].kind), (1, "shop.run-1", Kind::Run));
     assert_eq!(
         once[0].definition["template"]["containers"][0]["command"],
         json!({"entrypoint": ["ls"]})
@@ -195,7 +251,7 @@ fn what_cannot_be_honoured_is_an_error_with_its_line() {
     for (keys, cause) in [
         ("volumes: ['/var/run/docker.sock:/a']", "no Docker daemon"),
         ("volumes: ['./absent:/a:ro']", "does not exist"),
-        ("volumes: ['data:/a']\nscale: 2", "several instances"),
+        ("post_start: [{command: a}]", "hooks are not supported"),
         ("network_mode: none", "not supported"),
         ("ports: ['10.0.0.1:80:80']", "remove the address"),
         ("mac_address: a", "not supported"),
@@ -221,7 +277,7 @@ fn no_key_is_dropped_silently() {
         );
         let translated = translate(&text, &Target::default()).ok()?;
         let web = translated.workloads.into_iter().find(|it| it.name == "web")?;
-        Some((web.definition, web.uploads.len(), web.needs, translated.warnings))
+        Some((web.definition, web.uploads.len(), translated.warnings))
     };
     let (plain, mut unchanged) = (result(""), Vec::new());
     for (key, values) in include_str!("keys.txt").lines().filter_map(|it| it.split_once(": ")) {
@@ -234,11 +290,8 @@ fn no_key_is_dropped_silently() {
         "command: []",
         "command: null",
         "ports: []",
-        "expose: [80, \"81/udp\"]",
-        "expose: [\"80\", 90-91]",
         "healthcheck: {disable: true}",
         "healthcheck: {test: [NONE], start_interval: 1h500ms}",
-        "restart: always",
         "read_only: false",
         "pull_policy: if_not_present",
         "x-note: {a: 1}",

@@ -156,7 +156,8 @@ impl Reader<'_> {
 fn keep_files(earlier: &Template, template: &mut Template) {
     for (earlier, container) in earlier.containers.iter().zip(&mut template.containers) {
         for mount in &earlier.mounts {
-            let is_file = mount.is_uploaded() || matches!(mount.source, MountSource::Secret(_));
+            let is_file = mount.is_uploaded()
+                || matches!(mount.source, MountSource::Secret(_) | MountSource::Group(_));
             if is_file && container.mounts.iter().all(|it| it.path != mount.path) {
                 container.mounts.push(mount.clone());
             }

@@ -116,6 +116,7 @@ impl<'a> Reader<'a> {
             error(field, "occurs more than once in the request");
         }
         crate::rules::check(template, &mut error);
+        crate::rules::check_group(name, template, &mut error);
         crate::network::check(self.context, template, name.starts_with('/'), &mut error);
         // A format repeats a pod's variables in each container, and its document may be more compact.
         let allowed = if source.document.is_empty() { 1 } else { 2 } * template.containers.len();

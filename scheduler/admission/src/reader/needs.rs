@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use prost::Message;
-use protocol::v1;
 use scheduler_core::model::{self, Amounts, Constraint, DiskType, Field, Needs, Operator};
 use scheduler_core::pattern::Pattern;
 use scheduler_core::template::{Disk, Placement, Port, Resources, Rule, Template, Volume};
@@ -45,7 +43,7 @@ impl Reader<'_> {
         let Placement { role, priority, constraints, avoids_unreserved, avoids_reserved } =
             placement;
         let is_stateful = !template.volumes.is_empty();
-        let role = self.role(role.as_deref(), is_stateful);
+        let role = self.role(role.as_deref(), is_stateful || template.has_group_volumes());
         let constraints = self.constraints(constraints, source);
         let volumes = self.volumes(&template.volumes, source);
         let problem = self.check_role(&role).or_else(|| self.check_home_role(&role, is_stateful));
@@ -196,7 +194,6 @@ fn amounts(Resources { cpus, mem, disk, gpus }: Resources) -> Amounts {
 }
 
 fn volume(Volume { name, size, max_size, disk, constraints: _ }: &Volume) -> model::Volume {
-    let (mode, container_path) = (v1::volume::Mode::Rw as i32, name.clone());
     model::Volume {
         name: name.as_str().into(),
         size: Scalar::from_f64(*size as f64),
@@ -207,6 +204,6 @@ fn volume(Volume { name, size, max_size, disk, constraints: _ }: &Volume) -> mod
             Disk::Mount => DiskType::Mount,
         },
         roots: Vec::new(),
-        mount: v1::Volume { mode, container_path, ..v1::Volume::default() }.encode_to_vec().into(),
+        mount: scheduler_render::volume_mount(name).into(),
     }
 }

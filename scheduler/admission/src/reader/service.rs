@@ -133,6 +133,7 @@ impl Reader<'_> {
             backoff,
             unreachable,
             stops_oldest_first,
+            lifecycle,
         } = given;
         let needs = Arc::new(self.needs(&template, &placement, &source));
         let is_confined = self
@@ -141,6 +142,7 @@ impl Reader<'_> {
             .is_some_and(|it| confinement::check(self.context, &it.namespace, &template).is_ok());
         let error =
             &mut |field: &str, cause: &str| self.report.error((source.locate)(field), cause);
+        crate::rules::check_lifecycle(&lifecycle, &template, update, error);
         let task = |it: &Container| TaskPolicy {
             name: it.name.as_deref().unwrap_or("_app").into(),
             user: it.user.as_deref().map(Into::into),
@@ -174,6 +176,7 @@ impl Reader<'_> {
             secrets: secrets::current_versions(self.context.state, &template),
             definition: source.document.into(),
             template: Arc::new(template),
+            lifecycle,
         }
     }
 }
@@ -183,9 +186,6 @@ fn update_policy(template: &Template, update: Update, error: Errors<'_>) -> Upda
     let surge = update.maximum_surge.unwrap_or(surge);
     if surge > 0.0 && !template.volumes.is_empty() {
         error("update/maximumSurge", "must be 0 with persistent volumes");
-    }
-    if update.auto_rollback && update.deadline.is_none() {
-        error("update/autoRollback", "requires a deadline");
     }
     if update.deadline.is_some_and(|it| it < Seconds::of(1.0)) {
         error("update/deadline", "must be at least 1 second");

@@ -1,7 +1,12 @@
 //! The routes that change several services of a group in one deployment.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, Source};
-use scheduler_core::model::{ActionKind, Deployment, Outcome, Path, PathError};
+use scheduler_core::model::{
+    Action, ActionKind, Deployment, Outcome, Path, PathError, Service, Uuid, Version,
+};
 use scheduler_core::services::{Change, Command};
 
 use super::Route;
@@ -38,8 +43,9 @@ fn define(
     body: DefineGroup,
 ) -> Result<Intent, Error> {
     let group = group(reader.context, id)?;
-    let mut change =
-        Change { keeps_volumes: !request.flag("destroyVolumes", false)?, ..Change::default() };
+    let (keeps_volumes, archives) =
+        (!request.flag("destroyVolumes", false)?, reader.has_workloads());
+    let mut change = Change { keeps_volumes, archives, ..Change::default() };
     for (index, mut definition) in body.services.into_iter().enumerate() {
         let locate = |field: &str| format!("/services({index})/{field}");
         if reader.is_exhausted() {
@@ -65,24 +71,23 @@ fn define(
 
 fn roll_back(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
     let (context, group) = (reader.context, group(reader.context, id)?);
-    let state = context.state;
-    // A deployment that was reversed while it ran and its reversal cancel out.
+    let all = || context.state.deployments.values().chain(context.state.finished.iter());
+    // A deployment and its reversal cancel out, so each rollback goes one deployment further back.
+    let reversals = all().filter(|it| matches!(it.outcome, None | Some((_, Outcome::Succeeded))));
+    let undone: BTreeSet<Uuid> = reversals.filter_map(|it| it.rollback_of).collect();
     let counts = |it: &Deployment| {
         let is_reversed = matches!(
             it.outcome,
             Some((_, Outcome::RolledBack(_) | Outcome::Failed { rollback: Some(_), .. }))
         );
         !is_reversed
+            && !undone.contains(&it.id)
             && it.rollback_of.is_none()
             && it.actions().any(|it| it.service.parent().as_ref() == Some(&group))
+            && (it.outcome.is_none() || has_changed(context, it))
             && context.may_view_deployment(it)
     };
-    let latest = state
-        .deployments
-        .values()
-        .chain(state.finished.iter())
-        .filter(|it| counts(it))
-        .max_by_key(|it| it.version);
+    let latest = all().filter(|it| counts(it)).max_by_key(|it| it.version);
     let latest = latest
         .ok_or_else(|| Error::NotFound(format!("Group '{group}' has no deployment on record")))?;
     if let Some(it) = latest.actions().find(|it| it.service.parent().as_ref() != Some(&group)) {
@@ -93,38 +98,68 @@ fn roll_back(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Int
     } else if latest.outcome.is_none() {
         return Ok(Intent::services(Command::Rollback(latest.id), 200, Body::Deployment));
     }
-    Intent::deploy(request, reversal(context, latest)?, 200, Body::Deployment)
+    Intent::deploy(request, reversal(context, &group, latest)?, 200, Body::Deployment)
 }
 
-/// Returns the change that undoes an ended deployment. The services that it created keep their volumes.
-fn reversal(context: Context<'_>, deployment: &Deployment) -> Result<Change, Error> {
-    let mut change = Change { keeps_volumes: true, ..Change::default() };
+/// Returns the version of a service that was deployed before a deployment.
+fn predecessor<'a>(
+    context: Context<'_>,
+    service: &'a Service,
+    deployment: &Deployment,
+) -> Option<&'a Arc<Version>> {
     let has_failed = |at| {
         let ended = context.state.finished.iter().find(|it| it.version == at);
         ended.is_some_and(|it| !matches!(it.outcome, Some((_, Outcome::Succeeded))))
     };
+    let mut earlier = service.versions.range(..deployment.version).rev().map(|(_, it)| it);
+    earlier.find(|it| !has_failed(it.at) && context.may_view_at(&service.id, &it.spec))
+}
+
+/// Returns whether a deployment did more than restart instances.
+fn has_changed(context: Context<'_>, deployment: &Deployment) -> bool {
+    let is_restart = |action: &Action| {
+        let service = context.state.service(&action.service)?;
+        let (after, before) = (
+            service.versions.get(&deployment.version)?,
+            predecessor(context, service, deployment)?,
+        );
+        Some(
+            (&after.spec, after.scale) == (&before.spec, before.scale)
+                && !after.images.conflicts_with(&before.images),
+        )
+    };
+    deployment.actions().any(|it| is_restart(it) != Some(true))
+}
+
+/// Returns the change that undoes an ended deployment. The services that it created keep their volumes.
+fn reversal(context: Context<'_>, group: &Path, deployment: &Deployment) -> Result<Change, Error> {
+    let (undoes, state) = (Some(deployment.id), context.state);
+    let mut change = Change { keeps_volumes: true, undoes, ..Change::default() };
     for action in deployment.actions() {
         let id = &action.service;
-        if action.kind == ActionKind::Stop {
-            return Err(Error::Conflict(format!(
-                "its latest deployment deleted {id}; define that again instead"
-            )));
-        }
-        let service = context.any_service(id)?;
-        let mut earlier = service.versions.values().rev().filter(|it| it.at < deployment.version);
-        match earlier.find(|it| !has_failed(it.at) && context.may_view_at(id, &it.spec)) {
-            _ if action.kind == ActionKind::Start => change.deleted.push(id.clone()),
-            Some(version) => change.services.push(Intent::version(id, version)),
-            None => {
-                return Err(Error::Conflict(format!(
-                    "{id} has no earlier version that was deployed"
-                )));
+        let version = match action.kind {
+            ActionKind::Start => {
+                change.deleted.extend(state.service(id).map(|it| it.id.clone()));
+                continue;
             }
-        }
+            ActionKind::Stop => {
+                let archived = state.archive.get(id).filter(|it| it.deployment == deployment.id);
+                archived.map(|it| &it.version).filter(|it| context.may_view_at(id, &it.spec))
+            }
+            ActionKind::Scale | ActionKind::Restart => {
+                predecessor(context, context.any_service(id)?, deployment)
+            }
+        };
+        let version = version.ok_or_else(|| {
+            Error::Conflict(format!(
+                "{id} has no earlier version on record; deploy the earlier definition instead"
+            ))
+        })?;
+        change.services.push(Intent::version(id, version));
     }
-    if change.services.is_empty() {
+    if change.services.is_empty() && state.services_in(group).count() == change.deleted.len() {
         return Err(Error::Conflict(
-            "its latest deployment only created services; remove those instead".into(),
+            "its latest deployment created all of its services; remove those instead".into(),
         ));
     }
     Ok(change)

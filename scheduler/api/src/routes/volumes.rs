@@ -54,6 +54,20 @@ fn retained(context: Context<'_>, id: &Path) -> Vec<Listed> {
     all
 }
 
+/// Finds a group volume by its name or id. Of several with one name, a lost one goes first.
+fn group_volume(context: Context<'_>, group: &Path, text: &str) -> Option<Uuid> {
+    let mut all = list_of(context.state, context.view.cluster, group);
+    all.retain(|it| {
+        (*it.name == *text || Uuid::parse(text) == Some(it.instance))
+            && it.is_group
+            && it.state != VolumeState::Destroying
+            && context.may_view_volume(it)
+    });
+    let lost = all.iter().find(|it| it.state == VolumeState::Lost);
+    // A name that two volumes have must not destroy the wrong one.
+    lost.or(all.first().filter(|_| all.len() == 1)).map(|it| it.instance)
+}
+
 fn none_retained(id: &Path) -> Error {
     Error::NotFound(format!("Service '{id}' has no retained volumes"))
 }
@@ -68,6 +82,9 @@ fn wipe(
     let retained = retained(context, &id).into_iter().map(|it| (it.instance, it.index));
     let instances: BTreeSet<Uuid> = match body.instance {
         None => retained.map(|(instance, _)| instance).collect(),
+        Some(text) if group_volume(context, &id, &text).is_some() => {
+            group_volume(context, &id, &text).into_iter().collect()
+        }
         Some(text) => {
             let service = context.state.services.get(&id).filter(|it| context.may_view_service(it));
             let own = service.into_iter().flat_map(|it| it.instances.values());

@@ -19,6 +19,7 @@ words! {
         Deploying = "deploying",
         Canary = "canary",
         Removing = "removing",
+        Completed = "completed",
     }
 
     InstanceState {
@@ -92,6 +93,14 @@ body! {
         pub serving: usize,
         /// The healthy instances of the current definition.
         pub updated: usize,
+        /// The instances that exited with 0, and stay stopped. `desired` includes them.
+        pub completed: usize,
+        /// Whether it runs once in each deployment.
+        pub step: bool,
+        /// Whether its deployment has not reached it yet.
+        pub queued: bool,
+        /// The latest task whose exit its restart policy has counted.
+        pub last_exit: Option<String>,
         pub staged: usize,
         pub running: usize,
         pub unhealthy: usize,

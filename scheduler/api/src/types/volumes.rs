@@ -17,7 +17,7 @@ words! {
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WipeVolumes {
-    /// The index or id of an instance. Without it, all retained volumes of the service are destroyed.
+    /// The index or id of an instance, or the name of a group volume. Without it, all retained volumes of the service are destroyed.
     pub instance: Option<String>,
 }
 
@@ -56,8 +56,10 @@ body! {
         /// In MB. Unset if it is lost.
         pub size: Option<f64>,
         pub state: VolumeState,
-        /// Whether it belongs to no instance.
+        /// Whether it belongs to no instance, and no definition mounts it.
         pub retained: bool,
+        /// Whether it is a group volume. `service` is then the group.
+        pub shared: bool,
     }
 
     pub struct UndefinedWorkloads {

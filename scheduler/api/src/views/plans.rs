@@ -7,10 +7,10 @@ use scheduler_admission::Context;
 use scheduler_admission::json::timestamp;
 use scheduler_core::Event;
 use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Version, Workload};
-use scheduler_core::placement::{Demand, simulate};
+use scheduler_core::placement::{Demand, Site, simulate};
 use scheduler_core::preemption::{is_withheld, select};
 use scheduler_core::services::{forecast, resize_obstacle};
-use scheduler_core::volumes::list_of;
+use scheduler_core::volumes::{list_of, site};
 use serde_json::{Value, json};
 
 use super::deployments::kind;
@@ -34,6 +34,7 @@ pub(crate) fn between(id: &Path, before: &Version, after: &Version) -> Vec<Field
     };
     let mut changes = Vec::new();
     diff("", &document(before), &document(after), &mut changes);
+    diff("/lifecycle", &json!(before.spec.lifecycle), &json!(after.spec.lifecycle), &mut changes);
     let [before, after] = [before, after].map(|it| it.spec.contents(timestamp));
     for name in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
         diff(name, &json!(before.get(name)), &json!(after.get(name)), &mut changes);
@@ -105,6 +106,10 @@ pub(crate) fn of_services(
         }
         let obstacle = after.service(id).and_then(|it| resize_obstacle(context.view, it));
         planned.reason = obstacle.map(|it| it.describe(context.view)).or(planned.reason);
+        let site = after.service(id).and_then(|it| site(&after, context.view, &it.current.spec));
+        if let Some(Site::Nowhere(reason)) = site {
+            planned.reason = Some(reason.to_string());
+        }
         planned
     });
     let services: Vec<PlannedService> = services.collect();
@@ -147,6 +152,7 @@ fn predict(context: Context<'_>, name: &JobName, spec: &JobSpec, change: &mut Jo
     let count = (spec.parallelism.min(spec.count) as usize).min(FORECASTS_MAX);
     let mut demand = Demand::new(spec.task.needs.clone(), spec.task.priority, count);
     demand.requirements = scheduler_core::placement::Requirement::of(&spec.task.template);
+    demand.site = site(state, view, &spec.task);
     let is_withheld = is_withheld(state, view, &demand);
     let fitting = if is_withheld { 0 } else { simulate(view, &mut demand, &mut BTreeMap::new()) };
     let evictions = select(state, view, &Workload::Job(name.clone()), &demand, demand.count);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use scheduler_admission::definition::ServiceDefinition;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Context, state_name};
-use scheduler_core::model::{Instance, Kind, Scale, Service, VERSIONS_MAX, Version};
+use scheduler_core::model::{Instance, Kind, Phase, Scale, Service, VERSIONS_MAX, Version};
 use scheduler_core::services::{Condition, Hold, condition, is_in_contact, status};
 use scheduler_core::template::Template;
 use scheduler_render::instance_name;
@@ -28,11 +28,15 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
     let (version, status) = (&service.current, status(context.state, context.view, service));
     let counts = context.counts(service.instances.values().map(AsRef::as_ref));
     let serving = status.serving;
+    // A step also counts as done if its deployment has not reached it, or has ended without it.
+    let has_run = service.stable == Some(version.at) || service.active_rollout().is_some();
+    let completed = if has_run || !version.spec.lifecycle.step { status.completed } else { 0 };
     let state = match status.hold {
         _ if service.is_removed => ServiceState::Removing,
         Some(Hold::Promotion) => ServiceState::Canary,
         _ if service.rollout.is_some() => ServiceState::Deploying,
         _ if status.is_failed => ServiceState::Failed,
+        _ if status.desired == 0 && completed > 0 => ServiceState::Completed,
         _ if status.desired == 0 => ServiceState::Suspended,
         _ if serving >= status.desired => ServiceState::Healthy,
         _ if serving == 0 => ServiceState::Down,
@@ -52,13 +56,17 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
         kind: if version.spec.kind == Kind::App { ServiceKind::App } else { ServiceKind::Pod },
         state,
         per_agent: version.scale == Scale::PerAgent,
-        stateful: version.spec.needs.is_stateful(),
+        stateful: version.spec.needs.is_stateful() || template.has_group_volumes(),
         desired: match version.scale {
             Scale::Count(count) if !service.is_removed => count as usize,
             _ => status.desired,
         },
         serving,
         updated: status.healthy,
+        completed,
+        step: version.spec.lifecycle.step,
+        queued: service.rollout.is_some_and(|it| it.phase == Phase::Queued),
+        last_exit: service.exits.as_ref().map(|it| it.task.to_string()),
         staged: counts.staged,
         running: counts.running,
         unhealthy: counts.unhealthy,

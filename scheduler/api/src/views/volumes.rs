@@ -36,6 +36,7 @@ pub(crate) fn volume(context: Context<'_>, volume: &Listed) -> types::Volume {
             VolumeState::Destroying => types::VolumeState::Destroying,
         },
         retained: volume.is_retained,
+        shared: volume.is_group,
     }
 }
 

@@ -26,7 +26,14 @@ impl Step<'_> {
                     wake = Some(wake.map_or(until, |it| it.min(until)));
                 }
             }
-            self.scheduler.agenda.set_waiting(&id, launch.map(|it| (None, it)), view.now);
+            let (now, job) = (view.now, job.cloned());
+            if let Some((job, demand)) = job.zip(launch.take_if(|it| it.site.is_some())) {
+                let recheck;
+                (launch, recheck) =
+                    self.provide_volumes((&job.spec.task, job.author.as_ref()), demand);
+                wake = wake.into_iter().chain(recheck).min();
+            }
+            self.scheduler.agenda.set_waiting(&id, launch.map(|it| (None, it)), now);
             self.scheduler.agenda.set_timer(&id, wake);
         }
         for event in &plan.events {

@@ -6,10 +6,12 @@ mod agenda;
 mod claims;
 mod contact;
 mod failures;
+mod group_volumes;
 mod health;
 mod images;
 mod jobs;
 mod launch;
+mod lifecycle;
 mod offers;
 mod reservations;
 mod search;
@@ -21,6 +23,7 @@ mod unsurveyed;
 mod updates;
 mod volumes;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use statemachine::cluster::FeatureLevel;
@@ -33,7 +36,7 @@ pub use self::health::HEALTH_CAUSE;
 pub use self::takeover::Switch;
 use crate::event::{Event, apply};
 use crate::host::Host;
-use crate::model::{Receipt, State, Workload};
+use crate::model::{Path, Receipt, State, Workload};
 use crate::services::{self, Command, Contacts, Rejection, Reply};
 
 /// The session of the scheduler's framework. No stream has it, so the master drops its messages.
@@ -72,6 +75,8 @@ pub struct Scheduler {
     agenda: Agenda,
     contacts: Contacts,
     failures: Failures,
+    /// The services that wait for each prerequisite.
+    followers: BTreeMap<Path, BTreeSet<Path>>,
     /// Whether a registered agent may have a mark from Mesos that is not applied yet.
     has_marked_agents: bool,
 }
@@ -85,6 +90,7 @@ impl Scheduler {
             agenda: Agenda::everything(&state),
             contacts,
             failures,
+            followers: BTreeMap::new(),
             state,
             options,
             has_marked_agents,

@@ -11,6 +11,7 @@ use crate::event::Event;
 use crate::model::{Release, Retained, Uuid};
 use crate::placement::reserved_by;
 use crate::volumes::Holding;
+use crate::volumes::group::writers;
 
 impl Step<'_> {
     /// Retries the releases on agents that changed.
@@ -27,7 +28,9 @@ impl Step<'_> {
             if agents.contains(&release.agent) {
                 self.trim_retained(retained, &release);
             }
-            if retained.is_discarded {
+            let is_mounted =
+                || retained.is_group && !writers(&self.scheduler.state, retained).is_empty();
+            if retained.is_discarded && !is_mounted() {
                 self.try_release(*id, &release, agents);
             }
         }

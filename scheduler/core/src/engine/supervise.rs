@@ -31,7 +31,7 @@ impl Step<'_> {
     }
 
     pub(super) fn supervise(&mut self, id: &Path) {
-        if self.attach_data(id) {
+        if self.follow_prerequisites(id) || self.attach_data(id) {
             return;
         }
         let (now, key) = (self.now(), &Workload::Service(id.clone()));
@@ -41,7 +41,8 @@ impl Step<'_> {
             agenda.set_waiting(key, None, now);
             agenda.set_timer(key, None);
             agenda.per_agent.remove(id);
-            return;
+            // The events of a group volume name its group.
+            return self.wake_volume_users(id);
         };
         if service.is_removed && service.instances.is_empty() {
             self.kill_orphans(id);
@@ -54,9 +55,12 @@ impl Step<'_> {
         }
         let is_blocked = agenda.waiting.get(key).is_some_and(|it| it.is_blocked);
         let mut plan = plan(state, self.host.view(), &service, is_blocked);
-        let launch = plan.launch.take().map(|(version, mut demand)| {
+        let launch = plan.launch.take().and_then(|(version, mut demand)| {
             self.steer(key, &mut demand);
-            (Some(version), demand)
+            let (demand, recheck) =
+                self.provide_volumes((&version.spec, version.author.as_ref()), demand);
+            plan.wake = plan.wake.into_iter().chain(recheck).min();
+            Some((Some(version), demand?))
         });
         self.scheduler.agenda.set_waiting(key, launch, now);
         self.stop_instances(&service, &plan);
@@ -149,6 +153,10 @@ impl Step<'_> {
             self.record(&Event::RolloutFinished { deployment, service: id });
             return None;
         }
+        if plan.ended.failed > 0 {
+            self.fail_deployment(service, deployment, None);
+            return None;
+        }
         let deadline_ms = service.current.spec.update.deadline_ms?;
         let deadline_ms =
             if crate::planted("DeadlineHalved") { deadline_ms / 2 } else { deadline_ms };
@@ -167,20 +175,28 @@ impl Step<'_> {
         if deadline > view.now {
             return Some(deadline);
         }
-        self.fail_deployment(service, deployment, deadline_ms);
+        self.fail_deployment(service, deployment, Some(deadline_ms));
         None
     }
 
-    fn fail_deployment(&mut self, service: &Service, id: Uuid, deadline_ms: u64) {
+    /// Fails a deployment at its deadline or, without one, because an instance has failed and stays stopped.
+    fn fail_deployment(&mut self, service: &Service, id: Uuid, deadline_ms: Option<u64>) {
         let seed = self.host.random();
         let (state, view) = (&self.scheduler.state, self.host.view());
         let Some(deployment) = state.deployments.get(&id) else { return };
         let status = status(state, view, service);
-        let seconds = deadline_ms as f64 / 1000.0;
-        let mut cause = format!(
-            "{} of {} instances are healthy after {seconds} s without progress",
-            status.healthy, status.desired
-        );
+        let mut cause =
+            match (deadline_ms.map(|it| it as f64 / 1000.0), service.current.spec.lifecycle.step) {
+                (None, true) => "the step failed".into(),
+                (None, false) => {
+                    "an instance failed, and its restart policy keeps it stopped".into()
+                }
+                (Some(seconds), true) => format!("the step has not ended after {seconds} s"),
+                (Some(seconds), false) => format!(
+                    "{} of {} instances are healthy after {seconds} s without progress",
+                    status.healthy, status.desired
+                ),
+            };
         let failure = service.last_failure.as_ref().filter(|it| Some(it.version) == service.target);
         let tasks = service
             .instances
@@ -190,8 +206,11 @@ impl Step<'_> {
         let unhealthy = tasks
             .filter(|it| it.health_failures() > 0)
             .find_map(|it| it.health.as_ref()?.cause.as_deref());
-        let is_explained = status.demand.is_some() || matches!(status.hold, Some(Hold::Data(_)));
-        let detail = is_explained.then(|| status.reason(state, view)).flatten();
+        let is_explained = status.demand.is_some()
+            || status.volume_obstacle.is_some()
+            || matches!(status.hold, Some(Hold::Data(_)));
+        let detail =
+            (is_explained && deadline_ms.is_some()).then(|| status.reason(state, view)).flatten();
         if let Some(detail) = detail.as_deref().or(failure.map(|it| &*it.message)).or(unhealthy) {
             let _ = write!(cause, ": {detail}");
         }

@@ -130,7 +130,8 @@ impl Step<'_> {
             it.cause == StopCause::Unhealthy
                 || it.cause == StopCause::TaskFailed && status.state == TaskState::Failed
         });
-        if is_unexpected || is_cause {
+        let is_success = is_unexpected && self.record_exit(&owner, (&instance, id), status);
+        if is_unexpected && !is_success || is_cause {
             self.record_failure(&owner, &instance, id, status);
         }
         let (service, key) = (owner.id.clone(), instance.id);

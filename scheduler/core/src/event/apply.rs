@@ -7,6 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use statemachine::{TaskId, Time};
 
 use super::Event;
+use super::lifecycle::start_rollout;
 use crate::model::{
     Action, Deployment, EVICTIONS_MAX, Eviction, FINISHED_DEPLOYMENTS_MAX, Images, Instance,
     InstanceTask, Outcome, Path, Phase, Release, Rollout, Scale, Service, Spec, State, Uuid,
@@ -24,7 +25,10 @@ impl State {
     fn try_apply(&mut self, at: Time, event: &Event) -> Option<()> {
         match event {
             Event::SchedulerRegistered { framework } => self.framework = Some(*framework),
-            Event::Platform(event) => self.platform.apply(at, event),
+            Event::Platform(event) => {
+                self.note_platform_event(event);
+                self.platform.apply(at, event);
+            }
             Event::RequestCompleted { receipt } => self.receipts.push(receipt.clone()),
             Event::GroupDefined { group, version, dependencies } => {
                 self.touch_groups(group.ancestors().chain([group.clone()]), *version);
@@ -42,6 +46,13 @@ impl State {
                 let service = self.service_mut(service)?;
                 (service.is_removed, service.keeps_volumes) = (true, *keeps_volumes);
             }
+            Event::ServiceArchived { service, deployment } => {
+                self.archive_service(service, *deployment)?;
+            }
+            Event::ExitsChanged { service, exits } => {
+                self.service_mut(service)?.exits = Some(exits.clone());
+            }
+            Event::RolloutStarted { service, .. } => start_rollout(self.service_mut(service)?, at)?,
             Event::ServiceTerminated { service } => {
                 let removed = self.services.remove(service)?;
                 self.count_ports(&removed, false);
@@ -268,6 +279,7 @@ impl State {
         service.versions.insert(at, service.current.clone());
         service.failed_update = None;
         prune_versions(&mut service);
+        self.archive.remove(id);
         self.labels.insert((id.dns_label(), id.clone()));
         self.count_ports(&service, true);
         self.services.insert(id.clone(), Arc::new(service));
@@ -313,11 +325,12 @@ impl State {
         let mut pending = OrdSet::new();
         for action in deployment.steps.get(deployment.started_steps)? {
             let Some(service) = self.service_mut(&action.service) else { continue };
-            let Some(rollout) = service.rollout.as_mut().filter(|it| it.deployment == id) else {
+            if service.rollout.is_none_or(|it| it.deployment != id) {
                 continue;
-            };
-            (rollout.phase, rollout.progress_at) = (Phase::Active, at);
-            service.target = Some(service.current.at);
+            }
+            if service.is_removed || service.current.spec.lifecycle.waits_for.is_empty() {
+                start_rollout(service, at);
+            }
             pending.insert(action.service.clone());
         }
         let deployment = self.deployment_mut(id)?;
@@ -339,7 +352,8 @@ impl State {
         deployment.outcome = Some((at, outcome.clone()));
         self.finished.push_back(Arc::new(deployment));
         if self.finished.len() > FINISHED_DEPLOYMENTS_MAX {
-            self.finished.pop_front();
+            let oldest = self.finished.pop_front()?;
+            self.prune_archive(&oldest);
         }
         Some(())
     }
@@ -371,6 +385,7 @@ fn new_service(id: &Path, current: Arc<Version>, deployment: Uuid) -> Service {
         owner: None,
         keeps_volumes: false,
         failed_update: None,
+        exits: None,
     }
 }
 

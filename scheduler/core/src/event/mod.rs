@@ -3,6 +3,7 @@
 mod apply;
 mod images;
 mod jobs;
+mod lifecycle;
 mod restore;
 mod takeover;
 
@@ -13,9 +14,9 @@ use statemachine::{AgentId, FrameworkId, Principal, Role, TaskId, TaskState, Tim
 
 pub use self::apply::apply;
 use crate::model::{
-    Action, Attempt, AttemptEnd, Backoff, Eviction, FailedUpdate, Failure, Fault, Images, Instance,
-    JobName, JobSpec, Outcome, Path, Receipt, Retained, RunCause, RunOutcome, Scale, Silence, Skip,
-    Spec, Stopping, Uuid, Workload,
+    Action, Attempt, AttemptEnd, Backoff, Eviction, Exits, FailedUpdate, Failure, Fault, Images,
+    Instance, JobName, JobSpec, Outcome, Path, Receipt, Retained, RunCause, RunOutcome, Scale,
+    Silence, Skip, Spec, Stopping, Uuid, Workload,
 };
 
 macro_rules! events {
@@ -71,6 +72,10 @@ events! {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keeps_volumes: bool,
     },
+    /// The definition of a service was kept for the rollback of the deployment that deletes it.
+    ServiceArchived { service: Path, deployment: Uuid },
+    /// An instance exited, and the restart policy of its service counted that.
+    ExitsChanged { service: Path, exits: Arc<Exits> },
     /// The last instance of a deleted service has stopped.
     ServiceTerminated { service: Path },
     /// The launch delay of a service changed.
@@ -89,6 +94,8 @@ events! {
     },
     /// A deployment started its next step.
     DeploymentAdvanced { deployment: Uuid },
+    /// The prerequisites of a service in the current step are met.
+    RolloutStarted { deployment: Uuid, service: Path },
     /// An operator allowed a service's update to proceed beyond its canaries.
     CanariesPromoted { deployment: Uuid, service: Path },
     /// More new instances are healthy than at any earlier time of the deployment.
@@ -195,6 +202,9 @@ impl Event {
             Self::ServiceDefined { service, .. }
             | Self::ImagesPinned { service, .. }
             | Self::ServiceDeleted { service, .. }
+            | Self::ServiceArchived { service, .. }
+            | Self::ExitsChanged { service, .. }
+            | Self::RolloutStarted { service, .. }
             | Self::ServiceTerminated { service }
             | Self::BackoffChanged { service, .. }
             | Self::FailureRecorded { service, .. }

@@ -125,6 +125,7 @@ pub fn demand(state: &crate::model::State, view: View<'_>, job: &Job) -> Option<
     let mut demand = (count > 0).then(|| Demand::new(task.needs.clone(), task.priority, count))?;
     demand.requirements = crate::placement::Requirement::of(&task.template);
     demand.require_network(state, &task.template);
+    demand.site = crate::volumes::site(state, view, task);
     if !task.needs.constraints.is_empty() {
         for attempt in job.active.values().flat_map(|it| it.running.values()) {
             demand.spread.add(view, &task.needs.constraints, attempt.agent, false);

@@ -89,7 +89,7 @@ pub struct Rollout {
 /// The phases of a [`Rollout`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// An earlier step is running.
+    /// An earlier step is running, or the service waits for a prerequisite.
     Queued,
     Active,
     Done,

@@ -5,6 +5,7 @@
 
 mod deployment;
 mod eviction;
+mod exits;
 mod fault;
 mod id;
 mod images;
@@ -19,6 +20,7 @@ mod takeover;
 
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
 pub use eviction::{EVICTIONS_MAX, Eviction, PREEMPTED, Victim, Workload};
+pub use exits::{Archived, Exits};
 pub use fault::Fault;
 pub use id::{PATH_BYTES_MAX, Path, PathError, Uuid, children_prefix};
 pub use images::Images;

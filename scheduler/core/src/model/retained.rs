@@ -24,6 +24,9 @@ pub struct Retained {
     pub is_found: bool,
     /// Whether an operator requested their destruction.
     pub is_discarded: bool,
+    /// Whether it is a group volume. `service` is then the group, and no service takes it up.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_group: bool,
 }
 
 /// Why a service cannot take up [`Retained`] volumes.
@@ -40,7 +43,7 @@ pub enum Mismatch {
 impl Retained {
     /// Returns whether the volumes wait for a service.
     pub fn is_for(&self, service: &Path) -> bool {
-        self.service == *service && !self.is_discarded
+        self.service == *service && !self.is_discarded && !self.is_group
     }
 
     /// Returns why a service with these needs and this owner cannot take up the volumes.

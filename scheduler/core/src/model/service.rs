@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, Principal, Reason, TaskId, TaskState, Time};
 
 use super::deployment::{Phase, Rollout};
+use super::exits::Exits;
 use super::id::{Path, Uuid};
 use super::images::Images;
 use super::spec::{Scale, Spec};
@@ -43,6 +44,9 @@ pub struct Service {
     /// Set from a failed deployment until the next definition, other than its automatic rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_update: Option<Arc<FailedUpdate>>,
+    /// The exits that its restart policy has counted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exits: Option<Arc<Exits>>,
 }
 
 /// A version whose deployment failed.

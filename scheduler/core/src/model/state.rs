@@ -12,6 +12,7 @@ use statemachine::{AgentId, FrameworkId, Role, TaskId, TaskKey, Time};
 
 use super::deployment::{Deployment, Outcome};
 use super::eviction::{Eviction, Workload};
+use super::exits::Archived;
 use super::fault::Fault;
 use super::id::{Path, Uuid, children_prefix};
 use super::job::{Job, JobName, JobSpec};
@@ -62,6 +63,9 @@ pub struct State {
     /// The volumes that belong to no instance, by the instance that they belonged to.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub retained: OrdMap<Uuid, Arc<Retained>>,
+    /// The removed services that a rollback can restore.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub archive: OrdMap<Path, Archived>,
     /// When the journal last resumed from a backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Time>,

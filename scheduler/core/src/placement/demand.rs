@@ -14,6 +14,7 @@ use statemachine::{AgentId, Time};
 use super::avoidance::Avoidance;
 use super::fit::{Allocation, Shortage, Source};
 use super::requirement::Requirement;
+use super::site::Site;
 use super::spread::Spread;
 use crate::host::View;
 use crate::model::{Constraint, Field, Needs, State, Uuid, Workload};
@@ -38,6 +39,8 @@ pub struct Demand {
     pub avoidance: Avoidance,
     /// The agents on the cluster network, if the instances need it.
     pub network: Option<OrdMap<AgentId, Host>>,
+    /// Where the group volumes are, if the instances have any.
+    pub site: Option<Site>,
 }
 
 /// A stopped stateful instance.
@@ -69,6 +72,8 @@ pub enum Obstacle {
     Lacks(Requirement),
     /// It has not joined the cluster network.
     OffNetwork,
+    /// It cannot provide the group volumes, as this text describes.
+    Volume(Arc<str>),
 }
 
 impl Demand {
@@ -85,6 +90,7 @@ impl Demand {
             spread,
             avoidance,
             network: None,
+            site: None,
         }
     }
 
@@ -159,14 +165,21 @@ impl Demand {
             return Err(obstacle);
         }
         self.admits(view, agent)?;
+        if let Some(volume) = self.site.as_ref().and_then(|it| it.shortage(pool)) {
+            return Err(Obstacle::Shortage(Shortage::Volume(volume.clone())));
+        }
         let taken = Source::Common(view.wire).take(&self.needs, pool, seed);
         taken.map(|(allocation, rest)| (allocation, rest, None)).map_err(Obstacle::Shortage)
     }
 
     /// Checks the conditions for a new instance that do not depend on resources.
     pub(crate) fn admits(&self, view: View<'_>, agent: &Agent) -> Result<(), Obstacle> {
-        // A per-agent service belongs on a machine for as long as the machine is up.
+        if let Some(objection) = self.site.as_ref().and_then(|it| it.objection(agent.id)) {
+            return Err(Obstacle::Volume(objection));
+        }
+        // A per-agent service, and one with its volumes there, belongs on a machine for as long as the machine is up.
         if self.agents.is_none()
+            && !matches!(self.site, Some(Site::Agent { .. }))
             && maintenance_period(view, agent.id).is_some_and(|it| it.contains(&view.now))
         {
             return Err(Obstacle::Maintenance);

@@ -218,6 +218,7 @@ impl fmt::Display for Obstacle {
             Self::OffNetwork => {
                 f.write_str("not on the cluster network; see `mesolith network show`")
             }
+            Self::Volume(objection) => f.write_str(objection),
             Self::Lacks(requirement) => write!(f, "running Apache Mesos without {requirement}"),
             Self::Constraint(constraint) => write!(f, "excluded by constraint {constraint}"),
             Self::Shortage(Shortage::Amount { name, needed, available }) => {

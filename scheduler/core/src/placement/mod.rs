@@ -5,6 +5,7 @@ mod demand;
 mod explain;
 mod fit;
 mod requirement;
+mod site;
 mod spread;
 
 pub use avoidance::Avoidance;
@@ -17,5 +18,6 @@ pub(crate) use fit::{
 };
 pub use fit::{Shortage, accepts_any};
 pub use requirement::Requirement;
+pub use site::Site;
 pub use spread::Spread;
 pub(crate) use spread::{field_value, is_eligible};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use statemachine::Time;
 
 use super::command::{Change, Decision, Definition, Rejection, Reply};
+use super::exits::has_stopped;
 use super::images::inherited;
 use super::names::check_name;
 use super::order::depths;
@@ -18,6 +19,7 @@ use crate::model::{
     Action, ActionKind, Deployment, Instance, Outcome, Path, Scale, Service, Spec, State,
     StopCause, Uuid,
 };
+use crate::template::Restart;
 
 /// The maximum number of services, and of groups.
 pub const SERVICES_MAX: usize = 100_000;
@@ -66,7 +68,7 @@ pub(crate) fn reverse(
         }
     }
     let ended = Event::DeploymentEnded { deployment: deployment.id, outcome: outcome(builder.id) };
-    builder.finish(Some(deployment.id), vec![ended])
+    builder.finish((Some(deployment.id), false), vec![ended])
 }
 
 /// Assembles one deployment.
@@ -91,6 +93,10 @@ impl<'a> Builder<'a> {
     fn change(mut self, change: &Change) -> Result<Decision, Rejection> {
         let (state, version) = (self.state, self.version);
         for id in &change.deleted {
+            if change.archives && change.keeps_volumes {
+                let (service, deployment) = (id.clone(), self.id);
+                self.events.push(Event::ServiceArchived { service, deployment });
+            }
             self.delete(&find(state, id)?.id, change.keeps_volumes);
         }
         for group in &change.deleted_groups {
@@ -115,6 +121,7 @@ impl<'a> Builder<'a> {
             }
             self.redefine(definition)?;
         }
+        self.repeat_steps(change)?;
         self.events.extend(stop(state, self.now, &change.stopped, StopCause::Surplus)?);
         let services = self.actions.keys().filter_map(|id| state.services.get(id));
         let locks: BTreeSet<Uuid> =
@@ -124,7 +131,21 @@ impl<'a> Builder<'a> {
         }
         let outcome = Outcome::Superseded(self.id);
         let ended = |deployment| Event::DeploymentEnded { deployment, outcome: outcome.clone() };
-        self.finish(None, locks.into_iter().map(ended).collect())
+        self.finish((change.undoes, true), locks.into_iter().map(ended).collect())
+    }
+
+    /// Adds the unchanged steps of a change that has any other effect, such as a new database for a migration.
+    fn repeat_steps(&mut self, change: &Change) -> Result<(), Rejection> {
+        if self.actions.is_empty() || change.undoes.is_some() {
+            return Ok(());
+        }
+        for it in change.services.iter().filter(|it| it.spec.lifecycle.step) {
+            let known = self.state.service(&it.id).filter(|_| !self.actions.contains_key(&it.id));
+            if let Some(restarted_at) = known.map(|it| it.current.restarted_at) {
+                self.define(&it.id, &it.spec, it.scale, restarted_at, it.restores)?;
+            }
+        }
+        Ok(())
     }
 
     /// Adds a definition, unless the service already runs it.
@@ -138,6 +159,7 @@ impl<'a> Builder<'a> {
                 && it.stable == Some(it.current.at)
                 && it.current.spec == *spec
                 && it.current.scale == *scale
+                && !has_stopped(it)
                 && restores
                     .and_then(|at| it.versions.get(&at))
                     .is_none_or(|restored| !restored.images.conflicts_with(&it.current.images))
@@ -159,8 +181,9 @@ impl<'a> Builder<'a> {
         restores: Option<Time>,
     ) -> Result<(), Rejection> {
         let existing = self.state.services.get(id);
-        let images =
-            existing.map(|it| inherited(it, spec, restarted_at, restores)).unwrap_or_default();
+        let archived = self.state.archive.get(id).filter(|it| Some(it.version.at) == restores);
+        let images = existing.map(|it| inherited(it, spec, restarted_at, restores));
+        let images = images.or(archived.map(|it| it.version.images.clone())).unwrap_or_default();
         check_definition(id, spec, scale, existing.map(AsRef::as_ref))?;
         let is_outdated = |service: &Service, it: &Instance| {
             it.is_adopted
@@ -173,6 +196,7 @@ impl<'a> Builder<'a> {
             Some(service) if service.instances.values().any(|it| is_outdated(service, it)) => {
                 ActionKind::Restart
             }
+            Some(service) if spec.lifecycle.step || has_stopped(service) => ActionKind::Restart,
             Some(_) => ActionKind::Scale,
         };
         let action = Action { service: id.clone(), service_kind: spec.kind, kind, previous: None };
@@ -206,7 +230,11 @@ impl<'a> Builder<'a> {
     }
 
     /// Orders the actions. `ended` ends the deployments whose services this one takes over.
-    fn finish(self, rollback_of: Option<Uuid>, ended: Vec<Event>) -> Result<Decision, Rejection> {
+    fn finish(
+        self,
+        (rollback_of, checks_names): (Option<Uuid>, bool),
+        ended: Vec<Event>,
+    ) -> Result<Decision, Rejection> {
         let Self { state, now, id, version, actions, events, bytes } = self;
         if bytes + events.len() * EVENT_BYTES > CHANGE_BYTES_MAX {
             let cause =
@@ -235,13 +263,13 @@ impl<'a> Builder<'a> {
         });
         let changed: Vec<&Path> = actions.keys().chain(groups).collect();
         changed.iter().try_for_each(|id| check_tree(&after, id))?;
-        if rollback_of.is_none() {
+        if checks_names {
             actions.keys().try_for_each(|id| check_name(state, &after, id))?;
             actions.keys().try_for_each(|id| super::names::check_network_names(&after, id))?;
         }
-        // A rollback must not fail. If another service has taken a route meanwhile, the ingress serves only one.
+        // The rollback of a running deployment must not fail. If another service has taken a route meanwhile, the ingress serves only one.
         let claims = claim_hosts(&mut after, now, actions.keys());
-        let claims = if rollback_of.is_some() { claims.unwrap_or_default() } else { claims? };
+        let claims = if checks_names { claims? } else { claims.unwrap_or_default() };
         let depths = depths(&after, changed.iter().copied()).map_err(|cycle| {
             let names: Vec<&str> = cycle.iter().map(Path::as_str).collect();
             let id = changed.iter().copied().find(|id| cycle.contains(id)).unwrap_or(&cycle[0]);
@@ -277,15 +305,18 @@ fn check_definition(
             return Err(invalid(
                 id,
                 "instances",
-                "must be at most 1 with an external volume that is not shared",
+                "must be at most 1 with an external volume that is not shared, or an exclusive group volume",
             ));
         }
-        Scale::PerAgent if needs.is_stateful() => {
+        Scale::PerAgent if needs.is_stateful() || spec.template.has_group_volumes() => {
             return Err(invalid(
                 id,
                 "volumes",
                 "a per-agent service cannot have persistent volumes",
             ));
+        }
+        Scale::PerAgent if spec.lifecycle.restart != Restart::Always => {
+            return Err(invalid(id, "lifecycle", "a per-agent service always restarts"));
         }
         _ => {}
     }

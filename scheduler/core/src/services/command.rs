@@ -63,6 +63,10 @@ pub struct Change {
     pub keeps_volumes: bool,
     /// Whether to supersede deployments that lock any of the services.
     pub force: bool,
+    /// Whether the definitions of deleted services are kept for a rollback. Their volumes must be retained too.
+    pub archives: bool,
+    /// The ended deployment that it reverses.
+    pub undoes: Option<Uuid>,
 }
 
 /// The complete new definition of a service.

@@ -70,6 +70,7 @@ fn promote(state: &State, deployment: &Deployment) -> Result<Vec<Event>, Rejecti
     let events: Vec<Event> = services
         .filter(|it| it.current.spec.update.canaries > 0)
         .filter(|it| it.rollout.is_some_and(|rollout| !rollout.is_promoted))
+        .filter(|it| it.active_rollout().is_some())
         .map(|it| Event::CanariesPromoted { deployment: deployment.id, service: it.id.clone() })
         .collect();
     if events.is_empty() {

@@ -53,11 +53,15 @@ fn objects(state: &State) -> impl Iterator<Item = Object<'_>> {
         prefix: prefix_of_job(&it.name),
         role: &it.spec.task.needs.role,
     });
-    services.chain(retained.map(|it| at("a retained volume of", &it.service, &it.role))).chain(jobs)
+    let retained = retained.map(|it| {
+        let object = at("a retained volume of", &it.service, &it.role);
+        Object { prefix: object.prefix.or(it.is_group.then(|| prefix_of(object.name))), ..object }
+    });
+    services.chain(retained).chain(jobs)
 }
 
 /// Returns the owner of a service's volumes if it is in a namespace, where it does not depend on the member.
-pub(super) fn owner(state: &State, id: &Path) -> Option<Principal> {
+pub(crate) fn owner(state: &State, id: &Path) -> Option<Principal> {
     let namespace = state.platform.namespaces.namespace_of(id.as_str())?;
     let earlier =
         state.retained.values().filter(|it| it.is_for(id)).find_map(|it| it.owner.clone());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::prerequisites::prerequisites;
 use crate::model::{Path, State};
 
 /// A vertex of the dependency graph.
@@ -12,6 +13,8 @@ enum Node {
     /// The dependencies that a group passes on to its members. With this vertex, they are visited once and not once
     /// per member.
     Inherited(Path),
+    /// A prerequisite. It can be in the same step as the service that waits for it.
+    Awaited(Path),
 }
 
 /// The depth of each visited vertex; `None` while it is on the current chain.
@@ -67,7 +70,7 @@ fn visit(state: &State, root: &Node, depths: &mut Depths) -> Result<usize, Vec<P
 
 impl Node {
     fn into_target(self) -> Option<Path> {
-        if let Self::Target(path) = self { Some(path) } else { None }
+        if let Self::Target(path) | Self::Awaited(path) = self { Some(path) } else { None }
     }
 }
 
@@ -77,11 +80,13 @@ fn dependencies(state: &State, node: &Node) -> Vec<Node> {
         Node::Inherited(group) => {
             return of_group(group).iter().cloned().map(Node::Target).collect();
         }
-        Node::Target(path) => path,
+        Node::Awaited(path) if state.service(path).is_none() => return Vec::new(),
+        Node::Target(path) | Node::Awaited(path) => path,
     };
     let Some(service) = state.service(path) else {
         return state.services_in(path).map(|member| Node::Target(member.id.clone())).collect();
     };
     let inherited = path.ancestors().filter(|it| !of_group(it).is_empty()).map(Node::Inherited);
-    service.current.spec.dependencies.iter().cloned().map(Node::Target).chain(inherited).collect()
+    let own = service.current.spec.dependencies.iter().cloned().map(Node::Target);
+    own.chain(inherited).chain(prerequisites(service).map(|(id, _)| Node::Awaited(id))).collect()
 }

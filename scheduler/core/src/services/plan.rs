@@ -8,13 +8,18 @@ use std::sync::Arc;
 use statemachine::{AgentId, Time};
 
 use super::capacity::{Capacity, has_other_tasks, unreplaced};
+use super::exits::Tally;
+use super::prerequisites::awaited;
 use super::stateful::{self, DataHold, Launches};
 use super::surplus::sort_for_stopping;
-use super::survey::{Condition, Member, Standing, Timer, is_replaced_in_place, survey};
+use super::survey::{
+    Condition, Member, Standing, Timer, is_replaced_in_place, rollback_pace, survey,
+};
 use super::versions::{is_rescaled, launched_version, was_deployed};
 use crate::host::View;
 use crate::model::{Scale, Service, State, StopCause, Uuid, Version};
-use crate::placement::{Demand, is_eligible};
+use crate::placement::{Demand, Site, is_eligible};
+use crate::volumes::site;
 
 /// The next steps for one service.
 #[derive(Debug, Default)]
@@ -41,6 +46,10 @@ pub(crate) struct Plan {
     /// The number of instances that must leave their agent.
     pub(crate) evacuating: usize,
     pub(crate) is_converged: bool,
+    /// The instances that stay stopped.
+    pub(crate) ended: Tally,
+    /// Where its group volumes are.
+    pub(crate) site: Option<Site>,
     /// When the plan may change without any event.
     pub(crate) wake: Option<Time>,
 }
@@ -68,6 +77,9 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
         None if service.is_removed => &service.current,
         None => return Plan { hold: Some(Hold::Dependencies), ..Plan::default() },
     };
+    if service.rollout.is_none() && awaited(state, view.cluster, service).is_some() {
+        return Plan { hold: Some(Hold::Dependencies), ..Plan::default() };
+    }
     let mut timer = Timer { now: view.now, next: None };
     let members = survey(state, view, service, target, &mut timer);
     let mut planner =
@@ -139,7 +151,12 @@ impl<'a> Planner<'a> {
             Scale::PerAgent => self.cover_agents(),
         };
         let in_place = is_replaced_in_place(self.target);
-        let (floor, ceiling) = self.target.spec.update.limits(desired, in_place);
+        let (floor, ceiling) = match rollback_pace(self.state, self.service, self.target) {
+            Some(pace) => pace.limits(desired, in_place),
+            None => self.target.spec.update.limits(desired, in_place),
+        };
+        self.plan.ended = Tally::of(self.state, self.service, &self.target.spec, desired);
+        self.plan.site = site(self.state, self.view, &self.target.spec);
         let ceiling = ceiling + usize::from(crate::planted("SurgeExceeded"));
         let surplus = self.standing(Standing::Current).saturating_sub(desired);
         if surplus > 0 {
@@ -153,11 +170,25 @@ impl<'a> Planner<'a> {
         let retired =
             stateful::retired(self.view, self.service, &self.members, &self.plan.withdraw, desired);
         self.plan.withdraw.extend(retired);
-        self.replace_outdated(floor, canaries);
+        // An old instance keeps running while its successor could not get its volumes.
+        if matches!(self.plan.site, Some(Site::Nowhere(_))) {
+            self.timer.reached(self.view.now.after_ms(stateful::RECHECK_MS));
+        } else {
+            self.replace_outdated(floor, canaries);
+        }
         self.plan_launches(desired, ceiling, canaries, vacant);
         self.replace_displaced(desired, floor);
+        self.assess(desired.saturating_sub(self.plan.ended.succeeded), canaries);
+    }
 
+    /// Derives the progress towards the `desired` number of running instances.
+    fn assess(&mut self, desired: usize, canaries: Option<usize>) {
         self.plan.desired = desired;
+        if self.target.spec.lifecycle.step {
+            self.plan.is_converged = desired == 0 && self.members.is_empty();
+            return;
+        }
+        let in_place = is_replaced_in_place(self.target);
         self.plan.healthy = self.count(|it| self.is_updated(it) && it.is_healthy);
         self.plan.unconfirmed = self.count(|it| self.is_updated(it) && it.is_unconfirmed);
         self.plan.is_at_minimum = canaries.is_none()
@@ -300,7 +331,8 @@ impl<'a> Planner<'a> {
             let may_stop = if self.target.scale == Scale::PerAgent {
                 !has_other_tasks(self.state, self.view.cluster, member.instance.agent)
             } else {
-                in_place || capacity.can_spare(&member) || self.timer.reached(deadline)
+                let is_pinned = in_place || self.plan.site.is_some();
+                is_pinned || capacity.can_spare(&member) || self.timer.reached(deadline)
             };
             if may_stop {
                 capacity.remove(&member);
@@ -368,7 +400,11 @@ impl<'a> Planner<'a> {
             }
             missing.min(ceiling.saturating_sub(existing))
         };
-        self.launch(version, missing, vacant);
+        self.launch(
+            version,
+            self.plan.ended.limit(missing, desired.saturating_sub(current)),
+            vacant,
+        );
     }
 
     fn launch(
@@ -403,6 +439,7 @@ impl<'a> Planner<'a> {
         (demand.pinned, demand.agents) = (launches.pinned, agents);
         demand.requirements = crate::placement::Requirement::of(&version.spec.template);
         demand.require_network(self.state, &version.spec.template);
+        demand.site = site(self.state, self.view, &version.spec);
         // As in Marathon, instances of other definitions do not constrain the placement.
         let peers = self.members.iter().filter(|it| {
             it.standing != Standing::Lost

@@ -106,6 +106,7 @@ fn unused(
     });
     let versions = state.services.values().flat_map(|it| it.versions.values()).map(|it| &*it.spec);
     let jobs = state.jobs.values().map(|it| &*it.spec.task);
+    let versions = versions.chain(state.archive.values().map(|it| &*it.version.spec));
     for spec in jobs.chain(versions).chain(restorable(state).map(|(_, it)| it)) {
         if values.is_empty() && files.is_empty() {
             break;

@@ -2,19 +2,19 @@
 
 use std::cmp::Reverse;
 
-use statemachine::{AgentId, TaskState, Time};
+use statemachine::{AgentId, TaskState};
 
 use super::survey::{Condition, Member, Standing, Timer, is_in_contact};
 use crate::event::Event;
 use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
-use crate::volumes::{Lack, Resize, former_tasks, host_ports, is_lost, is_taken, locate, strays};
+use crate::volumes::{
+    Lack, Resize, former_tasks, host_ports, is_lost, is_taken, locate, strays, unreported,
+};
 
-/// The time after a restore in which agents that the backup lacks can register.
-const RESTORE_GRACE_MS: u64 = 10_000;
 /// The interval at which a [`DataHold`] is checked again. It can end by a change of any agent or quota.
-const RECHECK_MS: u64 = 1000;
+pub(super) const RECHECK_MS: u64 = 1000;
 
 /// Why an instance does not start or restart, for the sake of its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -293,19 +293,8 @@ fn fresh_hold(
     let retained = state.retained.values().filter(|it| it.is_for(&service.id));
     let mut mismatches = retained.filter_map(|it| it.mismatch(&spec.needs, owner));
     let mismatch = mismatches.next().filter(|_| spec.needs.is_stateful());
-    mismatch.map(DataHold::Retained).or_else(|| restore_hold(view, state.restored_at?))
-}
-
-fn restore_hold(view: View<'_>, restored_at: Time) -> Option<DataHold> {
-    if (restored_at..restored_at.after_ms(RESTORE_GRACE_MS)).contains(&view.now) {
-        return Some(DataHold::Restore(None));
-    }
-    let mut agents = view.cluster.agents.values();
-    let silent = agents.find(|it| {
-        !it.connection.is_connected()
-            && it.reregistered_at.unwrap_or(it.registered_at) < restored_at
-    });
-    silent.map(|it| DataHold::Restore(Some(it.id)))
+    let restore = || Some(DataHold::Restore(unreported(view, state.restored_at?)?.0));
+    mismatch.map(DataHold::Retained).or_else(restore)
 }
 
 /// Returns the instance that is not replaced because it may still write to an exclusive volume.

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use super::contact::is_serving;
 use super::plan::{Hold, plan};
+use super::prerequisites::awaited;
 use super::versions::current_failure;
 use crate::event::{Event, apply};
 use crate::host::View;
-use crate::model::{Eviction, FailedUpdate, Path, Service, State, Workload};
-use crate::placement::{Demand, Explanation, simulate};
+use crate::model::{Action, Eviction, FailedUpdate, Path, Service, State, Workload};
+use crate::placement::{Demand, Explanation, Site, simulate};
 use crate::preemption::{explain_wait, is_withheld, select};
 
 /// The maximum number of instances per service for which evictions are predicted.
@@ -39,6 +40,14 @@ pub struct Status {
     pub failed_update: Option<Arc<FailedUpdate>>,
     /// Whether the definition is still that of `failed_update`, which was not rolled back.
     pub is_failed: bool,
+    /// The number of instances that exited with 0 and stay stopped. `desired` does not count them.
+    pub completed: usize,
+    /// Why no agent can provide its group volumes.
+    pub volume_obstacle: Option<Arc<str>>,
+    /// The prerequisite that it waits for.
+    awaited: Option<Path>,
+    /// Whether an instance failed, and stays stopped.
+    has_given_up: bool,
     is_at_minimum: bool,
 }
 
@@ -54,6 +63,10 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
             .count(),
         failed_update: service.failed_update.clone().filter(|_| service.rollout.is_none()),
         is_failed: current_failure(service).is_some(),
+        completed: plan.ended.succeeded,
+        volume_obstacle: if let Some(Site::Nowhere(it)) = plan.site { Some(it) } else { None },
+        awaited: awaited(state, view.cluster, service),
+        has_given_up: plan.ended.failed > 0,
         is_at_minimum: plan.is_at_minimum,
         healthy: plan.healthy,
         waiting: plan.waiting,
@@ -67,6 +80,13 @@ impl Status {
     /// Describes what the service waits for, unless it only waits for instances to become healthy, or else why its
     /// latest update failed. If instances wait for an agent, it evaluates every agent.
     pub fn reason(&self, state: &State, view: View<'_>) -> Option<String> {
+        if let Some(other) = &self.awaited {
+            return Some(format!("waiting for {other}"));
+        } else if let Some(obstacle) = &self.volume_obstacle {
+            return Some(obstacle.to_string());
+        } else if self.has_given_up && self.failed_update.is_none() {
+            return Some("an instance failed, and its restart policy keeps it stopped".into());
+        }
         if let Some(demand) = &self.demand {
             let explanation = explain_wait(state, view, demand);
             let is_stuck = self.is_at_minimum && explanation.suitable == 0;
@@ -121,7 +141,11 @@ pub fn forecast(state: &State, view: View<'_>, events: &[Event]) -> Vec<Forecast
     };
     let (mut state, mut cluster) = (state.clone(), view.cluster.clone());
     let advances = steps.iter().map(|_| Event::DeploymentAdvanced { deployment: *deployment });
-    for event in events.iter().cloned().chain(advances) {
+    let start = |it: &Action| Event::RolloutStarted {
+        deployment: *deployment,
+        service: it.service.clone(),
+    };
+    for event in events.iter().cloned().chain(advances).chain(steps.iter().flatten().map(start)) {
         apply(&mut state, view.now, &event);
     }
     let mut forecasts = Vec::new();

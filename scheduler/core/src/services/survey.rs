@@ -2,10 +2,12 @@
 
 use statemachine::{TaskState, Time};
 
+use super::exits::is_rolling_back;
 use super::health::exceeds_health_failures;
 use crate::host::View;
 use crate::model::{Instance, Scale, Service, State, StopCause, Version};
 use crate::placement::maintenance_period;
+use crate::template::Pace;
 
 /// The least advanced state among an instance's tasks. Instances are stopped in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,6 +121,12 @@ pub(super) fn is_replaced_in_place(version: &Version) -> bool {
     version.spec.needs.is_stateful()
         || version.spec.is_exclusive && !crate::planted("ExclusiveVolumeSurges")
         || version.scale == Scale::PerAgent
+        || version.spec.lifecycle.step
+}
+
+/// Returns what replaces the update policy of a service's target now.
+pub(super) fn rollback_pace(state: &State, service: &Service, target: &Version) -> Option<Pace> {
+    target.spec.lifecycle.rollback.filter(|_| is_rolling_back(state, service))
 }
 
 pub(super) fn survey<'a>(
@@ -131,6 +139,9 @@ pub(super) fn survey<'a>(
     let is_deploying = service.active_rollout().is_some();
     let in_place = is_replaced_in_place(target);
     let unreachable = target.spec.unreachable.filter(|_| !in_place);
+    let is_pinned = in_place || target.spec.template.has_group_volumes();
+    let pace = rollback_pace(state, service, target);
+    let delay_ms = pace.map_or(target.spec.update.minimum_ready_ms, |it| it.minimum_ready.ms);
     let member = |instance: &'a Instance| {
         let condition = condition(state, view.cluster, instance);
         let is_new = !service.is_outdated(instance, target);
@@ -154,7 +165,7 @@ pub(super) fn survey<'a>(
         } else if exceeds_health_failures(state, view, service, instance) {
             Standing::Unhealthy
         } else if let Some(deadline) =
-            evacuation(view, instance, in_place, timer).filter(|_| may_evacuate)
+            evacuation(view, instance, is_pinned, timer).filter(|_| may_evacuate)
         {
             Standing::Evacuating(deadline)
         } else if is_outdated {
@@ -165,7 +176,6 @@ pub(super) fn survey<'a>(
         let is_serving = condition == Condition::Running && instance.is_ready();
         let is_unconfirmed = is_serving && !is_in_contact(view.cluster, instance)
             || instance.is_ready() && matches!(condition, Condition::Unreachable(_));
-        let delay_ms = target.spec.update.minimum_ready_ms;
         let is_healthy = is_serving
             && !is_unconfirmed
             && (is_outdated
@@ -181,7 +191,7 @@ pub(super) fn survey<'a>(
 fn evacuation(
     view: View<'_>,
     instance: &Instance,
-    in_place: bool,
+    is_pinned: bool,
     timer: &mut Timer,
 ) -> Option<Time> {
     let agent = view.cluster.agents.get(&instance.agent)?;
@@ -190,6 +200,6 @@ fn evacuation(
         return Some(view.timeout(drain.started_at, limit_ms));
     }
     // An instance that cannot move keeps running until the machine goes down.
-    let period = maintenance_period(view, agent.id).filter(|_| !in_place)?;
+    let period = maintenance_period(view, agent.id).filter(|_| !is_pinned)?;
     (timer.reached(period.start) && !timer.reached(period.end)).then_some(Time(u64::MAX))
 }

@@ -10,6 +10,7 @@ use super::command::{Command, Rejection};
 use super::stop::withdrawal;
 use crate::event::Event;
 use crate::model::{Needs, Path, Retained, Service, State, StopCause, Uuid, Volume};
+use crate::volumes::group::writers;
 
 /// Gives up the data of instances, or retained volumes.
 pub(super) fn wipe(
@@ -20,6 +21,11 @@ pub(super) fn wipe(
     let wipe = |(id, instance): &(Path, Uuid)| {
         let own = state.services.get(id).and_then(|it| Some((it, it.instances.get(instance)?)));
         let retained = state.retained.get(instance).filter(|it| it.service == *id);
+        let mut users =
+            retained.filter(|it| it.is_group).into_iter().flat_map(|it| writers(state, it));
+        if let Some((user, _)) = users.find(|(_, is_removed)| !is_removed) {
+            return Err(Rejection::Conflict(format!("{user} uses the volume; stop that first")));
+        }
         own.map(|(service, it)| withdrawal(service, it, StopCause::Wiped, now))
             .or_else(|| retained.map(|it| discard(it)))
             .ok_or_else(|| Rejection::NotFound(format!("instance {instance} of {id}")))

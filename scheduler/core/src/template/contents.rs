@@ -51,6 +51,7 @@ impl Mount {
                 (Some(("", digest.as_str(), self.mode.unwrap_or(Self::FILE_MODE))), None)
             }
             MountSource::Directory(files) => (None, Some(files)),
+            MountSource::Group(volume) => (None, Some(&volume.seed)),
             _ => (None, None),
         };
         let files = directory.into_iter().flatten();

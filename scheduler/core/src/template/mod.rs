@@ -7,6 +7,7 @@ mod checks;
 mod cluster_network;
 mod container;
 mod contents;
+mod lifecycle;
 mod network;
 mod placement;
 mod route;
@@ -21,12 +22,13 @@ pub use container::{
     Artifact, Command, Container, Image, Ipc, IpcMode, Limit, Limits, Linux, Parameter, Resources,
     Runtime, Seccomp, Variable,
 };
+pub use lifecycle::{Lifecycle, Milestone, Pace, Prerequisite, Restart};
 pub use network::{NamedNetwork, Network, Port};
 pub use placement::{Placement, Rule};
 pub use route::{Route, RouteProtocol};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-pub use storage::{Disk, ExternalVolume, File, Mount, MountSource, Volume};
+pub use storage::{Disk, ExternalVolume, File, GroupVolume, Mount, MountSource, Volume};
 pub use units::{Amount, SECONDS_MAX, Seconds, is_default};
 
 /// Keys and values that the scheduler does not interpret.
@@ -75,10 +77,24 @@ impl Template {
         containers.flat_map(|(index, it)| it.ports.iter().map(move |port| (index, port)))
     }
 
-    /// Returns whether it mounts an external volume that only one instance at a time may use.
+    /// Iterates over the group volumes that it mounts, with repetitions.
+    pub fn group_volumes(&self) -> impl Iterator<Item = &GroupVolume> {
+        let mounts = self.containers.iter().flat_map(|it| &it.mounts);
+        mounts.filter_map(
+            |it| if let MountSource::Group(it) = &it.source { Some(&**it) } else { None },
+        )
+    }
+
+    /// Returns whether it mounts any group volume.
+    pub fn has_group_volumes(&self) -> bool {
+        self.group_volumes().next().is_some()
+    }
+
+    /// Returns whether it mounts an external or group volume that only one instance at a time may use.
     pub fn is_exclusive(&self) -> bool {
         let mut mounts = self.containers.iter().flat_map(|it| &it.mounts);
         mounts.any(|it| matches!(&it.source, MountSource::External(volume) if !volume.shared))
+            || self.group_volumes().any(|it| it.exclusive)
     }
 
     /// Returns a copy without the labels of its containers and its pod.

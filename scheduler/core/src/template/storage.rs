@@ -51,7 +51,8 @@ impl Mount {
             | MountSource::Secret(_)
             | MountSource::File(_)
             | MountSource::Directory(_)
-            | MountSource::External(_) => false,
+            | MountSource::External(_)
+            | MountSource::Group(_) => false,
         }
     }
 }
@@ -97,6 +98,27 @@ pub enum MountSource {
     /// A read-only directory of uploaded files, by their relative paths.
     Directory(BTreeMap<String, File>),
     External(ExternalVolume),
+    Group(Box<GroupVolume>),
+}
+
+/// A persistent volume that the services and jobs of a group share. They all run on its agent, and it outlasts them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct GroupVolume {
+    /// The id of the group that the service or job is directly in.
+    pub group: String,
+    pub name: String,
+    /// The disk space in MB that is reserved when the volume is created. It is no limit.
+    pub size: u64,
+    /// Whether the service has at most one instance, which stops before its successor starts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub exclusive: bool,
+    /// Whether the volume starts with `seed`, instead of the image's files at its path.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_copy: bool,
+    /// The uploaded files that a new volume starts with, by their relative paths.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub seed: BTreeMap<String, File>,
 }
 
 /// An uploaded file in a directory.

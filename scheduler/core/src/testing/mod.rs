@@ -420,5 +420,6 @@ pub fn spec(fingerprint: u64) -> Spec {
         template: Arc::default(),
         labels_in_place: false,
         secrets: std::collections::BTreeMap::new(),
+        lifecycle: crate::template::Lifecycle::default(),
     }
 }

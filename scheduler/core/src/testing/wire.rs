@@ -60,6 +60,10 @@ impl Wire for PlainWire {
         instance.to_string().into()
     }
 
+    fn volume_mount(&self, name: &str) -> Bytes {
+        name.to_owned().into()
+    }
+
     fn launch(
         &self,
         _cluster: &statemachine::State,

@@ -14,7 +14,11 @@ use crate::model::{JobSpec, Missed, RetryPolicy, RunOutcome, Scale, Spec, Trigge
 use crate::testing::{Harness, job_spec, path, spec};
 use crate::volumes::{VolumeState, stray_tasks};
 
-fn reconnect(harness: &mut Harness, restore: &Restore, agents: impl IntoIterator<Item = u32>) {
+pub(super) fn reconnect(
+    harness: &mut Harness,
+    restore: &Restore,
+    agents: impl IntoIterator<Item = u32>,
+) {
     for id in agents {
         let hello = restore.hello(&mut harness.host.world, AgentId(id));
         harness.call(hello);

@@ -9,7 +9,7 @@ use statemachine::task::Task;
 use statemachine::{TaskKey, Time};
 
 use super::holding::{Holding, free_indexes, is_lost, locate};
-use super::name::{instance_of_task, instance_of_volume};
+use super::name::{instance_of_task, instance_of_volume, is_group_volume};
 use super::resize::host_ports;
 use crate::event::Event;
 use crate::model::{
@@ -44,6 +44,7 @@ pub(crate) fn found_on(cluster: &statemachine::State, agent: &Agent) -> BTreeMap
             },
             is_found: true,
             is_discarded: false,
+            is_group: volume.volume_id().is_some_and(|(_, id)| is_group_volume(id)),
         };
         found.insert(id, retained);
     }
@@ -61,6 +62,7 @@ pub(crate) fn retention(service: &Service, instance: &Instance) -> [Event; 2] {
         instance: Instance { tasks: Vec::new(), ready_at: None, ..instance.clone() },
         is_found: false,
         is_discarded: false,
+        is_group: false,
     };
     [
         Event::InstanceDetached { service: service.id.clone(), instance: instance.id },

@@ -7,6 +7,7 @@ use statemachine::task::Task;
 use statemachine::{AgentId, Principal, Role};
 
 use super::former::former_frameworks;
+use super::group::{is_wanted, writers};
 use super::holding::locate;
 use super::name::instance_of_task;
 use crate::host::View;
@@ -31,8 +32,10 @@ pub struct Listed {
     /// In MB; `None` if it is lost.
     pub size: Option<Scalar>,
     pub state: VolumeState,
-    /// Whether it belongs to no instance.
+    /// Whether it belongs to no instance, and no definition mounts it.
     pub is_retained: bool,
+    /// Whether it is a group volume. `service` is then the group.
+    pub is_group: bool,
 }
 
 /// What a volume is used for.
@@ -62,13 +65,13 @@ pub struct Stray<'a> {
 
 /// Lists all volumes by service, index and name.
 pub fn list(state: &State, cluster: &statemachine::State) -> Vec<Listed> {
-    collect(cluster, state.services.values(), state.retained.values())
+    collect((state, cluster), state.services.values(), state.retained.values())
 }
 
 /// Lists the volumes that a service uses or would take up.
 pub fn list_of(state: &State, cluster: &statemachine::State, service: &Path) -> Vec<Listed> {
     let retained = state.retained.values().filter(|it| it.service == *service);
-    collect(cluster, state.services.get(service).into_iter(), retained)
+    collect((state, cluster), state.services.get(service).into_iter(), retained)
 }
 
 /// Returns the persistence id of each volume in an instance's definition, unless it is lost.
@@ -96,7 +99,7 @@ pub fn stray_tasks<'a>(state: &State, view: View<'a>) -> Vec<Stray<'a>> {
 }
 
 fn collect<'a>(
-    cluster: &statemachine::State,
+    (state, cluster): (&State, &statemachine::State),
     services: impl Iterator<Item = &'a Arc<Service>>,
     retained: impl Iterator<Item = &'a Arc<Retained>>,
 ) -> Vec<Listed> {
@@ -117,9 +120,21 @@ fn collect<'a>(
     for it in retained {
         let is_held = locate(cluster, &it.instance).is_some();
         let missing = it.volumes.iter().filter(|_| !is_held && !it.is_discarded);
-        let state = if it.is_discarded { VolumeState::Destroying } else { VolumeState::Retained };
-        let blank = blank(&it.service, it.owner.as_ref(), &it.role, &it.instance, state);
-        add(&mut listed, cluster, &it.instance, &Listed { is_retained: true, ..blank }, missing);
+        let (is_group, is_retained) = (it.is_group, !it.is_group || !is_wanted(state, it));
+        let usage = match is_retained {
+            _ if it.is_discarded => VolumeState::Destroying,
+            _ if is_group && !writers(state, it).is_empty() => VolumeState::InUse,
+            true => VolumeState::Retained,
+            false => VolumeState::Idle,
+        };
+        let blank = blank(&it.service, it.owner.as_ref(), &it.role, &it.instance, usage);
+        add(
+            &mut listed,
+            cluster,
+            &it.instance,
+            &Listed { is_retained, is_group, ..blank },
+            missing,
+        );
     }
     listed.sort_by_cached_key(|it| (it.service.clone(), it.index, it.is_retained, it.name.clone()));
     listed
@@ -145,6 +160,7 @@ fn blank(
         size: None,
         state,
         is_retained: false,
+        is_group: false,
     }
 }
 

@@ -6,16 +6,20 @@
 mod adopt;
 mod external;
 mod former;
+pub(crate) mod group;
 mod holding;
 mod listing;
 mod name;
 mod resize;
+mod restore;
 
 pub(crate) use adopt::{adoptions, found_on, retention, strays};
 pub(crate) use external::is_taken;
 pub(crate) use former::{former_frameworks, former_tasks, resembles};
+pub use group::{group_volume_on, site};
 pub(crate) use holding::{Holding, free_index, is_lost, locate};
 pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, stray_tasks};
-pub(crate) use name::{instance_of_task, persistence_id};
+pub(crate) use name::{group_volume_id, instance_of_task, persistence_id};
 pub use resize::Lack;
 pub(crate) use resize::{Resize, excess, host_ports};
+pub(crate) use restore::unreported;

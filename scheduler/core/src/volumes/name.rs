@@ -5,6 +5,8 @@ use std::sync::Arc;
 use crate::model::{Path, Uuid};
 
 const INSTANCE: &str = ".instance-";
+/// Takes the place of the index in the id of a group volume.
+const GROUP: &str = "group";
 const UUID_BYTES: usize = 36;
 
 /// Formats the id of a volume, such as `prod_db.instance-<uuid>#data#0`. Release 0.2.0 has no index.
@@ -16,6 +18,16 @@ pub(crate) fn persistence_id(
 ) -> Arc<str> {
     let index = index.map(|it| format!("#{it}")).unwrap_or_default();
     format!("{}{instance}#{name}{index}", service.task_prefix()).into()
+}
+
+/// Formats the id of a group volume, such as `shop.instance-<uuid>#data#group`.
+pub(crate) fn group_volume_id(group: &Path, id: Uuid, name: &str) -> Arc<str> {
+    format!("{}#{GROUP}", persistence_id(group, id, name, None)).into()
+}
+
+/// Returns whether an id of the scheduler is that of a group volume.
+pub(super) fn is_group_volume(id: &str) -> bool {
+    id.split('#').nth(2) == Some(GROUP)
 }
 
 /// Parses the output of [`persistence_id`] into the service, the instance and the index.

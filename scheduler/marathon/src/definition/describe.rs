@@ -196,7 +196,10 @@ fn pod_container(
             MountSource::Secret(source) => {
                 json!({"name": generated, "secret": secrets.entry(source)})
             }
-            MountSource::File(_) | MountSource::Directory(_) | MountSource::External(_) => continue,
+            MountSource::File(_)
+            | MountSource::Directory(_)
+            | MountSource::External(_)
+            | MountSource::Group(_) => continue,
         };
         mounts.push(json!({"name": volume["name"], "mountPath": path, "readOnly": read_only}));
         if volumes.iter().all(|it| it["name"] != volume["name"]) {
@@ -286,7 +289,7 @@ fn mount(Mount { path, source, read_only, .. }: &Mount, secrets: &mut Secrets) -
             volume.set("hostPath", path.as_str());
         }
         MountSource::Secret(source) => volume.set("secret", secrets.entry(source)),
-        MountSource::File(_) | MountSource::Directory(_) => return None,
+        MountSource::File(_) | MountSource::Directory(_) | MountSource::Group(_) => return None,
         MountSource::External(it) => {
             let options =
                 it.options.iter().map(|(key, value)| (format!("dvdi/{key}"), json!(value)));

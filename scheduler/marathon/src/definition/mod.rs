@@ -105,7 +105,9 @@ fn keep_settings(
     if shown == *given {
         return Some(Definition { scale: read.scale, ..Intent::version(&read.id, current) });
     }
-    if template::of(&Shape::of(current.spec.kind, &shown)) == *current.spec.template {
+    if template::of(&Shape::of(current.spec.kind, &shown)) == *current.spec.template
+        && current.spec.lifecycle == read.spec.lifecycle
+    {
         return Some(read);
     }
     let cause = "the service has settings that Marathon's format lacks; change it with the command \

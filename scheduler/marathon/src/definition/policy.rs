@@ -92,5 +92,6 @@ pub(super) fn definition(
         },
         unreachable: Some(if unreachable.is_object() { replacement } else { Unreachable::Keep }),
         stops_oldest_first: policy["killSelection"] == "OLDEST_FIRST",
+        ..ServiceDefinition::default()
     }
 }

@@ -106,6 +106,7 @@ fn reason(
         Obstacle::RemoteRegion
         | Obstacle::Constraint(_)
         | Obstacle::Lacks(_)
+        | Obstacle::Volume(_)
         | Obstacle::OffNetwork => "UnfulfilledConstraint",
         Obstacle::Shortage(_) if demand.count == 0 => "NoCorrespondingReservationFound",
         Obstacle::Shortage(_) if !accepts_any(context.view.wire, &demand.needs, agent) => {

@@ -12,6 +12,7 @@ use agent_shim::container::spec::Spec;
 use agent_sys::impersonate::Credentials;
 use agent_sys::passwd;
 use agent_sys::root::Root;
+use task_secrets::GroupVolume;
 use tokio::task::block_in_place;
 
 use super::Components;
@@ -167,6 +168,12 @@ impl Components {
             })?;
             let unavailable =
                 |error| rejected(format!("cannot mount volume '{}': {error}", source.name));
+            if let Some(volume) = GroupVolume::parse(source) {
+                let directory =
+                    self.acquire_group_volume((container, support), mount, volume).await;
+                acquired.push((mount.clone(), directory.map_err(unavailable)?));
+                continue;
+            }
             let key = (source.driver(), &source.name);
             let directory = match directories.get(&key) {
                 Some(directory) => directory.clone(),

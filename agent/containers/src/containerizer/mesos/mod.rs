@@ -11,6 +11,7 @@
 
 mod docker;
 mod docker_config;
+mod group_volumes;
 mod launch;
 mod provision;
 mod resize;

@@ -1,0 +1,64 @@
+//! Adds the local files that a new volume starts with to a definition.
+
+use std::path::Path;
+
+use compose::{Source, Workload};
+use scheduler_api::template::{MountSource, Template};
+use scheduler_api::types::Service;
+use serde_json::json;
+
+use crate::client::{Leader, ServiceError};
+use crate::verbs::definitions::files::Files;
+use crate::verbs::job;
+
+/// Adds the seeds of a workload's volumes. A volume among the `existing` ones keeps the seed that is deployed, so that
+/// local changes restart nothing.
+pub(super) async fn add_seeds(
+    leader: &Leader,
+    (workload, existing): (&mut Workload, &[(String, String)]),
+    files: &mut Files,
+) -> anyhow::Result<()> {
+    let deployed = deployed(leader, workload).await?;
+    let mounts = workload.definition["template"]["containers"][0]["mounts"].as_array_mut();
+    for mount in mounts.into_iter().flatten() {
+        let Some(seed) = workload.seeds.iter().find(|it| mount["path"] == it.target) else {
+            continue;
+        };
+        let Source::Path(path) = &seed.source else { continue };
+        let volume = &mut mount["source"]["group"];
+        let exists = existing
+            .iter()
+            .any(|(group, name)| volume["group"] == *group && volume["name"] == *name);
+        let current =
+            deployed.iter().flat_map(Template::group_volumes).find(|it| volume["name"] == it.name);
+        if let Some(current) = current.filter(|_| exists) {
+            volume["seed"] = json!(current.seed);
+            continue;
+        }
+        let mut own = Files::default();
+        match own.add(Path::new(path), &seed.target).map(|it| it.source) {
+            Ok(MountSource::Directory(seed)) => {
+                volume["seed"] = json!(seed);
+                files.append(own);
+            }
+            // No task may have started on an existing volume, but it probably has its data.
+            Err(error) if !exists => {
+                let remedy = "or set `seed: false` in the mount's x-mesolith to start empty, and use \
+                              `mesolith service import-volume`";
+                return Err(seed.place.report(format!("{error:#}, {remedy}")).into());
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(())
+}
+
+async fn deployed(leader: &Leader, workload: &Workload) -> anyhow::Result<Option<Template>> {
+    if !workload.kind.is_service() {
+        return Ok(job::find_if_any(leader, &workload.id).await?.map(|it| it.template));
+    }
+    match leader.workloads::<Service>(&format!("services{}", workload.id)).await {
+        Err(error) if ServiceError::is_not_found(&error) => Ok(None),
+        found => Ok(Some(found?.template)),
+    }
+}

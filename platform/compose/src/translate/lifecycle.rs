@@ -1,0 +1,127 @@
+//! Translates `depends_on`, restart policies and `rollback_config`.
+
+use serde_json::json;
+
+use super::application::Kind;
+use super::context::{Context, Draft, EXTENSION, add, seconds};
+use super::names::label;
+use crate::node::Node;
+
+/// The retries of a step or job whose restart policy names no number.
+const RETRIES: u32 = 10;
+/// How long an instance without a health check must run to count as healthy.
+const READY_SECONDS: f64 = 1.0;
+
+pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    dependencies(context, draft);
+    restart(context, draft);
+    rollback(context, draft);
+}
+
+fn dependencies<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    for (name, it) in draft.take("depends_on").into_iter().flat_map(Node::entries) {
+        if !context.services.contains_key(name) {
+            continue;
+        } else if context.kind(name) == Kind::Scheduled {
+            context.error(it, "nothing can wait for a scheduled job; remove the dependency");
+        } else if draft.kind.is_service() {
+            let until =
+                if it.str_of("condition") == "service_started" { "started" } else { "deployed" };
+            let prerequisite = json!({"service": label(name), "until": until});
+            add(&mut draft.definition["lifecycle"]["waitsFor"], prerequisite);
+        }
+        // A link implies the key.
+        if draft.node.get("links").is_none() {
+            context.ignore(it, &["restart"], "the dependency keeps its address when it restarts");
+        }
+    }
+}
+
+/// Returns the policy of a service that names none. Docker's is `no`, but a cluster must replace what crashes.
+fn default_policy(draft: &Draft<'_>) -> &'static str {
+    let has = |key| draft.node.get(key).is_some_and(|it| it.is_map() || !it.items().is_empty());
+    let is_server = ["ports", "expose"].into_iter().any(has)
+        || draft.node.get("healthcheck").is_some_and(|it| it.items_of("test").len() > 1)
+        || draft.node.get(EXTENSION).is_some_and(|it| it.get("ingress").is_some());
+    match draft.kind {
+        Kind::Service if is_server || draft.is_global() => "always",
+        Kind::Service => "on-failure",
+        Kind::Step | Kind::Scheduled | Kind::Run => "no",
+    }
+}
+
+fn restart<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    let (short, long) = (draft.take("restart"), draft.deployed(&["restart_policy"]));
+    let node = long.or(short).unwrap_or(draft.node);
+    let (condition, attempts) = match (long, short.map_or(default_policy(draft), Node::as_str)) {
+        (Some(it), _) => {
+            (it.get("condition").map_or("any", Node::as_str), it.str_of("max_attempts"))
+        }
+        (None, text) => text.split_once(':').unwrap_or((text, "")),
+    };
+    let delay = long.and_then(|it| seconds(it.str_of("delay")));
+    if let Some(it) = long {
+        context.ignore(it, &["window"], "the delay between restarts grows instead");
+    }
+    let Ok(attempts) =
+        Some(attempts).filter(|it| !it.is_empty()).map(str::parse::<u32>).transpose()
+    else {
+        return context.error(node, "expected a whole number of restarts");
+    };
+    // As in Docker, 0 is unlimited.
+    let attempts = attempts.filter(|it| *it > 0);
+    let (policy, retries) = match (condition, draft.kind) {
+        ("no" | "none" | "false", _) => ("never", None),
+        ("any" | "always" | "unless-stopped", Kind::Service) => {
+            if attempts.is_some() {
+                context.warn(
+                    node,
+                    "the service restarts without a limit; use the condition on-failure",
+                );
+            }
+            ("always", None)
+        }
+        ("on-failure", Kind::Service) => ("onFailure", attempts),
+        ("any" | "always" | "unless-stopped" | "on-failure", _) => {
+            ("onFailure", attempts.or(Some(RETRIES)))
+        }
+        _ => return context.error(node, "expected no, always, unless-stopped or on-failure"),
+    };
+    if !draft.kind.is_service() {
+        draft.definition["retries"] = retries.unwrap_or(0).into();
+        draft.definition["retryDelay"] = delay.unwrap_or(1.0).into();
+        return;
+    }
+    if let Some(delay) = delay {
+        draft.definition["backoff"] = json!({"initial": delay, "maximum": delay.max(300.0)});
+    }
+    if draft.is_global() && policy != "always" {
+        return context.warn(node, "a global service restarts whenever it exits; use always");
+    }
+    let lifecycle = &mut draft.definition["lifecycle"];
+    (lifecycle["restart"], lifecycle["retries"]) = (policy.into(), json!(retries));
+    lifecycle["step"] = (draft.kind == Kind::Step).into();
+}
+
+fn rollback<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    if draft.kind == Kind::Step {
+        // A failed step undoes the deployment if a failed update of any service would.
+        let action = |it: &&'a Node| it.get("deploy")?.get("update_config")?.get("failure_action");
+        let mut actions = context.services.values().filter_map(action);
+        draft.definition["update"]["autoRollback"] =
+            actions.any(|it| it.as_str() == "rollback").into();
+    }
+    let Some(config) = draft.deployed(&["rollback_config"]) else { return };
+    if draft.kind != Kind::Service {
+        return context.warn(config, "ignored: a rollback runs no step or job; remove it");
+    }
+    let reason = "a rollback waits for healthy instances; remove it";
+    context.ignore(config, &["failure_action", "max_failure_ratio"], reason);
+    let ready = ["delay", "monitor"].into_iter().filter_map(|key| seconds(config.str_of(key)));
+    let has_check = draft.node.get("healthcheck").is_some_and(|it| it.items_of("test").len() > 1);
+    draft.definition["lifecycle"]["rollback"] = json!({
+        "batch": config.str_of("parallelism").parse::<u32>().unwrap_or(1),
+        "stopsFirst": config.get("order").map_or(draft.is_exclusive, |it| it.as_str() == "stop-first"),
+        "minimumReady": ready.reduce(f64::max).unwrap_or(if has_check { 0.0 } else { READY_SECONDS }),
+    });
+}

@@ -1,0 +1,260 @@
+//! Decides what a named volume or a bind mount becomes: a group volume, an upload, or something on the agent.
+
+use std::fs;
+use std::path::{Component, Path};
+
+use serde_json::{Value, json};
+
+use super::application::{Kind, Source, Upload};
+use super::context::{Context, Draft, EXTENSION, megabytes};
+use super::names::{BIND_SUFFIX, volume_name};
+use crate::node::Node;
+use crate::syntax::units;
+
+/// The disk space that a volume reserves. It is no limit.
+const VOLUME_MEGABYTES: f64 = 128.0;
+/// A writable directory is taken for data if one of these is in its path in the container.
+const DATA_PATHS: [&str; 7] =
+    ["/var/lib/", "/var/log/", "/data/", "/logs/", "/uploads/", "/storage/", "/bitnami/"];
+/// It is also taken for data if its local name is one of these, or ends with one after `-` or `_`.
+const DATA_NAMES: [&str; 6] = ["data", "pgdata", "logs", "uploads", "storage", "backups"];
+
+fn show(draft: &mut Draft<'_>, mount: &Node, source: &Value) {
+    draft.mounts.push(json!({"path": mount.str_of("target"), "source": source, "readOnly": mount.is_set("read_only")}));
+}
+
+/// Lists the mounts of all services that have the same source as this one.
+fn users<'a>(context: &Context<'a>, mount: &Node) -> Vec<(&'a Node, &'a Node)> {
+    let mounts =
+        |&service: &&'a Node| service.items_of("volumes").iter().map(move |it| (service, it));
+    let all = context.services.values().flat_map(mounts);
+    all.filter(|(_, it)| it.get("source") == mount.get("source")).collect()
+}
+
+/// Returns a local path relative to the project, so that it does not depend on where the project is.
+fn relative(context: &Context<'_>, path: &str) -> Vec<String> {
+    let names = |path: &str| -> Vec<String> {
+        let parts = Path::new(path).components().filter(|it| matches!(it, Component::Normal(_)));
+        parts.map(|it| it.as_os_str().to_string_lossy().into_owned()).collect()
+    };
+    let (base, own) = (names(&context.project.directory), names(path));
+    let common = base.iter().zip(&own).take_while(|(first, second)| first == second).count();
+    let parents = std::iter::repeat_n("..".to_owned(), base.len() - common);
+    parents.chain(own.into_iter().skip(common)).collect()
+}
+
+/// Returns whether a service writes to a local bind mount.
+fn is_written(mount: &Node, exists: bool) -> bool {
+    let source = Path::new(mount.str_of("source"));
+    let is_empty = || {
+        let is_placeholder = |it: std::io::Result<fs::DirEntry>| {
+            it.is_ok_and(|it| it.file_name().to_string_lossy().starts_with(".git"))
+        };
+        fs::read_dir(source).map_or(!source.exists(), |mut all| all.all(is_placeholder))
+    };
+    let target = format!("{}/", mount.str_of("target"));
+    let last_word = mount.str_of("source").rsplit(['/', '-', '_', '.']).next().unwrap_or_default();
+    match mount.get(EXTENSION).map_or("", |it| it.str_of("upload")) {
+        "" if exists => true,
+        "" if mount.is_set("read_only") || source.is_file() => false,
+        "" => {
+            is_empty()
+                || DATA_PATHS.iter().any(|it| target.contains(it))
+                || DATA_NAMES.contains(&last_word)
+        }
+        given => given == "false",
+    }
+}
+
+/// Translates the bind mount of a local path to an upload or a volume.
+pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount: &'a Node) {
+    if context.project.is_self_contained {
+        return context.error(
+            mount,
+            "there are no local files; use a named volume, or a config with `content`",
+        );
+    }
+    let own = context.extension(mount, &["seed", "size", "upload"]);
+    context.flag(own, "upload");
+    let (source, target) = (mount.str_of("source"), mount.str_of("target"));
+    let parts = relative(context, source);
+    let is_outside = parts.first().is_some_and(|it| it == "..");
+    let shown = format!("{}{}", if is_outside { "" } else { "./" }, parts.join("/"));
+    let words: Vec<&str> = parts.iter().map(|it| if it == ".." { "up" } else { it }).collect();
+    let name = volume_name(&format!(
+        "{}{BIND_SUFFIX}",
+        if words.is_empty() { "project".into() } else { words.join(".") }
+    ));
+    let exists = context.has_volume(&name);
+    let upload = Upload {
+        source: Source::Path(source.into()),
+        target: target.into(),
+        mode: None,
+        place: mount.place.clone(),
+    };
+    if !users(context, mount).iter().any(|(_, it)| is_written(it, exists)) {
+        if !Path::new(source).exists() {
+            return context.error(mount, format!("{shown} does not exist; create it"));
+        }
+        let remedy = match (mount.is_set("read_only"), Path::new(source).is_file()) {
+            (true, _) => String::new(),
+            (false, true) => "; if the service writes to it, mount its directory".into(),
+            (false, false) => format!(
+                "; if the service writes to it, set `upload: false` in the mount's {EXTENSION}"
+            ),
+        };
+        context
+            .notes
+            .push(mount.error(format!("{shown} is uploaded, and mounted read-only{remedy}")));
+        return draft.uploads.push(upload);
+    } else if Path::new(source).is_file() {
+        return context.error(
+            mount,
+            format!("{shown} is a file, which cannot be a volume; mount its directory"),
+        );
+    }
+    let declines = |it: &Node| it.get(EXTENSION).is_some_and(|it| it.str_of("seed") == "false");
+    context.flag(own, "seed");
+    let has_seed =
+        Path::new(source).is_dir() && !users(context, mount).iter().any(|it| declines(it.1));
+    let start = match (exists, has_seed) {
+        (true, _) => "keeps its content; local changes are not deployed",
+        (false, true) => "starts with the local files, and is never overwritten",
+        (false, false) => "starts empty, and is never overwritten",
+    };
+    if draft.is_global() {
+        return per_agent(context, draft, mount, &name);
+    }
+    context.notes.push(mount.error(format!("{shown} is the volume '{name}', which {start}")));
+    draft.seeds.extend(has_seed.then_some(upload));
+    group_volume(context, draft, (mount, &name), (own, true));
+}
+
+/// Translates the mount of a named volume.
+pub(super) fn named<'a>(
+    context: &mut Context<'a>,
+    draft: &mut Draft<'a>,
+    mount: &'a Node,
+    key: &str,
+) {
+    let (name, no_copy) =
+        (volume_name(key), mount.get("volume").is_some_and(|it| it.is_set("nocopy")));
+    // `volumes_from` gives a name to an anonymous volume.
+    let Some(volume) = context.resource("volumes", key) else {
+        return group_volume(context, draft, (mount, &name), (None, no_copy));
+    };
+    let own = context.extension(volume, &["host", "size"]);
+    let host = own.and_then(|it| it.get("host"));
+    let driver = volume.get("driver").map_or("local", Node::as_str);
+    let is_named = volume.str_of("name") != format!("{}_{key}", context.project.name);
+    context.ignore(volume, &["labels"], "volumes have no labels; remove them");
+    if let Some(it) = host {
+        draft.constrain("hostname", "IS", it.as_str());
+    }
+    if driver != "local" || host.is_some() && volume.get("external").is_some() {
+        if context.has_volume(&name) {
+            return context.error(mount, format!("it would start without the data of the cluster's volume '{name}'; export and wipe that first"));
+        }
+        let name = if is_named { volume.str_of("name").into() } else { context.names.volume(key) };
+        let options = volume.get("driver_opts").map_or(json!({}), Node::to_json);
+        let is_shared = draft.kind != Kind::Service
+            || draft.is_global()
+            || draft.instances() > 1
+            || users(context, mount).len() > 1;
+        draft.is_exclusive |= !mount.is_set("read_only");
+        let external =
+            json!({"name": name, "driver": driver, "options": options, "shared": is_shared});
+        show(draft, mount, &json!({"external": external}));
+    } else if let Some(it) = volume.get("external") {
+        context.error(it, format!("the cluster has no such volume; remove the key, or name the agent that has it as `host` in {EXTENSION}"));
+    } else if let Some(options) = volume.get("driver_opts") {
+        mounted_device(context, draft, mount, options);
+    } else if draft.is_global() {
+        per_agent(context, draft, mount, &name);
+    } else {
+        if is_named {
+            context.ignore(volume, &["name"], "the volume belongs to this project");
+        }
+        group_volume(context, draft, (mount, &name), (own, no_copy));
+    }
+}
+
+/// Translates a volume of the local driver that has options.
+fn mounted_device(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node, options: &Node) {
+    let device = options.str_of("device");
+    if options.str_of("o").split(',').any(|it| it == "bind") && device.starts_with('/') {
+        host(context, draft, mount, device);
+    } else {
+        context.error(
+            options,
+            "the local driver mounts no filesystem; mount it on the agents, and bind its path",
+        );
+    }
+}
+
+/// Gives each instance of a global service a volume on its own agent.
+fn per_agent(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node, name: &str) {
+    let is_global = |it: &Node| it.get("deploy").is_some_and(|it| it.str_of("mode") == "global");
+    if context.has_volume(name) || !users(context, mount).iter().all(|(it, _)| is_global(it)) {
+        return context.error(
+            mount,
+            "a global service cannot share a volume that is on one agent; give it its own",
+        );
+    }
+    context
+        .warn(mount, "each agent has its own volume, which starts empty and which `down -v` keeps");
+    let external = json!({"name": context.names.volume(name), "driver": "local", "shared": true});
+    show(draft, mount, &json!({"external": external}));
+}
+
+fn group_volume(
+    context: &mut Context<'_>,
+    draft: &mut Draft<'_>,
+    (mount, name): (&Node, &str),
+    (own, no_copy): (Option<&Node>, bool),
+) {
+    let (source, group) = (mount.str_of("source"), context.names.group());
+    let other = context.volumes.entry(name.into()).or_insert_with(|| source.into()).clone();
+    if other != source {
+        return context.error(
+            mount,
+            format!("{other} has the same name on the cluster, '{name}'; rename one"),
+        );
+    }
+    let owners = context.target.volumes.iter().filter(|(_, it)| it == name);
+    let owner = owners.map(|(id, _)| id).find(|id| context.names.of_service(id).is_some());
+    if let Some(owner) = owner.filter(|_| !context.has_volume(name)) {
+        let message = format!(
+            "it would start empty, because its data is in a volume of {owner}; export and wipe that first"
+        );
+        return context.error(mount, message);
+    }
+    let size = context
+        .setting(own, ("size", "a size such as 10g"), |it| units::bytes(it).filter(|it| *it > 0));
+    // Two instances of a database must never have the same files open.
+    let is_exclusive =
+        draft.kind == Kind::Service && draft.instances() <= 1 && !mount.is_set("read_only");
+    draft.has_data |= is_exclusive;
+    let size = size.map_or(VOLUME_MEGABYTES, |it| megabytes(it as f64)) as u64;
+    let volume = json!({"group": group, "name": name, "size": size, "exclusive": is_exclusive, "noCopy": no_copy});
+    show(draft, mount, &json!({"group": volume}));
+}
+
+/// Translates the bind mount of a path on the agent.
+pub(super) fn host(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node, path: &str) {
+    if let Some(it) = mount
+        .get("bind")
+        .and_then(|it| it.get("propagation"))
+        .filter(|it| it.as_str().ends_with("shared"))
+    {
+        context.error(it, "not supported; remove it");
+    }
+    let is_system = ["/etc/", "/proc/", "/sys/", "/dev/", "/run/", "/var/run/"]
+        .iter()
+        .any(|it| format!("{path}/").starts_with(it));
+    if !is_system && !draft.is_global() {
+        context.warn(mount, format!("{path} is on the agent that runs the instance; use a named volume, or a placement constraint"));
+    }
+    draft.is_exclusive |= !is_system && !mount.is_set("read_only");
+    show(draft, mount, &json!({"host": path}));
+}

@@ -1,0 +1,139 @@
+//! Creates the group volumes that a workload lacks, on an agent that suits all of their users.
+
+use std::sync::Arc;
+
+use statemachine::agent::Agent;
+use statemachine::operation::Request;
+use statemachine::resources::{Name, Scalar};
+use statemachine::{AgentId, Principal, Time};
+
+use super::Step;
+use crate::event::Event;
+use crate::model::{DiskType, Instance, Needs, Path, Retained, Spec, Uuid, Volume};
+use crate::placement::{
+    Allocation, Demand, Site, Source, available, available_quantities, is_eligible,
+};
+use crate::services::volume_owner;
+use crate::volumes::group::{agent_of, companions, group_of, missing, users};
+use crate::volumes::{group_volume_id, group_volume_on, site};
+
+/// The interval at which a workload that waits looks for its volumes again. They can move with any agent.
+const RECHECK_MS: u64 = 1000;
+
+impl Step<'_> {
+    /// Creates the volumes that a demand lacks. Returns the demand unless they do not exist yet, and when to try again.
+    pub(super) fn provide_volumes(
+        &mut self,
+        (spec, author): (&Spec, Option<&Principal>),
+        mut demand: Demand,
+    ) -> (Option<Demand>, Option<Time>) {
+        let is_undecided = |it: &Demand| matches!(it.site, Some(Site::Undecided { .. }));
+        if is_undecided(&demand) {
+            self.create_volumes(spec, author, &demand);
+            demand.site = site(&self.scheduler.state, self.host.view(), spec);
+        }
+        let recheck = demand.site.as_ref().map(|_| self.now().after_ms(RECHECK_MS));
+        (Some(demand).filter(|it| !is_undecided(it)), recheck)
+    }
+
+    /// Plans the users of a group's volumes again, so that none is launched on a volume that was just discarded.
+    pub(super) fn wake_volume_users(&mut self, group: &Path) {
+        let users = users(&self.scheduler.state, group).into_iter().map(|(workload, ..)| workload);
+        self.scheduler.agenda.workloads.extend(users);
+    }
+
+    fn create_volumes(&mut self, spec: &Spec, author: Option<&Principal>, demand: &Demand) {
+        let Some(group) = group_of(&spec.template) else { return };
+        let Some(agent) = self.choose_agent(&group, spec, demand) else { return };
+        let owner = volume_owner(&self.scheduler.state, &group).or(author.cloned());
+        for (name, size) in missing(&self.scheduler.state, &group, &spec.template) {
+            let volume = Volume {
+                name: name.into(),
+                size,
+                max_size: None,
+                disk: DiskType::Root,
+                mount: self.host.view().wire.volume_mount(name),
+                roots: Vec::new(),
+            };
+            let (volumes, accepts_unreserved) = (vec![volume], true);
+            let needs = Needs { volumes, accepts_unreserved, ..Needs::clone(&spec.needs) };
+            if self.create_volume(agent, (&group, owner.as_ref()), &needs).is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Prefers an agent that all users of the volumes can run on, and then one with other volumes of the group: a later
+    /// service, such as a backup, may need them together.
+    fn choose_agent(&self, group: &Path, spec: &Spec, demand: &Demand) -> Option<AgentId> {
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let (_, others) = companions(state, group, &spec.template);
+        let lacking = missing(state, group, &spec.template);
+        let own = state.retained.values().filter(|it| it.is_group && it.service == *group);
+        let homes: Vec<AgentId> = own.filter_map(|it| agent_of(view, it)).collect();
+        let suits = |agent: &&Arc<Agent>| {
+            // A discarded volume of the same name is destroyed first.
+            let mut new =
+                spec.template.group_volumes().filter(|it| lacking.contains_key(&*it.name));
+            !state.faults.contains_key(&agent.id)
+                && !agent.description.is_apache_mesos()
+                && demand.fit(view, agent, &available(agent), 0).is_ok()
+                && new.all(|it| group_volume_on(agent, it).is_none())
+        };
+        let rank = |agent: &&Arc<Agent>| {
+            let free = available_quantities(agent);
+            let memory = free.get(&Name::Mem);
+            let eligible =
+                others.iter().filter(|(it, _)| is_eligible(view, &it.needs.constraints, agent));
+            let has_room = [Name::Cpus, Name::Mem, Name::Gpus].iter().all(|name| {
+                let amounts = others.iter().flat_map(|(it, count)| {
+                    let named = it.needs.total().named().filter(move |it| it.0 == *name);
+                    named.map(move |(_, it)| it.0.saturating_mul(i64::from(*count)))
+                });
+                free.get(name) >= Scalar(amounts.fold(0, i64::saturating_add))
+            });
+            (eligible.count(), has_room, homes.contains(&agent.id), memory)
+        };
+        view.cluster.agents.values().filter(suits).max_by_key(rank).map(|it| it.id)
+    }
+
+    /// Creates the only volume of `needs`.
+    fn create_volume(
+        &mut self,
+        agent: AgentId,
+        (group, owner): (&Path, Option<&Principal>),
+        needs: &Needs,
+    ) -> Option<()> {
+        let (seed, framework) = (self.host.random(), self.framework());
+        let (view, volume) = (self.host.view(), needs.volumes.first()?);
+        let (id, now) = (Uuid::new(seed, view.now), view.now);
+        let wire_id = framework.as_ref().map_or("", |it| &it.wire_id);
+        let labels = view.wire.reservation_labels(wire_id, group, id);
+        let mut pool = available(view.cluster.agents.get(&agent)?);
+        let space = Source::Common(view.wire).take_disk(needs, &mut pool, volume).ok()?;
+        let principal = framework.as_ref().and_then(|it| it.description.principal.as_ref());
+        let (reserved, created) = Allocation { volumes: vec![space], ..Allocation::default() }
+            .reserve(needs, &labels, principal.or(owner), |it| group_volume_id(group, id, it));
+        if !self.operate(agent, Request::Reserve(Ok(reserved.clone()))) {
+            return None;
+        }
+        if !self.operate(agent, Request::Create(Ok(created))) {
+            self.operate(agent, Request::Unreserve(Ok(reserved)));
+            return None;
+        }
+        let instance =
+            Instance { reservation: Some(labels), ..Instance::new(id, agent, Time(0), now) };
+        let retained = Arc::new(Retained {
+            service: group.clone(),
+            owner: owner.cloned(),
+            role: needs.role.clone(),
+            volumes: vec![volume.name.clone()],
+            instance,
+            is_found: false,
+            is_discarded: false,
+            is_group: true,
+        });
+        self.record(&Event::VolumesRetained { retained });
+        Some(())
+    }
+}

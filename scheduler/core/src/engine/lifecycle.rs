@@ -1,0 +1,43 @@
+//! Starts the rollouts whose prerequisites are met, and records the exits that a restart policy counts.
+
+use std::sync::Arc;
+
+use statemachine::{Status, TaskId};
+
+use super::Step;
+use crate::event::Event;
+use crate::model::{Instance, Path, Service, Workload};
+use crate::services::{awaited, count_exit, is_gated};
+
+impl Step<'_> {
+    /// Wakes the services that wait for this one, and starts its own rollout if it may. Returns whether it did.
+    pub(super) fn follow_prerequisites(&mut self, id: &Path) -> bool {
+        let followers = self.scheduler.followers.remove(id).into_iter().flatten();
+        self.scheduler.agenda.workloads.extend(followers.map(Workload::Service));
+        let state = &self.scheduler.state;
+        let service =
+            state.service(id).filter(|it| !it.current.spec.lifecycle.waits_for.is_empty());
+        let Some(service) = service else { return false };
+        if let Some(other) = awaited(state, self.host.view().cluster, service) {
+            self.scheduler.followers.entry(other).or_default().insert(id.clone());
+            return false;
+        }
+        let Some(rollout) = service.rollout.filter(|_| is_gated(state, service)) else {
+            return false;
+        };
+        self.record(&Event::RolloutStarted { deployment: rollout.deployment, service: id.clone() });
+        true
+    }
+
+    /// Records the end of a task that the scheduler had not stopped. Returns whether it is a success.
+    pub(super) fn record_exit(
+        &mut self,
+        service: &Service,
+        task: (&Instance, &TaskId),
+        status: &Status,
+    ) -> bool {
+        let Some((exits, is_success)) = count_exit(service, task, status) else { return false };
+        self.record(&Event::ExitsChanged { service: service.id.clone(), exits: Arc::new(exits) });
+        is_success
+    }
+}

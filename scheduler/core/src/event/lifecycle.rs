@@ -1,0 +1,49 @@
+//! Applies the events that start a rollout, and that keep the definition of a removed service.
+
+use std::sync::Arc;
+
+use platform_state::namespaces::{self, prefix_of};
+use statemachine::Time;
+
+use crate::model::{Archived, Deployment, Path, Phase, Service, State, Uuid};
+
+/// Makes a service's current version its target.
+pub(super) fn start_rollout(service: &mut Service, at: Time) -> Option<()> {
+    let rollout = service.rollout.as_mut()?;
+    (rollout.phase, rollout.progress_at) = (Phase::Active, at);
+    (service.target, service.exits) = (Some(service.current.at), None);
+    Some(())
+}
+
+impl State {
+    pub(super) fn archive_service(&mut self, id: &Path, deployment: Uuid) -> Option<()> {
+        let service = self.services.get(id)?;
+        let stable = service.stable.and_then(|it| service.versions.get(&it));
+        let version = Arc::clone(stable.unwrap_or(&service.current));
+        self.archive.insert(id.clone(), Archived { deployment, version });
+        Some(())
+    }
+
+    /// Prunes the definitions that a deployment has removed, when the deployment itself is pruned.
+    pub(super) fn prune_archive(&mut self, deployment: &Deployment) {
+        for id in deployment.actions().map(|it| &it.service) {
+            if self.archive.get(id).is_some_and(|it| it.deployment == deployment.id) {
+                self.archive.remove(id);
+            }
+        }
+    }
+
+    /// Keeps the members of a new namespace from restoring the definitions of its name's earlier users.
+    pub(super) fn note_platform_event(&mut self, event: &platform_state::Event) {
+        use namespaces::Event::{NamespaceCreated, NamespaceDeleted};
+        if let platform_state::Event::Namespaces(
+            NamespaceCreated { name } | NamespaceDeleted { name },
+        ) = event
+        {
+            let own = self.archive.keys().filter(|it| prefix_of(it.as_str()) == &**name);
+            for id in own.cloned().collect::<Vec<_>>() {
+                self.archive.remove(&id);
+            }
+        }
+    }
+}

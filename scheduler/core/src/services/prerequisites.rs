@@ -1,0 +1,62 @@
+//! Finds the service that another one waits for.
+
+use super::exits::exits_of;
+use super::survey::{Condition, condition};
+use crate::model::{Path, Phase, Scale, Service, State};
+use crate::template::Milestone;
+
+/// Iterates over the ids of a service's prerequisites.
+pub(super) fn prerequisites(service: &Service) -> impl Iterator<Item = (Path, Milestone)> {
+    let all = service.current.spec.lifecycle.waits_for.iter();
+    all.filter_map(|it| Some((service.id.parent()?.join(&it.service).ok()?, it.until)))
+}
+
+/// Returns whether a deployment has started the service's step, but not yet its rollout.
+pub(crate) fn is_gated(state: &State, service: &Service) -> bool {
+    let rollout = service.rollout.filter(|it| it.phase == Phase::Queued);
+    let deployment = rollout.and_then(|it| state.deployments.get(&it.deployment));
+    deployment.is_some_and(|it| it.pending.contains(&service.id))
+}
+
+/// Returns the first prerequisite that delays the rollout of a service or, if its first deployment ended before it
+/// reached the service, its first launch.
+pub(crate) fn awaited(
+    state: &State,
+    cluster: &statemachine::State,
+    service: &Service,
+) -> Option<Path> {
+    let is_unmet = |(id, milestone): &(Path, Milestone)| {
+        let Some(other) = state.service(id) else { return false };
+        let has_started = || *milestone == Milestone::Started && has_started(state, cluster, other);
+        match (service.rollout, other.rollout) {
+            (Some(own), Some(it)) if own.phase == Phase::Queued => {
+                own.deployment == it.deployment
+                    && (it.phase == Phase::Queued || it.phase == Phase::Active && !has_started())
+            }
+            (Some(_), _) => false,
+            (None, _) => {
+                service.stable.is_none()
+                    && service.instances.is_empty()
+                    && service.last_failure.is_none()
+                    && service.exits.is_none()
+                    && !(works(other) || has_started())
+            }
+        }
+    };
+    prerequisites(service).filter(|_| !service.is_removed).find(is_unmet).map(|(id, _)| id)
+}
+
+fn has_started(state: &State, cluster: &statemachine::State, service: &Service) -> bool {
+    let mut new =
+        service.instances.values().filter(|it| !service.is_outdated(it, &service.current));
+    exits_of(service, &service.current.spec).is_some()
+        || new.any(|it| condition(state, cluster, it) == Condition::Running)
+}
+
+/// Returns whether a step has succeeded, or an instance of another service has become ready.
+fn works(service: &Service) -> bool {
+    let version = &service.current;
+    version.scale == Scale::Count(0)
+        || exits_of(service, &version.spec).is_some_and(|it| it.succeeded > 0 && it.failed == 0)
+        || !version.spec.lifecycle.step && service.instances.values().any(|it| it.is_ready())
+}

@@ -1,0 +1,76 @@
+//! When the instances of a service start, and what follows their exit.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::units::{Seconds, is_default};
+
+/// The start order and the restart policy of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct Lifecycle {
+    #[serde(skip_serializing_if = "is_default")]
+    pub restart: Restart,
+    /// With `onFailure`, the number of restarts per instance until the next deployment; unlimited by default.
+    #[serde(skip_serializing_if = "is_default")]
+    pub retries: Option<u32>,
+    /// Runs once in each of its deployments other than a rollback. The deployment fails unless it exits with 0.
+    #[serde(skip_serializing_if = "is_default")]
+    pub step: bool,
+    /// What a deployment waits for before it changes this service. Unlike dependencies, they delay no other service.
+    #[serde(skip_serializing_if = "is_default")]
+    pub waits_for: Vec<Prerequisite>,
+    /// Replaces the update policy during a rollback to this version.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rollback: Option<Pace>,
+}
+
+/// The exits after which an instance starts again. One that loses its agent or is killed always does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Restart {
+    #[default]
+    Always,
+    /// Unless its status was 0.
+    OnFailure,
+    Never,
+}
+
+/// Another service of the same group that goes first.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Prerequisite {
+    /// The last segment of its id.
+    pub service: String,
+    pub until: Milestone,
+}
+
+/// How far a [`Prerequisite`] must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Milestone {
+    /// One new instance runs.
+    Started,
+    /// All instances are new and healthy, or have exited with 0.
+    Deployed,
+}
+
+/// How fast a rollback replaces instances.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct Pace {
+    /// The number of instances that are replaced at a time, where 0 is all.
+    pub batch: u32,
+    /// Whether an instance stops before its successor starts.
+    pub stops_first: bool,
+    /// How long a new instance must be ready to count as healthy.
+    pub minimum_ready: Seconds,
+}
+
+impl Pace {
+    /// Returns the minimum number of healthy instances and the maximum number of instances.
+    pub fn limits(self, count: usize, in_place: bool) -> (usize, usize) {
+        let batch = if self.batch == 0 { count } else { count.min(self.batch as usize) };
+        if in_place || self.stops_first { (count - batch, count) } else { (count, count + batch) }
+    }
+}

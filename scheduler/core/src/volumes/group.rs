@@ -1,0 +1,215 @@
+//! Group volumes: persistent volumes that belong to a group, and that its services and jobs mount by name.
+//!
+//! Each is a [`Retained`] record whose `service` is the group, so it is listed, destroyed and found after a restore
+//! like the volumes of a removed service.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use statemachine::AgentId;
+use statemachine::agent::Agent;
+use statemachine::resources::{Resource, Scalar};
+
+use super::holding::locate;
+use super::name::{instance_of_volume, is_group_volume};
+use crate::host::View;
+use crate::model::{
+    Amounts, Job, JobName, Needs, Path, Retained, Scale, Service, Spec, State, Workload,
+    children_prefix,
+};
+use crate::placement::{Demand, Site, exceeded_limit, is_eligible, volume_name};
+use crate::template::{GroupVolume, Template};
+
+/// The number of a job's active runs that are searched for running tasks. Runs start in order.
+const RUNS_SEARCHED_MAX: usize = 256;
+
+/// Returns the group whose volumes a template mounts.
+pub(crate) fn group_of(template: &Template) -> Option<Path> {
+    template.group_volumes().next()?.group.parse().ok()
+}
+
+/// Finds a volume that is not discarded. One that the journal knew goes before one that an agent has brought back.
+pub(crate) fn find<'a>(state: &'a State, group: &Path, name: &str) -> Option<&'a Arc<Retained>> {
+    let own = state.retained.values().filter(|it| it.is_group && it.service == *group);
+    own.filter(|it| !it.is_discarded && it.volumes.iter().any(|it| **it == *name))
+        .min_by_key(|it| it.is_found)
+}
+
+/// Returns the resource of a group volume on an agent. An agent has at most one with each name.
+pub fn group_volume_on<'a>(agent: &'a Agent, volume: &GroupVolume) -> Option<&'a Resource> {
+    agent.total.iter().find(|it| {
+        let id = it.volume_id().map(|(_, id)| id).filter(|id| is_group_volume(id));
+        let group = id.and_then(|id| instance_of_volume(id)).map(|(group, ..)| group);
+        group.is_some_and(|it| it.as_str() == volume.group) && volume_name(it) == volume.name
+    })
+}
+
+fn services<'a>(
+    state: &'a State,
+    group: &Path,
+) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+    let prefix = children_prefix(group);
+    let from = state.services.range(prefix.clone()..);
+    from.take_while(move |(id, _)| id.as_str().starts_with(prefix.as_str())).map(|(_, it)| it)
+}
+
+fn jobs<'a>(state: &'a State, group: &Path) -> impl Iterator<Item = &'a Arc<Job>> + use<'a> {
+    let prefix = format!("{}.", group.segments().collect::<Vec<_>>().join("."));
+    let from = state.jobs.range(JobName::from(prefix.as_str())..);
+    from.take_while(move |(name, _)| name.starts_with(&prefix)).map(|(_, it)| it)
+}
+
+/// Lists the services and jobs that mount volumes of a group, each with its definition and its number of tasks.
+pub(crate) fn users<'a>(state: &'a State, group: &Path) -> Vec<(Workload, &'a Spec, u32)> {
+    let services = services(state, group).filter(|it| !it.is_removed).map(|it| {
+        let count = if let Scale::Count(count) = it.current.scale { count } else { 1 };
+        (Workload::Service(it.id.clone()), &*it.current.spec, count)
+    });
+    let jobs = jobs(state, group).filter(|it| !it.is_removed);
+    let all = services.chain(jobs.map(|it| (Workload::Job(it.name.clone()), &*it.spec.task, 1)));
+    all.filter(|(_, spec, _)| group_of(&spec.template).as_ref() == Some(group)).collect()
+}
+
+fn mounts(spec: &Spec, volume: &Retained) -> bool {
+    spec.template.group_volumes().any(|it| {
+        it.group == volume.service.as_str() && volume.volumes.iter().any(|name| **name == it.name)
+    })
+}
+
+/// Returns whether the definition of a service or job mounts a volume.
+pub(crate) fn is_wanted(state: &State, volume: &Retained) -> bool {
+    users(state, &volume.service).iter().any(|(_, spec, _)| mounts(spec, volume))
+}
+
+/// Lists the workloads that have a task with a volume mounted, each with whether it is removed.
+pub(crate) fn writers(state: &State, volume: &Retained) -> Vec<(Workload, bool)> {
+    let agent = volume.instance.agent;
+    let services = services(state, &volume.service).filter(|service| {
+        let mut there = service.instances.values().filter(|it| it.agent == agent);
+        there.any(|it| !it.is_stopped() && mounts(&service.version_of(it).spec, volume))
+    });
+    let jobs = jobs(state, &volume.service).filter(|job| {
+        let runs = job.active.values().take(RUNS_SEARCHED_MAX);
+        mounts(&job.spec.task, volume)
+            && runs.flat_map(|it| it.running.values()).any(|it| it.agent == agent)
+    });
+    let services = services.map(|it| (Workload::Service(it.id.clone()), it.is_removed));
+    services.chain(jobs.map(|it| (Workload::Job(it.name.clone()), it.is_removed))).collect()
+}
+
+/// Returns the names of the volumes that must be on one agent with those of a template, and the definitions that
+/// mount any of them.
+pub(crate) fn companions<'a>(
+    state: &'a State,
+    group: &Path,
+    template: &'a Template,
+) -> (BTreeSet<&'a str>, Vec<(&'a Spec, u32)>) {
+    let names_of = |it: &'a Template| it.group_volumes().map(|it| it.name.as_str());
+    let mut names: BTreeSet<&str> = names_of(template).collect();
+    let (mut others, mut found) = (users(state, group), Vec::new());
+    while let Some(at) =
+        others.iter().position(|it| names_of(&it.1.template).any(|it| names.contains(it)))
+    {
+        let (_, spec, count) = others.swap_remove(at);
+        names.extend(names_of(&spec.template));
+        found.push((spec, count));
+    }
+    (names, found)
+}
+
+/// Returns the volumes of a template that do not exist, with their sizes.
+pub(crate) fn missing<'a>(
+    state: &State,
+    group: &Path,
+    template: &'a Template,
+) -> BTreeMap<&'a str, Scalar> {
+    let absent = template.group_volumes().filter(|it| find(state, group, &it.name).is_none());
+    absent.map(|it| (it.name.as_str(), Scalar::from_f64(it.size as f64))).collect()
+}
+
+/// Returns where the tasks of a definition can run, if it has group volumes.
+pub fn site(state: &State, view: View<'_>, spec: &Spec) -> Option<Site> {
+    let group = group_of(&spec.template)?;
+    Some(decide(state, view, &group, spec).unwrap_or_else(|reason| Site::Nowhere(reason.into())))
+}
+
+fn decide(state: &State, view: View<'_>, group: &Path, spec: &Spec) -> Result<Site, String> {
+    let mut home: Option<(&Agent, &str)> = None;
+    for name in spec.template.group_volumes().map(|it| it.name.as_str()) {
+        let Some(volume) = find(state, group, name) else { continue };
+        let agent = holder(state, view, (volume, name), &spec.needs)?;
+        if let Some((other, first)) = home.filter(|(it, _)| it.id != agent.id) {
+            return Err(format!(
+                "the volume '{first}' is on {}, and '{name}' on {}; export one, wipe it, and import it \
+                 once it exists again",
+                other.description.hostname, agent.description.hostname
+            ));
+        }
+        home = Some((agent, name));
+    }
+    let missing = missing(state, group, &spec.template);
+    let Some(volume) = missing.keys().next().map(|it| Arc::from(*it)) else {
+        let (agent, volume) = home.ok_or("it has no volume")?;
+        return Ok(Site::Agent { agent: agent.id, volume: volume.into() });
+    };
+    let size = Scalar(missing.values().fold(0, |sum, it| it.0.saturating_add(sum)));
+    check_creation(state, view, &spec.needs, (&volume, size))?;
+    let agent = home.map(|(it, _)| it.id).or_else(|| {
+        let (names, _) = companions(state, group, &spec.template);
+        let mut existing = names.into_iter().filter_map(|it| find(state, group, it));
+        existing.find_map(|it| agent_of(view, it))
+    });
+    Ok(Site::Undecided { agent, volume, size })
+}
+
+/// Returns the agent that has a volume, unless it is lost.
+pub(crate) fn agent_of(view: View<'_>, volume: &Retained) -> Option<AgentId> {
+    locate(view.cluster, &volume.instance).map(|it| it.agent.id)
+}
+
+/// Returns the agent of a volume, or why a task with these needs cannot use it.
+fn holder<'a>(
+    state: &State,
+    view: View<'a>,
+    (volume, name): (&Retained, &str),
+    needs: &Needs,
+) -> Result<&'a Agent, String> {
+    let group = &volume.service;
+    let agent = agent_of(view, volume).and_then(|it| view.cluster.agents.get(&it));
+    let agent = agent.ok_or_else(|| {
+        format!(
+            "the volume '{name}' is lost: it was on agent {}; start that agent with its work \
+             directory, or start with an empty one after `mesolith service wipe {group} {name}`",
+            view.cluster.agent_text(volume.instance.agent)
+        )
+    })?;
+    // A namespace owns what is below it, even from before it existed.
+    let is_in_namespace = state.platform.namespaces.namespace_of(group.as_str()).is_some();
+    if !is_in_namespace && !needs.role.is_within(&volume.role) {
+        Err(format!("the volume '{name}' belongs to role '{}'; use that role", volume.role))
+    } else if !is_eligible(view, &needs.constraints, agent) {
+        let host = &agent.description.hostname;
+        Err(format!("the volume '{name}' is on {host}, which the constraints exclude; change them"))
+    } else {
+        Ok(agent)
+    }
+}
+
+fn check_creation(
+    state: &State,
+    view: View<'_>,
+    needs: &Needs,
+    (name, disk): (&str, Scalar),
+) -> Result<(), String> {
+    if state.restored_at.is_some_and(|it| super::restore::unreported(view, it).is_some()) {
+        return Err(format!(
+            "an agent that has not reconnected since the restore may have the volume '{name}'; start \
+             it, or mark it gone"
+        ));
+    }
+    let tasks = vec![Amounts { disk, ..Amounts::default() }];
+    let space = Demand::new(Arc::new(Needs { tasks, executor: None, ..needs.clone() }), 0, 1);
+    exceeded_limit(view, &space, 1).map_or(Ok(()), |it| {
+        Err(format!("the volume '{name}' would exceed the disk quota of role '{}'", it.role))
+    })
+}

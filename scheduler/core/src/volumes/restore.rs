@@ -1,0 +1,24 @@
+//! Decides whether an agent may still report volumes that a restored backup lacks.
+
+use statemachine::{AgentId, Time};
+
+use crate::host::View;
+
+/// The time after a restore in which agents that the backup lacks can register.
+const RESTORE_GRACE_MS: u64 = 10_000;
+
+/// An agent that has not reported its volumes since a restore. `None` is one that the backup lacks.
+pub(crate) struct Unreported(pub(crate) Option<AgentId>);
+
+/// Returns the agent for which the creation of volumes waits.
+pub(crate) fn unreported(view: View<'_>, restored_at: Time) -> Option<Unreported> {
+    if (restored_at..restored_at.after_ms(RESTORE_GRACE_MS)).contains(&view.now) {
+        return Some(Unreported(None));
+    }
+    let mut agents = view.cluster.agents.values();
+    let silent = agents.find(|it| {
+        !it.connection.is_connected()
+            && it.reregistered_at.unwrap_or(it.registered_at) < restored_at
+    });
+    silent.map(|it| Unreported(Some(it.id)))
+}
