@@ -70,7 +70,13 @@ fn get(port: u16, path: &str) -> Http {
 }
 
 fn health(probe: Probe) -> HealthCheck {
-    HealthCheck { probe, timing: TIMING, grace_period_ms: 0, ignores_informational: false }
+    HealthCheck {
+        probe,
+        timing: TIMING,
+        grace_period_ms: 0,
+        ignores_informational: false,
+        start_interval_ms: None,
+    }
 }
 
 fn planned(script: &str, plan: &Plan) -> v1::TaskInfo {

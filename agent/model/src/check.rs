@@ -64,6 +64,8 @@ pub struct Check {
     pub delay: Duration,
     pub interval: Duration,
     pub timeout: Duration,
+    /// The first pause between the further attempts of a health check that has never passed.
+    pub start_interval: Option<Duration>,
 }
 
 impl Check {
@@ -77,6 +79,7 @@ impl Check {
                 delay: seconds(health.delay_seconds()),
                 interval: seconds(health.interval_seconds()),
                 timeout: seconds(health.timeout_seconds()),
+                start_interval: None,
             });
         }
         if let Some(check) = &task.check {
@@ -86,6 +89,7 @@ impl Check {
                 delay: seconds(check.delay_seconds()),
                 interval: seconds(check.interval_seconds()),
                 timeout: seconds(check.timeout_seconds()),
+                start_interval: None,
             });
         }
         Ok(checks)

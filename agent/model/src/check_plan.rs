@@ -18,10 +18,13 @@ pub enum TaskIp {
 
 /// Returns all checks of a plan.
 pub fn checks_of(plan: &Plan, ip: TaskIp) -> Vec<Check> {
-    let health =
-        plan.health.iter().enumerate().map(|(index, it)| {
-            check(CheckKind::PlannedHealth(index), probe(&it.probe, ip), it.timing)
-        });
+    let health = plan.health.iter().enumerate().map(|(index, it)| {
+        let start_interval = it.start_interval_ms.map(|it| Duration::from_millis(it).min(LONGEST));
+        Check {
+            start_interval,
+            ..check(CheckKind::PlannedHealth(index), probe(&it.probe, ip), it.timing)
+        }
+    });
     let readiness = plan.readiness.iter().enumerate().map(|(index, it)| {
         check(CheckKind::Readiness(index), http(&it.request, ip, it.preserves_response), it.timing)
     });
@@ -31,7 +34,7 @@ pub fn checks_of(plan: &Plan, ip: TaskIp) -> Vec<Check> {
 fn check(kind: CheckKind, probe: Probe, timing: Timing) -> Check {
     let [delay, interval, timeout] = [timing.delay_ms, timing.interval_ms, timing.timeout_ms]
         .map(|it| Duration::from_millis(it).min(LONGEST));
-    Check { kind, probe, delay, interval, timeout }
+    Check { kind, probe, delay, interval, timeout, start_interval: None }
 }
 
 fn probe(probe: &task_checks::Probe, ip: TaskIp) -> Probe {

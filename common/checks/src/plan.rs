@@ -29,6 +29,9 @@ pub struct HealthCheck {
     /// Whether an HTTP status from 100 to 199 is neither a success nor a failure.
     #[serde(default)]
     pub ignores_informational: bool,
+    /// The first pause between the further attempts before the first success, whose failures do not count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_interval_ms: Option<u64>,
 }
 
 /// A request that must succeed once before the task receives traffic.

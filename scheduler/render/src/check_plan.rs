@@ -17,8 +17,9 @@ pub(crate) fn plan(shared: &Shared<'_>, of: &Container, hostname: &str) -> Optio
         Probe::Command(_) => false,
     };
     let (checks, target) = (&of.health_checks, Target { shared, hostname });
-    let is_needed =
-        checks.len() > 1 || checks.iter().any(is_planned) || !of.readiness_checks.is_empty();
+    let is_needed = checks.len() > 1
+        || checks.iter().any(|it| is_planned(it) || it.start_interval.is_some())
+        || !of.readiness_checks.is_empty();
     is_needed.then(|| Plan {
         health: checks.iter().map(|it| target.health(it)).collect(),
         readiness: of.readiness_checks.iter().map(|it| target.readiness(it)).collect(),
@@ -42,6 +43,7 @@ impl Target<'_> {
             grace_period,
             max_failures: _,
             ignores_informational,
+            start_interval,
         } = check;
         let locate = |port, ipv6: bool, from| {
             let port = number(port, from, &self.shared.ports);
@@ -73,6 +75,7 @@ impl Target<'_> {
             timing: Timing { delay_ms: delay.ms, interval_ms: interval.ms, timeout_ms: timeout.ms },
             grace_period_ms: grace_period.ms,
             ignores_informational: *ignores_informational,
+            start_interval_ms: start_interval.map(|it| it.ms),
         }
     }
 

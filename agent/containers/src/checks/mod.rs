@@ -9,13 +9,17 @@ mod task_http;
 use std::time::Duration;
 
 use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult, LONGEST};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 pub use self::connect::connect;
 use crate::container::CheckContext;
 
 /// Lower bound on the interval between attempts.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Lower bound on the interval before the first success.
+const START_INTERVAL_MIN: Duration = Duration::from_millis(50);
+/// That interval grows to this share of the time since the start, so that a slow start causes few attempts.
+const START_INTERVAL_DIVISOR: u32 = 10;
 
 /// The result of one attempt.
 type Attempt = (CheckResult, CheckDetails);
@@ -35,13 +39,20 @@ pub async fn run<T: Future<Output = bool>>(
     report: impl Fn(CheckKind, CheckResult, CheckDetails) -> T,
 ) {
     sleep(check.delay).await;
+    let (interval, mut start_interval) = (check.interval.max(INTERVAL_MIN), check.start_interval);
+    let (began, mut reported_at) = (Instant::now(), Instant::now());
     loop {
         // As in Mesos, a zero timeout is unlimited.
         let limit = if check.timeout.is_zero() { LONGEST } else { check.timeout };
         let (result, details) = probe::attempt(&check.probe, &context, limit).await;
-        if !report(check.kind, result, details).await {
-            return;
+        start_interval = start_interval.filter(|_| !result.is_healthy());
+        if start_interval.is_none() || reported_at.elapsed() >= interval {
+            if !report(check.kind, result, details).await {
+                return;
+            }
+            reported_at = Instant::now();
         }
-        sleep(check.interval.max(INTERVAL_MIN)).await;
+        let grown = (began.elapsed() / START_INTERVAL_DIVISOR).max(START_INTERVAL_MIN);
+        sleep(start_interval.map_or(interval, |it| it.max(grown).min(interval))).await;
     }
 }

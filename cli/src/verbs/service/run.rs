@@ -207,6 +207,7 @@ impl Run {
             grace_period: Seconds::of(300.0),
             max_failures: 3,
             ignores_informational: false,
+            start_interval: None,
         })
     }
 

@@ -8,8 +8,10 @@ use crate::node::Node;
 
 /// Docker's default interval and timeout of a health check.
 const CHECK_SECONDS: f64 = 30.0;
-/// Docker never kills a container that starts slowly, so failures within this time replace no instance.
-const STARTUP_SECONDS: f64 = 300.0;
+/// The first pause between the checks of an instance that starts.
+const START_INTERVAL_SECONDS: f64 = 0.05;
+/// Docker never kills an unhealthy container, so an instance is replaced only after this further time.
+const REPLACEMENT_SECONDS: f64 = 300.0;
 /// The time that an update with `failure_action` has to pull an image and start an instance.
 const DEADLINE_SECONDS: f64 = 60.0;
 
@@ -65,19 +67,18 @@ fn health_check(context: &mut Context<'_>, draft: &mut Draft<'_>, check: &Node) 
     let (interval, start) =
         (time("interval").unwrap_or(CHECK_SECONDS), time("start_period").unwrap_or(0.0));
     let retries = check.str_of("retries").parse::<u32>().ok().filter(|it| *it > 0).unwrap_or(3);
-    context.ignore(check, &["start_interval"], "the check always runs at `interval`; shorten that");
     // Killing a database would only start its recovery again.
-    let (grace, failures) = if draft.has_data || draft.is_exclusive {
-        (start, 0)
+    let failures = if draft.has_data || draft.is_exclusive {
+        0
     } else {
-        (start.max(STARTUP_SECONDS), retries)
+        retries.saturating_add((REPLACEMENT_SECONDS / interval.max(1.0)).ceil() as u32)
     };
     draft.container["healthChecks"] = json!([{
         "probe": {"command": command},
-        "delay": interval.min(1.0),
+        "startInterval": time("start_interval").unwrap_or(START_INTERVAL_SECONDS),
         "interval": interval,
         "timeout": time("timeout").unwrap_or(CHECK_SECONDS),
-        "gracePeriod": grace,
+        "gracePeriod": start,
         "maxFailures": failures,
     }]);
     start + interval * f64::from(retries)

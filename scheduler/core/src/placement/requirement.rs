@@ -50,7 +50,7 @@ fn has_own_checks(container: &Container) -> bool {
     let (health, readiness) = (&container.health_checks, &container.readiness_checks);
     health.len() > 1
         || readiness.len() > 1
-        || health.iter().any(|it| it.ignores_informational)
+        || health.iter().any(|it| it.ignores_informational || it.start_interval.is_some())
         || readiness.iter().any(|it| it.tls)
 }
 

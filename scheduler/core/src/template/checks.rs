@@ -23,6 +23,9 @@ pub struct HealthCheck {
     /// Whether an HTTP status from 100 to 199 is neither a success nor a failure.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ignores_informational: bool,
+    /// Until the first success, the check also runs after this time, which then grows. Those failures do not count.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub start_interval: Option<Seconds>,
 }
 
 /// What a health check tests.

@@ -44,6 +44,7 @@ pub(super) fn health(check: &Value) -> HealthCheck {
         max_failures: limit.saturating_add(u32::from(is_client && limit > 0)),
         // Marathon ignores the field for HTTPS.
         ignores_informational: protocol == "HTTP" && check["ignoreHttp1xx"].flag(),
+        start_interval: None,
     }
 }
 
@@ -79,6 +80,7 @@ pub(super) fn describe_health(check: &HealthCheck) -> Value {
         grace_period,
         max_failures,
         ignores_informational,
+        start_interval: _,
     } = check;
     let mut described = json!({
         "delaySeconds": whole(*delay),
