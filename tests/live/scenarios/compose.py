@@ -1,25 +1,29 @@
-"""`mesolith compose` runs a small application: a web server, a migration step, and a store on a named volume.
-
-The cluster runs in private PID, mount and network namespaces, which end with the scenario.
-"""
+"""`mesolith compose` runs a small application on two managed hosts: a web server, a migration step, and a store and a
+reader on a shared volume."""
 
 import json
 import os
+import pty
 import random
 import shutil
 import subprocess
-import sys
 from pathlib import Path
+from typing import Any
 from unittest import SkipTest
 
 from builtin import http
-from cluster import Cluster, new_directory, remove_cgroups
-from daemons import cli, wait
+from daemons import TIMEOUT, wait
 from docker_run.images import save_all
+from managed import Hosts
 
-from scenarios.faults import kill_namespaces
-
-TOOLS = {"busybox": "busybox-static", "ip": "iproute2", "nft": "nftables"}
+TOOLS = {"busybox": "busybox-static", "nft": "nftables"}
+READER = """
+  reader:
+    <<: *common
+    command: sleep 1000
+    volumes_from: ["row_store:ro"]
+    volumes: ["./state:/data"]
+"""
 FILE = """
 x-common: &common
   image: plain
@@ -31,7 +35,7 @@ services:
     command: sh -c 'exec nc -ll -p 5432 -e sh -c "read row && echo \\$$row >>/home/app/seed; cat /home/app/seed"'
     volumes: ["rows:/home/app"]
     networks: [back]
-    healthcheck: {test: "netstat -ltn | grep 5432", interval: 200ms}
+    healthcheck: {test: "netstat -ltn | grep 5432"}
   migrate:
     <<: *common
     command: sh -c 'echo "migrated-$$RELEASE" | nc row_store 5432; exit ${MIGRATION_STATUS:-0}'
@@ -47,12 +51,12 @@ services:
     secrets: [password]
     networks: [default, back]
     depends_on: {migrate: {condition: service_completed_successfully}}
-    healthcheck: {test: [CMD, wget, -qO-, 127.0.0.1], interval: 200ms}
+    healthcheck: {test: [CMD, wget, -qO-, 127.0.0.1]}
+    restart: "no"
     deploy: {replicas: 2, update_config: {parallelism: 0, failure_action: rollback}}
-    x-mesolith: {deadline: "${DEADLINE:-60s}"}
   outsider:
     <<: *common
-    profiles: [tools]
+    profiles: [tools]""" + READER + """
 volumes: {rows: }
 networks: {back: }
 secrets: {password: {file: password.txt}}
@@ -60,116 +64,119 @@ secrets: {password: {file: password.txt}}
 
 
 class Project:
-    def __init__(self, cluster: Cluster, directory: Path) -> None:
-        self.cluster, self.directory = cluster, directory
-        (directory / "site").mkdir(parents=True)
-        self.write({"compose.yaml": FILE, ".env": "RELEASE=1", "site/index.html": "one", "password.txt": "first"})
+    def __init__(self, hosts: Hosts, directory: Path) -> None:
+        self.hosts, self.directory = hosts, directory
+        self.write({"compose.yaml": FILE, ".env": "RELEASE=1", "site/index.html": "one", "password.txt": "first", "state/a/b": "local"})
 
     def write(self, files: dict[str, str]) -> None:
         for name, text in files.items():
+            (self.directory / name).parent.mkdir(parents=True, exist_ok=True)
             (self.directory / name).write_text(text)
 
-    def run(self, *words: str, status: int = 0, **variables: str) -> subprocess.CompletedProcess:
-        environment = os.environ | {"MESOLITH_MASTER": self.cluster.addresses()[0]} | variables
-        return cli(self.cluster.mesolith, *words, status=status, cwd=self.directory, env=environment, stdin=subprocess.DEVNULL)
+    def run(self, *words: str, status: int = 0, text: str = "", **variables: str) -> subprocess.CompletedProcess:
+        result = self.hosts.cli(*words, check=False, cwd=self.directory, env=self.hosts.environment | variables, input=text)
+        assert result.returncode == status, result
+        return result
+
+    def start(self, *words: str, **streams: Any) -> subprocess.Popen:
+        return subprocess.Popen([self.hosts.mesolith, "compose", *words], cwd=self.directory, env=self.hosts.environment, **streams)
 
     def instances(self, service: str) -> set[str]:
         shown = json.loads(self.run("service", "show", f"shop/{service}", "--json").stdout)
         return {it["id"] for it in shown["instances"]}
 
+    def read(self, service: str, path: str) -> str:
+        return self.run("compose", "exec", service, "cat", path).stdout
+
     def rows(self) -> list[str]:
         return self.run("compose", "exec", "web", "nc", "row_store", "5432").stdout.split()
 
-    def states(self) -> dict[str, str]:
-        return {it["service"]: it["state"] for it in json.loads(self.run("compose", "ps", "--format", "json").stdout)}
+    def ps(self, key: str = "state") -> dict[str, Any]:
+        return {it["service"]: it[key] for it in json.loads(self.run("compose", "ps", "--format", "json").stdout)}
 
-    def changes(self) -> list[dict]:
+    def volumes(self) -> set[str]:
+        return {it["name"] for it in json.loads(self.run("service", "volumes", "--json").stdout)}
+
+    def page(self) -> tuple[int, str]:
+        return http(f"{self.hosts.all[0].ip}:8080/")
+
+    def changes(self) -> list[str]:
         """Returns the journal's events of the kinds that `up` can cause."""
         words = ("Deployment", "Defined", "Secret", "File", "Key", "Run", "Receipt", "Request")
-        return [it for it in self.cluster.journal("master-1") if any(word in it["event"] for word in words)]
+        lines = self.hosts.cli("replay", "log", "--json", self.hosts.all[0].work_dir / "master").splitlines()
+        return [name for it in lines if any(word in (name := json.loads(it)["event"]) for word in words)]
 
 
 def check_first_deployment(project: Project) -> None:
     initial = project.changes()
     plan = project.run("compose", "up", "--dry-run")
-    assert "start /shop/web" in plan.stdout and "./site is uploaded" in plan.stderr, plan
-    assert project.states() == {} and project.changes() == initial
-    project.run("compose", "up", "--wait")
-    assert project.states() == {"row-store": "healthy", "migrate": "succeeded", "web": "healthy"}
-    wait("the published port", lambda: http("127.0.0.1:8080/") == (200, "one"))
+    assert "start /shop/web" in plan.stdout and "./site is uploaded" in plan.stderr and "./state is the volume" in plan.stderr, plan
+    assert project.ps() == {} and project.changes() == initial
+    with project.start("up", stderr=subprocess.PIPE, text=True) as command:
+        assert any("/shop/row-store: " in line for line in command.stderr)
+        command.kill()
+    wait("the deployment", lambda: project.ps() == {"row-store": "healthy", "reader": "healthy", "migrate": "completed", "web": "healthy"})
+    assert project.changes().count("DeploymentStarted") == 1
+    wait("the published port", lambda: project.page() == (200, "one"))
     # The first row is the image's, and the user `app` could append to it.
-    assert project.rows() == ["seed", "migrated-1"]
-    assert "started 1" in project.run("compose", "logs", "web").stdout
+    assert project.rows() == project.read("reader", "/home/app/seed").split() == ["seed", "migrated-1"]
+    assert {"started 1", "migrated-1"} <= set(project.run("compose", "logs", "web", "migrate").stdout.splitlines())
+    project.run("compose", "exec", "reader", "sh", "-c", "echo -n , remote >>/data/a/b")
+    project.write({"state/a/b": "changed"})
     before = project.changes()
     assert "no changes" in project.run("compose", "up", "-d").stderr
-    assert initial != before == project.changes()
+    assert before == project.changes()
 
 
 def check_run(project: Project) -> None:
-    result = project.run("compose", "run", "--rm", "-e", "A=b", "web", "sh", "-c", "echo $A; cat /run/secrets/password; exit 7", status=7)
-    assert result.stdout == "b\nfirst", result
-    assert project.run("compose", "run", "outsider", "wget", "-qO-", "web").stdout == "one"
-    project.run("compose", "run", "outsider", "nc", "-w", "1", "row_store", "5432", status=1)
+    script = "echo $A; cat /run/secrets/password -; exit 7"
+    result = project.run("compose", "run", "--rm", "-e", "A=b", "web", "sh", "-c", script, status=7, text=" input")
+    assert result.stdout == "b\nfirst input", result
+    project.run("compose", "run", "outsider", "sh", "-c", "wget -qO- web && ! nc -w 1 row_store 5432")
+    outer, inner = pty.openpty()
+    with project.start("run", "row_store", "sh", stdin=inner, stdout=inner, stderr=inner) as command:
+        os.write(outer, b"[ -t 0 ] && exit $(wc -l </home/app/seed)\n")
+        assert command.wait(TIMEOUT) == 2
+    os.close(outer)
+    os.close(inner)
 
 
 def check_updates(project: Project) -> None:
     store, first = project.instances("row-store"), project.instances("web")
-    project.write({".env": "RELEASE=2", "site/index.html": "two", "password.txt": "second"})
-    assert "'migrate' failed" in project.run("compose", "up", "-d", status=1, MIGRATION_STATUS="3").stderr
+    project.write({".env": "RELEASE=2", "site/index.html": "two", "password.txt": "second", "compose.yaml": FILE.replace(READER, "\n")})
+    assert "/shop/migrate: the step failed" in project.run("compose", "up", "-d", status=1, MIGRATION_STATUS="3").stderr
     assert project.instances("web") == first
-    project.run("compose", "up", "-d")
-    assert http("127.0.0.1:8080/") == (200, "two")
-    assert project.run("compose", "exec", "web", "cat", "/run/secrets/password").stdout == "second"
+    project.run("compose", "up", "-d", "--remove-orphans")
+    assert (project.page(), project.read("web", "/run/secrets/password")) == ((200, "two"), "second")
+    assert "reader" not in project.ps()
     second = project.instances("web")
-    assert "rolling back" in project.run("compose", "up", "-d", status=1, SERVER="false", DEADLINE="2s").stderr
+    assert "rolling back" in project.run("compose", "up", "-d", status=1, SERVER="false").stderr
     assert project.instances("web") == second
+    rows = project.rows()
     project.run("compose", "rollback")
-    assert http("127.0.0.1:8080/") == (200, "one")
-    assert project.run("compose", "exec", "web", "cat", "/run/secrets/password").stdout == "first"
-    assert project.instances("row-store") == store
-    project.run("compose", "restart", "row_store")
+    assert (project.page(), project.read("web", "/run/secrets/password")) == ((200, "one"), "first")
+    assert project.read("reader", "/home/app/seed").split() == rows and project.instances("row-store") == store
 
 
 def check_volumes(project: Project) -> None:
+    project.run("compose", "restart", "row_store")
     rows = project.rows()
-    project.run("compose", "down")
-    assert project.states() == {}
-    project.write({"compose.yaml": FILE.replace("row_store", "renamed")})
-    assert "move-volumes" in project.run("compose", "up", "-d", status=1).stderr
-    project.write({"compose.yaml": FILE})
-    project.run("compose", "up", "-d")
-    assert project.rows() == [*rows, "migrated-2"]
-    project.run("compose", "-p", "shop", "down", "-v")
-    wait("the volume to be destroyed", lambda: project.run("service", "volumes", "--json").stdout.strip() == "[]")
-
-
-def main(mesolith: str, directory: Path) -> None:
-    assert os.getpid() == 1, "the namespaces are not private; use tests/live/run compose"
-    subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    save_all(directory / "registry")
-    os.environ["MESOLITH_DOCKER_REGISTRY"] = f"{directory}/registry"
-    with Cluster(mesolith, 1, 1, f"{directory}/{directory.name}") as cluster:
-        project = Project(cluster, directory / "shop")
-        for check in (check_first_deployment, check_run, check_updates, check_volumes):
-            check(project)
+    project.run("compose", "down", "--remove-orphans")
+    assert project.ps() == {}
+    project.write({"compose.yaml": FILE.replace("reader:", "renamed:")})
+    project.run("compose", "up", "--wait")
+    assert project.rows() == [*rows, "migrated-2"] and project.read("renamed", "/data/a/b") == "local, remote"
+    assert "service wipe /shop state.bind" in project.run("compose", "-p", "shop", "down", "-v").stderr
+    wait("the named volume to be destroyed", lambda: project.volumes() == {"state.bind"})
 
 
 def run(mesolith: str, _: random.Random) -> None:
-    missing = [package for tool, package in TOOLS.items() if not shutil.which(tool)]
-    if missing or os.geteuid() != 0:
-        raise SkipTest(f"needs {', '.join(missing) or 'root'}")
-    namespaces = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "--mount", "--net"]
-    directory = new_directory()
-    process = subprocess.Popen([*namespaces, sys.executable, "-m", __name__, mesolith, directory], cwd=Path(__file__).parents[1])
-    try:
-        status = process.wait()
-    finally:
-        kill_namespaces(process)
-        remove_cgroups(Path(directory).name + "*")
-    assert status == 0, f"status {status}; files are kept in {directory}"
-    shutil.rmtree(directory)
-
-
-if __name__ == "__main__":
-    main(sys.argv[1], Path(sys.argv[2]))
+    if missing := [package for tool, package in TOOLS.items() if not shutil.which(tool)]:
+        raise SkipTest(f"needs {', '.join(missing)}")
+    with Hosts(mesolith, 2) as hosts:
+        save_all(hosts.registry)
+        first, second = hosts
+        second.join(first.init()[0])
+        project = Project(hosts, hosts.directory / "shop")
+        for check in (check_first_deployment, check_run, check_updates, check_volumes):
+            check(project)
