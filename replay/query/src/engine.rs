@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use history::states::States;
 use history::{Moment, Past, PastError};
+use scheduler_core::model::Deployment;
 use statemachine::{State, Time};
 
 use crate::audit::{self, Listings};
 use crate::frame::Frame;
 use crate::request::{Error, Request, encode, invalid};
+use crate::rollout::{self, Rollout};
 use crate::store::{Source, Store};
 use crate::tables::{agents, frameworks, roles, tasks};
 use crate::timeline::{self, Timeline};
@@ -70,6 +72,18 @@ impl Engine {
             states.time = states.time.max(time);
         }
         Ok(states)
+    }
+
+    /// Replays a deployment and its rollback. The caller applies the view ACLs.
+    pub fn rollout(&self, deployment: &Deployment) -> Result<Rollout, Error> {
+        match rollout::replay(&self.store, deployment) {
+            // Segments may have been pruned since the journal was opened.
+            Err(Error::Journal(_)) => {
+                self.store.close_journal();
+                rollout::replay(&self.store, deployment)
+            }
+            result => result,
+        }
     }
 
     /// Locates the sandbox of the request's task, if the client may view the task.

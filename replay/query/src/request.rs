@@ -87,7 +87,9 @@ impl Request {
 
     /// Returns whether the query may read the journal, which can take seconds.
     pub fn is_historical(&self) -> bool {
-        self.get("at").is_some_and(|at| at != "now") || self.is_audit()
+        self.get("at").is_some_and(|at| at != "now")
+            || self.get("history").is_some()
+            || self.is_audit()
     }
 
     pub(crate) fn authorize(&self) -> Result<(), Error> {

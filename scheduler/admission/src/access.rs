@@ -196,6 +196,18 @@ pub fn is_foreign(context: Context<'_>, service: &Service) -> bool {
         && authorize_service(context, &service.id, &service.current.spec).is_err()
 }
 
+impl Context<'_> {
+    /// Returns whether the principal may change a service at all. A new definition can need more permissions.
+    pub fn may_change_service(&self, service: &Service) -> bool {
+        authorize_service(*self, &service.id, &service.current.spec).is_ok()
+    }
+
+    /// Like [`Self::may_change_service`], for a job.
+    pub fn may_change_job(&self, name: &JobName) -> bool {
+        authorize_jobs(*self, &jobs::Command::Stop(name.clone())).is_ok()
+    }
+}
+
 /// Checks that the principal may stop or replace a service with this definition.
 fn authorize_service(context: Context<'_>, id: &Path, spec: &Spec) -> Result<(), Error> {
     context.authorize_path(id)?;

@@ -23,6 +23,8 @@ pub enum Error {
     Conflict(String),
     /// 409, with the deployments that hold the lock.
     Locked(Vec<Uuid>),
+    /// 412: something has another version than the request requires.
+    Changed(String),
     /// 422.
     Invalid(Vec<FieldError>),
     /// 503.
@@ -51,6 +53,7 @@ impl Error {
             Self::NotFound(_) => 404,
             Self::MethodNotAllowed => 405,
             Self::Conflict(_) | Self::Locked(_) => 409,
+            Self::Changed(_) => 412,
             Self::Invalid(_) => 422,
             Self::Unavailable(_) => 503,
         }
@@ -63,6 +66,7 @@ impl Error {
             | Self::Forbidden(message)
             | Self::NotFound(message)
             | Self::Conflict(message)
+            | Self::Changed(message)
             | Self::Unavailable(message) => json!({"message": message}),
             Self::MethodNotAllowed => json!({"message": "Method not allowed"}),
             Self::Locked(deployments) => json!({

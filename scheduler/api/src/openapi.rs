@@ -60,6 +60,11 @@ fn parameters(route: &Route) -> Vec<Value> {
         let (r#type, description) = match name {
             "force" => ("boolean", "Supersedes the deployments that lock a service."),
             "dryRun" => ("boolean", "Returns what would happen, and changes nothing."),
+            "ifVersion" => (
+                "string",
+                "Rejects the change with 412 unless this is the current version. `none` requires that nothing exists. \
+                 As NAME@VERSION it applies to one service, job or secret, and can be repeated.",
+            ),
             "deploy" => (
                 "boolean",
                 "With false, services and jobs keep their value until they are defined again.",
@@ -79,7 +84,8 @@ fn parameters(route: &Route) -> Vec<Value> {
     let mut all: Vec<Value> = in_path.into_iter().collect();
     all.extend(route.query.iter().map(|name| parameter(name, "query")));
     if route.method != "GET" {
-        all.extend([parameter("dryRun", "query"), parameter("Idempotency-Key", "header")]);
+        all.extend(["dryRun", "ifVersion"].map(|it| parameter(it, "query")));
+        all.push(parameter("Idempotency-Key", "header"));
     }
     all
 }

@@ -151,6 +151,7 @@ member   GET    /unhealthy-agents
 member   GET    /reservations
 member   GET    /roles
 viewer   GET    /task?$ids
+viewer   GET    /workloads/deployments/$deployment?history=true
 viewer   GET    /containers?$ids
 viewer   GET    /files/browse?$ids
 viewer   GET    /files/read?$ids&path=stdout&offset=0

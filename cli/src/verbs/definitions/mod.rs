@@ -1,5 +1,6 @@
 //! What the `service` and `job` commands share: reading definitions, responses and task output.
 
+mod condition;
 mod contents;
 mod differences;
 mod file;
@@ -13,6 +14,7 @@ use scheduler_api::template::{Amount, Seconds};
 use scheduler_api::types::Victim;
 use serde_json::Value;
 
+pub(super) use self::condition::IfVersion;
 pub(super) use self::contents::ContentFlags;
 pub(super) use self::differences::{Difference, describe};
 pub(super) use self::file::read;

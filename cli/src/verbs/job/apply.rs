@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::client::Leader;
 use crate::plain::plain;
-use crate::verbs::definitions::{evictions, read, warn_of_ignored};
+use crate::verbs::definitions::{IfVersion, evictions, read, warn_of_ignored};
 
 /// Create or replace jobs from a file of Chronos definitions
 ///
@@ -26,6 +26,9 @@ pub(super) struct Apply {
     /// Print the next run times and whether the tasks fit, and change nothing
     #[arg(long)]
     dry_run: bool,
+
+    #[command(flatten)]
+    condition: IfVersion,
 }
 
 impl Apply {
@@ -37,7 +40,7 @@ impl Apply {
             let mut jobs: Vec<Value> = jobs.collect();
             ensure!(!jobs.is_empty(), "there is no definition");
             let body = if jobs.len() == 1 { jobs.remove(0) } else { jobs.into() };
-            print(&define(leader, &body, self.dry_run).await?)
+            print(&define(leader, &body, self.dry_run, &self.condition).await?)
         };
         apply.await.with_context(|| format!("cannot apply {}", self.file.display()))
     }
@@ -48,8 +51,9 @@ pub(super) async fn define(
     leader: &Leader,
     body: &Value,
     is_dry_run: bool,
+    condition: &IfVersion,
 ) -> anyhow::Result<JobChanges> {
-    let path = format!("chronos/jobs?dryRun={is_dry_run}");
+    let path = condition.add_to(&format!("chronos/jobs?dryRun={is_dry_run}"));
     let changes: JobChanges = leader.change_workloads(Method::PUT, &path, body).await?;
     warn_of_ignored(&changes.ignored_fields, "");
     Ok(changes)
@@ -60,6 +64,7 @@ pub(super) fn print(changes: &JobChanges) -> anyhow::Result<ExitCode> {
     for job in &changes.jobs {
         let mood = if job.launches.is_some() { "would be " } else { "" };
         let mut lines = vec![format!("{}: {mood}{}", job.name, job.action)];
+        lines.extend(job.version.iter().map(|it| format!("  current version: {it}")));
         lines.extend(job.next_runs.iter().map(|it| format!("  runs at {it}")));
         lines.extend(
             job.fitting.zip(job.launches).map(|(it, all)| format!("  {it} of {all} tasks fit now")),

@@ -13,7 +13,7 @@ use super::apply::{define, print};
 use crate::client::{Leader, ServiceError};
 use crate::exit;
 use crate::say::{chain, say};
-use crate::verbs::definitions::{Source, items, text};
+use crate::verbs::definitions::{IfVersion, Source, items, text};
 
 const EXAMPLES: &str = "\
 Chronos is not changed, so its jobs run twice until you stop it; --suspended avoids that. Existing
@@ -93,7 +93,7 @@ impl Import {
         for line in super::differences::of_import(&accepted) {
             say(&line);
         }
-        print(&define(leader, &accepted.into(), self.dry_run).await?)?;
+        print(&define(leader, &accepted.into(), self.dry_run, &IfVersion::default()).await?)?;
         Ok(code)
     }
 

@@ -149,6 +149,7 @@ impl fmt::Display for Report {
                 ("Resources", &outline.resources),
                 ("Secrets", &outline.secrets),
                 ("Files", &outline.files),
+                ("Version", &job.defined_at),
                 ("Runs", &results),
                 ("Waiting", job.reason.as_deref().unwrap_or_default()),
             ],

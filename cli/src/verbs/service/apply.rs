@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::Args;
 
 use super::deploy::DeployFlags;
 use super::submissions::submissions;
 use crate::client::Leader;
-use crate::verbs::definitions::read;
+use crate::verbs::definitions::{IfVersion, read};
 
 /// Create or replace services from a file of Marathon apps, pods or groups
 ///
@@ -25,6 +25,9 @@ pub(super) struct Apply {
     destroy_volumes: bool,
 
     #[command(flatten)]
+    condition: IfVersion,
+
+    #[command(flatten)]
     flags: DeployFlags,
 }
 
@@ -34,6 +37,13 @@ impl Apply {
             let mut submissions = submissions(read(&self.file)?)?;
             for it in submissions.iter_mut().filter(|_| self.destroy_volumes) {
                 it.route += "?destroyVolumes=true";
+            }
+            ensure!(
+                !self.condition.is_set() || submissions.len() == 1,
+                "--if-version requires one deployment, but each pod and group has its own; split the file"
+            );
+            for it in &mut submissions {
+                it.route = self.condition.add_to(&it.route);
             }
             self.flags.deploy(leader, &submissions).await
         };

@@ -12,6 +12,7 @@ use super::follow::WaitFlags;
 use super::target::{ServiceId, Target};
 use crate::client::Leader;
 use crate::say::say;
+use crate::verbs::definitions::IfVersion;
 
 /// Change the number of instances
 #[derive(Debug, Args)]
@@ -25,6 +26,9 @@ pub(super) struct Scale {
     instances: u32,
 
     #[command(flatten)]
+    condition: IfVersion,
+
+    #[command(flatten)]
     flags: DeployFlags,
 }
 
@@ -34,8 +38,8 @@ impl Scale {
         // The new deployment waits at the same canaries, so superseding one of only this service loses nothing.
         self.flags.force |= service.summary.state == ServiceState::Canary
             && service.deployments.first().is_some_and(|it| it.actions.len() == 1);
-        let (route, body) =
-            (self.id.route() + "/scale", ScaleService { instances: self.instances });
+        let route = self.condition.add_to(&(self.id.route() + "/scale"));
+        let body = ScaleService { instances: self.instances };
         self.flags.deploy(leader, &[Submission::new(Method::POST, route, &body)]).await
     }
 }

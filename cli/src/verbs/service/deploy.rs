@@ -109,6 +109,7 @@ pub(crate) fn print_prediction(plan: &Plan) -> io::Result<()> {
     }
     for service in &plan.services {
         let mut lines = vec![format!("{} {}", service.action, service.id)];
+        lines.extend(service.version.iter().map(|it| format!("  current version: {it}")));
         lines.extend(service.changes.iter().map(|it| format!("  {}", change(it))));
         lines.push(format!(
             "  first step: stop {}, launch {}, of which {} fit now",

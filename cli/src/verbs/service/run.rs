@@ -17,7 +17,9 @@ use super::target::ServiceId;
 use super::volumes::VolumeFlag;
 use crate::client::Leader;
 use crate::verbs::definitions::network::ServiceNetworkFlags;
-use crate::verbs::definitions::{ContentFlags, amount, container, pair, placement, seconds};
+use crate::verbs::definitions::{
+    ContentFlags, IfVersion, amount, container, pair, placement, seconds,
+};
 use crate::verbs::ingress::flags::RouteFlags;
 use crate::verbs::ingress::report::announce;
 
@@ -122,6 +124,9 @@ pub(super) struct Run {
     network: ServiceNetworkFlags,
 
     #[command(flatten)]
+    condition: IfVersion,
+
+    #[command(flatten)]
     flags: DeployFlags,
 
     /// Shell command. Several words are joined with spaces
@@ -134,7 +139,7 @@ impl Run {
         let mut body = DefineServices { services: vec![self.definition()?] };
         self.network.apply(leader, &mut body.services[0].template).await?;
         let files = self.contents.add_to(&mut body.services[0].template)?;
-        let submission = Submission::new(Method::PUT, "services".into(), &body);
+        let submission = Submission::new(Method::PUT, self.condition.add_to("services"), &body);
         if !files.is_empty() && !self.flags.dry_run {
             submission.check(leader, self.flags.force).await?;
             files.upload(leader).await?;

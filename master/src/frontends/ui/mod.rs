@@ -34,7 +34,7 @@ pub(crate) async fn handle(master: &Arc<Master>, parts: &Parts, body: Bytes) -> 
     let response = match (&parts.method, request.endpoint.as_str()) {
         (&Method::POST, "call" | "kill") => actions::handle(master, parts, &request, body).await,
         (method, "call" | "kill") => Err(ApiError::MethodNotAllowed("POST", method.to_string())),
-        (&Method::GET, "status") => Ok(status::own(master, parts)),
+        (&Method::GET, "status") => Ok(status::own(master, parts).await),
         (&Method::GET, "why-not") => offer_reasons::handle(master, parts, request).await,
         (&Method::GET, "unhealthy-agents") => {
             status::unhealthy_agents(master, parts, request).await

@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{Request, Response};
-use serde_json::json;
+use protocol::access::Action;
+use serde_json::{Value, json};
 
 use super::{proxy, reads};
+use crate::auth::Realm;
 use crate::frontends::extensions::{takeover, unhealthy};
 use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::{caller, leader, token};
@@ -18,7 +21,7 @@ use crate::service::master::Master;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) fn own(master: &Master, parts: &Parts) -> Response<Body> {
+pub(super) async fn own(master: &Master, parts: &Parts) -> Response<Body> {
     let status = json!({
         "cluster": master.config.cluster,
         "version": env!("CARGO_PKG_VERSION"),
@@ -26,10 +29,35 @@ pub(super) fn own(master: &Master, parts: &Parts) -> Response<Body> {
         "masters": master.addresses(),
         "principal": caller::authenticated(parts),
         "has_form": token::has_form(master),
+        "may": abilities(master, parts).await,
         "read_only": false,
         "now": master.now(),
     });
     body::json(status.to_string())
+}
+
+/// Lists the kinds of actions that the page offers. Returns `None` if the client would first have to authenticate.
+async fn abilities(master: &Master, parts: &Parts) -> Option<Value> {
+    let permissions =
+        if caller::authenticated(parts).is_some() || !master.access.requires(Realm::Services) {
+            caller::permissions(master, parts)
+        } else {
+            parts.headers.get(AUTHORIZATION)?;
+            let principal = master.access.authenticate(Realm::Services, &parts.headers).await;
+            master.access.permissions(principal.ok()?.as_ref())
+        };
+    let operated = permissions.namespaces().filter(|it| it.1).map(|it| it.0);
+    Some(json!({
+        "namespaces": operated.collect::<Vec<_>>(),
+        "audit": permissions.can_view_all(),
+        "define": permissions.may_any(Action::RegisterFrameworks),
+        "drain": permissions.may_any(Action::DrainAgents),
+        "reactivate": permissions.may_any(Action::ReactivateAgents),
+        "maintenance": permissions.may_any(Action::GetMaintenanceSchedules),
+        "teardown": permissions.may_any(Action::TeardownFrameworks),
+        "quota": permissions.may_any(Action::UpdateQuotas),
+        "weight": permissions.may_any(Action::UpdateWeights),
+    }))
 }
 
 pub(super) async fn quorum(master: &Master) -> Response<Body> {

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use history::states::States;
 use http::request::Parts;
 use http::{Method, Response};
 use protocol::access::Rights;
 use query::{Engine, Request};
 use scheduler_api::{Api, Context, Options};
 use scheduler_core::View;
+use scheduler_core::model::Uuid;
 use serde_json::Value;
 use statemachine::Settings;
 
@@ -24,6 +24,7 @@ use crate::wire::builtin::BuiltinWire;
 
 /// The start of these endpoints.
 pub(super) const PREFIX: &str = "workloads/";
+const DEPLOYMENTS: &str = "workloads/deployments/";
 
 /// How long a follower waits for the entry of the page's own change.
 const CATCH_UP: Duration = Duration::from_secs(2);
@@ -62,34 +63,48 @@ pub(super) async fn from_journal(
         return Err(ApiError::MethodNotAllowed("GET", parts.method.to_string()));
     }
     let settings = queries.settings.clone();
-    let render = move |engine: &Engine, request: &Request| {
-        engine.states(request).map(|states| render(&states, &settings, &rights, request))
-    };
+    let render =
+        move |engine: &Engine, request: &Request| render(engine, &settings, &rights, request);
     Ok(queries.run(request, render).await.ok_or_else(reads::busy)??)
 }
 
 fn render(
-    states: &States,
+    engine: &Engine,
     settings: &Settings,
     permissions: &Rights,
     request: &Request,
-) -> Response<Body> {
+) -> Result<Response<Body>, query::Error> {
+    let states = engine.states(request)?;
     let view = View { cluster: &states.cluster, settings, now: states.time, wire: &BuiltinWire };
     let context =
         Context { state: &states.scheduler, view, permissions, options: &Options::default() };
     let response = scheduler_api::read(context, Api::Workloads, typed(request));
     let mut document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    // The typed API has just decided that the principal may view the deployment.
+    let id = request.endpoint.strip_prefix(DEPLOYMENTS).and_then(Uuid::parse);
+    if let Some(deployment) = id.and_then(|it| states.scheduler.deployment(it))
+        && response.status == 200
+        && request.get("history").is_some()
+    {
+        document["history"] = serde_json::json!(engine.rollout(deployment)?);
+    }
     protocol::redact::json(&mut document);
     if let Some(fields) = document.as_object_mut() {
         fields
             .extend([("index".into(), states.index.into()), ("time".into(), states.time.0.into())]);
     }
-    respond(response.status, document.to_string())
+    Ok(respond(response.status, document.to_string()))
 }
 
 fn typed(request: &Request) -> scheduler_api::Request {
     let path = route::decode(request.endpoint.strip_prefix(PREFIX).unwrap_or_default());
-    scheduler_api::Request { method: "GET".into(), path, ..scheduler_api::Request::default() }
+    let query = request.parameters.clone();
+    scheduler_api::Request {
+        method: "GET".into(),
+        path,
+        query,
+        ..scheduler_api::Request::default()
+    }
 }
 
 fn respond(status: u16, document: impl Into<bytes::Bytes>) -> Response<Body> {

@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use history::describer;
 use protocol::access::runs_as;
-use protocol::v1::{TaskInfo, TaskStatus};
+use protocol::v1::{ContainerId, TaskInfo, TaskStatus};
 use serde_json::{Value, json};
 use statemachine::framework::Framework;
 use statemachine::resources::Name;
@@ -214,16 +214,18 @@ pub(crate) fn detail(frame: &Frame, request: &Request) -> Result<Value, Error> {
     // As in GET_TASKS, the command, environment and data stay private.
     let TaskInfo { labels, container, discovery, .. } = info(task);
     let info = json!({"labels": labels, "container": container, "discovery": discovery});
-    Ok(json!({"task": row, "statuses": statuses.collect::<Value>(), "info": info}))
+    let (statuses, container) = (statuses.collect::<Value>(), container_id(task));
+    Ok(json!({"task": row, "statuses": statuses, "info": info, "container": container}))
+}
+
+fn container_id(task: &Task) -> Option<ContainerId> {
+    let mut statuses = task.statuses.iter().map(|it| decode::<TaskStatus>(&it.payload));
+    statuses.find_map(|it| it.container_status?.container_id)
 }
 
 pub(crate) fn sandbox(frame: &Frame, request: &Request) -> Result<Sandbox, Error> {
     let (framework, task) = find(frame, request)?;
-    let container = task
-        .statuses
-        .iter()
-        .find_map(|it| decode::<TaskStatus>(&it.payload).container_status?.container_id);
-    let run = container.map_or("latest".into(), |id| match id.parent {
+    let run = container_id(task).map_or("latest".into(), |id| match id.parent {
         Some(parent) => format!("{}/containers/{}", parent.value, id.value),
         None => id.value,
     });

@@ -24,8 +24,13 @@ pub(super) struct Basis {
 }
 
 impl Basis {
-    /// Collects what a command names, and what its events affect.
-    pub(super) fn of(state: &State, command: &Command, events: &[Event]) -> Self {
+    /// Collects what a command names, and what its events affect. A condition can be about a secret.
+    pub(super) fn of(
+        state: &State,
+        command: &Command,
+        events: &[Event],
+        is_conditional: bool,
+    ) -> Self {
         let mut services: Vec<&Path> = events.iter().filter_map(Event::service).collect();
         let mut jobs: Vec<&JobName> = events.iter().filter_map(Event::job).collect();
         let mut groups: Vec<&Path> = Vec::new();
@@ -52,7 +57,8 @@ impl Basis {
         Self {
             framework: state.framework,
             namespaces: state.platform.namespaces.clone(),
-            store: uses_store(command).then_some(state.platform.secrets.revision),
+            store: (is_conditional || uses_store(command))
+                .then_some(state.platform.secrets.revision),
             services: services.into_iter().map(|id| (id.clone(), service(state, id))).collect(),
             groups: groups.into_iter().map(|id| (id.clone(), group(state, id))).collect(),
             jobs: jobs.into_iter().map(|name| (name.clone(), job(state, name).cloned())).collect(),

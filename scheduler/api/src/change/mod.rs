@@ -6,6 +6,7 @@
 //! other.
 
 mod basis;
+mod condition;
 mod reply;
 
 use std::sync::Arc;
@@ -91,7 +92,7 @@ pub fn prepare(
     if let Some(receipt) = call.key.as_ref().and_then(|it| context.state.receipts.get(it)) {
         return Err(Success::decode(&receipt.response).respond(context, &request, receipt.reply));
     }
-    check_dry_run_spelling(&request).map_err(|it| api.error(it))?;
+    check_spelling(&request).map_err(|it| api.error(it))?;
     request.body = Request::parse_body(call.body).map_err(|it| api.error(it))?;
     let mut reader = Reader::new(context, ports);
     let intent = api.translate(&mut reader, &request);
@@ -100,7 +101,12 @@ pub fn prepare(
     let checked = reader.finish().and_then(|(ignored, ports)| {
         let Intent { mut command, status, body } = intent?;
         restrict_to_level(context, &mut command)?;
-        let events = admit(context, &command, request.flag("dryRun", false)?)?;
+        let events = admit(context, &command, request.flag("dryRun", false)?);
+        // A client must learn of another's change before it overrides that deployment's lock.
+        if matches!(events, Ok(_) | Err(Error::Locked(_))) {
+            condition::check(context, &request, &command, events.as_deref().unwrap_or_default())?;
+        }
+        let events = events?;
         Ok((
             command,
             Success { status, body },
@@ -132,8 +138,8 @@ pub fn prepare(
     if is_dry_run {
         return Err(success.respond(context, &request, next_run(context.state, &command)));
     }
-    let (basis, receipt) =
-        (Basis::of(context.state, &command, &events), call.key.map(|it| (it, success.encode())));
+    let basis = Basis::of(context.state, &command, &events, condition::is_conditional(&request));
+    let receipt = call.key.map(|it| (it, success.encode()));
     Ok(Box::new(Prepared {
         api,
         request,
@@ -159,13 +165,14 @@ fn admit(context: Context<'_>, command: &Command, is_dry_run: bool) -> Result<Ve
     Ok(events)
 }
 
-/// Unknown parameters are ignored, which would turn a misspelled dry run into a change.
-fn check_dry_run_spelling(request: &Request) -> Result<(), Error> {
-    let is_misspelled = |name: &str| {
-        name != "dryRun" && name.replace(['_', '-'], "").eq_ignore_ascii_case("dryrun")
-    };
-    if request.query.iter().any(|(name, _)| is_misspelled(name)) {
-        return Err(Error::BadRequest("The parameter of a dry run is 'dryRun'".into()));
+/// Unknown parameters are ignored, which would turn a misspelled dry run or condition into a plain change.
+fn check_spelling(request: &Request) -> Result<(), Error> {
+    for (known, purpose) in [("dryRun", "a dry run"), (condition::PARAMETER, "a condition")] {
+        let is_misspelled =
+            |name: &str| name != known && name.replace(['_', '-'], "").eq_ignore_ascii_case(known);
+        if request.query.iter().any(|(name, _)| is_misspelled(name)) {
+            return Err(Error::BadRequest(format!("The parameter of {purpose} is '{known}'")));
+        }
     }
     Ok(())
 }

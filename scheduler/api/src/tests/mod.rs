@@ -5,6 +5,7 @@ mod changes;
 mod checks;
 mod chronos;
 mod chronos_tasks;
+mod conditions;
 mod marathon;
 mod marathon_clients;
 mod marathon_tasks;

@@ -74,6 +74,9 @@ body! {
     pub struct PlannedService {
         pub id: String,
         pub action: ActionKind,
+        /// The current version, for `ifVersion`. A new service has none.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub version: Option<String>,
         pub changes: Vec<FieldChange>,
         pub destroys_volumes: bool,
         /// What is valid, but probably not intended.

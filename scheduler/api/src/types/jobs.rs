@@ -72,6 +72,10 @@ body! {
         pub spec: JobDefinition,
         /// The job as Chronos's document.
         pub definition: Value,
+        /// Whether it was defined with Chronos's document, which can have fields that `spec` lacks.
+        pub has_document: bool,
+        /// Whether the principal may change it.
+        pub may_change: bool,
         /// In the schedule's time zone.
         pub next_runs: Vec<String>,
         pub satisfied_parents: Vec<String>,
@@ -136,6 +140,9 @@ body! {
     pub struct JobChange {
         pub name: String,
         pub action: JobAction,
+        /// In a dry run, the current version, for `ifVersion`. A new job has none.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub version: Option<String>,
         pub next_runs: Vec<String>,
         /// In a dry run, the tasks that a run launches at once.
         #[serde(skip_serializing_if = "Option::is_none")]

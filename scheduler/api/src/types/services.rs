@@ -146,6 +146,10 @@ body! {
         pub spec: ServiceDefinition,
         /// The current version as a Marathon app or pod.
         pub definition: Value,
+        /// Whether it was defined with Marathon's document, which can have fields that `spec` lacks.
+        pub has_document: bool,
+        /// Whether the principal may change it.
+        pub may_change: bool,
         pub instances: Vec<Instance>,
         /// Newest first.
         pub versions: Vec<Version>,

@@ -62,6 +62,8 @@ pub(crate) fn detail(context: Context<'_>, job: &Job) -> types::Job {
         template: Template::clone(&job.spec.task.template),
         spec: JobDefinition::of(&job.name, &job.spec),
         definition: chronos::document(&job.name, &job.spec),
+        has_document: !job.spec.definition.is_empty(),
+        may_change: context.may_change_job(&job.name),
         next_runs: next_runs(&job.spec, job.next),
         satisfied_parents: job.satisfied.iter().map(ToString::to_string).collect(),
         children: context.state.children_of(&job.name).map(ToString::to_string).collect(),

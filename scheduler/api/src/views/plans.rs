@@ -90,6 +90,7 @@ pub(crate) fn of_services(
         let mut planned = PlannedService {
             id: id.to_string(),
             action: kind(action.kind),
+            version: before.map(|it| timestamp(it.current.at)),
             changes: changes.unwrap_or_default(),
             destroys_volumes: has_volumes && action.kind == ActionKind::Stop,
             warnings: after
@@ -139,6 +140,8 @@ pub(crate) fn of_jobs(
         let next_runs = next_runs(spec, next);
         let mut change =
             JobChange { name: name.to_string(), action, next_runs, ..JobChange::default() };
+        change.version =
+            context.state.job(name).filter(|_| is_dry_run).map(|it| timestamp(it.defined_at));
         if is_dry_run && position < FORECASTS_MAX {
             predict(context, name, spec, &mut change);
         }

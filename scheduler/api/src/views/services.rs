@@ -121,6 +121,8 @@ pub(crate) fn detail(context: Context<'_>, service: &Service) -> types::Service 
         template: Template::clone(&current.spec.template),
         spec: ServiceDefinition::of(&service.id, &current.spec, current.scale),
         definition: marathon::with_instances(&service.id, &current.spec, current.scale),
+        has_document: !current.spec.definition.is_empty(),
+        may_change: context.may_change_service(service),
         instances: service.instances.values().map(|it| instance(context, service, it)).collect(),
         versions: versions.collect(),
         deployments: own.take(VERSIONS_MAX).map(|it| deployments::outcome(it)).collect(),
