@@ -83,6 +83,10 @@ impl Wire for BuiltinWire {
         scheduler_render::volume_mount(name).into()
     }
 
+    fn reservation_instance(&self, framework: &str, labels: &Bytes) -> Option<Uuid> {
+        scheduler_render::reservation_instance(framework, labels)
+    }
+
     fn launch(&self, cluster: &State, launch: &Launch<'_>) -> Result<Operation, String> {
         let role = &launch.version.spec.needs.role;
         let operation = scheduler_render::instance(cluster, launch, |it| {

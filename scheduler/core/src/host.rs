@@ -97,6 +97,9 @@ pub trait Wire: Debug + Sync {
     /// Encodes the v1 `Volume` of a persistent volume with this name.
     fn volume_mount(&self, name: &str) -> Bytes;
 
+    /// Returns the instance for which a framework made a reservation with these labels.
+    fn reservation_instance(&self, framework: &str, labels: &Bytes) -> Option<Uuid>;
+
     /// Builds the LAUNCH or `LAUNCH_GROUP` of an instance, or returns why its definition is unusable.
     fn launch(
         &self,

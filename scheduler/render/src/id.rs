@@ -24,6 +24,13 @@ pub fn volume_mount(name: &str) -> Vec<u8> {
     v1::Volume { mode, container_path, ..v1::Volume::default() }.encode_to_vec()
 }
 
+/// Returns the instance of a framework that [`reservation_labels`] encoded.
+pub fn reservation_instance(framework: &str, labels: &[u8]) -> Option<Uuid> {
+    let decoded = v1::Labels::decode(labels).ok()?;
+    let (service, instance) = parse_instance(decoded.labels.last()?.value.as_deref()?)?;
+    (reservation_labels(framework, &service, instance) == labels).then_some(instance)
+}
+
 /// Parses the service and instance that start a task id or an instance id.
 pub fn parse_instance(id: &str) -> Option<(Path, Uuid)> {
     split_id(id).map(|(service, instance, _)| (service, instance))

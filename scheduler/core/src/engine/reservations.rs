@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use statemachine::AgentId;
+use statemachine::agent::Agent;
 use statemachine::operation::Request;
 use statemachine::resources::Resources;
 
@@ -33,6 +34,26 @@ impl Step<'_> {
             if retained.is_discarded && !is_mounted() {
                 self.try_release(*id, &release, agents);
             }
+        }
+    }
+
+    /// Releases the scheduler's reservations that have neither a volume nor an instance. After a restore, an agent brings
+    /// them back if it failed to checkpoint their release.
+    pub(super) fn release_orphans(&mut self, agent: &Agent) {
+        let state = &self.scheduler.state;
+        let Some(framework) = self.framework().filter(|_| state.takeover.is_none()) else { return };
+        let wire = self.host.view().wire;
+        let reservations = agent.total.iter().filter_map(|it| it.dynamic_reservation());
+        let orphans: BTreeSet<_> = reservations
+            .map(|it| it.labels.clone())
+            .filter(|labels| Holding::on(agent, labels).is_none())
+            .filter(|labels| {
+                let instance = wire.reservation_instance(&framework.wire_id, labels);
+                instance.is_some_and(|it| !state.is_known_reservation(it))
+            })
+            .collect();
+        for labels in orphans {
+            self.release(&Release { agent: agent.id, labels });
         }
     }
 

@@ -38,6 +38,7 @@ impl Step<'_> {
                 self.survey_adoption(&agent);
                 self.acknowledge_former(&agent);
                 self.survey_volumes(&agent);
+                self.release_orphans(&agent);
             }
         }
     }

@@ -64,6 +64,10 @@ impl Wire for PlainWire {
         name.to_owned().into()
     }
 
+    fn reservation_instance(&self, _framework: &str, labels: &Bytes) -> Option<Uuid> {
+        Uuid::parse(std::str::from_utf8(labels).ok()?)
+    }
+
     fn launch(
         &self,
         _cluster: &statemachine::State,

@@ -8,7 +8,7 @@ use statemachine::{AgentId, Reason, Status, TaskId, TaskState, UpdateId};
 
 use super::AGENT;
 use super::data::{assert_reason, ids, states};
-use super::stateful::{database, running};
+use super::stateful::{database, reserved, running};
 use crate::jobs::parse_interval;
 use crate::model::{JobSpec, Missed, RetryPolicy, RunOutcome, Scale, Spec, Trigger, Workload};
 use crate::testing::{Harness, job_spec, path, spec};
@@ -76,6 +76,25 @@ fn a_service_that_the_backup_lacks_is_listed_and_gets_its_data_back() {
         assert_eq!((harness.serving("db"), ids(&harness)), (3, volumes));
         assert_eq!(tasks(&harness).len(), before.len());
     }
+}
+
+#[test]
+fn a_reservation_without_a_volume_or_an_instance_is_released() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.deploy("other", spec(1), Scale::Count(0));
+    let backup = harness.backup();
+    harness.deploy("db", database(1, 100), Scale::Count(1));
+    harness.run(2, |_| ());
+    let restore = harness.restore(&backup, true);
+    let mut hello = restore.hello(&mut harness.host.world, AgentId(0));
+    hello.register.tasks.clear();
+    let inventory = hello.inventory.as_mut().expect("an inventory");
+    inventory.frameworks.clear();
+    inventory.resources = inventory.resources.filtered(|it| it.volume_id().is_none());
+    assert!(inventory.resources.converted().next().is_some());
+    harness.call(hello);
+    harness.run(2, |_| ());
+    assert!(reserved(&harness).is_empty(), "{:?}", reserved(&harness));
 }
 
 #[test]
