@@ -2,9 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use journal::{LeaderContact, Leadership, Lease};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
+
+/// How often a leader whose lease has expired checks whether it is renewed.
+const LEASE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Whether this master may serve requests for the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +32,7 @@ pub(crate) struct LeadershipWatch {
     lease: Lease,
     heard: LeaderContact,
     serving: Arc<AtomicU64>,
+    began_serving: Arc<Notify>,
 }
 
 impl LeadershipWatch {
@@ -36,7 +41,7 @@ impl LeadershipWatch {
         lease: Lease,
         heard: LeaderContact,
     ) -> Self {
-        Self { leadership, lease, heard, serving: Arc::new(AtomicU64::new(0)) }
+        Self { leadership, lease, heard, serving: Arc::default(), began_serving: Arc::default() }
     }
 
     /// Returns the current status. An expired lease takes effect immediately, even if this process was paused and has
@@ -50,6 +55,21 @@ impl LeadershipWatch {
                 None => leader_status,
             },
             leader_status => leader_status,
+        }
+    }
+
+    /// Waits until this master serves as leader, and returns its term.
+    pub(crate) async fn leading(&self) -> u64 {
+        loop {
+            let began = self.began_serving.notified();
+            if let LeaderStatus::Leading(term) = self.now() {
+                return term;
+            }
+            if self.serving.load(Ordering::Acquire) == 0 {
+                began.await;
+            } else {
+                tokio::time::sleep(LEASE_INTERVAL).await;
+            }
         }
     }
 
@@ -71,6 +91,7 @@ impl LeadershipWatch {
     /// Starts serving: the leader of `term` has committed its first decision.
     pub(crate) fn serve(&self, term: u64) {
         self.serving.store(term, Ordering::Release);
+        self.began_serving.notify_waiters();
     }
 
     /// Stops serving as leader.
@@ -86,7 +107,7 @@ impl LeadershipWatch {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
+    use std::time::Instant;
 
     use super::*;
 

@@ -14,8 +14,10 @@ use crate::quorum::leadership::LeaderStatus;
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The minimum pause between updates, in which commits are coalesced.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
-/// How often a follower checks whether it leads.
-const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause between checks in a cluster that publishes nothing.
+const UNUSED_PAUSE: Duration = Duration::from_millis(100);
+/// The pause after a leadership, or after an update that panicked.
+const RESTART_PAUSE: Duration = Duration::from_millis(100);
 
 fn sources() -> Vec<Box<dyn Source>> {
     vec![
@@ -28,11 +30,9 @@ fn sources() -> Vec<Box<dyn Source>> {
 pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(tokio::spawn(async move {
         loop {
-            if let LeaderStatus::Leading(term) = master.leadership.now() {
-                publish(&master, term).await;
-                master.feed.published.send_replace(Published::default());
-            }
-            sleep(LEADERSHIP_INTERVAL).await;
+            publish(&master, master.leadership.leading().await).await;
+            master.feed.published.send_replace(Published::default());
+            sleep(RESTART_PAUSE).await;
         }
     }))
 }
@@ -42,19 +42,29 @@ async fn publish(master: &Arc<Master>, term: u64) {
     while master.leadership.now() == LeaderStatus::Leading(term) {
         applied = applied.resubscribe();
         let (own, began) = (master.clone(), Instant::now());
-        let updating = tokio::task::spawn_blocking(move || {
-            update(&own, term, &mut sources);
-            sources
-        });
-        let Ok(returned) = updating.await else { return };
-        sources = returned;
-        sleep(began.elapsed().clamp(PAUSE_MIN, INTERVAL_MAX)).await;
+        if is_due(master, term, &sources) {
+            let updating = tokio::task::spawn_blocking(move || {
+                update(&own, term, &mut sources);
+                sources
+            });
+            let Ok(returned) = updating.await else { return };
+            sources = returned;
+            sleep(began.elapsed().clamp(PAUSE_MIN, INTERVAL_MAX)).await;
+        } else {
+            sleep(UNUSED_PAUSE).await;
+        }
         tokio::select! {
             _ = applied.recv() => {}
             () = master.feed.woken.notified() => {}
             () = sleep(INTERVAL_MAX) => {}
         }
     }
+}
+
+/// Returns whether an update can change what is published.
+fn is_due(master: &Master, term: u64, sources: &[Box<dyn Source>]) -> bool {
+    let machines = master.committed.machines();
+    master.feed.published.borrow().term != term || sources.iter().any(|it| it.is_used(&machines))
 }
 
 fn update(master: &Master, term: u64, sources: &mut [Box<dyn Source>]) {

@@ -20,7 +20,9 @@ mod task;
 
 pub use authority::is_confined;
 pub use environment::timestamp;
-pub use id::{instance_name, parse_instance, reservation_instance, reservation_labels, volume_mount};
+pub use id::{
+    instance_name, parse_instance, reservation_instance, reservation_labels, volume_mount,
+};
 pub use launch::{attempt, instance};
 pub use ports::{BoundPort, bind};
 pub use recover::{Recovered, recover};

@@ -24,11 +24,12 @@ const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(tokio::spawn(async move {
         loop {
-            let is_used =
-                || !master.committed.machines().scheduler.platform.ingress.hosts.is_empty();
-            if let LeaderStatus::Leading(term) = master.leadership.now()
-                && is_used()
-            {
+            let term = master.leadership.leading().await;
+            let mut applied = master.committed.listen();
+            if master.committed.machines().scheduler.platform.ingress.hosts.is_empty() {
+                let _ = applied.recv().await;
+            } else {
+                drop(applied);
                 master.ingress.lock().restart();
                 let ended = async {
                     while master.leadership.now() == LeaderStatus::Leading(term) {

@@ -54,10 +54,14 @@ fn changed<'a, K: Ord + Clone, V: PartialEq>(
 }
 
 impl Source for IngressSource {
+    fn is_used(&self, machines: &Machines) -> bool {
+        !machines.scheduler.platform.ingress.hosts.is_empty() || self.refreshed_at.is_some()
+    }
+
     fn update(&mut self, master: &Master, machines: &Machines, table: &mut Table) {
         let (services, state) =
             (&machines.scheduler.services, &machines.scheduler.platform.ingress);
-        if state.hosts.is_empty() && self.refreshed_at.is_none() {
+        if !self.is_used(machines) {
             return;
         }
         let before = table.clone();

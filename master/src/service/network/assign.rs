@@ -36,9 +36,7 @@ const KEY_BYTES: usize = 44;
 pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(tokio::spawn(async move {
         loop {
-            if let LeaderStatus::Leading(term) = master.leadership.now() {
-                lead(&master, term).await;
-            }
+            lead(&master, master.leadership.leading().await).await;
             sleep(SLOW_PAUSE).await;
         }
     }))

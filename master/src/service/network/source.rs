@@ -31,6 +31,10 @@ pub(crate) struct NetworkSource {
 }
 
 impl Source for NetworkSource {
+    fn is_used(&self, machines: &Machines) -> bool {
+        machines.scheduler.platform.network.settings.is_some()
+    }
+
     fn update(&mut self, master: &Master, machines: &Machines, table: &mut Table) {
         let states = States { cluster: &machines.cluster.state, scheduler: &machines.scheduler };
         let network = &states.scheduler.platform.network;
