@@ -120,6 +120,10 @@ pub enum Probe {
     TaskHttp(TaskRequest),
     /// A connection to the task's address.
     TaskTcp(TaskAddress),
+    /// The image's `HEALTHCHECK`.
+    Image {
+        retries: Option<u32>,
+    },
 }
 
 /// The address at which a task serves its clients.

@@ -46,6 +46,7 @@ fn probe(probe: &task_checks::Probe, ip: TaskIp) -> Probe {
     match probe {
         task_checks::Probe::Shell(line) => command(true, Some(line), &[]),
         task_checks::Probe::Exec(words) => command(false, words.first(), words),
+        task_checks::Probe::Image { retries } => Probe::Image { retries: *retries },
         task_checks::Probe::Http(request) => http(request, ip, false),
         task_checks::Probe::Tcp { address, port } => Probe::TaskTcp(locate(address, *port, ip)),
     }

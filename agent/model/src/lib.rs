@@ -7,6 +7,7 @@ pub mod container_id;
 pub mod environment;
 pub mod error_text;
 pub mod exit;
+pub mod image_check;
 pub mod keys;
 pub mod launch;
 pub mod layout;

@@ -97,6 +97,8 @@ pub(crate) struct Api {
     recovery_time: Duration,
     sandboxes: Arc<gc::Counts>,
     access: Access,
+    /// The blobs of pushed images, and the session whose token signs the tickets for them.
+    images: Option<(images::Node, task_secrets::Store)>,
 }
 
 impl Api {
@@ -118,12 +120,18 @@ impl Api {
             recovery_time: Duration::ZERO,
             sandboxes: Arc::default(),
             access: Access::default(),
+            images: None,
         }
     }
 
     /// Sets the source of the metric `slave/healthy`.
     pub(crate) fn with_health(self, health: &Health) -> Self {
         Self { fault: health.subscribe(), ..self }
+    }
+
+    /// Serves the blobs of pushed images to the holders of tickets from the leader of `session`.
+    pub(crate) fn with_images(self, node: images::Node, session: task_secrets::Store) -> Self {
+        Self { images: Some((node, session)), ..self }
     }
 
     /// Sets the authenticators and the authorizer.
@@ -342,6 +350,7 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         () if is("/api/v1/executor") => Realm::Executor,
         () if is("/api/v1") || is("/logging/toggle") || is("/volumes/import") => Realm::ReadWrite,
         () if is("/port-forward") => Realm::ReadWrite,
+        () if is("/images") => return Box::pin(serve_images(api, request)).await,
         () if is("/health") => return reply::empty(),
         () if is("/version") => return reply::view(&classic::version(), &query),
         () => Realm::ReadOnly,
@@ -378,6 +387,13 @@ async fn route(api: &Api, request: Request<Incoming>, is_socket: bool) -> Reply 
         }
     };
     reply::compress(reply, accepts_gzip)
+}
+
+/// Serves a request that a ticket authorizes, instead of credentials.
+async fn serve_images(api: &Api, request: Request<Incoming>) -> Reply {
+    let Some((node, session)) = &api.images else { return reply::not_found() };
+    let pending = request::pending_body(&request);
+    node.serve(request, session.token().as_deref(), || pending.received()).await
 }
 
 /// Serves the read-only endpoints.

@@ -12,6 +12,7 @@ pub(super) const PREFIXES: &[&str] = &[
     "/files/read",
     "/flags",
     "/health",
+    "/images",
     "/logging/toggle",
     "/metrics",
     "/metrics/prometheus",

@@ -90,7 +90,9 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let member = Arc::clone(&isolation.network);
     let networking = Arc::clone(&member)
         .run(cluster_network::config(&config, address.ip(), &isolation)?, feed.clone());
-    let containerizer = Arc::new(startup::containerizer(&config, address, isolation, &modules)?);
+    let pushed = agent_containers::images::pushed::node(&config.work_dir, tls.clone());
+    let containerizer =
+        Arc::new(startup::containerizer(&config, address, isolation, &modules, pushed.clone())?);
     let oversubscription =
         oversubscription.with_modules(&config.oversubscription, &modules, containerizer.clone())?;
     let secret_store = containerizer.secret_store();
@@ -134,6 +136,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         Api::new(config.clone(), address, event_loop.data.clone(), containerizer, inputs.clone())
             .recovered_in(began.elapsed())
             .with_health(&health)
+            .with_images(pushed, secret_store.clone())
             .guarded_by(access);
     let collected = gc::run(&config, event_loop.data.clone(), api.sandboxes());
     let saved = history_file::run(config.work_dir.clone(), event_loop.data.clone());

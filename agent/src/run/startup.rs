@@ -168,6 +168,7 @@ pub(super) fn containerizer(
     address: SocketAddr,
     mut isolation: Isolation,
     modules: &AgentModules,
+    node: images::Node,
 ) -> Result<MesosContainerizer, RunError> {
     isolation.isolators.extend(module::select(config, &modules.all, &modules.hooks)?);
     let executable = match &config.launcher_exe {
@@ -194,7 +195,7 @@ pub(super) fn containerizer(
         SwitchUser::new(config.switch_user),
         secrets,
         fetcher,
-        images.with_mirrors(config.options.docker_registry_mirrors.clone()),
+        images.with_node(node).with_mirrors(config.options.docker_registry_mirrors.clone()),
     ))
 }
 

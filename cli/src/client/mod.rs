@@ -12,6 +12,7 @@ mod explain;
 mod files;
 mod held;
 mod http;
+mod images;
 mod ingress;
 mod leader;
 mod login;

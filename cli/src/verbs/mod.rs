@@ -20,6 +20,7 @@ mod framework_explain;
 mod framework_list;
 mod framework_teardown;
 mod holdings;
+mod image;
 mod ingress;
 mod init;
 mod job;
@@ -118,6 +119,7 @@ pub(crate) enum Verb {
     PortForward(service::PortForward),
     Network(network::Network),
     Secret(secret::Secret),
+    Image(image::Image),
     Ingress(ingress::Ingress),
     Preemption(preemption::Preemption),
     Namespace(namespace::Namespace),
@@ -245,6 +247,7 @@ impl Verb {
             Self::PortForward(verb) => verb.run(),
             Self::Network(verb) => verb.run(),
             Self::Secret(verb) => verb.run(),
+            Self::Image(verb) => verb.run(),
             Self::Preemption(verb) => verb.run(),
             Self::Ingress(verb) => verb.run(),
             Self::Namespace(verb) => verb.run(),

@@ -68,6 +68,11 @@ pub enum Probe {
         address: Address,
         port: u16,
     },
+    /// Runs the image's `HEALTHCHECK`, and passes at once without one. A timing of 0 stands for the image's.
+    Image {
+        /// Replaces the image's number of consecutive failures that count as one.
+        retries: Option<u32>,
+    },
 }
 
 /// A GET request. Certificates are not verified.

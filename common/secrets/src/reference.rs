@@ -4,6 +4,7 @@ use protocol::v1;
 
 const SECRET: &str = "mesolith:secret/";
 const MOUNT: &str = "mesolith:mount/";
+const IMAGE: &str = "mesolith:image/";
 
 /// A part of a task's definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,23 +13,33 @@ pub enum Reference<'a> {
     Secret(&'a str),
     /// The secret, file or directory that the container mounts at this path.
     Mount(&'a str),
+    /// The location of the pushed image with this name.
+    Image(&'a str),
 }
 
 impl<'a> Reference<'a> {
     /// Reads the name of a Mesos reference. Returns `None` for one to the agent's resolver.
     pub fn parse(name: &'a str) -> Option<Self> {
-        name.strip_prefix(SECRET).map(Self::Secret).or(name.strip_prefix(MOUNT).map(Self::Mount))
+        let secret = name.strip_prefix(SECRET).map(Self::Secret);
+        secret
+            .or(name.strip_prefix(MOUNT).map(Self::Mount))
+            .or(name.strip_prefix(IMAGE).map(Self::Image))
+    }
+
+    /// Returns the name that [`Self::parse`] reads.
+    pub fn name(self) -> String {
+        match self {
+            Self::Secret(name) => format!("{SECRET}{name}"),
+            Self::Mount(path) => format!("{MOUNT}{path}"),
+            Self::Image(name) => format!("{IMAGE}{name}"),
+        }
     }
 
     /// Returns the Mesos form.
     pub fn encode(self) -> v1::Secret {
-        let name = match self {
-            Self::Secret(name) => format!("{SECRET}{name}"),
-            Self::Mount(path) => format!("{MOUNT}{path}"),
-        };
         v1::Secret {
             r#type: Some(v1::secret::Type::Reference as i32),
-            reference: Some(v1::secret::Reference { name, key: None }),
+            reference: Some(v1::secret::Reference { name: self.name(), key: None }),
             value: None,
         }
     }

@@ -83,6 +83,11 @@ impl Store {
         std::future::pending().await
     }
 
+    /// Returns the token of the latest session, which only this agent and that leader know.
+    pub fn token(&self) -> Option<String> {
+        self.0.session.borrow().as_ref().map(|(_, token)| token.clone()).filter(|it| !it.is_empty())
+    }
+
     /// Fetches what a task's reference stands for. The ids must be the agent's own record of the container.
     pub async fn fetch(
         &self,

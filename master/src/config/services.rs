@@ -24,6 +24,12 @@ pub struct ServiceFlags {
           value_parser = protocol::duration_text::parse)]
     pub failure_retry: Duration,
 
+    /// Maximum compressed size of the pushed images of one namespace
+    #[arg(long, help_heading = HEADING, env = "MESOLITH_IMAGE_QUOTA", value_name = "SIZE", default_value = "50GB",
+          value_parser = protocol::size_text::parse)]
+    #[serde(serialize_with = "super::listing::size")]
+    pub image_quota: u64,
+
     /// Turn the cluster network on. It then stays on. A cluster made by `init` always has it
     #[arg(long, help_heading = HEADING, env = "MESOLITH_CLUSTER_NETWORK")]
     pub cluster_network: bool,

@@ -1,6 +1,6 @@
 //! The gRPC service with which agents report whether they can run tasks.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use prost::Message;
 use protocol::agents::agent_health_server::{AgentHealth, AgentHealthServer};
@@ -11,6 +11,8 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use crate::service::master::Master;
+use crate::sessions::token;
+pub(super) use crate::sessions::token::verify;
 
 /// The path prefix of the service.
 pub(crate) const PATH: &str = "/mesolith.agents.AgentHealth/";
@@ -18,10 +20,6 @@ pub(crate) const PATH: &str = "/mesolith.agents.AgentHealth/";
 const REPORT_BYTES_MAX: usize = 16 << 10;
 const CAUSE_CHARS_MAX: usize = 40;
 const MESSAGE_CHARS_MAX: usize = 500;
-
-/// Signs the tokens of this process.
-static KEY: LazyLock<[u8; 32]> =
-    LazyLock::new(|| *blake3::hash(uuid::Uuid::new_v4().as_bytes()).as_bytes());
 
 #[derive(Clone, Debug)]
 pub(crate) struct HealthService(Arc<Master>);
@@ -51,7 +49,7 @@ pub(super) fn initial_fault(request: &MetadataMap) -> Option<HealthFault> {
 
 /// Adds the token that lets only this session's agent report for it.
 pub(super) fn add_token(response: &mut MetadataMap, session: Session) {
-    if let Ok(token) = token(session).parse::<tonic::metadata::AsciiMetadataValue>() {
+    if let Ok(token) = token::of(session).parse::<tonic::metadata::AsciiMetadataValue>() {
         response.insert(network::feed::TOKEN_HEADER, token.clone());
         response.insert(rpc::HEALTH_TOKEN_HEADER, token);
     }
@@ -69,34 +67,4 @@ pub(super) fn record(master: &Master, session: Session, fault: Option<HealthFaul
         message: message.chars().filter(|it| !it.is_control()).take(MESSAGE_CHARS_MAX).collect(),
     });
     master.agent_faults.set(session, fault, |it| master.streams.is_open(it));
-}
-
-fn signature(session: Session) -> blake3::Hash {
-    blake3::keyed_hash(&KEY, &session.0.to_le_bytes())
-}
-
-fn token(session: Session) -> String {
-    format!("{}.{}", session.0, signature(session).to_hex())
-}
-
-/// Returns the session that a token was issued for.
-pub(super) fn verify(token: &str) -> Option<Session> {
-    let (number, given) = token.split_once('.')?;
-    let session = Session(number.parse().ok()?);
-    // Hashes are compared in constant time.
-    (blake3::Hash::from_hex(given).ok()? == signature(session)).then_some(session)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_token_is_valid_only_for_its_session() {
-        let token = token(Session(7));
-        assert_eq!(verify(&token), Some(Session(7)));
-        for invalid in ["", "7", "7.", &token.replacen('7', "8", 1)] {
-            assert_eq!(verify(invalid), None, "{invalid}");
-        }
-    }
 }

@@ -1,9 +1,10 @@
-//! The gRPC service that gives an agent the secrets and files of its own tasks.
+//! The gRPC service that gives an agent the secrets and files of its own tasks, and locates their images.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use platform_state::images;
 use platform_state::secrets::{Command, context, normalize};
 use scheduler_core::model::Spec;
 use scheduler_core::services::secrets::launched_on;
@@ -19,6 +20,7 @@ use crate::leader::Caller;
 use crate::quorum::leadership::LeaderStatus;
 use crate::quorum::replica::Machines;
 use crate::service::builtin::decide_platform;
+use crate::service::images::locate;
 use crate::service::master::Master;
 
 /// Serves one call.
@@ -61,7 +63,7 @@ fn deliver(
     let (state, cluster) = (&machines.scheduler, &machines.cluster.state);
     let denied = || {
         Status::permission_denied(
-            "stored secrets and files are available only to the services and jobs whose definition names them",
+            "stored secrets, files and images are available only to the services and jobs whose definition names them",
         )
     };
     let framework = state.framework.and_then(|it| cluster.frameworks.get(&it));
@@ -73,6 +75,12 @@ fn deliver(
             return secret(master, machines, spec, (name, Mount::SECRET_MODE));
         }
         Reference::Secret(_) => return Err(denied()),
+        Reference::Image(name) => {
+            let own = container.image.as_ref().and_then(|it| images::Reference::of_image(&it.name));
+            let requested = images::Reference::split(name);
+            own.filter(|it| it.repository == requested.repository).ok_or_else(denied)?;
+            return image(master, requested, agent);
+        }
         Reference::Mount(path) => {
             container.mounts.iter().find(|it| it.path == path).ok_or_else(denied)?
         }
@@ -106,6 +114,17 @@ fn secret(
     })?;
     let entry = Entry { mode, content: Some(Bytes::from_owner(value)), ..Entry::default() };
     Ok(Fetched { is_directory: false, entries: vec![entry] })
+}
+
+fn image(
+    master: &Master,
+    reference: images::Reference<'_>,
+    agent: AgentId,
+) -> Result<Fetched, Status> {
+    let location = locate(master, reference, agent)
+        .ok_or_else(|| Status::failed_precondition("the image was removed; push it again"))?;
+    let content = Some(serde_json::to_vec(&location).unwrap_or_default().into());
+    Ok(Fetched { is_directory: false, entries: vec![Entry { content, ..Entry::default() }] })
 }
 
 fn files(machines: &Machines, mount: &Mount, wanted: &[String]) -> Fetched {

@@ -10,6 +10,7 @@ pub(crate) mod classic;
 pub(crate) mod dns;
 pub(crate) mod extensions;
 pub(crate) mod http;
+pub(crate) mod images;
 pub(crate) mod ingress;
 pub(crate) mod marathon;
 pub(crate) mod mesos_agents;

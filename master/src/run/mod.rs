@@ -310,6 +310,10 @@ fn start(
         feed: crate::service::feed::Hub::default(),
         discovery: shell.discovery.clone(),
         ingress: crate::service::proxies::SharedProxies::default(),
+        images: images::Coordinator::new(
+            config.options.services.image_quota,
+            services.features.connect_options().tls,
+        ),
         rejected_agents: RejectionLog::default(),
         render_pool: RenderPool::for_host(),
         documents,
@@ -339,6 +343,7 @@ fn spawn_background(master: &Arc<Master>) -> impl Send + use<> {
         crate::service::feed_publisher::spawn(master.clone()),
         crate::service::network::assign::spawn(master.clone()),
         crate::service::secrets::spawn(master.clone()),
+        crate::service::images::spawn(master.clone()),
         crate::service::nodes::authority::spawn(master.clone()),
         crate::service::ingress::spawn(master.clone()),
     )

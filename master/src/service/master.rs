@@ -58,6 +58,7 @@ pub(crate) struct Master {
     pub(crate) agent_faults: AgentFaults,
     pub(crate) feed: super::feed::Hub,
     pub(crate) ingress: super::proxies::SharedProxies,
+    pub(crate) images: images::Coordinator,
     pub(crate) discovery: Discovery,
     pub(crate) rejected_agents: RejectionLog,
     /// Renders small responses.

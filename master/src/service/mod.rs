@@ -7,6 +7,7 @@ pub(crate) mod effects;
 pub(crate) mod feed;
 pub(crate) mod feed_publisher;
 pub(crate) mod feed_source;
+pub(crate) mod images;
 pub(crate) mod ingress;
 pub(crate) mod keys;
 pub(crate) mod leader_info;

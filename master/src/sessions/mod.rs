@@ -7,5 +7,6 @@ pub(crate) mod pacer;
 pub(crate) mod rejection_log;
 pub(crate) mod render_pool;
 pub(crate) mod streams;
+pub(crate) mod token;
 
 pub(crate) use protocol_server::budget;

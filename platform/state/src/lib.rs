@@ -1,12 +1,13 @@
-//! The replicated state of everything around the workloads: nodes, people, namespaces, secrets, the network and the
-//! ingress. It is pure, and part of the built-in scheduler's state, so the journal, snapshots, backups and `replay`
-//! include it.
+//! The replicated state of everything around the workloads: nodes, people, namespaces, secrets, the network, the
+//! ingress and pushed images. It is pure, and part of the built-in scheduler's state, so the journal, snapshots, backups
+//! and `replay` include it.
 //!
 //! Each subject is a module with its own `State`, `Command` and `Event`. The types of those names here combine them.
 #![forbid(unsafe_code)]
 
 #[macro_use]
 mod events;
+pub mod images;
 pub mod ingress;
 pub mod namespaces;
 pub mod network;

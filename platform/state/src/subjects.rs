@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
-use crate::{Facts, Rejection, ingress, namespaces, network, nodes, people, secrets};
+use crate::{Facts, Rejection, images, ingress, namespaces, network, nodes, people, secrets};
 
 macro_rules! subjects {
     ($($name:ident: $module:ident),*) => {
@@ -102,7 +102,8 @@ subjects! {
     Namespaces: namespaces,
     Secrets: secrets,
     Network: network,
-    Ingress: ingress
+    Ingress: ingress,
+    Images: images
 }
 
 impl State {

@@ -14,6 +14,7 @@ const SAMPLES: &str = concat!(
     include_str!("secrets/golden.txt"),
     include_str!("network/golden.txt"),
     include_str!("ingress/golden.txt"),
+    include_str!("images/golden.txt"),
 );
 
 fn samples() -> impl Iterator<Item = (&'static str, Vec<u8>, Event)> {

@@ -3,6 +3,7 @@
 //! The rules list what is allowed, and name every field, so that a new one does not compile without a decision. The
 //! agent adds Docker's isolation to such a task, on either runtime.
 
+use platform_state::images::{REGISTRY, Reference, namespace_of};
 use platform_state::namespaces::prefix_of;
 use scheduler_core::template::{
     Container, ExternalVolume, Image, IpcMode, Linux, Mount, MountSource, Network, Parameter,
@@ -108,15 +109,20 @@ fn check_container(
         Probe::Http { port, from, .. } | Probe::Tcp { port, from, .. } => {
             *from == Vantage::Client && matches!(port, PortReference::Number(_))
         }
-        Probe::Command(_) => false,
+        Probe::Command(_) | Probe::Image { .. } => false,
     });
     require(!probes_host, "a health check connects to a port of the host; use the port's index")?;
     check_linux(linux.as_ref())
 }
 
 fn check_image(namespace: &str, image: &Image) -> Result<(), String> {
-    let Image { name: _, runtime: _, force_pull: _, pull_secret, privileged, parameters } = image;
+    let Image { name, runtime: _, force_pull: _, pull_secret, privileged, parameters } = image;
     require(!privileged, "it is privileged")?;
+    if Reference::of_image(name).is_some_and(|it| namespace_of(it.repository) != namespace) {
+        return Err(format!(
+            "it names a pushed image that does not start with {REGISTRY}/{namespace}/"
+        ));
+    }
     pull_secret.iter().try_for_each(|it| check_secret(namespace, it))?;
     match parameters.iter().find(|it| !is_harmless(it)) {
         Some(it) => Err(format!("the Docker parameter {:.64?} can reach the host", it.key)),

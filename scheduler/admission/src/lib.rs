@@ -10,7 +10,7 @@
 //! - `rules`, `confinement`: the conditions that a template must meet, and those in a namespace.
 //! - `reader`: turns definitions into the scheduler's, within the limits of one request.
 //! - `intent`, `membership`, `access`: what a request changes, and its authorization.
-//! - [`secrets`]: the permissions for secrets and files, and the references to them.
+//! - [`secrets`], [`images`]: the permissions for secrets, files and pushed images, and the references to them.
 
 #![forbid(unsafe_code)]
 
@@ -20,6 +20,7 @@ mod context;
 pub mod definition;
 mod error;
 mod http;
+pub mod images;
 mod intent;
 pub mod json;
 mod membership;

@@ -258,9 +258,6 @@ fn check_command(template: &Template, container: &Container, error: Errors<'_>) 
         Runtime::Mesos if image.privileged || !image.parameters.is_empty() => {
             error("image", "privileged and parameters require type DOCKER");
         }
-        Runtime::Docker if image.pull_secret.is_some() => {
-            error("image/pullSecret", "requires type MESOS");
-        }
         Runtime::Docker if template.pod.is_some() => error("image", "a pod requires type MESOS"),
         _ => {}
     }
@@ -376,6 +373,8 @@ fn check_probes(template: &Template, container: &Container, error: Errors<'_>) {
             Probe::Command(Command::Shell(text) | Command::Exec { program: text, .. })
                 if !text.is_empty() => {}
             Probe::Command(_) => error(&field("command"), "is required"),
+            Probe::Image { .. } if container.image.is_some() => {}
+            Probe::Image { .. } => error(&field("image"), "requires an image"),
             Probe::Http { path, .. } if !path.starts_with('/') => {
                 error(&field("path"), "must start with '/'");
             }

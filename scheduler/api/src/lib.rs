@@ -25,5 +25,5 @@ pub use dispatch::{Api, read};
 pub use routes::secrets::Upload;
 pub use scheduler_admission::{Attachment, NetworkMode};
 pub use scheduler_admission::{Context, Error, HeldPorts, Options, Request, Response, definition};
-pub use scheduler_admission::{TaskAccess, authorize_any_change, permissions};
+pub use scheduler_admission::{TaskAccess, authorize_any_change, images, permissions};
 pub use scheduler_core::template;

@@ -15,6 +15,7 @@ pub(crate) fn plan(shared: &Shared<'_>, of: &Container, hostname: &str) -> Optio
             from == Vantage::Client || check.ignores_informational
         }
         Probe::Command(_) => false,
+        Probe::Image { .. } => true,
     };
     let (checks, target) = (&of.health_checks, Target { shared, hostname });
     let is_needed = checks.len() > 1
@@ -61,6 +62,7 @@ impl Target<'_> {
                 task_checks::Probe::Exec([program].into_iter().chain(arguments).cloned().collect())
             }
             Probe::Command(Command::Entrypoint(words)) => task_checks::Probe::Exec(words.clone()),
+            Probe::Image { retries } => task_checks::Probe::Image { retries: *retries },
             Probe::Http { port, path, tls, ipv6, from } => {
                 let (address, port) = locate(*port, *ipv6, *from);
                 task_checks::Probe::Http(Http { address, port, uses_tls: *tls, path: path.clone() })

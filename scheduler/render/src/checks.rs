@@ -2,7 +2,7 @@
 
 use protocol::v1::{self, check_info, health_check};
 use scheduler_core::template::{
-    HealthCheck, PortReference, Probe, ReadinessCheck, Seconds, Vantage,
+    Command, HealthCheck, PortReference, Probe, ReadinessCheck, Seconds, Vantage,
 };
 
 use crate::container::invocation;
@@ -33,6 +33,11 @@ pub(crate) fn health(check: &HealthCheck, ports: &[BoundPort<'_>]) -> v1::Health
         Probe::Command(command) => {
             rendered.set_type(health_check::Type::Command);
             rendered.command = Some(invocation(command, false));
+        }
+        // Only a plan can express it.
+        Probe::Image { .. } => {
+            rendered.set_type(health_check::Type::Command);
+            rendered.command = Some(invocation(&Command::Shell("true".into()), false));
         }
         Probe::Tcp { port, ipv6, from } => {
             rendered.set_type(health_check::Type::Tcp);

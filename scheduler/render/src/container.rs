@@ -149,7 +149,8 @@ fn networks(shared: &Shared<'_>) -> Vec<v1::NetworkInfo> {
 fn add_image(info: &mut ContainerInfo, image: &Image, shared: &Shared<'_>) {
     let network = &shared.template.network;
     let Image { name, runtime, force_pull, pull_secret, privileged, parameters } = image;
-    if *runtime == Runtime::Mesos {
+    // A `DockerInfo` has no field for a login, so the agent reads that from here.
+    if *runtime == Runtime::Mesos || pull_secret.is_some() {
         let image = v1::Image {
             r#type: v1::image::Type::Docker as i32,
             docker: Some(v1::image::Docker {
@@ -161,6 +162,8 @@ fn add_image(info: &mut ContainerInfo, image: &Image, shared: &Shared<'_>) {
             ..v1::Image::default()
         };
         info.mesos = Some(MesosInfo { image: Some(image) });
+    }
+    if *runtime == Runtime::Mesos {
         return;
     }
     // A DOCKER container has its port mappings in its `DockerInfo`.

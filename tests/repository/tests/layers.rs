@@ -29,11 +29,15 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "scheduler/admission",
         "json error schema http permissions context network definition restate rules confinement \
-         reader intent membership access secrets",
+         reader intent membership access secrets images",
     ),
     ("scheduler/api", "types views routes openapi dispatch change"),
     ("platform/compose", "node yaml syntax model load translate"),
     ("platform/identity", "token session api oidc contexts"),
+    (
+        "platform/images",
+        "blob compression archive api store peer server node catalog coordinator pack builder",
+    ),
     ("platform/ingress", "config report statistics api certificates acme proxy process"),
     ("journal", "runtime types storage reader raft service"),
     ("libmesos", "runtime transport state executor scheduler java"),

@@ -2,13 +2,14 @@
 
 mod connect;
 mod http;
+mod image;
 mod output;
 mod probe;
 mod task_http;
 
 use std::time::Duration;
 
-use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult, LONGEST};
+use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult, LONGEST, Probe};
 use tokio::time::{Instant, sleep};
 
 pub use self::connect::connect;
@@ -39,6 +40,9 @@ pub async fn run<T: Future<Output = bool>>(
     report: impl Fn(CheckKind, CheckResult, CheckDetails) -> T,
 ) {
     sleep(check.delay).await;
+    if let Probe::Image { retries } = check.probe {
+        return Box::pin(image::run(&check, retries, &context, report)).await;
+    }
     let (interval, mut start_interval) = (check.interval.max(INTERVAL_MIN), check.start_interval);
     let (began, mut reported_at) = (Instant::now(), Instant::now());
     loop {

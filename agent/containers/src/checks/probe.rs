@@ -100,6 +100,9 @@ pub(super) async fn attempt(probe: &Probe, context: &CheckContext, limit: Durati
     let network = context.network.clone();
     match probe {
         Probe::Command(command) => run_command(command, context, limit).await,
+        Probe::Image { .. } => {
+            described(CheckResult::Nothing, "the image's check is unresolved".into())
+        }
         Probe::Http { scheme, address, path } => {
             let subject = format!("GET {path:.100} on port {}", address.port());
             let (result, description) =
@@ -138,7 +141,7 @@ mod tests {
         let environment = vec![("CODE".to_owned(), "7".to_owned())];
         let beside = ["/bin/sh", "-c", r#"shift; exec "$0" "$@""#].map(OsString::from).into();
         let secrets = crate::storage::secret_resolver::resolver(None).expect("none").into();
-        CheckContext { environment, beside, network: None, secrets }
+        CheckContext { environment, beside, network: None, secrets, image_check: None }
     }
 
     #[tokio::test]

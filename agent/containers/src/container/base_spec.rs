@@ -52,6 +52,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         environment: environment::merge(environment, &container.command)?,
         has_secrets: super::secrets::has_variables(&container.command),
         image_environment: runtime.into_iter().flat_map(Runtime::environment).collect(),
+        image_check: runtime.and_then(|it| it.healthcheck.clone()),
         directory: PathBuf::from(&container.sandbox),
         working_directory: directory.map(PathBuf::from),
         streams: terminal(container.info.as_ref())

@@ -136,12 +136,14 @@ impl Container {
         let info = self.info.as_ref()?;
         if let Some(docker) = info.docker.as_ref().filter(|_| self.is_docker()) {
             let may_be_cached = !docker.force_pull_image();
+            let logins =
+                info.mesos.as_ref().and_then(|it| ImageRequest::of(it.image.as_ref()?)?.logins);
             return Some(ImageRequest {
                 name: &docker.image,
                 may_be_cached,
-                logins: None,
+                logins,
                 is_for_docker: true,
-                is_private: false,
+                is_private: true,
             });
         }
         let request = ImageRequest::of(info.mesos.as_ref()?.image.as_ref()?)?;
@@ -238,4 +240,5 @@ pub struct CheckContext {
     /// Path of its network namespace; `None` is the host network.
     pub network: Option<PathBuf>,
     pub secrets: Arc<dyn SecretResolver>,
+    pub image_check: Option<agent_model::image_check::ImageCheck>,
 }

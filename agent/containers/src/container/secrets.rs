@@ -44,7 +44,7 @@ async fn fetch_stored(container: &mut Container, store: &Store) -> Result<(), La
 
 fn failure(reference: &str, source: SecretError) -> LaunchError {
     let name = match Reference::parse(reference) {
-        Some(Reference::Secret(name) | Reference::Mount(name)) => name,
+        Some(Reference::Secret(name) | Reference::Mount(name) | Reference::Image(name)) => name,
         None => reference,
     };
     LaunchError::Secret { name: name.to_owned(), source }

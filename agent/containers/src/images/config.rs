@@ -1,5 +1,6 @@
 //! Parses image configs: layers and runtime settings.
 
+use agent_model::image_check::ImageCheck;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,8 @@ pub struct Runtime {
     /// The keys are the paths of `VOLUME` instructions.
     #[serde(deserialize_with = "null_as_default")]
     pub volumes: serde_json::Map<String, serde_json::Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub healthcheck: Option<ImageCheck>,
 }
 
 /// The parts of an image config that the agent uses.

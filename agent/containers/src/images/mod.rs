@@ -5,6 +5,7 @@
 //! | `layers/<digest>` | an extracted layer or a flattened image |
 //! | `names/<name>` | an [`Image`]: the layers that the reference resolved to when it was pulled |
 //! | `loaded/<name>` | a hard link to an archive from `mesolith agent load-images` |
+//! | `pushed/<namespace>/<digest>` | a compressed config or layer that this agent keeps for the cluster |
 //! | `partial/` | pulls in progress |
 
 pub mod backend;
@@ -16,9 +17,9 @@ pub(crate) mod layer;
 pub mod load;
 mod local;
 mod pax;
-mod platform;
 mod prune;
 mod pull;
+pub mod pushed;
 mod registry;
 mod schema1;
 mod store;
@@ -168,6 +169,7 @@ pub struct Images {
     web: HttpClient,
     /// Registries that are tried before Docker Hub.
     mirrors: Vec<String>,
+    node: Option<images::Node>,
     /// Serializes pulls per image name, so that a slow registry does not block other images.
     fetching: Arc<Queues<String>>,
     unpacking: Arc<Semaphore>,
@@ -195,6 +197,7 @@ impl Images {
             copying,
             used: Arc::default(),
             mirrors: Vec::new(),
+            node: None,
         })
     }
 

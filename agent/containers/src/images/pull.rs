@@ -1,4 +1,4 @@
-//! Gets an image from the store, a loaded archive, a local directory or a registry.
+//! Gets an image from the store, a loaded archive, a local directory, a registry or other agents.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -12,6 +12,7 @@ use agent_model::error_text::error_chain;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
+use super::pushed::{Located, Requester, is_pushed};
 use super::store::PulledImage;
 use super::{Image, ImageError, ImageRequest, Images, failed, load, local, registry};
 use crate::download::digest_text;
@@ -24,6 +25,7 @@ struct Pull<'a> {
     request: ImageRequest<'a>,
     reference: &'a Reference,
     container_id: &'a str,
+    pushed: Option<&'a Located<'a>>,
 }
 
 /// The result of contacting an image's source.
@@ -42,7 +44,30 @@ impl Images {
     ) -> Result<Image, ImageError> {
         let reference = Reference::parse(request.name)
             .ok_or_else(|| ImageError::Name(request.name.to_owned()))?;
-        let pull = Pull { request, reference: &reference, container_id };
+        if is_pushed(request.name) {
+            return Err(ImageError::Fetch("only services and jobs can run a pushed image".into()));
+        }
+        self.complete(Pull { request, reference: &reference, container_id, pushed: None }).await
+    }
+
+    /// Returns a pushed image. The leader authorizes every launch, also of an image that is in the store.
+    pub(crate) async fn get_pushed(
+        &self,
+        request: ImageRequest<'_>,
+        requester: Requester<'_>,
+        container_id: &str,
+    ) -> Result<Image, ImageError> {
+        let location = requester.locate(request.name).await?;
+        let name =
+            format!("{}@{}", request.name.split('@').next().unwrap_or_default(), location.id);
+        let reference = Reference::parse(&name).ok_or_else(|| ImageError::Name(name.clone()))?;
+        let request = ImageRequest { may_be_cached: true, logins: None, ..request };
+        let located = Located { requester, name, location };
+        self.complete(Pull { request, reference: &reference, container_id, pushed: Some(&located) })
+            .await
+    }
+
+    async fn complete(&self, pull: Pull<'_>) -> Result<Image, ImageError> {
         let image = match Box::pin(self.get_once(pull)).await {
             Err(ImageError::Io { source, .. } | ImageError::Layer { source, .. })
                 if source.kind() == ErrorKind::StorageFull && self.reclaim(|| false).await =>
@@ -126,6 +151,11 @@ impl Images {
 
     async fn find(&self, pull: Pull<'_>, partial: &Path) -> Result<Found, ImageError> {
         let Pull { request, reference, .. } = pull;
+        if let Some(image) = pull.pushed {
+            return Box::pin(self.fetch_pushed(image, pull.container_id, partial))
+                .await
+                .map(Found::Pulled);
+        }
         let loaded = load::archive_path(&self.directory, reference);
         if request.may_be_cached && loaded.exists() {
             return local::read_archive(&loaded, Some(reference)).map(Found::Pulled);

@@ -1,10 +1,11 @@
 //! Extracts a pulled image into the layer store.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Seek};
-use std::path::{Path, PathBuf};
+use std::io::{self, Read};
+use std::path::Path;
 
 use agent_sys::remove::remove;
+use images::archive::Blob;
 use nix::unistd::syncfs;
 use tokio_util::sync::CancellationToken;
 
@@ -27,14 +28,11 @@ pub(super) enum Digest {
     Content(String),
     /// The digest of the possibly compressed archive, which is all that schema 1 provides.
     Archive(String),
-}
-
-/// A downloaded or local blob: a byte range of a file.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Blob {
-    pub(super) file: PathBuf,
-    pub(super) offset: u64,
-    pub(super) size: u64,
+    /// The digest of the content of a layer that only one namespace may use, and the name of its directory.
+    Private {
+        name: String,
+        digest: String,
+    },
 }
 
 /// A layer to extract.
@@ -125,9 +123,14 @@ impl Images {
         container_id: &str,
     ) -> Result<Vec<bool>, ImageError> {
         let names = digests.iter().map(|digest| name(digest)).collect::<Result<_, _>>()?;
-        let held = self.hold(container_id, names);
+        Ok(self.missing_names(names, container_id))
+    }
+
+    /// Like [`Self::missing`], given the names of the layers' directories.
+    pub(super) fn missing_names(&self, names: Vec<String>, container_id: &str) -> Vec<bool> {
+        let (count, held) = (names.len(), self.hold(container_id, names));
         // A flattened image has one directory for all layers.
-        Ok(held.iter().map(|name| !self.has(name)).cycle().take(digests.len()).collect())
+        held.iter().map(|name| !self.has(name)).cycle().take(count).collect()
     }
 
     /// Returns the directory names for these layers, and protects them from pruning.
@@ -171,6 +174,9 @@ impl<'a> Layer<'a> {
     ) -> Result<Self, ImageError> {
         let digest = match expected {
             Digest::Content(digest) => digest.clone(),
+            Digest::Private { name, digest } => {
+                return Ok(Self { name: name.clone(), digest: digest.clone(), blob });
+            }
             Digest::Archive(digest) => open(blob)
                 .and_then(|archive| layer::digest_of(archive, digest, cancelled))
                 .map_err(|source| ImageError::Layer { digest: digest.clone(), source })?,
@@ -220,20 +226,5 @@ impl PulledImage {
     /// Creates an image whose blobs are all present.
     pub(super) fn complete(config: &[u8], layers: Vec<Blob>) -> Result<Self, ImageError> {
         Self::new(config::parse(config)?, layers.into_iter().map(Some).collect())
-    }
-}
-
-impl Blob {
-    pub(super) fn open(&self) -> io::Result<impl Read + use<>> {
-        let mut file = File::open(&self.file)?;
-        file.seek(io::SeekFrom::Start(self.offset))?;
-        Ok(file.take(self.size))
-    }
-
-    /// Reads a small blob into memory.
-    pub(super) fn read(&self) -> io::Result<Vec<u8>> {
-        let mut content = Vec::new();
-        self.open()?.read_to_end(&mut content)?;
-        Ok(content)
     }
 }

@@ -42,6 +42,9 @@ pub struct Spec {
     /// The variables that came from the image.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub image_environment: Vec<(String, String)>,
+    /// The image's `HEALTHCHECK`, which the agent runs if the task requests that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_check: Option<agent_model::image_check::ImageCheck>,
     /// The sandbox's host path.
     pub directory: PathBuf,
     /// The sandbox's device and inode, which the shim reads first: inside the container, its path may name something

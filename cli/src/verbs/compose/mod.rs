@@ -4,7 +4,9 @@ mod attach;
 mod config;
 mod control;
 mod down;
+mod images;
 mod inspect;
+mod logins;
 mod project;
 mod run;
 mod seeds;
@@ -13,7 +15,7 @@ mod up;
 
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::{Args, Subcommand};
 
 use self::project::ProjectFlags;
@@ -21,7 +23,7 @@ use super::{Masters, block_on};
 
 const EXAMPLES: &str = "\
 A project is a group of services. Without -f, the nearest compose.yaml is used, with its
-compose.override.yaml. Commands other than up, run and config also work with only -p.
+compose.override.yaml. Commands other than up, run, build and config also work with only -p.
 
 Examples:
   mesolith compose up -d
@@ -55,13 +57,7 @@ enum Verb {
     Restart(control::Restart),
     Rollback(control::Rollback),
     Config(config::Config),
-    /// Explain how to build images
-    #[command(hide = true)]
-    Build {
-        /// Ignored
-        #[arg(allow_hyphen_values = true)]
-        arguments: Vec<String>,
-    },
+    Build(images::Build),
 }
 
 impl Compose {
@@ -90,9 +86,9 @@ impl Compose {
                 }
                 Verb::Rollback(verb) => verb.run(leader, project).await.context("cannot roll back"),
                 Verb::Config(verb) => verb.run(project).context("cannot load the project"),
-                Verb::Build { .. } => bail!(
-                    "cannot build images: Mesolith has no builder; run `docker compose build --push`, with a registry in each `image`"
-                ),
+                Verb::Build(verb) => {
+                    verb.run(leader, project).await.context("cannot build the images")
+                }
             }
         }))
     }

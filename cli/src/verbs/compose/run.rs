@@ -9,6 +9,7 @@ use compose::{OneOff, Target};
 use uuid::Uuid;
 
 use super::attach;
+use super::images::{BuildFlags, Policy};
 use super::project::ProjectFlags;
 use super::stack::{Stack, define_jobs, delete_job};
 use super::up::Timeout;
@@ -69,6 +70,9 @@ pub(super) struct Run {
     #[command(flatten)]
     timeout: Timeout,
 
+    #[command(flatten)]
+    images: BuildFlags,
+
     /// Service of the Compose file, and then a program and its arguments [default: the service's command]
     #[arg(required = true, value_name = "SERVICE", trailing_var_arg = true)]
     words: Vec<String>,
@@ -101,7 +105,8 @@ impl Run {
             one_off: Some(one_off),
             ..Target::default()
         };
-        let stack = Stack::prepare(leader, &project, target).await?;
+        let policy = Policy { flags: self.images, is_dry_run: false };
+        let stack = Stack::prepare(leader, &project, target, policy).await?;
         let own = stack.workloads.last().context("the service does not exist")?;
         stack.validate(leader, &[]).await?;
         stack.store(leader).await?;

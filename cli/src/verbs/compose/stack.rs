@@ -11,6 +11,7 @@ use http::Method;
 use scheduler_api::types::{JobChanges, Plan, Secrets, VolumeState, Volumes};
 use serde_json::{Value, json};
 
+use super::images::{self, Policy};
 use super::project::warn;
 use super::seeds::add_seeds;
 use crate::client::Leader;
@@ -31,11 +32,12 @@ pub(super) struct Stack {
 }
 
 impl Stack {
-    /// Translates a project, and reads what it mounts. It prints all diagnostics, and changes nothing.
+    /// Translates a project, reads what it mounts, and provides its images. It prints all diagnostics.
     pub(super) async fn prepare(
         leader: &Leader,
         project: &Project,
         mut target: Target,
+        policy: Policy,
     ) -> anyhow::Result<Self> {
         let Volumes { volumes } = leader.workloads("volumes").await?;
         let kept = volumes.into_iter().filter(|it| it.state != VolumeState::Destroying);
@@ -59,6 +61,8 @@ impl Stack {
         }
         let secrets =
             application.secrets.into_iter().map(read_secret).collect::<anyhow::Result<_>>()?;
+        let namespace = target.namespace.as_deref();
+        Box::pin(images::resolve(leader, project, namespace, &mut workloads, policy)).await?;
         let group = compose::Names::new(target.namespace.as_deref(), &project.name).group();
         Ok(Self { group, workloads, files, secrets })
     }

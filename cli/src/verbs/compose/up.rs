@@ -9,6 +9,7 @@ use clap::Args;
 use compose::{Names, Target, Workload};
 use scheduler_api::types::{JobAction, ServiceState, Services};
 
+use super::images::{BuildFlags, Policy};
 use super::inspect::Logs;
 use super::project::{Deployed, ProjectFlags};
 use super::stack::{Stack, define_jobs, delete_job};
@@ -38,6 +39,9 @@ pub(super) struct Up {
 
     #[command(flatten)]
     timeout: Timeout,
+
+    #[command(flatten)]
+    images: BuildFlags,
 
     /// Show what would change and whether it fits, and change nothing
     #[arg(long)]
@@ -78,7 +82,13 @@ impl Up {
             services: self.services.clone(),
             ..Target::default()
         };
-        let stack = Stack::prepare(leader, &project, target).await?;
+        let stack = Stack::prepare(
+            leader,
+            &project,
+            target,
+            Policy { flags: self.images, is_dry_run: self.dry_run },
+        )
+        .await?;
         let names = Names::new(flags.namespace.as_deref(), &project.name);
         let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
         let (old_services, old_jobs) = self.obsolete(&stack, &deployed);

@@ -29,6 +29,7 @@ pub(super) const OPEN_TO_MEMBERS: &[(&str, &str)] = &[
     ("GET", "api/ingress"),
     ("*", "api/ingress/certificates/*"),
     ("POST", "api/ingress/renewals/*"),
+    ("*", "api/images/**"),
     ("GET", "api/tasks/*/*"),
     ("POST", "api/tasks/*/*/agent"),
     ("POST", "api/tasks/*/*/port-forward"),

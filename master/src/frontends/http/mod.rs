@@ -11,7 +11,7 @@ mod members;
 pub(crate) mod misspelled;
 pub(crate) mod outcome;
 pub(crate) mod read;
-mod receive;
+pub(crate) mod receive;
 pub(crate) mod route;
 mod routes;
 pub(crate) mod token;
@@ -100,6 +100,9 @@ async fn serve(
     if tasks::is_streamed(route, parts) {
         return Ok(Box::pin(tasks::handle(master, route, parts, Payload::Arriving(upload))).await);
     }
+    if route == Route::Images && super::images::is_upload(parts) {
+        return Box::pin(super::images::upload(master, parts, upload)).await;
+    }
     let is_public =
         route.realm(&parts.method).is_none() || route == Route::Ui && ui::is_asset(parts);
     let (body, lease) = receive::body(upload, parts, is_public).await?;
@@ -177,6 +180,7 @@ async fn dispatch(
         }
         Route::Routes => routes::handle(master, parts),
         Route::Ingress => Box::pin(super::ingress::handle(master, parts, body)).await,
+        Route::Images => Box::pin(super::images::handle(master, parts, body)).await,
         Route::Ping => Ok(marathon::ping(parts)),
         Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),
         Route::Files(endpoint) => Box::pin(files::handle(master, endpoint, parts)).await,

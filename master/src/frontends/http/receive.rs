@@ -77,7 +77,7 @@ async fn read(
 }
 
 /// Disposes of a body that is rejected by its head. A client that waits for `100 Continue` is not invited to send it.
-pub(super) fn reject(upload: Upload, parts: &Parts) {
+pub(crate) fn reject(upload: Upload, parts: &Parts) {
     if !parts.headers.contains_key(EXPECT) {
         discard(upload, parts);
     }

@@ -40,6 +40,8 @@ pub(crate) enum Route {
     /// The APIs of services and jobs.
     Workloads(Api),
     Ingress,
+    /// Pushed images.
+    Images,
     /// Marathon's liveness check.
     Ping,
     /// The web UI and its API.
@@ -97,6 +99,7 @@ pub(super) const ROUTES: &[(&str, Route)] = &[
     ("api/network", Route::Network),
     ("api/workloads", Route::Workloads(Api::Workloads)),
     ("api/ingress", Route::Ingress),
+    ("api/images", Route::Images),
     ("metrics/snapshot", Route::Classic(Endpoint::MetricsSnapshot)),
     ("metrics", Route::Prometheus),
     ("explain", Route::Explain),
@@ -180,9 +183,12 @@ impl Route {
             Self::Scheduler => Realm::Scheduler,
             // The handlers of the first three authenticate by rules of their own.
             Self::Auth | Self::Backup | Self::Enroll | Self::Ready | Self::Ping => return None,
-            Self::Network | Self::Ingress | Self::Workloads(_) | Self::Tasks | Self::Volumes => {
-                Realm::Services
-            }
+            Self::Network
+            | Self::Ingress
+            | Self::Images
+            | Self::Workloads(_)
+            | Self::Tasks
+            | Self::Volumes => Realm::Services,
             Self::Prometheus
             | Self::Routes
             | Self::Explain

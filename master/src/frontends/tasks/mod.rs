@@ -5,7 +5,7 @@ pub(crate) mod agent;
 pub(crate) mod authorize;
 mod calls;
 mod limits;
-mod relay;
+pub(crate) mod relay;
 mod task;
 mod volumes;
 

@@ -34,14 +34,14 @@ pub(crate) enum Payload {
 }
 
 /// One relayed request. It counts as open until both of its bodies have ended.
-pub(super) struct Relay<'a> {
+pub(crate) struct Relay<'a> {
     master: &'a Master,
     parts: &'a Parts,
     slot: Arc<Slot>,
 }
 
 impl<'a> Relay<'a> {
-    pub(super) fn open(master: &'a Master, parts: &'a Parts) -> Result<Self, ApiError> {
+    pub(crate) fn open(master: &'a Master, parts: &'a Parts) -> Result<Self, ApiError> {
         let principal = caller::authenticated(parts);
         let slot = Slot::take(principal)?.into();
         if let Some(socket) = parts.extensions.get::<Socket>() {
@@ -52,7 +52,7 @@ impl<'a> Relay<'a> {
     }
 
     /// Returns the body for the agent: `received`, and then the rest of the upload.
-    pub(super) fn upload(&self, received: Bytes, upload: Upload) -> Body {
+    pub(crate) fn upload(&self, received: Bytes, upload: Upload) -> Body {
         upload.received(true);
         let rest =
             futures::stream::unfold((upload, self.slot.clone()), |(mut upload, slot)| async move {

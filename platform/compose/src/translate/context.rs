@@ -25,7 +25,7 @@ pub(super) struct Context<'a> {
     /// The services whose success another one waits for.
     steps: BTreeSet<&'a str>,
     errors: Vec<Diagnostic>,
-    warnings: Vec<Diagnostic>,
+    pub(super) warnings: Vec<Diagnostic>,
 }
 
 /// A service that is being translated.

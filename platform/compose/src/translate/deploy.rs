@@ -58,8 +58,10 @@ fn health_check(context: &mut Context<'_>, draft: &mut Draft<'_>, check: &Node) 
             json!({"exec": {"program": program, "arguments": arguments}})
         }
         ["CMD-SHELL", text, ..] => json!({"shell": text}),
+        [] => return 0.0,
         _ => {
-            context.warn(check, "ignored: the image's HEALTHCHECK does not run; add `test`");
+            context
+                .error(check, "`test` must start with CMD, CMD-SHELL or NONE, and have a command");
             return 0.0;
         }
     };

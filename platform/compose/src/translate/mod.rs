@@ -4,6 +4,8 @@ mod application;
 mod context;
 mod deploy;
 mod extension;
+mod image;
+mod image_check;
 mod lifecycle;
 mod mounts;
 mod names;
@@ -19,6 +21,7 @@ use serde_json::json;
 
 pub use self::application::{Application, Kind, OneOff, Secret, Source, Target, Upload, Workload};
 use self::context::{Context, Draft};
+pub use self::image::Build;
 pub use self::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, Names, volume_name};
 use crate::load::Project;
 use crate::node::{Diagnostic, Node};
@@ -27,8 +30,8 @@ use crate::node::{Diagnostic, Node};
 type Part = for<'a> fn(&mut Context<'a>, &mut Draft<'a>);
 
 /// A later part may depend on what an earlier one has set.
-const PARTS: [Part; 10] = [
-    process::image,
+const PARTS: [Part; 11] = [
+    image::translate,
     process::command,
     process::settings,
     mounts::volumes,
@@ -38,6 +41,7 @@ const PARTS: [Part; 10] = [
     deploy::translate,
     lifecycle::translate,
     extension::translate,
+    image_check::translate,
 ];
 
 impl Project {

@@ -1,4 +1,4 @@
-//! Translates the image, the command and the keys that are flags of `docker run`.
+//! Translates the command and the keys that are flags of `docker run`.
 
 use serde_json::json;
 
@@ -21,30 +21,6 @@ const FLAGS: [(&str, &str); 29] = [
     ("shm_size", "shm-size"), ("stdin_open", "interactive"), ("stop_signal", "stop-signal"),
     ("tmpfs", "tmpfs"), ("tty", "tty"), ("user", "user"), ("uts", "uts"), ("working_dir", "workdir"),
 ];
-
-pub(super) fn image<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
-    let image = draft.take("image");
-    let remedy = "build it with Docker, push it to a registry, and";
-    match (draft.take("build"), image) {
-        (Some(it), None) => {
-            context.error(it, format!("Mesolith builds no images; {remedy} name it in `image`"));
-        }
-        (Some(it), Some(_)) => {
-            context.warn(it, format!("ignored: the agents pull `image`; {remedy} run `up` again"));
-        }
-        (None, _) => {}
-    }
-    let policy = draft.take("pull_policy");
-    if let Some(it) = policy.filter(|it| !["always", "missing"].contains(&it.as_str())) {
-        context.warn(it, "ignored: an agent pulls the images that it lacks; use always or missing");
-    }
-    draft.container["image"] = json!({
-        "name": image.map_or("", Node::as_str),
-        "runtime": "docker",
-        "forcePull": policy.is_some_and(|it| it.as_str() == "always"),
-        "privileged": draft.take("privileged").is_some(),
-    });
-}
 
 pub(super) fn command<'a>(_: &mut Context<'a>, draft: &mut Draft<'a>) {
     let mut arguments = Vec::new();

@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod generated;
+mod images;
 mod reference;
 mod translation;
 

@@ -221,8 +221,7 @@ fn a_service_that_another_awaits_is_a_step_also_when_selected_alone() {
                 migrate: {image: a, depends_on: [db], restart: 'on-failure:2', secrets: [key]}\n  db: {image: a}\n\
                 secrets: {key: {environment: SET}}";
     let selected = Target { services: vec!["migrate".into()], ..Target::default() };
-    let Application { workloads, secrets, .. } =
-        translate(text, &selected).expect("web is not translated");
+    let Application { workloads, secrets, .. } = translate(text, &selected).expect("valid");
     let kinds: Vec<_> = workloads.iter().map(|it| (it.id.as_str(), it.kind)).collect();
     assert_eq!(kinds, [("/shop/db", Kind::Service), ("/shop/migrate", Kind::Step)]);
     assert_eq!(workloads[1].definition["lifecycle"]["retries"], 2);
@@ -277,7 +276,8 @@ fn no_key_is_dropped_silently() {
         );
         let translated = translate(&text, &Target::default()).ok()?;
         let web = translated.workloads.into_iter().find(|it| it.name == "web")?;
-        Some((web.definition, web.uploads.len(), translated.warnings))
+        let builds = Project::load(&project(&[("compose.yaml", &text)]).1).ok()?.builds().0.len();
+        Some((web.definition, web.uploads.len(), translated.warnings, builds))
     };
     let (plain, mut unchanged) = (result(""), Vec::new());
     for (key, values) in include_str!("keys.txt").lines().filter_map(|it| it.split_once(": ")) {
@@ -290,8 +290,6 @@ fn no_key_is_dropped_silently() {
         "command: []",
         "command: null",
         "ports: []",
-        "healthcheck: {disable: true}",
-        "healthcheck: {test: [NONE], start_interval: 1h500ms}",
         "read_only: false",
         "pull_policy: if_not_present",
         "x-note: {a: 1}",

@@ -258,14 +258,16 @@ fn identify(mut spec: Spec, existing: Option<&Service>) -> Arc<Spec> {
     let current = existing.map(|it| &it.current.spec);
     let relabeled = current.filter(|it| {
         spec.labels_in_place
-            && it.secrets == spec.secrets
+            && it.delivered_secrets().eq(spec.delivered_secrets())
             && it.needs == spec.needs
             && it.template.unrouted().without_labels() == spec.template.unrouted().without_labels()
     });
     let versions = existing.into_iter().flat_map(|it| it.versions.values().rev());
     // An instance restarts to gain or lose its confinement.
-    let mut versions = versions
-        .filter(|it| it.spec.is_confined == spec.is_confined && it.spec.secrets == spec.secrets);
+    let mut versions = versions.filter(|it| {
+        it.spec.is_confined == spec.is_confined
+            && it.spec.delivered_secrets().eq(spec.delivered_secrets())
+    });
     let relabeled = relabeled.filter(|it| it.is_confined == spec.is_confined);
     let alike = relabeled.or_else(|| versions.find(|it| is_alike(&it.spec)).map(|it| &it.spec));
     spec.fingerprint = alike.map_or_else(|| fingerprint(&spec), |it| it.fingerprint);
@@ -286,7 +288,7 @@ pub(super) fn restates(spec: &Spec, current: &Spec) -> bool {
 pub(super) fn fingerprint(spec: &Spec) -> u64 {
     let mut needs = serde_json::to_vec(&spec.needs).unwrap_or_default();
     needs.extend(spec.is_confined.then_some(1_u8));
-    needs.extend(spec.secrets.values().flat_map(|it| it.0.to_le_bytes()));
+    needs.extend(spec.delivered_secrets().flat_map(|(_, it)| it.0.to_le_bytes()));
     let hash = blake3::hash(&[spec.template.encode(), needs].concat());
     u64::from_le_bytes(std::array::from_fn(|index| hash.as_bytes()[index]))
 }

@@ -162,6 +162,7 @@ fn admit(context: Context<'_>, command: &Command, is_dry_run: bool) -> Result<Ve
     }
     let events = authorize(context, command, || decide(context, command))?;
     secrets::check_references(context, command, is_dry_run)?;
+    scheduler_admission::images::check_references(context, command, is_dry_run)?;
     Ok(events)
 }
 

@@ -6,6 +6,7 @@ mod checks;
 mod chronos;
 mod chronos_tasks;
 mod conditions;
+mod images;
 mod marathon;
 mod marathon_clients;
 mod marathon_tasks;

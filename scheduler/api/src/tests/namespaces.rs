@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::Client;
 use crate::{Api, TaskAccess};
 
-fn member(name: &str, namespace: &str, operates: bool) -> Rights {
+pub(super) fn member(name: &str, namespace: &str, operates: bool) -> Rights {
     let nothing = r#"{"permissive":false}"#.parse().expect("valid ACLs");
     Rights::new(Some(Arc::new(nothing)), Some(name.into()))
         .with_namespaces([(namespace.into(), operates)])
@@ -32,7 +32,7 @@ fn stateful(id: &str) -> Value {
 }
 
 /// Creates the namespaces `shop` and `blog`, and acts as an operator of the first.
-fn shop() -> Client {
+pub(super) fn shop() -> Client {
     let mut client = Client::new(Api::Workloads);
     for name in ["shop", "blog"] {
         client.apply(&format!("PUT /namespaces/{name}"), json!({}));

@@ -80,6 +80,11 @@ impl Spec {
         contents
     }
 
+    /// Iterates over the stored secrets that running tasks depend on, with their versions.
+    pub fn delivered_secrets(&self) -> impl Iterator<Item = (&Arc<str>, &Time)> {
+        self.secrets.iter().filter(|(name, _)| self.template.delivers(name))
+    }
+
     /// Returns the size of the parts whose size a client chooses.
     pub fn bytes(&self) -> usize {
         self.definition.len() + self.template.encode().len()

@@ -55,6 +55,9 @@ pub fn decide(
         Command::Platform(platform_state::Command::Secrets(command)) => {
             return super::secrets::decide(state, now, seed, command);
         }
+        Command::Platform(platform_state::Command::Images(command)) => {
+            super::pushed::decide(state, now, command)?
+        }
         Command::Platform(command) => {
             state.platform.decide(now, command)?.into_iter().map(Event::Platform).collect()
         }

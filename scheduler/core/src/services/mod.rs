@@ -14,6 +14,7 @@ mod namespaces;
 mod order;
 mod plan;
 mod prerequisites;
+pub mod pushed;
 mod routes;
 pub mod secrets;
 mod stateful;

@@ -1,5 +1,6 @@
 //! Keeps namespaces consistent with the services, jobs and volumes that they own.
 
+use platform_state::images::namespace_of;
 use platform_state::namespaces::{Command, prefix_of, prefix_of_job, principal_of};
 use statemachine::Principal;
 
@@ -23,7 +24,12 @@ pub(super) fn check(state: &State, command: &platform_state::Command) -> Result<
             let own = objects(state).find(|it| it.prefix == Some(&**name));
             let secret =
                 || state.platform.secrets.in_folder(name).next().map(|it| ("the secret", &**it));
-            let own = own.map(|it| (it.kind, it.name)).or_else(secret);
+            let image = || {
+                let mut all = state.platform.images.repositories.iter();
+                let own = all.find(|(own, it)| namespace_of(own) == &**name && !it.tags.is_empty());
+                own.map(|(it, _)| ("the image", &**it))
+            };
+            let own = own.map(|it| (it.kind, it.name)).or_else(secret).or_else(image);
             own.map(|(kind, name)| format!("it contains {kind} '{name}'; remove that first"))
         }
         _ => None,

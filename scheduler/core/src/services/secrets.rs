@@ -183,6 +183,9 @@ fn pinned(spec: &Spec, name: &Name, version: Time) -> Option<Spec> {
     }
     let mut spec = spec.clone();
     spec.secrets.insert(name.clone(), version);
+    if !spec.template.delivers(name) {
+        return Some(spec);
+    }
     // Versions are unique among all secrets.
     let hash = blake3::hash(&[spec.fingerprint.to_le_bytes(), version.0.to_le_bytes()].concat());
     spec.fingerprint = u64::from_le_bytes(std::array::from_fn(|index| hash.as_bytes()[index]));

@@ -53,6 +53,13 @@ pub enum Probe {
         #[serde(default, skip_serializing_if = "is_default")]
         from: Vantage,
     },
+    /// The image's `HEALTHCHECK` succeeds, or the image has none. The check's interval and timeout are the image's if
+    /// they are 0.
+    Image {
+        /// The number of consecutive failures that count as one; by default the image's.
+        #[serde(default, skip_serializing_if = "is_default")]
+        retries: Option<u32>,
+    },
 }
 
 /// The port that a check connects to.

@@ -86,7 +86,7 @@ pub struct Image {
     /// Asks the registry at every launch.
     #[serde(default, skip_serializing_if = "is_default")]
     pub force_pull: bool,
-    /// The secret with a Docker configuration file. It requires the runtime `mesos`.
+    /// The secret with a Docker configuration file. A new value restarts no instance.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pull_secret: Option<String>,
     /// Requires the runtime `docker`.

@@ -10,6 +10,11 @@ impl Template {
         self.containers.iter().flat_map(Container::secrets)
     }
 
+    /// Returns whether its tasks receive a secret. They do not if it is only the login to a registry.
+    pub fn delivers(&self, secret: &str) -> bool {
+        self.containers.iter().flat_map(Container::delivered).any(|it| it == secret)
+    }
+
     /// Iterates over the digests of its files, with repetitions.
     pub fn files(&self) -> impl Iterator<Item = &str> {
         let mounts = self.containers.iter().flat_map(|it| &it.mounts);
@@ -20,6 +25,11 @@ impl Template {
 impl Container {
     /// Iterates over the names of the secrets that it uses, with repetitions.
     pub fn secrets(&self) -> impl Iterator<Item = &str> {
+        let login = self.image.as_ref().and_then(|it| it.pull_secret.as_deref());
+        self.delivered().chain(login.map(normalize))
+    }
+
+    fn delivered(&self) -> impl Iterator<Item = &str> {
         let variables = self.environment.values().filter_map(|it| match it {
             Variable::Secret { secret } => Some(secret),
             Variable::Text(_) => None,
@@ -28,8 +38,7 @@ impl Container {
             MountSource::Secret(name) => Some(name),
             _ => None,
         });
-        let login = self.image.as_ref().and_then(|it| it.pull_secret.as_ref());
-        variables.chain(mounts).chain(login).map(|it| normalize(it))
+        variables.chain(mounts).map(|it| normalize(it))
     }
 }
 

@@ -6,6 +6,9 @@ use scheduler_core::template::{
 };
 use serde_json::{Value, json};
 
+/// Stands for the probe of the image, which Marathon lacks.
+pub(super) const IMAGE_CHECK: &str = "true # HEALTHCHECK of the image";
+
 /// The maximum delay of a check that Marathon would run itself. Marathon ignores `delaySeconds` for those.
 const CLIENT_DELAY_MAX: Seconds = Seconds { ms: 5000 };
 
@@ -93,6 +96,11 @@ pub(super) fn describe_health(check: &HealthCheck) -> Value {
         Probe::Command(command) => {
             described.set("protocol", "COMMAND");
             described.set("command", json!({"value": super::describe::words(command).join(" ")}));
+            return described;
+        }
+        Probe::Image { .. } => {
+            described.set("protocol", "COMMAND");
+            described.set("command", json!({"value": IMAGE_CHECK}));
             return described;
         }
         Probe::Tcp { port, ipv6, from } => ("TCP", port, ipv6, from),

@@ -248,6 +248,9 @@ fn pod_check(template: &Template, check: &HealthCheck) -> Value {
         Probe::Command(command) => {
             described.set("exec", json!({"command": invocation(command)}));
         }
+        Probe::Image { .. } => {
+            described.set("exec", json!({"command": {"shell": super::checks::IMAGE_CHECK}}));
+        }
         Probe::Tcp { .. } => described.set("tcp", json!({"endpoint": endpoint})),
         Probe::Http { path, tls, .. } => {
             let scheme = if *tls { "HTTPS" } else { "HTTP" };

@@ -249,6 +249,7 @@ impl Containerizer for MesosContainerizer {
             beside,
             network,
             secrets: Arc::clone(&self.parts.secrets),
+            image_check: spec.image_check,
         })
     }
 

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::Components;
 use super::docker_config::is_named_like_config;
 use crate::container::{Container, ImageVolume, LaunchError, secrets};
+use crate::images::pushed::{Requester, is_pushed};
 use crate::images::{Image, ImageError, ImageRequest};
 use crate::isolators::volume::image;
 
@@ -38,7 +39,7 @@ impl Components {
         let volumes = container.info.iter().flat_map(|info| &info.volumes).enumerate();
         for (number, volume) in volumes {
             let Some(request) = image::named_by(volume) else { continue };
-            let image = self.get_image(request, &container.id).await?;
+            let image = self.get_image(request, container).await?;
             container.image_volumes.push(ImageVolume { number, image });
         }
         Ok(())
@@ -56,16 +57,15 @@ impl Components {
         let mut image = self
             .get_image(
                 ImageRequest { logins: logins.as_deref().or(request.logins), ..request },
-                &container.id,
+                &container,
             )
             .await;
         if let Err(LaunchError::Image { source: ImageError::Closed(_), .. }) = image
             && logins.is_none()
             && let Some(logins) = self.fetch_logins(&container, others).await?
         {
-            image = self
-                .get_image(ImageRequest { logins: Some(&logins), ..request }, &container.id)
-                .await;
+            image =
+                self.get_image(ImageRequest { logins: Some(&logins), ..request }, &container).await;
         }
         let image = image?;
         if let Some(tracked) = self.containers().get_mut(&container.id) {
@@ -82,7 +82,11 @@ impl Components {
         Ok(Container { image: Some(image), image_user, ..container })
     }
 
-    async fn get_image(&self, request: ImageRequest<'_>, id: &str) -> Result<Image, LaunchError> {
+    async fn get_image(
+        &self,
+        request: ImageRequest<'_>,
+        container: &Container,
+    ) -> Result<Image, LaunchError> {
         if !self.isolation.has(IsolatorKind::FileSystem) {
             let why = match &self.isolation.mounts_error {
 Some(cause) => format!("images require the isolator filesystem/linux, which is unavailable: {cause}"),
@@ -92,7 +96,15 @@ None => "images require the isolator filesystem/linux or --containerizers=docker
             return Err(LaunchError::Isolate { isolator: "mesos", source });
         }
         let failed = |source| LaunchError::Image { name: request.name.to_owned(), source };
-        self.images.get(request, id).await.map_err(failed)
+        let Some(task) = container.task.as_ref().filter(|_| is_pushed(request.name)) else {
+            return self.images.get(request, &container.id).await.map_err(failed);
+        };
+        let requester = Requester {
+            leader: &self.store,
+            framework_id: &task.framework_id,
+            task_id: &task.task_id,
+        };
+        Box::pin(self.images.get_pushed(request, requester, &container.id)).await.map_err(failed)
     }
 
     /// Copies the container's images if the copy backend is used.

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read};
+use std::io::{self, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt, lchown};
@@ -16,8 +16,7 @@ use agent_sys::cancellable::Cancellable;
 use agent_sys::file::proc_fd_path;
 use agent_sys::root::Root;
 use agent_sys::{disk_space, tar_entries};
-use flate2::read::MultiGzDecoder;
-use liblzma::stream::{CONCATENATED, Stream};
+pub(crate) use images::decompress;
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, AtFlags, OFlag};
 use nix::sys::stat::{Mode, SFlag, UtimensatFlags, makedev, mknodat, utimensat};
@@ -41,8 +40,6 @@ pub(super) const OPAQUE: &[u8] = b".wh..wh..opq";
 const IMPLIED_DIRECTORIES_MAX: usize = 1_000_000;
 /// The memory for directories whose modification time is still to be set.
 const PENDING_BYTES_MAX: usize = 64 << 20;
-/// The memory limit of the xz decoder, twice what its highest level needs.
-const XZ_MEMORY_BYTES: u64 = 128 << 20;
 
 /// The overlayfs attribute of an opaque directory.
 const OPAQUE_XATTR: &str = "trusted.overlay.opaque";
@@ -84,29 +81,6 @@ pub(super) fn digest_of(
     let found = HashingReader::new(decompress(&mut archive)?, None).finish()?;
     archive.check(digest)?;
     Ok(found)
-}
-
-/// Decompresses an archive according to its magic bytes.
-pub(crate) fn decompress<'a>(mut archive: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
-    let mut first = Vec::new();
-    archive.by_ref().take(7).read_to_end(&mut first)?;
-    let kind = first.clone();
-    let input = BufReader::new(io::Cursor::new(first).chain(archive));
-    match kind[..] {
-        [0x1f, 0x8b, ..] => Ok(Box::new(MultiGzDecoder::new(input))),
-        [b'B', b'Z', b'h', _, b'1', b'A', b'Y'] => {
-            Ok(Box::new(bzip2::read::MultiBzDecoder::new(input)))
-        }
-        [0xfd, b'7', b'z', b'X', b'Z', 0, _] => {
-            let stream = Stream::new_stream_decoder(XZ_MEMORY_BYTES, CONCATENATED)?;
-            Ok(Box::new(liblzma::read::XzDecoder::new_stream(input, stream)))
-        }
-        // A zstd stream may begin with a skippable frame.
-        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
-            Ok(Box::new(zstd::Decoder::with_buffer(input)?))
-        }
-        _ => Ok(Box::new(input)),
-    }
 }
 
 /// Extracts the entries, except for devices that would give access to the host. Symlinks resolve within the layer.

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use futures::future::try_join_all;
+use images::archive::{Blob, INDEX_DEPTH, Manifest};
 use ring::digest::{SHA256, digest};
 use tokio::sync::Semaphore;
 
 pub(super) use self::endpoint::{DOCKER_HUB, is_docker_hub};
 pub(super) use self::session::Session;
-use super::local::{INDEX_DEPTH, Manifest};
-use super::store::{Blob, Digest, PulledImage};
+use super::store::{Digest, PulledImage};
 use super::{ImageError, config, schema1};
 use crate::download::digest_text;
 
@@ -33,7 +33,9 @@ pub(super) async fn fetch(
     let mut manifest: Manifest = serde_json::from_slice(&text)?;
     for _ in 0..INDEX_DEPTH {
         if !manifest.manifests.is_empty() {
-            text = document(session, "manifests", &manifest.for_this_host()?.digest).await?;
+            let chosen =
+                manifest.for_this_host().map_err(|error| ImageError::Fetch(error.to_string()))?;
+            text = document(session, "manifests", &chosen.digest).await?;
             manifest = serde_json::from_slice(&text)?;
         }
     }

@@ -2,9 +2,10 @@
 
 use serde::Deserialize;
 
+/// The platform of an entry in an index.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub(super) struct Platform {
+pub struct Platform {
     architecture: String,
     os: String,
     variant: String,

@@ -1,0 +1,139 @@
+//! Pushes, lists and removes images.
+
+use std::convert::Infallible;
+use std::fs::File;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail};
+use futures::StreamExt;
+use http::{Method, StatusCode};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use images::api::{Image, Images, Pushed};
+use images::pack::Local;
+use platform_state::images::{Reference, namespace_of};
+use tokio_util::codec::{BytesCodec, FramedRead};
+
+use super::address::Address;
+use super::http::{self as wire, HttpResponse};
+use super::leader::Leader;
+use super::operator::OperatorError;
+
+const CHUNK_BYTES: usize = 256 << 10;
+/// How often a push continues after the loss of a connection, an agent or the leader.
+const ATTEMPTS_MAX: u32 = 5;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// An upload may take this long, and a second for each [`SLOWEST_RATE`] bytes.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
+const SLOWEST_RATE: u64 = 32 << 10;
+const UNREADABLE: &str = "cannot parse the master's response";
+
+/// What a push has sent.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sent {
+    pub(crate) layers: usize,
+    /// Including the config.
+    pub(crate) bytes: u64,
+    /// The number of hosts that have the rarest part of the image.
+    pub(crate) hosts: usize,
+}
+
+impl Leader {
+    /// Lists the images that the client may view.
+    pub(crate) async fn images(&self) -> anyhow::Result<Vec<Image>> {
+        let text = self.exchange(Method::GET, "/api/images", &[]).await?;
+        Ok(serde_json::from_slice::<Images>(&text).context(UNREADABLE)?.images)
+    }
+
+    /// Removes a valid name with its tag.
+    pub(crate) async fn remove_image(&self, name: &str) -> anyhow::Result<()> {
+        let request =
+            self.request((Method::DELETE, &format!("/api/images/names/{name}")), &[], &[]).await;
+        let (address, response) = request.map_err(OperatorError::from)?;
+        accepted(&address, response).await.map(drop)
+    }
+
+    /// Uploads what the cluster lacks of an image, and gives it a valid name. `report` receives each layer's digest and
+    /// size before its upload.
+    pub(crate) async fn push_image(
+        &self,
+        name: &str,
+        image: &Local,
+        report: impl Fn(&str, u64),
+    ) -> anyhow::Result<Sent> {
+        let (path, body) = (format!("/api/images/names/{name}"), serde_json::to_vec(&image.push)?);
+        let (namespace, mut sent) =
+            (namespace_of(Reference::split(name).repository), Sent::default());
+        let mut failure = anyhow!("the agents keep losing its layers");
+        for round in 0..=ATTEMPTS_MAX {
+            let request = self
+                .request((Method::PUT, &path), &[("content-type", "application/json")], &body)
+                .await;
+            let (leader, response) = request.map_err(OperatorError::from)?;
+            let Pushed { missing, hosts } =
+                serde_json::from_slice(&accepted(&leader, response).await?).context(UNREADABLE)?;
+            if missing.is_empty() {
+                return Ok(Sent { hosts, ..sent });
+            }
+            for digest in missing.iter().filter(|_| round < ATTEMPTS_MAX) {
+                let file = image
+                    .pack(digest)
+                    .with_context(|| format!("cannot compress {digest} in $TMPDIR"))?;
+                let (bytes, is_layer) = (file.metadata()?.len(), *digest != image.push.id);
+                if is_layer {
+                    report(digest, bytes);
+                }
+                if let Err(error) =
+                    upload(&leader, &format!("/api/images/blobs/{namespace}/{digest}"), file, bytes)
+                        .await?
+                {
+                    failure = error;
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                    break;
+                }
+                (sent.layers, sent.bytes) =
+                    (sent.layers + usize::from(is_layer), sent.bytes + bytes);
+            }
+        }
+        Err(failure)
+    }
+}
+
+/// Sends a blob. The inner error is one that another attempt may not have.
+async fn upload(
+    leader: &Address,
+    path: &str,
+    file: File,
+    bytes: u64,
+) -> anyhow::Result<anyhow::Result<()>> {
+    // After a read error the body is too short, which fails the request.
+    let chunks =
+        FramedRead::with_capacity(tokio::fs::File::from_std(file), BytesCodec::new(), CHUNK_BYTES);
+    let frames =
+        chunks.map(|chunk| Ok::<_, Infallible>(Frame::data(chunk.unwrap_or_default().freeze())));
+    let length = bytes.to_string();
+    let headers = [("content-type", "application/octet-stream"), ("content-length", &length)];
+    let exchange = wire::exchange(leader, (Method::PUT, path), &headers, StreamBody::new(frames));
+    let limit = UPLOAD_TIMEOUT + Duration::from_secs(bytes / SLOWEST_RATE);
+    match tokio::time::timeout(limit, Box::pin(exchange)).await {
+        Ok(Ok(response)) if response.status().is_client_error() => {
+            accepted(leader, response).await.map(|_| Ok(()))
+        }
+        Ok(Ok(response)) => Ok(accepted(leader, response).await.map(drop)),
+        Ok(Err(error)) => Ok(Err(error.into())),
+        Err(_) => Ok(Err(anyhow!("the upload to {leader} timed out"))),
+    }
+}
+
+/// Returns the body of a successful response.
+async fn accepted(master: &Address, response: HttpResponse) -> anyhow::Result<bytes::Bytes> {
+    let (status, text) = (response.status(), wire::body(master, response).await?);
+    match String::from_utf8_lossy(&text).trim() {
+        _ if status.is_success() => Ok(text.clone()),
+        "" if status == StatusCode::NOT_FOUND => {
+            bail!("{master} stores no images; upgrade the masters")
+        }
+        "" => bail!("{master} returned {status}"),
+        cause => bail!("{cause}"),
+    }
+}

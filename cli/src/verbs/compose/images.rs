@@ -1,0 +1,274 @@
+//! `mesolith compose build`, and the images of a project: builds and pushes them, and puts their ids into definitions.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use compose::{Names, Project, Workload};
+use images::api::Image;
+use images::builder::{Builder, Recipe};
+use images::pack::cluster_name;
+use platform_state::images::{REGISTRY, Reference};
+use platform_state::namespaces::prefix_of;
+use serde_json::Value;
+
+use super::logins;
+use super::project::{ProjectFlags, warn};
+use crate::client::Leader;
+use crate::say::say;
+use crate::verbs::image::{BuilderFlag, checked_name, push};
+
+/// Build the images of the services that have `build`, and push them into the cluster
+///
+/// No service changes until the next `up`.
+#[derive(Debug, Args)]
+pub(super) struct Build {
+    /// Only these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+
+    /// Set a build argument; repeatable
+    #[arg(long = "build-arg", value_name = "NAME[=VALUE]")]
+    arguments: Vec<String>,
+
+    /// Do not use the builder's cache
+    #[arg(long)]
+    no_cache: bool,
+
+    /// Pull newer versions of the base images
+    #[arg(long)]
+    pull: bool,
+
+    #[command(flatten)]
+    builder: BuilderFlag,
+}
+
+/// The flags of the commands that deploy images.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub(super) struct BuildFlags {
+    /// Also build the images that the cluster already has
+    #[arg(long, conflicts_with = "no_build")]
+    build: bool,
+
+    /// Build no image, even if the cluster lacks it
+    #[arg(long)]
+    no_build: bool,
+
+    /// Do not store your Docker logins for the registries of the project's images
+    #[arg(long, env = "MESOLITH_NO_REGISTRY_LOGIN", value_parser = clap::builder::FalseyValueParser::new())]
+    no_registry_login: bool,
+
+    #[command(flatten)]
+    builder: BuilderFlag,
+}
+
+/// What [`resolve`] may do.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Policy {
+    pub(super) flags: BuildFlags,
+    pub(super) is_dry_run: bool,
+}
+
+/// The images that a project can use.
+struct Store<'a> {
+    leader: &'a Leader,
+    namespace: String,
+    /// Whether images outside the namespaces count too.
+    is_unconfined: bool,
+    pushed: Vec<Image>,
+    builder: Option<Builder>,
+}
+
+impl Build {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let project = flags.load(&self.services)?;
+        if let Some(name) = self.services.iter().find(|it| !project.service_names.contains(*it)) {
+            bail!("the project has no service '{name}'");
+        }
+        let (mut builds, warnings) = project.builds();
+        warn(&warnings);
+        builds.retain(|it| self.services.is_empty() || self.services.contains(&it.service));
+        let mut store =
+            Store::read(leader, &project, flags.namespace.as_deref(), self.builder).await?;
+        let switches = [("--no-cache", self.no_cache), ("--pull", self.pull)]
+            .into_iter()
+            .filter(|(_, it)| *it);
+        let arguments = self.arguments.iter().map(|it| format!("--build-arg={it}"));
+        let extra: Vec<String> = arguments.chain(switches.map(|(flag, _)| flag.into())).collect();
+        let mut built = Vec::new();
+        for mut build in builds {
+            if !built.contains(&build.image) {
+                build.flags.extend_from_slice(&extra);
+                store.build(&build).await?;
+                built.push(build.image);
+            }
+        }
+        if built.is_empty() {
+            say("no service has `build`");
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Builds what the workloads lack, names each pushed image by its id, and adds the logins for the other images.
+pub(super) async fn resolve(
+    leader: &Leader,
+    project: &Project,
+    namespace: Option<&str>,
+    workloads: &mut [Workload],
+    policy: Policy,
+) -> anyhow::Result<()> {
+    let mut store = Store::read(leader, project, namespace, policy.flags.builder).await?;
+    let containers = workloads
+        .iter_mut()
+        .filter_map(|it| it.definition["template"]["containers"].as_array_mut());
+    let mut images: Vec<&mut Value> =
+        containers.flatten().filter_map(|it| it.get_mut("image")).collect();
+    let mut built = BTreeMap::new();
+    for build in project.builds().0 {
+        let Some(image) = images.iter().find(|it| it["name"] == *build.image) else { continue };
+        if !built.contains_key(&build.image)
+            && let Some(reference) =
+                Box::pin(store.provide(&build, image["forcePull"] == true, policy)).await?
+        {
+            built.insert(build.image, reference);
+        }
+    }
+    let mut others = Vec::new();
+    for image in images.drain(..) {
+        let name = image["name"].as_str().unwrap_or_default();
+        let is_pulled = image["forcePull"] == true && Reference::of_image(name).is_none();
+        let pushed = || store.find(name).filter(|_| !is_pulled).map(|it| it.reference.clone());
+        match built.get(name).cloned().or_else(pushed) {
+            Some(reference) => {
+                (image["name"], image["forcePull"]) = (reference.into(), false.into())
+            }
+            None => others.push(image),
+        }
+    }
+    let stores = !policy.is_dry_run && !policy.flags.no_registry_login;
+    logins::add(leader, &Names::new(namespace, &project.name), others, stores).await
+}
+
+impl<'a> Store<'a> {
+    async fn read(
+        leader: &'a Leader,
+        project: &Project,
+        namespace: Option<&str>,
+        flag: BuilderFlag,
+    ) -> anyhow::Result<Self> {
+        let own = prefix_of(&Names::new(namespace, &project.name).group()).to_owned();
+        let pushed = leader.images().await?;
+        Ok(Self {
+            leader,
+            namespace: own,
+            is_unconfined: namespace.is_none(),
+            pushed,
+            builder: flag.builder,
+        })
+    }
+
+    /// Returns the pushed image that a name in the file stands for. The images of other namespaces replace none.
+    fn find(&self, local: &str) -> Option<&Image> {
+        let plain = cluster_name(local, None);
+        let names = if local.contains('@') {
+            Vec::new()
+        } else if Reference::of_image(local).is_some() {
+            vec![plain]
+        } else {
+            let outside = Some(plain).filter(|it| self.is_unconfined && !it.contains('/'));
+            [cluster_name(local, Some(&self.namespace))].into_iter().chain(outside).collect()
+        };
+        names.iter().map(|it| Reference::split(it)).find_map(|name| {
+            self.pushed
+                .iter()
+                .find(|it| it.name == name.repository && it.tag.as_deref() == Some(name.tag))
+        })
+    }
+
+    /// Builds an image if that is due, and returns its name on the cluster.
+    async fn provide(
+        &mut self,
+        build: &compose::Build,
+        is_pulled: bool,
+        policy: Policy,
+    ) -> anyhow::Result<Option<String>> {
+        let (BuildFlags { build: is_requested, no_build, .. }, image) =
+            (policy.flags, &build.image);
+        if no_build || !is_requested && !build.is_forced {
+            if let Some(pushed) = self.find(image) {
+                if pushed.hosts == 0 {
+                    say(&format!(
+                        "warning: no connected agent has all of {image}; if its hosts are lost, pass --build"
+                    ));
+                }
+                return Ok(None);
+            } else if build.can_be_pulled && (no_build || is_pulled) {
+                return Ok(None);
+            }
+            ensure!(
+                !no_build,
+                build.place.report("the cluster lacks this image; run `mesolith compose build`")
+            );
+        }
+        if policy.is_dry_run {
+            say(&format!("{image} would be built and pushed"));
+            let is_new = self.find(image).is_none();
+            return Ok(is_new.then_some(format!("{REGISTRY}/{}", self.name_of(build)?)));
+        }
+        if let Err(error) = self.prepare(build)
+            && build.can_be_pulled
+            && !is_requested
+        {
+            say(&format!(
+                "warning: {}",
+                build.place.report(format!("the agents pull {image} instead: {error}"))
+            ));
+            return Ok(None);
+        }
+        self.build(build).await.map(Some)
+    }
+
+    fn name_of(&self, build: &compose::Build) -> anyhow::Result<String> {
+        let namespace = Reference::of_image(&build.image).is_none().then_some(&*self.namespace);
+        Ok(checked_name(&build.image, namespace)
+            .map_err(|error| build.place.report(error.to_string()))?)
+    }
+
+    /// Checks that the context exists, and returns the builder.
+    fn prepare(&mut self, build: &compose::Build) -> anyhow::Result<Builder> {
+        let context = Path::new(&build.context);
+        ensure!(
+            !context.is_absolute() || context.is_dir(),
+            "the context {} is no directory",
+            build.context
+        );
+        Ok(*self.builder.insert(self.builder.map_or_else(Builder::find, Ok)?))
+    }
+
+    /// Builds an image, pushes it unless the cluster has it, and returns its name with its id.
+    async fn build(&mut self, build: &compose::Build) -> anyhow::Result<String> {
+        let (name, image) = (self.name_of(build)?, &build.image);
+        let failed = |error: &dyn std::fmt::Display| build.place.report(error.to_string());
+        let builder = self.prepare(build).map_err(|it| failed(&it))?;
+        say(&format!("building {image} with {builder}"));
+        let compose::Build { context, dockerfile, inline, flags, .. } = build;
+        let recipe = Recipe { name: image, context, dockerfile, inline: inline.as_deref(), flags };
+        builder.build(recipe).map_err(|it| failed(&it))?;
+        let current = self
+            .find(image)
+            .filter(|it| it.hosts > 0 && Some(&it.id) == builder.id(image).as_ref());
+        if let Some(current) = current {
+            say(&format!("{name} is unchanged"));
+            return Ok(current.reference.clone());
+        }
+        let saved = builder.export(image).map_err(|it| failed(&it))?;
+        push(self.leader, &name, &saved).await.with_context(|| format!("cannot push {image}"))
+    }
+}

@@ -1,0 +1,122 @@
+//! Connects the coordinator of pushed images to the committed state and the agents' sessions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use images::api::{Endpoint, Location};
+use images::{Agent, Key};
+use platform_state::images::{Digest, Reference, namespace_of};
+use scheduler_core::services::pushed::collection;
+use statemachine::{AgentId, Connection};
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::builtin::decide_platform;
+use super::master::Master;
+use crate::leader::Caller;
+use crate::quorum::leadership::LeaderStatus;
+use crate::sessions::token;
+
+/// The interval at which the leader looks for new agents, lost copies and unused images, once images are in use.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which other masters check whether that is so.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Returns the blobs of an image.
+pub(crate) fn blobs(repository: &str, id: &str, layers: &[Digest]) -> BTreeSet<Key> {
+    let digests = layers.iter().map(|it| &**it).chain([id]);
+    digests.filter_map(|it| Key::new(namespace_of(repository), it).ok()).collect()
+}
+
+/// Returns the agents that have a session with this master.
+pub(crate) fn agents(master: &Master) -> Vec<Agent> {
+    let machines = master.committed.machines();
+    let connected = machines.cluster.state.agents.values().filter_map(|it| {
+        let (Connection::Connected(session), description) = (it.connection, &it.description) else {
+            return None;
+        };
+        let endpoint = Endpoint {
+            address: description.address.to_string(),
+            hostname: description.hostname.to_string(),
+            uses_tls: description.speaks_tls,
+        };
+        let agent = Agent {
+            id: it.id.0,
+            endpoint,
+            token: token::of(session),
+            is_leaving: it.drain.is_some(),
+        };
+        (!description.is_apache_mesos()).then_some(agent)
+    });
+    connected.collect()
+}
+
+/// Returns where `agent` finds an image, or `None` if that does not exist.
+pub(crate) fn locate(
+    master: &Master,
+    reference: Reference<'_>,
+    agent: AgentId,
+) -> Option<Location> {
+    let machines = master.committed.machines();
+    let (id, image) = machines.scheduler.platform.images.resolve(reference)?;
+    let sources =
+        |key: &Key| (key.digest().to_owned(), master.images.sources(key, agent.0 as usize));
+    Some(Location {
+        namespace: namespace_of(reference.repository).into(),
+        id: id.to_string(),
+        sources: blobs(reference.repository, id, &image.layers).iter().map(sources).collect(),
+    })
+}
+
+/// Maintains the images whenever this master leads. Dropping the handle stops it.
+pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(tokio::spawn(async move {
+        // A long copy must not delay the inventory of a new agent.
+        let surveying = async {
+            loop {
+                next_round(&master).await;
+                master.images.refresh(agents(&master), Instant::now()).await;
+            }
+        };
+        let maintaining = async {
+            loop {
+                maintain(&master, next_round(&master).await).await;
+            }
+        };
+        tokio::select! {
+            () = surveying => {}
+            () = maintaining => {}
+        }
+    }))
+}
+
+/// Waits until this master leads a cluster that uses images, and returns the term.
+async fn next_round(master: &Master) -> u64 {
+    let is_used = || {
+        master.committed.machines().scheduler.platform.images.is_used || master.images.is_active()
+    };
+    loop {
+        sleep(if is_used() { INTERVAL } else { IDLE_INTERVAL }).await;
+        match master.leadership.now() {
+            LeaderStatus::Leading(term) if is_used() => return term,
+            LeaderStatus::Leading(_) => {}
+            _ => master.images.reset(),
+        }
+    }
+}
+
+async fn maintain(master: &Master, term: u64) {
+    let (machines, now) = (master.committed.machines(), master.now());
+    let unused = tokio::task::spawn_blocking(move || collection(&machines.scheduler, now)).await;
+    if let Ok(Some(command)) = unused {
+        // The next leader, or the next round, repeats it.
+        let _ = decide_platform(master, term, Caller::default(), command.into()).await;
+    }
+    let wanted = || {
+        let machines = master.committed.machines();
+        let all = machines.scheduler.platform.images.all();
+        all.flat_map(|(name, id, image)| blobs(name, id, &image.layers)).collect::<BTreeSet<_>>()
+    };
+    master.images.maintain(wanted, Instant::now()).await;
+}

@@ -1,0 +1,282 @@
+//! The leader's part: it passes uploads on, keeps two copies of each blob, and deletes those of no image.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures::StreamExt;
+use protocol::size_text;
+use protocol::tls::Tls;
+use tokio::time::timeout;
+
+use crate::api::{Inventory, Source};
+use crate::blob::{BLOB_BYTES_MAX, Error, Key};
+use crate::catalog::{Agent, Catalog, UPLOAD_LEASE, charge};
+use crate::peer::{self, Body, Call, PROMPT_TIMEOUT};
+
+/// The numbers of inventories and deletions, and of copies, that run at a time.
+const REQUESTS_MAX: usize = 32;
+const TRANSFERS_MAX: usize = 4;
+/// The maximum numbers of copies that one round adds, and that it deletes.
+const REPAIRS_MAX: usize = 64;
+const DELETIONS_MAX: usize = 256;
+/// The number of agents that are tried for one copy.
+const ATTEMPTS_MAX: usize = 4;
+const INVENTORY_BYTES_MAX: usize = 64 << 20;
+/// How long a client's request waits for the first inventories.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
+/// A copy may take this long, and a second for each [`SLOWEST_RATE`] bytes.
+const COPY_TIMEOUT: Duration = Duration::from_secs(30);
+const SLOWEST_RATE: u64 = 256 << 10;
+/// How long the blobs of a committed image keep their lease.
+const COMMITTED_LEASE: Duration = Duration::from_secs(2);
+
+/// Maintains the blobs on the agents.
+#[derive(Debug)]
+pub struct Coordinator {
+    catalog: Mutex<Catalog>,
+    /// What the uploads in progress count for, by namespace.
+    reserved: Mutex<BTreeMap<String, u64>>,
+    /// Held during deletions, so that no push relies on a blob that is about to go.
+    collecting: tokio::sync::RwLock<()>,
+    quota_bytes: u64,
+    tls: Option<Tls>,
+}
+
+/// The permission for one upload. It counts against the quota until it is dropped.
+#[derive(Debug)]
+pub struct Upload<'a> {
+    coordinator: &'a Coordinator,
+    key: Key,
+    bytes: u64,
+    agent: Option<Arc<Agent>>,
+}
+
+impl Coordinator {
+    /// Limits the blobs of each namespace to `quota_bytes`.
+    pub fn new(quota_bytes: u64, tls: Option<Tls>) -> Self {
+        let (catalog, reserved, collecting) = Default::default();
+        Self { catalog, reserved, collecting, quota_bytes, tls }
+    }
+
+    fn catalog(&self) -> MutexGuard<'_, Catalog> {
+        self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether it knows any agent.
+    pub fn is_active(&self) -> bool {
+        !self.catalog().is_empty()
+    }
+
+    /// Drops all that it knows, when the master does not lead.
+    pub fn reset(&self) {
+        *self.catalog() = Catalog::default();
+    }
+
+    /// Takes the connected agents, and requests the inventories that are due.
+    pub async fn refresh(&self, agents: Vec<Agent>, now: Instant) {
+        self.survey_all(agents, Some(now)).await;
+    }
+
+    /// Like [`Self::refresh`] for a client's request, which waits only briefly and only for new agents.
+    pub async fn catch_up(&self, agents: Vec<Agent>) {
+        let _ = timeout(SURVEY_TIMEOUT, self.survey_all(agents, None)).await;
+    }
+
+    async fn survey_all(&self, agents: Vec<Agent>, now: Option<Instant>) {
+        let due = {
+            let mut catalog = self.catalog();
+            catalog.connect(agents);
+            catalog.due(now)
+        };
+        let survey = |agent: Arc<Agent>| async move {
+            if let Err(error) = self.survey(&agent).await {
+                tracing::debug!(%error, "cannot list the pushed images of an agent");
+            }
+        };
+        futures::stream::iter(due).for_each_concurrent(REQUESTS_MAX, survey).await;
+    }
+
+    async fn survey(&self, agent: &Agent) -> Result<(), Error> {
+        let revision = self.catalog().revision(agent);
+        let list = async {
+            let source = agent.source(&Call::List);
+            let response = Call::List
+                .send_within(PROMPT_TIMEOUT * 2, (&source, self.tls.as_ref()), Vec::new())
+                .await?;
+            let text =
+                timeout(PROMPT_TIMEOUT * 2, peer::read(response.into_body(), INVENTORY_BYTES_MAX))
+                    .await;
+            let inventory =
+                serde_json::from_slice::<Inventory>(&text.map_err(std::io::Error::from)??);
+            inventory.map_err(|error| Error::Unavailable(error.to_string()))
+        };
+        let found = list.await;
+        let result = found.as_ref().map(drop).map_err(Clone::clone);
+        self.catalog().surveyed(agent, revision, found.ok(), Instant::now());
+        result
+    }
+
+    /// Returns the blobs of a push that no connected agent has, and keeps the others until the push is complete.
+    pub async fn missing(&self, keys: &BTreeSet<Key>) -> Vec<Key> {
+        let _no_deletion = self.collecting.read().await;
+        let (mut catalog, until) = (self.catalog(), Instant::now() + UPLOAD_LEASE);
+        let (present, missing): (Vec<_>, Vec<_>) =
+            keys.iter().cloned().partition(|it| catalog.bytes(it).is_some());
+        for key in &present {
+            catalog.lease(key, until);
+        }
+        missing
+    }
+
+    /// Ends the leases of a push whose image is committed, so that its removal frees the space.
+    pub fn committed(&self, keys: &BTreeSet<Key>) {
+        let (mut catalog, until) = (self.catalog(), Instant::now() + COMMITTED_LEASE);
+        for key in keys {
+            catalog.lease(key, until);
+        }
+    }
+
+    /// Returns the size of some blobs, and the number of hosts that have the rarest.
+    pub fn status(&self, keys: &BTreeSet<Key>) -> (u64, usize) {
+        let catalog = self.catalog();
+        let bytes = keys.iter().filter_map(|it| catalog.bytes(it)).fold(0, u64::saturating_add);
+        (bytes, keys.iter().map(|it| catalog.hosts(it)).min().unwrap_or(0))
+    }
+
+    /// Returns the agents that a blob can be read from. `turn` rotates their order.
+    pub fn sources(&self, key: &Key, turn: usize) -> Vec<Source> {
+        let read = Call::Read(key.clone());
+        let mut sources: Vec<_> = self.catalog().holders(key).map(|it| it.source(&read)).collect();
+        let first = turn.checked_rem(sources.len()).unwrap_or(0);
+        sources.rotate_left(first);
+        sources
+    }
+
+    /// Checks the limits for a blob of `bytes`, and chooses a responsive agent for it.
+    pub async fn admit(&self, key: Key, bytes: u64) -> Result<Upload<'_>, Error> {
+        if bytes > BLOB_BYTES_MAX {
+            return Err(Error::Limit(format!(
+                "a compressed layer can have at most {} GiB",
+                BLOB_BYTES_MAX >> 30
+            )));
+        }
+        self.reserve(key.namespace(), bytes)?;
+        let mut upload = Upload { coordinator: self, key, bytes, agent: None };
+        // Another push may have stored the blob meanwhile.
+        let candidates = {
+            let catalog = self.catalog();
+            let holders: Vec<_> = catalog.holders(&upload.key).cloned().collect();
+            [holders, catalog.candidates(&upload.key, bytes)].concat()
+        };
+        let mut cause = "no agent is connected".to_owned();
+        for agent in candidates.into_iter().take(ATTEMPTS_MAX) {
+            cause = match self.survey(&agent).await {
+                Ok(()) if self.catalog().has_space(&agent, bytes) => {
+                    upload.agent = Some(agent);
+                    return Ok(upload);
+                }
+                Ok(()) => {
+                    format!("agent {} has too little free disk space", agent.endpoint.hostname)
+                }
+                Err(error) => error.to_string(),
+            };
+        }
+        Err(Error::Unavailable(format!("no agent can store the layer: {cause}")))
+    }
+
+    fn reserve(&self, namespace: &str, bytes: u64) -> Result<(), Error> {
+        let mut reserved = self.reserved.lock().unwrap_or_else(PoisonError::into_inner);
+        let own = reserved.get(namespace).copied().unwrap_or(0) + charge(bytes);
+        if self.catalog().usage(namespace).saturating_add(own) > self.quota_bytes {
+            return Err(Error::Limit(format!(
+                "the images of a namespace can have at most {}; remove some with `mesolith image remove`, or raise \
+                 the masters' --image-quota",
+                size_text::format(self.quota_bytes)
+            )));
+        }
+        reserved.insert(namespace.into(), own);
+        Ok(())
+    }
+
+    /// Adds copies of a blob until it has enough, or no further agent takes it.
+    async fn replicate(&self, key: &Key) {
+        let (call, mut tried) = (Call::Copy(key.clone()), Vec::new());
+        while tried.len() < ATTEMPTS_MAX {
+            let next = {
+                let catalog = self.catalog();
+                let bytes = catalog.bytes(key).filter(|_| catalog.is_short(key, catalog.goal()));
+                bytes.and_then(|bytes| {
+                    let mut all = catalog.candidates(key, bytes).into_iter();
+                    Some((all.find(|it| !tried.contains(&it.id) && !it.is_leaving)?, bytes))
+                })
+            };
+            let Some((agent, bytes)) = next else { return };
+            tried.push(agent.id);
+            let sources = serde_json::to_vec(&self.sources(key, 0)).unwrap_or_default();
+            let limit = COPY_TIMEOUT + Duration::from_secs(bytes / SLOWEST_RATE);
+            match call.send_within(limit, (&agent.source(&call), self.tls.as_ref()), sources).await
+            {
+                Ok(_) => self.catalog().changed(&agent, key, Some(bytes), Instant::now()),
+                Err(error) => {
+                    tracing::warn!(%error, blob = %key, "cannot copy a part of a pushed image")
+                }
+            }
+        }
+    }
+
+    /// Deletes the blobs that no image has, and replaces lost copies of the others. `wanted` returns the blobs of the
+    /// images that are committed when it is called.
+    pub async fn maintain(&self, wanted: impl Fn() -> BTreeSet<Key>, now: Instant) {
+        let collecting = self.collecting.write().await;
+        let wanted = wanted();
+        let mut garbage = self.catalog().garbage(&wanted, now);
+        garbage.truncate(DELETIONS_MAX);
+        let delete = |(agent, key): (Arc<Agent>, Key)| async move {
+            let call = Call::Delete(key.clone());
+            let deleted = call
+                .send_within(PROMPT_TIMEOUT, (&agent.source(&call), self.tls.as_ref()), Vec::new())
+                .await;
+            // After an error, the next inventory shows whether the blob is still there.
+            self.catalog().changed(&agent, &key, None, now);
+            if let Err(error) = deleted {
+                tracing::warn!(%error, blob = %key, "cannot delete a part of a removed image");
+            }
+        };
+        futures::stream::iter(garbage).for_each_concurrent(REQUESTS_MAX, delete).await;
+        drop(collecting);
+        let repairs = self.catalog().repairs(&wanted, now, REPAIRS_MAX);
+        if !repairs.is_empty() {
+            tracing::info!(blobs = repairs.len(), "restoring the copies of pushed images");
+        }
+        let repair = |key: Key| async move { self.replicate(&key).await };
+        futures::stream::iter(repairs).for_each_concurrent(TRANSFERS_MAX, repair).await;
+    }
+}
+
+impl Upload<'_> {
+    /// Passes the blob to the agent, which verifies it, and has a second host copy it.
+    pub async fn send(self, body: Body) -> Result<(), Error> {
+        let (Self { coordinator, key, bytes, .. }, call) = (&self, Call::Write(self.key.clone()));
+        let Some(agent) = &self.agent else { return Ok(()) };
+        call.send((&agent.source(&call), coordinator.tls.as_ref()), (body, *bytes)).await?;
+        {
+            let (mut catalog, now) = (coordinator.catalog(), Instant::now());
+            catalog.lease(key, now + UPLOAD_LEASE);
+            catalog.changed(agent, key, Some(*bytes), now);
+        }
+        let (coordinator, key) = (*coordinator, key.clone());
+        drop(self);
+        coordinator.replicate(&key).await;
+        Ok(())
+    }
+}
+
+impl Drop for Upload<'_> {
+    fn drop(&mut self) {
+        let mut reserved = self.coordinator.reserved.lock().unwrap_or_else(PoisonError::into_inner);
+        let rest =
+            reserved.remove(self.key.namespace()).unwrap_or(0).saturating_sub(charge(self.bytes));
+        reserved.extend((rest > 0).then(|| (self.key.namespace().to_owned(), rest)));
+    }
+}

@@ -1,0 +1,88 @@
+//! Connects pushed images to the versions that run them, so that none is deleted while a rollback can restore it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use platform_state::images::{Command, Digest, Reference};
+use statemachine::Time;
+
+use super::command::Rejection;
+use super::secrets::in_use;
+use crate::event::Event;
+use crate::model::{Images, Spec, State, Workload};
+
+/// The maximum number of images that one command collects.
+const COLLECTED_MAX: usize = 1000;
+
+/// Iterates over the pushed images that a definition names.
+pub fn named(spec: &Spec) -> impl Iterator<Item = Reference<'_>> {
+    pinned(spec, None)
+}
+
+/// Like [`named`], with the ids that the tags of a version resolved to.
+fn pinned<'a>(spec: &'a Spec, ids: Option<&'a Images>) -> impl Iterator<Item = Reference<'a>> {
+    spec.template.containers.iter().filter_map(move |container| {
+        let name = &container.image.as_ref()?.name;
+        let reference = Reference::of_image(name)?;
+        let id = reference.id.or_else(|| ids?.digest(name).map(|it| &**it));
+        Some(Reference { id, ..reference })
+    })
+}
+
+/// Iterates over the pushed images of all jobs, and of all versions that a rollback can restore.
+pub fn retained(state: &State) -> impl Iterator<Item = (Workload, Reference<'_>)> {
+    let versions = state
+        .services
+        .values()
+        .flat_map(|it| it.versions.values().map(move |version| (&it.id, version)));
+    let actions = state.deployments.values().flat_map(|it| it.actions());
+    let previous = actions.filter_map(|it| Some((&it.service, it.previous.as_ref()?)));
+    let archived = state.archive.iter().map(|(id, it)| (id, &it.version));
+    let of_services = versions.chain(previous).chain(archived).flat_map(|(id, version)| {
+        pinned(&version.spec, Some(&version.images))
+            .map(move |it| (Workload::Service(id.clone()), it))
+    });
+    let of_jobs = state
+        .jobs
+        .values()
+        .flat_map(|job| named(&job.spec.task).map(move |it| (Workload::Job(job.name.clone()), it)));
+    of_services.chain(of_jobs)
+}
+
+/// Returns the command that deletes the images that have no tag and that no retained version runs, if there are any.
+pub fn collection(state: &State, now: Time) -> Option<Command> {
+    let all = state.platform.images.all().map(|(name, id, _)| (name.clone(), id.clone()));
+    unused(state, now, all.collect())
+}
+
+fn unused(state: &State, now: Time, mut images: Vec<(Arc<str>, Digest)>) -> Option<Command> {
+    images.retain(|(name, id)| state.platform.images.is_collectable(name, id, now));
+    if !images.is_empty() {
+        let used: BTreeSet<_> = retained(state).map(|(_, it)| (it.repository, it.id)).collect();
+        images.retain(|(name, id)| !used.contains(&(&**name, Some(&**id))));
+        images.truncate(COLLECTED_MAX);
+    }
+    (!images.is_empty()).then_some(Command::CollectImages { images })
+}
+
+pub(super) fn decide(state: &State, now: Time, command: &Command) -> Result<Vec<Event>, Rejection> {
+    let checked = match command {
+        Command::CollectImages { images } => unused(state, now, images.clone()),
+        Command::RemoveImage { repository, tag } => {
+            let is_it = |it: Reference<'_>| (it.repository, it.tag) == (&**repository, &**tag);
+            let exists =
+                state.platform.images.resolve(Reference { repository, tag, id: None }).is_some();
+            if let Some((workload, _)) =
+                in_use(state).find(|(_, it)| exists && named(it).any(is_it))
+            {
+                return Err(Rejection::Conflict(format!(
+                    "image '{repository}:{tag}' is used by {workload}; remove that, or deploy it with another image"
+                )));
+            }
+            Some(command.clone())
+        }
+        Command::PushImage { .. } => Some(command.clone()),
+    };
+    let events = checked.map_or(Ok(Vec::new()), |it| state.platform.decide(now, &it.into()))?;
+    Ok(events.into_iter().map(Event::Platform).collect())
+}
