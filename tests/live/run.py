@@ -15,6 +15,7 @@ from scenarios import (
     clocks,
     commands,
     compose,
+    compose_build,
     compose_proof,
     configuration,
     crashes,
@@ -35,6 +36,7 @@ from scenarios import (
     fuzz,
     groups,
     hosts,
+    image_push,
     image_versions,
     ingress,
     ingress_local,
@@ -154,6 +156,8 @@ SCENARIOS = {
     "secrets-access": secret_access.run,
     "workload-history": workload_history.run,
     "image-versions": image_versions.run,
+    "image-push": image_push.run,
+    "compose-build": compose_build.run,
     "volume-archives": volume_archives.run,
     "leave-marathon": leave_marathon.run,
     "postgres": services.run_postgres,
@@ -198,6 +202,7 @@ SCENARIOS = {
 # These are slow, or need root or software that CI does not install. They run only when named.
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
+ON_REQUEST |= {"other-builders": compose_build.run_others}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec}

@@ -42,6 +42,9 @@ def populate(site: Site) -> dict[str, str]:
     ann.call("POST", "/v2/pods", {"id": "zebra/pod", "containers": [POD], "networks": NETWORKS, "labels": own["labels"]})
     ann.workloads("PUT", "jobs", {"jobs": [{"name": "zebra.backup", "template": template(f"echo {PRIVATE}", **own)}]})
     ann.workloads("POST", "jobs/zebra.backup/start")
+    digest = f"sha256:{hashlib.sha256(b'file').hexdigest()}"
+    ann.call("PUT", f"/api/images/blobs/zebra/{digest}", "file")
+    assert not ann.call("PUT", f"/api/images/names/zebra/{PRIVATE}", {"id": digest, "layers": []})["missing"]
     ann.call("POST", "/api/auth/tokens", {"description": PRIVATE})
     admin.workloads("PUT", "preemption/roles/zebra", {"priority": 0})
     admin.run("role", "set", "zebra", "--weight", "3")

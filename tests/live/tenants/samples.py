@@ -254,6 +254,11 @@ public   POST   /enroll/renew {}
 member   GET    /api/network
 viewer   GET    /api/network/explain?from=zebra/web&to=pod
 admin    PUT    /api/network {}
+member   GET    /api/images
+operator PUT    /api/images/names/zebra/web:1 {"id": "sha256:$digest", "layers": []}
+operator PUT    /api/images/blobs/zebra/sha256:$digest file
+operator DELETE /api/images/names/zebra/web:1
+admin    PUT    /api/images/names/web:1 {"id": "sha256:$digest", "layers": []}
 member   GET    /api/ingress
 member   GET    /ui/api/ingress
 operator PUT    /api/ingress/certificates/zebra.test {"chain": "", "key": ""}
@@ -321,6 +326,8 @@ admin    GET    /metrics/snapshot
 admin    GET    /metrics/prometheus
 admin    GET    /system/stats.json
 admin    GET    /logging/toggle?level=1&duration=1mins
+admin    GET    /images/blobs
+admin    GET    /images/blobs/zebra/sha256:$digest
 admin    GET    /files/debug
 admin    GET    /files/browse?path=/frameworks/$framework/executors/$task/runs/latest
 admin    GET    /files/read?path=/frameworks/$framework/executors/$task/runs/latest/stdout&offset=0

@@ -5,12 +5,14 @@ use std::time::{Duration, Instant};
 use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult, LONGEST, Probe};
 use tokio::time::sleep;
 
-use super::{INTERVAL_MIN, probe};
+use super::{INTERVAL_MIN, START_INTERVAL_DIVISOR, probe};
 use crate::container::CheckContext;
 
 /// Docker's default interval and timeout.
 const DEFAULT_TIME: Duration = Duration::from_secs(30);
 const DEFAULT_RETRIES: u32 = 3;
+/// The first interval before a success.
+const START_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs the check until `report` returns false, or reports one success if the image has none.
 ///
@@ -52,6 +54,8 @@ pub(super) async fn run<T: Future<Output = bool>>(
         if counts && !report(check.kind, result, details).await {
             return;
         }
-        sleep(if is_starting { INTERVAL_MIN } else { interval }).await;
+        let early = (began.elapsed() / START_INTERVAL_DIVISOR).max(START_INTERVAL);
+        let early = early.max(check.start_interval.unwrap_or_default());
+        sleep(if is_starting { early.min(interval) } else { interval }).await;
     }
 }

@@ -20,6 +20,7 @@ pub(super) fn translate<'a>(_: &mut Context<'a>, draft: &mut Draft<'a>) {
     // As in Docker, an unhealthy container keeps running.
     draft.container["healthChecks"] = json!([{
         "probe": {"image": {"retries": text("retries").parse::<u32>().ok()}},
+        "startInterval": seconds(text("start_interval")).filter(|it| *it > 0.0),
         "interval": time("interval"),
         "timeout": time("timeout"),
         "gracePeriod": time("start_period"),
