@@ -7,6 +7,7 @@ pub(crate) mod agent_stream;
 pub(crate) mod agents;
 pub(crate) mod auth;
 pub(crate) mod classic;
+mod compose;
 pub(crate) mod dns;
 pub(crate) mod extensions;
 pub(crate) mod http;

@@ -8,7 +8,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Response, StatusCode};
 use scheduler_api::{Api, Error, Request, Upload};
 
-use super::marathon;
+use super::{compose, marathon};
 use crate::frontends::http::body::{self, ApiError, Body};
 use crate::frontends::http::{caller, change, leader, route};
 use crate::frontends::ui::proxy;
@@ -113,6 +113,14 @@ async fn serve(
         && let Some(response) = marathon::about_master(master, parts, &request, &permissions)
     {
         return response;
+    }
+    if compose::is_route(api, &request) {
+        leader::confirm(master).await?;
+        let client = compose::Client { master, term, caller: caller::operator(parts), permissions };
+        let result = Box::pin(client.handle(&request, body)).await;
+        return Ok(respond(
+            result.map_or_else(|it| it, |it| scheduler_api::Response::json(200, &it)),
+        ));
     }
     if parts.method == Method::GET || parts.method == Method::HEAD {
         leader::confirm(master).await?;

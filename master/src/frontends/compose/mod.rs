@@ -1,0 +1,180 @@
+//! `POST /api/workloads/compose`: plans or deploys a self-contained Compose file. It makes the requests of
+//! `mesolith compose up` with the client's permissions, so each is validated and authorized like any other.
+
+mod project;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use compose::Workload;
+use scheduler_api::{Api, Error, Request, Response, Upload};
+use serde_json::{Value, json};
+
+use self::project::Translated;
+use crate::auth::Permissions;
+use crate::leader::Caller;
+use crate::service::builtin::{self, Changed, PendingChange};
+use crate::service::master::Master;
+use crate::service::secrets;
+
+const PARAMETERS: [&str; 3] = ["dryRun", "force", "ifVersion"];
+
+/// The leader, acting for one client.
+pub(super) struct Client<'a> {
+    pub(super) master: &'a Arc<Master>,
+    pub(super) term: u64,
+    pub(super) caller: Caller,
+    pub(super) permissions: Permissions,
+}
+
+pub(super) fn is_route(api: Api, request: &Request) -> bool {
+    api == Api::Workloads && request.segments() == ["compose"]
+}
+
+fn interrupted() -> Error {
+    Error::Unavailable(
+        "the leader changed, so the file may be applied in part; apply it again".into(),
+    )
+}
+
+impl Client<'_> {
+    pub(super) async fn handle(&self, request: &Request, body: Bytes) -> Result<Value, Response> {
+        if request.method != "POST" {
+            return Err(Error::MethodNotAllowed.into());
+        } else if let Some((name, _)) =
+            request.query.iter().find(|it| !PARAMETERS.contains(&&*it.0))
+        {
+            let known = PARAMETERS.join(", ");
+            return Err(
+                Error::BadRequest(format!("Unknown parameter '{name}': expected {known}")).into()
+            );
+        }
+        let (force, is_dry_run) = (request.flag("force", false)?, request.flag("dryRun", false)?);
+        let permissions = self.permissions.clone();
+        let translation = builtin::read(self.master, move |master, snapshot| {
+            Translated::of(snapshot.context(master, &permissions), &body)
+        });
+        let project = translation.await.ok_or_else(interrupted)??;
+        // The dry runs come first, so that a client without permission learns nothing about versions.
+        let mut response = self.define(&project, force, true).await?;
+        let version = project.version();
+        if request.parameters("ifVersion").any(|it| it != version) {
+            let group = &project.group;
+            return Err(Error::Changed(format!(
+                "{group} was changed after the plan was made; review it again"
+            ))
+            .into());
+        }
+        self.store(&project, true).await?;
+        if is_dry_run {
+            response["version"] = version.into();
+        } else {
+            self.store(&project, false).await?;
+            response = self.define(&project, force, false).await?;
+        }
+        response["secrets"] = project.secrets.keys().cloned().collect();
+        response["warnings"] = project.warnings.into();
+        response["group"] = project.group.into();
+        Ok(response)
+    }
+
+    /// Stores the secrets and the files. No service changes until it is deployed.
+    async fn store(&self, project: &Translated, is_dry_run: bool) -> Result<(), Response> {
+        let secrets = project.secrets.iter().map(|(name, it)| (format!("secrets/{name}"), it));
+        let files = project.files.iter().map(|(digest, it)| (format!("files/{digest}"), it));
+        let uploads: Vec<_> = secrets.chain(files).collect();
+        for (path, content) in uploads {
+            let query = vec![parameter("dryRun", is_dry_run), parameter("deploy", false)];
+            self.put(path, query, content.clone()).await?;
+        }
+        Ok(())
+    }
+
+    /// Deploys the services, and then defines the jobs.
+    async fn define(
+        &self,
+        project: &Translated,
+        force: bool,
+        is_dry_run: bool,
+    ) -> Result<Value, Response> {
+        let absent = if is_dry_run { &project.new_secrets[..] } else { &[] };
+        let query = |conditions: &[String]| {
+            let conditions = conditions.iter().map(|it| ("ifVersion".to_owned(), it.clone()));
+            conditions.chain([parameter("dryRun", is_dry_run), parameter("force", force)]).collect()
+        };
+        let mut response = json!({});
+        if !project.services.is_empty() || !project.remove.is_empty() {
+            let body = json!({"services": definitions(&project.services, absent), "remove": project.remove});
+            let path = format!("groups{}", project.group);
+            let sent = self.put(path, query(&project.conditions.0), body.to_string().into()).await;
+            response = sent.map_err(|it| locate(it, "services", &project.services))?;
+        }
+        if !project.jobs.is_empty() {
+            let body = json!({"jobs": definitions(&project.jobs, absent)});
+            let sent = self
+                .put("jobs".into(), query(&project.conditions.1), body.to_string().into())
+                .await;
+            response["jobs"] = sent.map_err(|it| locate(it, "jobs", &project.jobs))?["jobs"].take();
+        }
+        Ok(response)
+    }
+
+    /// Makes a request of the typed API, and returns the object in its response.
+    async fn put(
+        &self,
+        path: String,
+        query: Vec<(String, String)>,
+        mut body: Bytes,
+    ) -> Result<Value, Response> {
+        let mut request = Request { method: "PUT".into(), path, query, ..Request::default() };
+        if let Some(upload) = Upload::of(&request) {
+            let (leader, content) = ((&**self.master, self.term), std::mem::take(&mut body));
+            request.attachment = Some(
+                secrets::attachment(leader, &self.permissions, (upload, &request), content).await?,
+            );
+        }
+        let permissions = self.permissions.clone();
+        let pending = PendingChange { api: Api::Workloads, request, body, key: None, permissions };
+        match builtin::change(self.master, self.term, self.caller.clone(), pending).await {
+            Changed::Decided(response) | Changed::Nothing(response) if response.status < 300 => {
+                Ok(Value::Object(serde_json::from_slice(&response.body).unwrap_or_default()))
+            }
+            Changed::Decided(response) | Changed::Nothing(response) => Err(response),
+            Changed::ShuttingDown | Changed::Unknown => Err(interrupted().into()),
+        }
+    }
+}
+
+fn parameter(name: &str, value: bool) -> (String, String) {
+    (name.to_owned(), value.to_string())
+}
+
+/// Lists definitions without their mounts of `absent` secrets, which a dry run would reject.
+fn definitions(workloads: &[Workload], absent: &[String]) -> Vec<Value> {
+    let definition = |workload: &Workload| {
+        let mut definition = workload.definition.clone();
+        if let Some(Value::Array(mounts)) = definition.pointer_mut("/template/containers/0/mounts")
+        {
+            mounts.retain(|it| absent.iter().all(|name| it["source"]["secret"] != **name));
+        }
+        definition
+    };
+    workloads.iter().map(definition).collect()
+}
+
+/// Replaces the positions in a request, which an error names, with places in the Compose file.
+fn locate(response: Response, list: &str, workloads: &[Workload]) -> Response {
+    let mut problem: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    let Some(Value::Array(details)) = problem.get_mut("details") else { return response };
+    let prefix = format!("/{list}(");
+    for path in details.iter_mut().filter_map(|it| it.get_mut("path")) {
+        let position = path.as_str().and_then(|it| it.strip_prefix(&prefix)?.split_once(")/"));
+        let located = position.and_then(|(index, field)| {
+            Some(workloads.get(index.parse::<usize>().ok()?)?.place.report(field).to_string())
+        });
+        if let Some(located) = located {
+            *path = located.into();
+        }
+    }
+    Response::json(response.status, &problem)
+}
