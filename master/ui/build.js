@@ -14,13 +14,15 @@ const { outputFiles } = buildSync({
   minify: true,
   write: false,
   target: "es2022",
-  banner: { js: "/* Includes Preact and uPlot (MIT): see licenses.txt */" },
+  banner: { js: "/* Includes third-party libraries: see licenses.txt */" },
 });
 const libraries = Object.keys(JSON.parse(readFileSync("package.json")).dependencies);
+// The headless package of xterm.js lacks the license file that its sibling has.
+const license = (name) => readFileSync(`node_modules/${name.replace("@xterm/headless", "@xterm/xterm")}/LICENSE`);
 const assets = [
   ...outputFiles.map((file) => [basename(file.path), file.text]),
   ...["index.html", "icon.svg"].map((name) => [name, readFileSync(`src/${name}`, "utf8")]),
-  ["licenses.txt", libraries.map((name) => `${name}\n\n${readFileSync(`node_modules/${name}/LICENSE`)}`).join("\n\n")],
+  ["licenses.txt", libraries.map((name) => `${name}\n\n${license(name)}`).join("\n\n")],
 ];
 
 let bytes = 0;

@@ -6,6 +6,7 @@ import { sessionHeader } from "./session";
 import type { Status } from "./types";
 
 export const POLL_MS = 2000;
+const READ_TIMEOUT_MS = 30_000;
 export const StatusContext = createContext<Status | undefined>(undefined);
 
 export class ApiError extends Error {
@@ -13,6 +14,8 @@ export class ApiError extends Error {
   constructor(
     readonly status: number,
     message: string,
+    /** Whether a running deployment is in the way. */
+    readonly isLocked = false,
   ) {
     super(message);
   }
@@ -37,27 +40,36 @@ export async function send(target: string, init: RequestInit): Promise<Response>
   const response = await fetch(target, { ...init, headers: { ...sessionHeader(), ...init.headers } }).catch(() => {
     throw new ApiError(0, "Cannot reach the master.");
   });
-  if (!response.ok) throw new ApiError(response.status, describe(await response.text()) || response.statusText);
+  if (!response.ok) throw errorOf(response, await response.text());
   return response;
 }
 
-/** Extracts the message of an error of the built-in scheduler's APIs. Other errors are plain text. */
-function describe(body: string): string {
+/** Reads an error of the built-in scheduler's APIs. Other errors are plain text. */
+function errorOf({ status, statusText }: Response, body: string): ApiError {
   try {
-    const { message, details }: { message?: string; details?: { path: string; errors: string[] }[] } = JSON.parse(body);
-    return details?.map(({ path, errors }) => `${path}: ${errors.join(", ")}`).join("; ") ?? message ?? body;
+    const problem: { message?: string; details?: { path: string; errors: string[] }[]; deployments?: object[] } = JSON.parse(body);
+    if (problem.deployments?.length) return new ApiError(status, "Another deployment has started. Review the change again.", true);
+    const details = problem.details?.map(({ path, errors }) => `${path}: ${errors.join(", ")}`).join("\n");
+    return new ApiError(status, details ?? problem.message ?? body);
   } catch {
-    return body;
+    return new ApiError(status, body || statusText);
   }
 }
 
+/** Fetches an endpoint once. */
+export async function get<T>(endpoint: string, params: Params): Promise<T> {
+  return (await send(url(endpoint, params), { signal: AbortSignal.timeout(READ_TIMEOUT_MS) })).json();
+}
+
 /** Sends a change to the typed API. `path` is relative to it, and may have a query. A `Blob` is sent as it is. */
-export async function request(method: string, path: string, body?: object): Promise<void> {
+export async function request<T>(method: string, path: string, body?: object): Promise<T | undefined> {
   const headers = { "Content-Type": "application/json" };
   const encoded = body instanceof Blob ? body : body && JSON.stringify(body);
   const response = await send(`./api/workloads/${path}`, { method, headers, body: encoded });
+  const text = await response.text();
   minIndex = response.headers.get("Mesolith-Index") ?? minIndex;
   refresh();
+  return text ? JSON.parse(text) : undefined;
 }
 
 export async function post(endpoint: string, params: Params, body: object = {}): Promise<void> {

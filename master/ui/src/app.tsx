@@ -2,6 +2,7 @@
 import { Fragment, render, type VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { POLL_MS, StatusContext, useApi } from "./api";
+import { useMay } from "./components/action";
 import { isReturning, SignIn, SignOut } from "./components/signin";
 import { SPANS, Timeline } from "./components/timeline";
 import { CurrentPage, PAGES } from "./pages/routes";
@@ -13,6 +14,8 @@ import "./styles/layout.css";
 import "./styles/components.css";
 import "./styles/timeline.css";
 import "./styles/builtin.css";
+import "./styles/changes.css";
+import "./styles/deployment.css";
 import "./styles/signin.css";
 
 const STATUS_TIMEOUT_MS = 10_000;
@@ -32,7 +35,8 @@ function useFailover(isDown: boolean, masters: string[]): void {
     const attempt = async (): Promise<void> => {
       const origin = await Promise.any(masters.slice(1).map(probe)).catch(() => undefined);
       if (cancelled) return;
-      if (origin) location.replace(`${origin}/${location.hash}`);
+      // Another master's page would lose what the user has typed.
+      if (origin && !document.querySelector("dialog[open], [data-unsaved]")) location.replace(`${origin}/${location.hash}`);
       else timer = setTimeout(attempt, POLL_MS);
     };
     // One more poll comes first, in case the failure was brief.
@@ -49,16 +53,22 @@ function Sidebar({ status, theme, signIn }: { status?: Status; theme: string; si
     localStorage.setItem("theme", theme === "dark" ? "light" : "dark");
     draw();
   };
+  const [isOpen, setOpen] = useState(false);
+  const may = useMay();
+  const pages = PAGES.filter((it) => !it.needs || may(it.needs));
   return (
-    <aside>
+    <aside class={isOpen ? "" : "collapsed"}>
       <a class="brand" href={link([])}>
         <img src="ui/icon.svg" alt="" />
         <span>
           Mesolith<small>{status?.read_only ? "Read-only journal" : status?.cluster}</small>
         </span>
       </a>
-      <nav aria-label="Pages">
-        {PAGES.map(({ id, name, group, icon }) => (
+      <button class="narrow" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+        Menu
+      </button>
+      <nav aria-label="Pages" onClick={() => setOpen(false)}>
+        {pages.map(({ id, name, group, icon }) => (
           <Fragment key={id}>
             {group && <small>{group}</small>}
             <a href={link([id])} aria-current={id === (route().path[0] ?? "")}>

@@ -1,5 +1,7 @@
 // Responses that several pages share. Numeric times are Unix milliseconds.
 
+export type Ability = "audit" | "define" | "drain" | "reactivate" | "maintenance" | "teardown" | "quota" | "weight";
+
 export interface Status {
   cluster?: string;
   version: string;
@@ -8,6 +10,8 @@ export interface Status {
   principal?: string;
   /** Whether the page has its own sign-in form. */
   has_form?: boolean;
+  /** With the namespaces that the principal operates. Null if services and jobs require a password that is still missing. */
+  may?: (Record<Ability, boolean> & { namespaces: string[] }) | null;
   read_only: boolean;
   now: number;
 }
@@ -72,6 +76,11 @@ export interface Run {
   startedAt: string | null;
   endedAt: string | null;
   count: number;
+  /** The indexes that it executes, which are fewer than `count` in a repeat. */
+  size?: number;
+  parameters?: Record<string, string>;
+  repeats?: number | null;
+  round?: Record<string, number>;
   succeeded: number;
   failed: number;
 }
@@ -88,5 +97,6 @@ export interface JobSummary {
   errors: number;
   missed: number;
   overlaps: number;
+  queued?: number;
   runs: Run[];
 }

@@ -1,48 +1,23 @@
 // Creates and changes a service and a job in a browser, through a follower and on a phone.
 import assert from "node:assert/strict";
-import { after, before, test } from "node:test";
-import axe from "axe-core";
-import { chromium } from "playwright-core";
-import { Cluster, SECRET, TIMEOUT_MS } from "./cluster.js";
+import { after, afterEach, before, test } from "node:test";
+import { Cluster } from "./cluster.js";
+import { launch, PHONE, visit } from "./page.js";
 
-const PHONE = { width: 360, height: 740 };
 const cluster = new Cluster();
-let browser, page, origin;
-
-const see = (text) => page.locator("main").getByText(text).filter({ visible: true }).first().waitFor();
-
-async function act(label, fields = {}) {
-  await page.getByRole("button", { name: label, exact: true }).last().click();
-  for (const [name, value] of Object.entries(fields)) await page.locator(`dialog [name=${name}]`).fill(value);
-  await page.getByRole("button", { name: "Confirm" }).click();
-}
-
-async function change(label, fields) {
-  await act(label, fields);
-  await page.locator("dialog").waitFor({ state: "detached" });
-}
-
-async function checkLayout(name) {
-  assert.equal(await page.evaluate("document.documentElement.scrollWidth"), PHONE.width, name);
-  await page.evaluate(axe.source);
-  const { violations } = await page.evaluate("axe.run({ resultTypes: ['violations'] })");
-  const found = violations.flatMap(({ id, nodes }) => nodes.map((it) => `${name}: ${id}: ${it.html}`));
-  if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/${name}.png`, fullPage: true });
-  assert.deepEqual(found, []);
-}
+const problems = [];
+let browser, origin, page, see, button, follow, review, confirm, change, checkLayout;
 
 before(async () => {
-  browser = await chromium.launch({
-    executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
-    args: ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],
-  });
-  page = await browser.newPage({ httpCredentials: { username: "ops", password: SECRET }, viewport: PHONE });
-  page.setDefaultTimeout(TIMEOUT_MS);
+  browser = await launch();
+  ({ page, see, button, follow, review, confirm, change, checkLayout } = await visit(browser, "ops", PHONE, problems));
   await cluster.start();
   await cluster.addAgent("node-1", "cpus:4;mem:4096;disk:1000;ports:[31000-31099]", "rack:a");
   const leader = await cluster.leader();
   origin = `http://${cluster.masters.find((it) => it !== leader)}`;
 });
+
+afterEach(() => assert.deepEqual(problems.splice(0), []));
 
 after(async () => {
   // Tasks outlive their agent.
@@ -53,38 +28,54 @@ after(async () => {
 
 test("a service is created, scaled, edited, rolled back and removed", async () => {
   await page.goto(`${origin}/#/services`);
-  await act("Create", { id: "Web", cmd: "true" });
-  await see(/\/id: each segment/);
-  await page.getByRole("button", { name: "Cancel" }).click();
-  await change("Create", { id: "/prod/web", cmd: "exec sleep 300 # <b>old</b>" });
+  await follow("Create");
+  await review({ id: "Web", command: "true" });
+  await see(/id: each segment/);
+  await checkLayout("create");
+  await review({ id: "/prod/web", command: "exec sleep 300 # <b>old</b>", environment: "MODE=a=b", constraints: "rack:IS:a" });
+  await confirm();
   await see("1 of 1 serving");
   await change("Scale", { instances: "2" });
   await see("2 of 2 serving");
   await checkLayout("service");
-  await change("Edit", { definition: JSON.stringify({ cmd: "true", cpus: 400 }) });
+  const { spec } = await (await cluster.fetch("/api/workloads/services/prod/web")).json();
+  assert.deepEqual([spec.template.containers[0].environment, spec.update.deadline], [{ MODE: "a=b" }, 600]);
+  await follow("Edit");
+  await review({ definition: "id: /prod/web\ncmd: 'true'\ncpus: 400\nmemory: 512" });
+  await see(/unknown field \/?.*memory/);
   await see(/short of cpus/);
-  await page.getByRole("link", { name: "Versions" }).click();
-  await see("<b>old</b>");
-  await change("Roll back");
+  await see("<b>old</b>", ".differences del");
+  await checkLayout("plan");
+  await confirm();
+  await see("Deploying", ".heading");
+  await follow("Versions");
+  await button("Deploy this version").last().click();
+  await see("<b>old</b>", "dialog ins");
+  await see("This change supersedes it", "dialog");
+  await confirm();
   await see("1 of 1 serving");
   await page.goto(`${origin}/#/services`);
-  await see("Healthy");
+  await see("Healthy", "table");
   await checkLayout("services");
-  await page.getByRole("link", { name: "/prod/web" }).click();
+  await follow("/prod/web");
   await change("Remove");
   await see("No services.");
 });
 
 test("jobs show their next times, runs and dependencies", async () => {
-  await page.goto(`${origin}/#/jobs`);
-  await change("Create", { name: "backup", command: "echo done", schedule: "0 3 1 1 *", zone: "Asia/Tokyo" });
-  await see(/01-01T03:00:00\+09:00/);
-  await page.goto(`${origin}/#/jobs`);
-  await change("Create", { name: "report", command: "true", parents: "backup" });
+  await page.goto(`${origin}/#/create/job`);
+  await review({ name: "backup", command: "echo done", schedule: "0 3 1 1 *", zone: "Asia/Tokyo" });
+  await confirm();
+  await see("Asia/Tokyo");
+  await see(/-12-31 18:00:00/, ".properties");
+  await page.goto(`${origin}/#/create/job`);
+  await review({ name: "report", command: "true", parents: "backup" });
+  await confirm();
   await page.goto(`${origin}/#/jobs/backup`);
   await see("Asia/Tokyo");
-  await change("Start");
+  await change("Start", {});
   await see("1 of 1 succeeded");
+  await see("done", "pre");
   await change("Suspend");
   await see("Suspended");
   await checkLayout("job");
@@ -92,6 +83,31 @@ test("jobs show their next times, runs and dependencies", async () => {
   await page.getByRole("link", { name: "report: succeeded" }).waitFor();
   assert.equal(await page.getByRole("link", { name: /^Run 1: succeeded/ }).count(), 2);
   await checkLayout("jobs");
+});
+
+test("a run gets parameters, shows its failed indexes with their logs, and repeats them", async () => {
+  const shell = 'echo "day $DAY, index $MESOLITH_JOB_INDEX" >&2; [ $MESOLITH_JOB_INDEX != 1 ]';
+  const template = { containers: [{ command: { shell }, resources: { cpus: 0.1, mem: 32 } }] };
+  const body = JSON.stringify({ jobs: [{ name: "render", count: 3, parameters: { DAY: null }, template }] });
+  assert.equal((await cluster.fetch("/api/workloads/jobs", { method: "PUT", body })).status, 200);
+  await page.goto(`${origin}/#/jobs/render`);
+  await change("Start", { DAY: "monday" });
+  await see("2 of 3 succeeded, 1 failed");
+  await see("DAY=monday");
+  await see("day monday, index 1", "pre");
+  await checkLayout("run");
+  await change("Repeat");
+  await see("0 of 1 succeeded, 1 failed");
+});
+
+test("the queue shows waiting work with its reason", async () => {
+  const body = JSON.stringify({ cmd: "true", cpus: 400 });
+  assert.equal((await cluster.fetch("/api/workloads/marathon/apps/huge", { method: "PUT", body })).status, 200);
+  await page.goto(`${origin}/#/queue`);
+  await see(/short of cpus/);
+  await checkLayout("queue");
+  await follow("/huge");
+  await change("Remove");
 });
 
 test("services and jobs are shown in the past, with their authors", async () => {
@@ -103,13 +119,13 @@ test("services and jobs are shown in the past, with their authors", async () => 
   };
   const [first, second] = [await define("sleep 1"), await define("sleep 2")];
   await page.goto(`${origin}/#/services/idle?tab=versions`);
-  await see('"sleep 1" → "sleep 2"');
+  await see("sleep 2", "ins");
   await page.getByRole("cell", { name: "ops", exact: true }).first().waitFor();
   await checkLayout("versions");
   await page.goto(`${origin}/#/services/idle?tab=definition&at=${first}`);
-  await see('"cmd": "sleep 1"');
+  await see("cmd: sleep 1");
   await see("ftp://me:***@files/a");
-  assert.equal(await page.getByRole("button", { name: "Edit" }).count(), 0);
+  assert.equal(await page.getByRole("link", { name: "Edit" }).count(), 0);
   await checkLayout("service-past");
   await page.goto(`${origin}/#/changes?from=${first}&at=${second}`);
   await see("sleep 1 → sleep 2");
@@ -130,11 +146,16 @@ test("services and jobs are shown in the past, with their authors", async () => 
 test("a secret is created, changed and removed, and its value is never shown", async () => {
   await page.goto(`${origin}/#/secrets`);
   await see("No secrets.");
-  await act("Create", { name: "shop/a b", value: "first-value" });
-  await page.locator("dialog").getByText(/a secret's name must/).waitFor();
+  await button("Create").click();
+  await review({ name: "shop/a b", value: "first-value" });
+  await see(/a secret's name must/i, "dialog");
   await page.getByRole("button", { name: "Cancel" }).click();
   await change("Create", { name: "shop/password", value: "first-value" });
   await see("shop/password");
+  await button("Create").click();
+  await review({ name: "shop/password", value: "other-value" });
+  await see("exists already", "dialog");
+  await button("Cancel").click();
   const version = async () => (await (await cluster.fetch("/api/workloads/secrets")).json()).secrets[0].version;
   const before = await version();
   await change("Change", { value: "second-value" });

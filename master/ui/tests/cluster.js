@@ -17,6 +17,7 @@ const ACLS = {
   view_tasks: deny("guest", "users"),
   view_roles: deny("guest", "roles"),
   access_sandboxes: deny("auditor", "users"),
+  register_frameworks: deny("viewer", "roles"),
   teardown_frameworks: deny("auditor", "framework_principals"),
 };
 
@@ -53,7 +54,7 @@ export class Cluster {
   masters = [];
 
   async start(size = 3, extraFlags = []) {
-    const credentials = ["ops", "guest", "auditor"].map((principal) => ({ principal, secret: SECRET }));
+    const credentials = ["ops", "guest", "auditor", "viewer"].map((principal) => ({ principal, secret: SECRET }));
     const files = Object.entries({ credentials: { credentials }, credential: credentials[0], acls: ACLS });
     for (const [name, content] of files) writeFileSync(`${this.dir}/${name}`, JSON.stringify(content), { mode: 0o600 });
     while (this.masters.length < size) this.masters.push(`127.0.0.1:${await freePort()}`);

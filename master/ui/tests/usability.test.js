@@ -120,7 +120,7 @@ for (const colorScheme of ["light", "dark"]) {
   });
 }
 
-test("a phone shows every navigation link and the state column without scrolling sideways", async () => {
+test("a phone shows every navigation link in its menu, and the state column without scrolling sideways", async () => {
   await page.emulateMedia({ colorScheme: "light" });
   await page.setViewportSize(PHONE);
   const fits = async (locator) => {
@@ -131,8 +131,10 @@ test("a phone shows every navigation link and the state column without scrolling
     await open(view);
     await screenshot(`${view}-phone`);
     assert.equal(await page.evaluate("document.documentElement.scrollWidth"), PHONE.width, view);
+    assert((await page.locator("main").boundingBox()).y < 120 || view === "/changes", view);
+    await page.getByRole("button", { name: "Menu" }).click();
     const links = await page.getByRole("navigation", { name: "Pages" }).getByRole("link").all();
-    assert.deepEqual(await Promise.all(links.map(fits)), Array(13).fill(true), view);
+    assert.deepEqual(await Promise.all(links.map(fits)), Array(16).fill(true), view);
     for (const heading of await page.getByRole("columnheader", { name: /^(State|Verdict)/ }).all()) assert(await fits(heading), view);
   }
 });

@@ -6,9 +6,9 @@ import { dateTime, RESOURCES, sentence, title } from "../format";
 import { link, route } from "../router";
 
 const TONES = Object.entries({
-  good: /^(TASK_RUNNING|ACTIVE|LEADER|OFFERED|NEXT|healthy|added|serving|succeeded)$/,
-  bad: /FAILED|ERROR|LOST|GONE|DROPPED|UNREACHABLE|UNHEALTHY|DOWN|LIMIT|removed/i,
-  warn: /DRAIN|DEACTIVATED|DISCONNECTED|KILLING|REFUSED|GUARANTEES|CONSTRAINTS|degraded|canary|retrying|queued|waiting/,
+  good: /^(TASK_RUNNING|ACTIVE|LEADER|OFFERED|NEXT|healthy|added|serving|succeeded|completed)$/,
+  bad: /FAILED|FAILING|UNSATISFIABLE|ERROR|LOST|GONE|DROPPED|UNREACHABLE|UNHEALTHY|DOWN|LIMIT|removed/i,
+  warn: /DRAIN|DEACTIVATED|DISCONNECTED|KILLING|REFUSED|GUARANTEES|CONSTRAINTS|degraded|disconnected|restarted|rolled-back|canary|retrying|queued|waiting/,
   info: /STAGING|STARTING|FINISHED|RECOVERED|FOLLOWER|changed|volume|deploying|running|staging|starting/,
 });
 
@@ -17,7 +17,7 @@ export function tone(state: string): string {
 }
 
 export function Badge({ state }: { state: string }): VNode {
-  return <span class={`badge ${tone(state)}`}>{title(state)}</span>;
+  return <span class={`badge ${tone(state)}`}>{title(state).replace("-", " ")}</span>;
 }
 
 export function Time({ value }: { value: number | string }): VNode {
@@ -25,7 +25,14 @@ export function Time({ value }: { value: number | string }): VNode {
   return <time title={new Date(value).toJSON()}>{text.replace(dateTime(Date.now()).slice(0, 11), "")}</time>;
 }
 
-export function Header({ name, parent, state, children }: { name: string; parent?: string; state?: string; children?: Children }): VNode {
+interface HeaderProps {
+  name: string;
+  parent?: string;
+  state?: string | (string | false)[];
+  children?: Children;
+}
+
+export function Header({ name, parent, state, children }: HeaderProps): VNode {
   useEffect(() => {
     document.title = `${name} · Mesolith`;
   }, [name]);
@@ -37,7 +44,7 @@ export function Header({ name, parent, state, children }: { name: string; parent
         </a>
       )}
       <h1>{name}</h1>
-      {state && <Badge state={state} />}
+      {[state].flat().map((it) => it && <Badge key={it} state={it} />)}
       <div class="end">{children}</div>
     </header>
   );
@@ -52,6 +59,19 @@ export function Card({ name, aside, children }: { name: string; aside?: Children
       </header>
       {children}
     </section>
+  );
+}
+
+/** Explains colors. The keys are classes that set `--tone`. */
+export function Legend({ items }: { items: Record<string, string> }): VNode {
+  return (
+    <span class="key">
+      {Object.entries(items).map(([tone, label]) => (
+        <span key={tone} class={tone}>
+          {label}
+        </span>
+      ))}
+    </span>
   );
 }
 
@@ -136,7 +156,9 @@ export function Chips({ text, separator = ";" }: { text: string; separator?: str
   );
 }
 
-export function Tabs({ tabs }: { tabs: [id: string, label: string, content: Children][] }): VNode {
+/** A tab without content is left out. */
+export function Tabs({ tabs: all }: { tabs: [id: string, label: string, content: Children][] }): VNode {
+  const tabs = all.filter(([, , content]) => content);
   const { path, query } = route();
   const [current, , content] = tabs.find(([id]) => id === query.tab) ?? tabs[0];
   return (

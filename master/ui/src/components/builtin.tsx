@@ -1,54 +1,81 @@
 // What the pages of services and jobs share.
 import type { VNode } from "preact";
-import { type Result, useCluster } from "../api";
+import { useContext } from "preact/hooks";
+import { stringify } from "yaml";
+import { type Result, StatusContext, useCluster } from "../api";
 import type { Page } from "../types";
+import type { Editable } from "../workloads";
 import { paging } from "./table";
+
+/** The keys that a definition starts with. */
+const FIRST = ["id", "name", "instances", "image", "cmd", "command", "schedule", "cpus", "mem", "env", "container"];
 
 /** Reads a route of the typed API at the selected moment. A past state has its `time`. */
 export function useWorkloads<T>(...path: string[]): Result<T & { time?: number }> {
   return useCluster(`workloads/${path.map(encodeURIComponent).join("/")}`);
 }
 
-/** Searches and pages a list that the master sends whole. */
-export function paged<L, T>(result: Result<L>, list: (data: L) => T[], name: (item: T) => string): Result<Page<T>> {
-  const { search = "", offset, limit } = paging();
+/** Returns the time of a past state, or else the present. */
+export function useNow(time?: number): number {
+  const status = useContext(StatusContext);
+  return time ?? status?.now ?? Date.now();
+}
+
+/** Searches, sorts and pages a list that the master sends whole. `keys` has the sort key of each column. */
+export function paged<L, T>(
+  result: Result<L>,
+  list: (data: L) => T[],
+  name: (item: T) => string,
+  keys: Record<string, (item: T) => string | number> = {},
+): Result<Page<T>> {
+  const { search = "", sort, offset, limit } = paging();
   const found = result.data && list(result.data).filter((it) => name(it).toLowerCase().includes(search.toLowerCase()));
+  const column = sort.replace(/^-/, "");
+  if (Object.hasOwn(keys, column)) {
+    const key = keys[column];
+    found?.sort((a, b) => (Number(key(a) > key(b)) - Number(key(a) < key(b))) * (sort === column ? 1 : -1));
+  }
   return { ...result, data: found && ({ items: found.slice(offset, offset + limit), total: found.length } as Page<T>) };
 }
 
-export function Field({
-  name,
-  label,
-  ...props
-}: {
+interface FieldProps {
   name: string;
   label: string;
   type?: string;
   defaultValue?: string;
   required?: boolean;
   placeholder?: string;
-}): VNode {
+  pattern?: string;
+  /** Makes it a text area with this many lines. */
+  rows?: number;
+}
+
+export function Field({ label, rows, ...props }: FieldProps): VNode {
+  const shared = { autocapitalize: "off", autocomplete: "off", spellcheck: false, ...props } as const;
   return (
     <label>
       {label}
-      <input name={name} step="any" autocapitalize="off" {...props} />
+      {rows ? <textarea rows={rows} {...shared} /> : <input step="any" {...shared} />}
     </label>
   );
 }
 
-export function DefinitionField({ definition }: { definition: object }): VNode {
-  return (
-    <label>
-      Definition
-      <textarea name="definition" rows={16} spellcheck={false} defaultValue={JSON.stringify(definition, null, 2)} />
-    </label>
-  );
+/** Writes a definition as YAML, with the main keys first and without unset ones. */
+export function toYaml(definition: object): string {
+  const rank = (key: string): number => (FIRST.includes(key) ? FIRST.indexOf(key) : FIRST.length);
+  const entries = Object.entries(definition).filter(([, value]) => value !== null);
+  return stringify(Object.fromEntries(entries.sort(([a], [b]) => rank(a) - rank(b))), { lineWidth: 0 });
 }
 
-export function Definition({ definition }: { definition: object }): VNode {
+/** Returns a definition in the format that it was given in, so that editing it loses no field. */
+export function documentOf({ hasDocument, definition, spec }: Editable): object {
+  return hasDocument ? definition : spec;
+}
+
+export function Definition({ of }: { of: Editable }): VNode {
   return (
     <pre class="card definition" tabIndex={0}>
-      {JSON.stringify(definition, null, 2)}
+      {toYaml(documentOf(of))}
     </pre>
   );
 }

@@ -5,8 +5,9 @@ import { url, useApi } from "../api";
 import { bytes } from "../format";
 import { here, type Params, route, update } from "../router";
 import { sessionKey } from "../session";
+import { Ansi, withoutAnsi } from "./ansi";
 import { Card, Empty, Load, Time } from "./basics";
-import { type Column, paging, Table } from "./table";
+import { type Column, paging, Search, Table } from "./table";
 
 const WINDOW_BYTES = 48 * 1024;
 
@@ -36,6 +37,7 @@ export function FileView({ owner, path }: FileProps): VNode {
       aside={
         <>
           {route().query.at && "Current content"}
+          <Search label="Filter the lines" />
           <a class="button" download href={url(endpoint(owner, "download"), { ...owner, path, session: sessionKey() })}>
             Download
           </a>
@@ -56,8 +58,13 @@ export function FileView({ owner, path }: FileProps): VNode {
   );
 }
 
+function matching(text: string, search: string): string {
+  const lines = text.split("\n").filter((it) => withoutAnsi(it).toLowerCase().includes(search.toLowerCase()));
+  return lines.join("\n") || `No line in this part of the file matches “${search}”.`;
+}
+
 function Content({ owner, path, size }: FileProps & { size: number }): VNode {
-  const { position } = route().query;
+  const { position, search } = route().query;
   const last = Math.max(0, size - WINDOW_BYTES);
   const offset = position ? Math.min(Number(position) || 0, last) : last;
   const length = Math.min(WINDOW_BYTES, size - offset);
@@ -77,7 +84,7 @@ function Content({ owner, path, size }: FileProps & { size: number }): VNode {
             tabIndex={0}
             onScroll={({ currentTarget: it }) => (atEnd.current = it.scrollHeight - it.scrollTop - it.clientHeight < 20)}
           >
-            {data}
+            <Ansi text={search ? matching(data, search) : data} />
           </pre>
           <footer>
             {bytes(offset)}–{bytes(offset + length)} of {bytes(size)}

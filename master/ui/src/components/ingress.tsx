@@ -1,8 +1,8 @@
-// The routes of a service, with their certificates and traffic.
+// The routes of services, with their certificates and traffic.
 import type { VNode } from "preact";
 import { useApi } from "../api";
 import { number, sentence } from "../format";
-import { Card, Properties, Time } from "./basics";
+import { Card, Time } from "./basics";
 import { type Column, Rows } from "./table";
 
 interface Route {
@@ -19,43 +19,64 @@ interface Host {
   failure: string | null;
 }
 
-interface Overview {
+interface Counts {
+  requests: number;
+  errors: number;
+  p50Ms: number | null;
+  p99Ms: number | null;
+}
+
+export interface Overview {
   hosts: Host[];
-  services: { routes: Route[]; traffic: { requests: number; errors: number; p50Ms: number | null; p99Ms: number | null } }[];
+  services: { id: string; routes: Route[]; traffic: Counts }[];
   proxies: { hostname: string; problems: string[] }[];
 }
 
+/** Traffic is counted per service, so only its first route has it. */
+type Row = Route & Partial<Host> & Partial<Counts>;
+
 const ISSUERS = { cluster: "The cluster's CA", acme: "ACME", uploaded: "Uploaded" };
 
-const COLUMNS: Column<Route & Partial<Host>>[] = [
+const latency = (ms?: number | null): string | false => typeof ms === "number" && `${ms.toFixed(1)} ms`;
+
+function certificate({ issuer, expiresAt, ordering, failure }: Row): VNode {
+  return (
+    <>
+      {issuer && ISSUERS[issuer]}
+      {expiresAt && (
+        <>
+          , until <Time value={expiresAt} />
+        </>
+      )}
+      <div>{ordering ? "An order is in progress" : failure}</div>
+    </>
+  );
+}
+
+const COLUMNS: Column<Row>[] = [
   ["url", "URL", (it) => (it.host.startsWith("*") ? it.url : <a href={it.url}>{it.url}</a>)],
   ["endpoints", "Instances", (it) => it.endpoints, "numeric"],
-  ["issuer", "Certificate", (it) => it.issuer && ISSUERS[it.issuer]],
-  ["expires", "Expires", (it) => it.expiresAt && <Time value={it.expiresAt} />],
-  ["detail", "Detail", (it) => (it.ordering ? "An order is in progress" : it.failure), "wide"],
+  ["requests", "Requests", (it) => it.requests !== undefined && number(it.requests), "numeric"],
+  ["errors", "Errors (5xx)", (it) => it.errors !== undefined && number(it.errors), "numeric"],
+  ["p50", "Median", (it) => latency(it.p50Ms), "numeric"],
+  ["p99", "99th percentile", (it) => latency(it.p99Ms), "numeric"],
+  ["certificate", "Certificate", certificate, "wide"],
 ];
 
-/** Shows the present state of the ingress for the service `id`. Only the leader has it, and it has no history. */
-export function Ingress({ id }: { id: string }): VNode | null {
-  const { data } = useApi<Overview>("ingress", { service: id }, true);
-  const service = data?.services[0];
-  if (!data || !service) return null;
-  const { requests, errors, p50Ms, p99Ms } = service.traffic;
+/** Shows the present state of the ingress for some services. Only the leader has it, and it has no history. */
+export function Traffic({ services }: { services: string[] }): VNode | null {
+  const { data, error } = useApi<Overview>("ingress", { service: services.length === 1 ? services[0] : null }, true);
+  const rows = data?.services
+    .filter((it) => services.includes(`/${it.id.replace(/^\//, "")}`))
+    .flatMap(({ routes, traffic }) =>
+      routes.map((route, i) => ({ ...route, ...data.hosts.find((it) => it.name === route.host), ...(!i && traffic) })),
+    );
+  if (!data || !rows?.length) return null;
   const failing = data.proxies.find((it) => it.problems.length);
-  const latency = (ms: number | null): string | false => ms !== null && `${ms.toFixed(1)} ms`;
-  const rows = service.routes.map((route) => ({ ...route, ...data.hosts.find((it) => it.name === route.host) }));
   return (
     <>
       {failing && <p class="notice warn">{sentence(`on ${failing.hostname}, ${failing.problems.join("; ")}`)}</p>}
-      <Properties
-        items={{
-          "Requests, last minute": number(requests),
-          "Errors (5xx)": number(errors),
-          "Median latency": latency(p50Ms),
-          "99th percentile": latency(p99Ms),
-        }}
-      />
-      <Card name="Routes">
+      <Card name="Routes and traffic" aside={error ? `Outdated: ${error.message}` : "Each service's last minute"}>
         <Rows columns={COLUMNS} rows={rows} empty="" />
       </Card>
     </>

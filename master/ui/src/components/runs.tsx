@@ -3,7 +3,7 @@ import type { VNode } from "preact";
 import { dateTime } from "../format";
 import { link, route } from "../router";
 import type { JobSummary } from "../types";
-import { Card, Empty, Time, tone } from "./basics";
+import { Card, Empty, Legend, Time, tone } from "./basics";
 
 /** More jobs would be unreadable; the search narrows them. */
 const JOBS_MAX = 100;
@@ -14,7 +14,7 @@ export function RunTimeline({ jobs, now }: { jobs: JobSummary[]; now: number }):
   const start = Math.min(now - 1000, ...shown.map((it) => Date.parse(it.runs[0].due)));
   const percent = (time: string | null): number => Math.min(100, (100 * ((time ? Date.parse(time) : now) - start)) / (now - start));
   return (
-    <Card name="Timeline">
+    <Card name="Timeline" aside={<Legend items={{ good: "Succeeded", bad: "Failed", info: "Running", warn: "Waiting" }} />}>
       {!shown.length && <Empty>Nothing has run yet.</Empty>}
       {shown.map(({ name, runs }) => (
         <div class="lane" key={name}>
@@ -38,10 +38,14 @@ export function RunTimeline({ jobs, now }: { jobs: JobSummary[]; now: number }):
         </div>
       ))}
       {shown.length > 0 && (
-        <footer>
-          <Time value={start} />
-          <div class="end">{route().query.at ? <Time value={now} /> : "Now"}</div>
-        </footer>
+        <div class="lane ticks">
+          <span />
+          <p>
+            <Time value={start} />
+            <Time value={(start + now) / 2} />
+            {route().query.at ? <Time value={now} /> : <span>Now</span>}
+          </p>
+        </div>
       )}
     </Card>
   );

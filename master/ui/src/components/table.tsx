@@ -60,7 +60,7 @@ export function Choice({ name, values, counts }: { name: string; values?: string
   return (
     <div class="segments" role="group" aria-label={title(name)}>
       {["", ...(values ?? Object.keys(counts ?? {}))].map((it) => (
-        <a key={it} href={here({ [name]: it, offset: null })} aria-current={it === (route().query[name] ?? "")}>
+        <a key={it} href={here({ [name]: it, offset: null, cursor: null })} aria-current={it === (route().query[name] ?? "")}>
           {title(it || "all")} {counts?.[it]}
         </a>
       ))}
@@ -68,8 +68,16 @@ export function Choice({ name, values, counts }: { name: string; values?: string
   );
 }
 
-/** Renders rows. The headings sort if `sort` is given. */
-export function Rows<T>({ columns, rows, sort, empty }: { columns: Column<T>[]; rows: T[]; sort?: string; empty: string }): VNode {
+interface RowsProps<T> {
+  columns: Column<T>[];
+  empty: string;
+  /** The headings sort if it is given. */
+  sort?: string;
+  /** On a phone, wraps the cells of each row, so that none is out of view. */
+  isList?: boolean;
+}
+
+export function Rows<T>({ columns, rows, sort, empty, isList }: RowsProps<T> & { rows: T[] }): VNode {
   if (!rows.length) return <Empty>{empty}</Empty>;
   const headings = columns.map(([key, label, , style]) => (
     <th key={key} class={style} aria-sort={key && sort === key ? "ascending" : sort === `-${key}` ? "descending" : undefined}>
@@ -78,15 +86,15 @@ export function Rows<T>({ columns, rows, sort, empty }: { columns: Column<T>[]; 
   ));
   return (
     <div class="scroll" tabIndex={0}>
-      <table>
+      <table class={isList ? "list" : undefined}>
         <thead>
           <tr>{headings}</tr>
         </thead>
         <tbody>
           {rows.map((row, i) => (
             <tr key={i}>
-              {columns.map(([key, , cell, style]) => (
-                <td key={key} class={style}>
+              {columns.map(([key, label, cell, style]) => (
+                <td key={key} class={style} data-label={label}>
                   {cell(row)}
                 </td>
               ))}
@@ -103,14 +111,11 @@ export function paging(defaultSort = ""): { search?: string; sort: string; offse
   return { search, sort, offset: Number(offset) || 0, limit: PAGE_SIZE };
 }
 
-interface TableProps<T> {
-  columns: Column<T>[];
-  empty: string;
-  sort?: string;
+interface TableProps<T> extends RowsProps<T> {
   children?: Children;
 }
 
-export function Table<T>({ result, columns, empty, sort, children }: TableProps<T> & { result: Result<Page<T>> }): VNode {
+export function Table<T>({ result, columns, empty, sort, isList, children }: TableProps<T> & { result: Result<Page<T>> }): VNode {
   const { search, offset } = paging();
   return (
     <section class="card">
@@ -121,7 +126,7 @@ export function Table<T>({ result, columns, empty, sort, children }: TableProps<
       <Load result={result}>
         {({ items, total }) => (
           <>
-            <Rows columns={columns} rows={items} sort={sort} empty={search ? `Nothing matches “${search}”.` : empty} />
+            <Rows columns={columns} rows={items} sort={sort} isList={isList} empty={search ? `Nothing matches “${search}”.` : empty} />
             {total > 0 && (
               <footer>
                 {number(Math.min(total, offset + 1))}–{number(Math.min(total, offset + PAGE_SIZE))} of {number(total)}

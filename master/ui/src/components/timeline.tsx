@@ -66,6 +66,8 @@ export function Timeline({
   note?: string;
 }): VNode {
   const { path, query } = route();
+  // Only a narrow screen collapses it.
+  const [isOpen, setOpen] = useState(false);
   const comparing = path[0] === "changes";
   const [at, from] = [timeOf(query.at, samples), timeOf(query.from, samples) ?? start];
   const x = (time: number): number => Math.max(0, Math.min(100, (100 * (time - start)) / (end - start)));
@@ -73,7 +75,7 @@ export function Timeline({
   const outline = samples.map((it) => `H${x(it.time)}V${100 - (80 * it.tasks) / peak}`).join("");
   const [left, right] = [comparing ? x(from) : 0, x(at ?? end)].sort((a, b) => a - b);
   return (
-    <section class={`timeline ${query.at ? "past" : ""}`} aria-label="Timeline">
+    <section class={`timeline ${query.at ? "past" : ""} ${isOpen || comparing ? "" : "collapsed"}`} aria-label="Timeline">
       <div class="controls">
         <span class={`badge ${query.at ? "warn" : readOnly ? "info" : "good"}`}>
           {query.at ? "Viewing the past" : readOnly ? "End of journal" : "Live"}
@@ -100,6 +102,9 @@ export function Timeline({
             Changes since
           </a>
         )}
+        <button class="narrow" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+          Timeline
+        </button>
         <div class="end">
           <span class="legend">
             <i class="mark failure" /> Task failure <i class="mark loss" /> Agent lost <i class="mark failover" /> Failover

@@ -70,13 +70,14 @@ function Actions({ agent }: { agent: Agent }): VNode {
   return (
     <>
       {["DRAINED", "DEACTIVATED"].includes(agent.state) && (
-        <Action label="Reactivate" subject={agent.hostname} run={() => call("REACTIVATE_AGENT", { agent_id })}>
+        <Action needs="reactivate" label="Reactivate" subject={agent.hostname} run={() => call("REACTIVATE_AGENT", { agent_id })}>
           <p>Its resources are offered to frameworks again.</p>
         </Action>
       )}
       {!agent.state.startsWith("DRAIN") && (
         <Action
           danger
+          needs="drain"
           label="Drain"
           subject={agent.hostname}
           run={({ grace }) => call("DRAIN_AGENT", { agent_id, max_grace_period: grace ? { seconds: Number(grace) } : undefined })}

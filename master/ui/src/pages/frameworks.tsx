@@ -133,7 +133,13 @@ export function FrameworkPage({ id }: { id: string }): VNode {
           <div class="stack">
             <Header parent="frameworks" name={it.name || id} state={it.state}>
               {!it.removed && (
-                <Action danger label="Tear down" subject={it.name} run={() => call("TEARDOWN", { framework_id: { value: id } })}>
+                <Action
+                  danger
+                  needs="teardown"
+                  label="Tear down"
+                  subject={it.name}
+                  run={() => call("TEARDOWN", { framework_id: { value: id } })}
+                >
                   <p>All of its tasks are killed, and it cannot subscribe with this ID again. This cannot be undone.</p>
                 </Action>
               )}

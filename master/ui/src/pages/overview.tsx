@@ -1,9 +1,10 @@
-// The overview: allocation over time, quorum health and recent failures.
+// The overview: problems, allocation over time, quorum health and recent failures.
 import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
-import { StatusContext, useApi, useCluster } from "../api";
+import { type Result, StatusContext, useApi, useCluster } from "../api";
 import { Card, Header, Load, ResourceCards, Time } from "../components/basics";
 import { Chart } from "../components/chart";
+import { Problems } from "../components/problems";
 import { AGENT, type Column, FRAMEWORK, Rows, STATE } from "../components/table";
 import { TakeoverNotice } from "../components/takeover";
 import { UnhealthyAgents } from "../components/unhealthy";
@@ -35,8 +36,7 @@ const FAILURES: Column<Task>[] = [
   ["updated", "Time", (it) => <Time value={it.updated} />],
 ];
 
-function Quorum(): VNode {
-  const result = useApi<{ term: number; items: Member[] }>("quorum", {}, true);
+function Quorum({ result }: { result: Result<{ term: number; items: Member[] }> }): VNode {
   return (
     <Card
       name={route().query.at ? "Quorum now" : "Quorum"}
@@ -68,6 +68,7 @@ function Utilization({ samples }: { samples: Sample[] }): VNode {
 export function Overview({ samples, start, end }: { samples: Sample[]; start: number; end: number }): VNode {
   const status = useContext(StatusContext);
   const summary = useCluster<Summary>("summary");
+  const quorum = useApi<{ term: number; items: Member[] }>("quorum", {}, !status?.read_only);
   const failures = useCluster<Page<Task>>("tasks", { phase: "failed", sort: "-updated", limit: 6 });
   const points = (last: Summary): Sample[] =>
     [...samples.filter((it) => it.index <= last.index), { ...last, time: route().query.at ? last.time : Math.max(end, last.time) }].map(
@@ -92,11 +93,12 @@ export function Overview({ samples, start, end }: { samples: Sample[]; start: nu
             </a>
           </Header>
           <TakeoverNotice />
+          <Problems now={route().query.at ? it.time : end} members={quorum.data?.items ?? []} />
           <UnhealthyAgents />
           <ResourceCards {...it} />
           <div class="split">
             <Utilization samples={points(it)} />
-            {status && !status.read_only && <Quorum />}
+            {status && !status.read_only && <Quorum result={quorum} />}
           </div>
           <Card name="Recent failures" aside={<a href={link(["tasks"], { phase: "failed" })}>View all</a>}>
             <Load result={failures}>{({ items }) => <Rows columns={FAILURES} rows={items} empty="No failed tasks." />}</Load>

@@ -35,7 +35,7 @@ function Quota({ role }: { role?: Role }): VNode {
       quota_configs: [{ role: role?.role ?? form.role, guarantees: quantities(form.guarantees), limits: quantities(form.limits) }],
     });
   return (
-    <Action label={role ? "Quota" : "Set quota"} subject={role?.role ?? "new role"} run={run}>
+    <Action needs="quota" label={role ? "Quota" : "Set quota"} subject={role?.role ?? "new role"} run={run}>
       <p>
         Write amounts as <code>cpus:8;mem:4096</code>, with memory and disk in MB. Clear both fields to remove the quota.
       </p>
@@ -65,6 +65,7 @@ function actions(it: Role): VNode {
   return (
     <div class="end">
       <Action
+        needs="weight"
         label="Weight"
         subject={it.role}
         run={(form) => call("UPDATE_WEIGHTS", { weight_infos: [{ role: it.role, weight: Number(form.weight) }] })}

@@ -5,16 +5,24 @@ import { useCluster } from "../api";
 import { Empty, Header, Load } from "../components/basics";
 import { Browser, FileView } from "../components/files";
 import { link, type Params, route } from "../router";
-import type { Page, Sample, Task } from "../types";
+import type { Ability, Page, Sample, Task } from "../types";
 import { AgentPage, Agents } from "./agents";
+import { ApplicationPage, Applications } from "./applications";
+import { ComposePage } from "./compose";
+import { CreateJob, CreateService } from "./create";
+import { DeploymentPage } from "./deployment";
+import { Deployments } from "./deployments";
 import { FrameworkPage, Frameworks } from "./frameworks";
 import { Changes, Events } from "./history";
-import { JobPage, Jobs } from "./jobs";
+import { JobPage } from "./job";
+import { Jobs } from "./jobs";
 import { Overview } from "./overview";
+import { Queue } from "./queue";
 import { Maintenance, Offers, Reservations } from "./resources";
 import { Roles } from "./roles";
 import { Secrets } from "./secrets";
-import { ServicePage, Services } from "./services";
+import { ServicePage } from "./service";
+import { Services } from "./services";
 import { TaskPage, Tasks } from "./tasks";
 
 interface Period {
@@ -24,38 +32,55 @@ interface Period {
 }
 
 /** An icon is an SVG path on a 16 × 16 grid. */
-export const PAGES: { id: string; name: string; group?: string; icon: string; view: (period: Period) => VNode }[] = [
+export const PAGES: { id: string; name: string; group?: string; needs?: Ability; icon: string; view: (period: Period) => VNode }[] = [
   {
     id: "",
     name: "Overview",
-    group: "Cluster",
+    group: "Workloads",
     icon: "M2 2h5v7H2zM10 2h4v3h-4zM10 8h4v6h-4zM2 12h5v2H2z",
     view: (it) => <Overview {...it} />,
   },
+  { id: "applications", name: "Applications", icon: "M2 2h5v5H2zM9 2h5v5H9zM2 9h5v5H2zM9 9h5v5H9z", view: () => <Applications /> },
   {
     id: "services",
     name: "Services",
     icon: "M8 1.5l6 3.3v6.4l-6 3.3-6-3.3V4.8zM2 4.8l6 3.2 6-3.2M8 8v6.5",
     view: () => <Services />,
   },
+  { id: "deployments", name: "Deployments", icon: "M8 11V2M4.5 5.5L8 2l3.5 3.5M2 10v4h12v-4", view: () => <Deployments /> },
   {
     id: "jobs",
     name: "Jobs",
     icon: "M8 4a5 5 0 100 10A5 5 0 008 4zM8 6.5V9h2M6 1.5h4",
     view: () => <Jobs />,
   },
+  { id: "queue", name: "Queue", icon: "M2 3.5h12M2 8h9M2 12.5h6", view: () => <Queue /> },
   { id: "secrets", name: "Secrets", icon: "M3 7h10v7H3zM5 7V5a3 3 0 016 0v2M8 10v1.5", view: () => <Secrets /> },
-  { id: "frameworks", name: "Frameworks", icon: "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3", view: () => <Frameworks /> },
+  {
+    id: "frameworks",
+    name: "Frameworks",
+    group: "Cluster",
+    icon: "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3",
+    view: () => <Frameworks />,
+  },
   { id: "tasks", name: "Tasks", icon: "M2 2h12v12H2zM5 6l2 2-2 2M9 10h2", view: () => <Tasks /> },
   { id: "agents", name: "Agents", icon: "M2 2h12v5H2zM2 9h12v5H2zM4.5 4.5h1M4.5 11.5h1", view: () => <Agents /> },
-  { id: "offers", name: "Offers", group: "Resources", icon: "M2 2h6l6 6-6 6-6-6zM5 5h.5", view: () => <Offers /> },
+  { id: "offers", name: "Offers", icon: "M2 2h6l6 6-6 6-6-6zM5 5h.5", view: () => <Offers /> },
   { id: "roles", name: "Roles", icon: "M2 2h6v3H2zM4 5v8h4M4 9h4M11 9h3M11 13h3", view: () => <Roles /> },
   { id: "reservations", name: "Reservations", icon: "M3 2h10v12l-5-3-5 3z", view: () => <Reservations /> },
-  { id: "maintenance", name: "Maintenance", icon: "M2 3h12v11H2zM2 7h12M5 1v3M11 1v3", view: () => <Maintenance /> },
-  { id: "audit", name: "Audit log", group: "History", icon: "M8 2a6 6 0 100 12A6 6 0 008 2zM8 5v3l2 2", view: () => <Events /> },
+  { id: "maintenance", name: "Maintenance", needs: "maintenance", icon: "M2 3h12v11H2zM2 7h12M5 1v3M11 1v3", view: () => <Maintenance /> },
+  {
+    id: "audit",
+    name: "Audit log",
+    group: "History",
+    needs: "audit",
+    icon: "M8 2a6 6 0 100 12A6 6 0 008 2zM8 5v3l2 2",
+    view: () => <Events />,
+  },
   {
     id: "changes",
     name: "Changes",
+    needs: "audit",
     icon: "M2 5h12l-3-3M14 11H2l3 3",
     view: ({ samples: [first] }) => (first ? <Changes first={first.index} /> : <Empty>Loading…</Empty>),
   },
@@ -87,6 +112,11 @@ export function CurrentPage(period: Period): VNode {
     return <AgentPage id={id} tasks={tasks} />;
   }
   if (section === "services" && id) return <ServicePage path={[id, ...rest]} />;
+  if (section === "applications" && id) return <ApplicationPage group={`/${[id, ...rest].join("/")}`} />;
+  if (section === "deployments" && id) return <DeploymentPage id={id} />;
+  if (section === "create" && id === "compose") return <ComposePage />;
+  if (section === "create" && id === "service") return <CreateService />;
+  if (section === "create" && id === "job") return <CreateJob />;
   if (section === "jobs" && id) return <JobPage name={id} />;
   if (section === "frameworks" && id) return <FrameworkPage id={id} />;
   if (section === "tasks" && rest[0]) return <TaskPage framework={id} task={rest[0]} />;

@@ -1,14 +1,15 @@
 // The table of secrets. The master never returns a value.
 import type { VNode } from "preact";
-import { request } from "../api";
-import { Action } from "../components/action";
+import { useMay } from "../components/action";
 import { Time } from "../components/basics";
 import { Field, paged, useWorkloads } from "../components/builtin";
+import { Change, type Request } from "../components/change";
 import { type Column, Table } from "../components/table";
 import { link } from "../router";
 
 interface Secret {
   name: string;
+  version: string;
   changedAt: string;
   services: string[];
   outdatedServices: string[];
@@ -16,27 +17,14 @@ interface Secret {
 }
 
 function path(name: string): string {
-  return `secrets/${encodeURIComponent(name)}`;
+  return `secrets/${encodeURIComponent(name.replace(/^\/+/, ""))}`;
 }
 
-function set(name: string, { value, force }: Record<string, string>): Promise<void> {
-  return request("PUT", `${path(name)}?force=${Boolean(force)}`, new Blob([value]));
+function set(name: string, value: string, ifVersion: string): Request {
+  return { method: "PUT", path: path(name), params: { ifVersion }, body: new Blob([value]) };
 }
 
-async function create(secrets: Secret[], form: Record<string, string>): Promise<void> {
-  const name = form.name.replace(/^\/+/, "");
-  if (secrets.some((it) => it.name === name)) throw new Error(`Secret “${name}” exists already.`);
-  await set(name, form);
-}
-
-function ValueField(): VNode {
-  return (
-    <label>
-      Value
-      <textarea name="value" rows={4} required autocomplete="off" autocapitalize="off" spellcheck={false} />
-    </label>
-  );
-}
+const VALUE = <Field name="value" label="Value" rows={4} required />;
 
 function users({ services, outdatedServices, jobs }: Secret): VNode[] {
   const ofServices = services.map((id) => (
@@ -53,34 +41,24 @@ function users({ services, outdatedServices, jobs }: Secret): VNode[] {
   return [...ofServices, ...ofJobs];
 }
 
-function actions({ name, services }: Secret): VNode {
-  return (
+function Actions({ secret: { name, version, services } }: { secret: Secret }): VNode | null {
+  return useMay()("define", name) ? (
     <div class="end">
-      <Action label="Change" subject={name} run={(form) => set(name, form)}>
-        <ValueField />
-        {services.length > 0 && (
-          <>
-            <p>A new value starts a rolling update of {services.join(", ")}.</p>
-            <label>
-              <span>
-                <input type="checkbox" name="force" /> Supersede their running deployments
-              </span>
-            </label>
-          </>
-        )}
-      </Action>
-      <Action label="Remove" subject={name} danger run={() => request("DELETE", path(name))}>
-        <p>All its values are deleted. A secret that is in use cannot be removed.</p>
-      </Action>
+      <Change label="Change" subject={name} fields={VALUE} build={({ value }) => set(name, value, version)}>
+        <p>The value is replaced{services.length > 0 && `, and ${services.join(", ")} get it in a rolling update`}.</p>
+      </Change>
+      <Change label="Remove" subject={name} danger build={() => ({ method: "DELETE", path: path(name), params: { ifVersion: version } })}>
+        <p>All its values are deleted.</p>
+      </Change>
     </div>
-  );
+  ) : null;
 }
 
 const COLUMNS: Column<Secret>[] = [
   ["name", "Secret", (it) => <span class="name">{it.name}</span>],
   ["changed", "Changed", (it) => <Time value={it.changedAt} />],
   ["users", "Used by", users, "wide"],
-  ["actions", "Actions", actions],
+  ["actions", "Actions", (it) => <Actions secret={it} />],
 ];
 
 export function Secrets(): VNode {
@@ -90,13 +68,21 @@ export function Secrets(): VNode {
     (it) => it.secrets,
     (it) => it.name,
   );
+  const may = useMay();
+  const fields = (
+    <>
+      <Field name="name" label="Name" placeholder="shop/password" required />
+      {VALUE}
+    </>
+  );
   return (
     <Table result={page} columns={COLUMNS} empty="No secrets.">
       <div class="end">
-        <Action label="Create" subject="secret" run={(form) => create(result.data?.secrets ?? [], form)}>
-          <Field name="name" label="Name" placeholder="shop/password" required />
-          <ValueField />
-        </Action>
+        {may("define", "") && (
+          <Change label="Create" subject="secret" fields={fields} build={({ name, value }) => set(name, value, "none")}>
+            <p>The value is encrypted and stored. No page or API shows it again.</p>
+          </Change>
+        )}
       </div>
     </Table>
   );

@@ -2,24 +2,16 @@
 import type { VNode } from "preact";
 import { useContext, useEffect, useState } from "preact/hooks";
 import { post, StatusContext, useApi, useCluster } from "../api";
-import { Action } from "../components/action";
+import { Action, useMay } from "../components/action";
 import { Badge, Card, Chips, Empty, Header, Load, Properties, Tabs, Time } from "../components/basics";
 import { Chart } from "../components/chart";
 import { Browser, FileView } from "../components/files";
-import {
-  AGENT,
-  agentLink,
-  ALLOCATION,
-  Choice,
-  ClusterTable,
-  type Column,
-  FRAMEWORK,
-  frameworkLink,
-  ROLE,
-} from "../components/table";
+import { AGENT, agentLink, ALLOCATION, Choice, ClusterTable, type Column, FRAMEWORK, frameworkLink, ROLE } from "../components/table";
+import { cpuSeconds, type Statistics } from "../components/usage";
 import { duration, megabytes, named, number, sentence, shortIds, title } from "../format";
 import { here, link, type Params, route } from "../router";
 import type { Task } from "../types";
+import { ownerOf, serviceLink } from "../workloads";
 import { Events } from "./history";
 
 interface Detail {
@@ -32,13 +24,6 @@ interface Story {
   ending: string;
   before?: { offers: number; declined: number };
   steps: { index?: number; time: string; after_ms?: number; what: string; principal?: string }[];
-}
-
-interface Statistics {
-  timestamp: number;
-  cpus_user_time_secs?: number;
-  cpus_system_time_secs?: number;
-  mem_rss_bytes?: number;
 }
 
 export const TASK: Column<Task> = [
@@ -120,8 +105,9 @@ function Usage({ owner, task }: { owner: Params; task: Task }): VNode {
     const sample = result.data?.[0]?.statistics;
     if (sample) setSamples((old) => [...old.slice(-300).filter((it) => it.timestamp < sample.timestamp), sample]);
   }, [result.data]);
-  const seconds = (it: Statistics): number => (it.cpus_user_time_secs ?? 0) + (it.cpus_system_time_secs ?? 0);
-  const rates = samples.slice(1).map((it, i) => Math.max(0, seconds(it) - seconds(samples[i])) / (it.timestamp - samples[i].timestamp));
+  const rates = samples
+    .slice(1)
+    .map((it, i) => Math.max(0, cpuSeconds(it) - cpuSeconds(samples[i])) / (it.timestamp - samples[i].timestamp));
   const charts = [
     { name: "cpus", label: "CPU", values: [...rates, ...rates.slice(-1)], format: number, max: task.cpus },
     { name: "mem", label: "Memory", values: samples.map((it) => (it.mem_rss_bytes ?? 0) / 2 ** 20), format: megabytes, max: task.mem },
@@ -174,13 +160,14 @@ function TaskView(detail: Detail): VNode {
   const { at } = route().query;
   const readOnly = useContext(StatusContext)?.read_only;
   const id = { framework_id: task.framework_id, task_id: task.task_id };
+  const [may, { service, job }] = [useMay(), ownerOf(task.task_id)];
   const owner = { ...id, launched: task.launched, at };
   const files = (view: VNode): VNode => (readOnly ? <Empty>A journal copy has no sandbox files.</Empty> : view);
   const summary = (
     <div class="stack">
       {task.state === "TASK_RUNNING" && !at && !readOnly && <Usage owner={owner} task={task} />}
       <div class="split">
-        <Why key={at ? "past" : displayState(task)} task={task} />
+        {may("audit") && <Why key={at ? "past" : displayState(task)} task={task} />}
         <Statuses {...detail} />
       </div>
     </div>
@@ -188,7 +175,7 @@ function TaskView(detail: Detail): VNode {
   return (
     <div class="stack">
       <Header parent="tasks" name={task.name || task.task_id} state={displayState(task)}>
-        {["active", "unreachable"].includes(task.phase) && (
+        {["active", "unreachable"].includes(task.phase) && may("teardown", service ?? job) && (
           <Action danger label="Kill task" subject={task.task_id} run={() => post("kill", id)}>
             <p>The task is terminated after its grace period. Its framework may launch a replacement.</p>
           </Action>
@@ -208,6 +195,8 @@ function TaskView(detail: Detail): VNode {
       <Properties
         items={{
           ID: <code>{task.task_id}</code>,
+          Service: service && <a href={serviceLink(service)}>{service}</a>,
+          Job: job && <a href={link(["jobs", job])}>{job}</a>,
           Framework: frameworkLink(task),
           Agent: agentLink(task),
           Role: task.role,
@@ -227,7 +216,7 @@ function TaskView(detail: Detail): VNode {
           ["stdout", "stdout", files(<FileView owner={owner} path="stdout" />)],
           ["stderr", "stderr", files(<FileView owner={owner} path="stderr" />)],
           ["sandbox", "Sandbox", files(<Browser owner={owner} />)],
-          ["events", "Events", <Events filter={{ task: task.task_id, framework: task.framework_id }} />],
+          ["events", "Events", may("audit") && <Events filter={{ task: task.task_id, framework: task.framework_id }} />],
           [
             "info",
             "Metadata",

@@ -1,0 +1,134 @@
+// Changes of services, jobs and secrets: each is planned with a dry run, and then confirmed.
+import type { ComponentChildren, VNode } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { ApiError, request } from "../api";
+import { sentence } from "../format";
+import { encode, type Params } from "../router";
+import { Dialog, type Form, Opener, values } from "./action";
+import { type Plan, PlanView } from "./plan";
+
+/** A request of the typed API. Its `ifVersion` names what the user saw. */
+export interface Request {
+  method: string;
+  path: string;
+  params?: Params;
+  body?: object;
+}
+
+/** A request whose dry run has succeeded. */
+export interface Planned<P = Plan> {
+  request: Request;
+  plan: P;
+  /** Whether it overrides the lock of a running deployment. */
+  supersedes: boolean;
+}
+
+export interface Started {
+  deploymentId?: string;
+  run?: number;
+}
+
+function send<T>({ method, path, params, body }: Request, extra: Params): Promise<T | undefined> {
+  return request(method, `${path}${encode({ ...params, ...extra })}`, body);
+}
+
+/** Makes a dry run. It forces the request only if a deployment is in the way, which the plan then says. */
+export async function prepare<P = Plan>(request: Request): Promise<Planned<P>> {
+  const attempt = async (supersedes: boolean): Promise<Planned<P>> => {
+    const plan = await send<P>(request, { dryRun: "true", force: supersedes ? "true" : null });
+    return { request, plan: plan ?? ({} as P), supersedes };
+  };
+  return attempt(false).catch((error) => (error instanceof ApiError && error.isLocked ? attempt(true) : Promise.reject(error)));
+}
+
+export async function apply({ request, supersedes }: Planned<unknown>, extra: Params = {}): Promise<Started> {
+  return (await send<Started>(request, { ...extra, force: supersedes ? "true" : null })) ?? {};
+}
+
+/** Tracks one asynchronous step at a time, with its error. */
+export function useAttempt(): { busy?: boolean; error?: Error; attempt: (step: () => Promise<unknown>) => void } {
+  const [state, setState] = useState<{ busy?: boolean; error?: Error }>({});
+  const attempt = (step: () => Promise<unknown>): void => {
+    setState({ busy: true });
+    step().then(
+      () => setState({}),
+      (error: Error) => setState({ error }),
+    );
+  };
+  return { ...state, attempt };
+}
+
+export function Failure({ error }: { error?: Error }): VNode | null {
+  return error ? (
+    <p class="notice bad lines" role="alert">
+      {error instanceof ApiError && error.status === 412 && <b>Nothing was changed. </b>}
+      {sentence(error.message)}
+    </p>
+  ) : null;
+}
+
+export function Superseding({ planned }: { planned: Planned<unknown> }): VNode | null {
+  return planned.supersedes ? <p class="notice warn">A deployment is running. This change supersedes it.</p> : null;
+}
+
+interface Props {
+  label: string;
+  subject: string;
+  danger?: boolean;
+  /** The inputs of a first step. Without them, the dialog opens with the plan. */
+  fields?: ComponentChildren;
+  build: (form: Form) => Request;
+  done?: (started: Started, form: Form) => void;
+  /** Describes the effect, beside the plan. */
+  children?: ComponentChildren;
+}
+
+/** A button for a change. It is hidden in the past and for a journal copy. */
+export function Change(props: Props): VNode | null {
+  return <Opener {...props} dialog={(close) => <Steps {...props} close={close} />} />;
+}
+
+function Steps({ label, subject, danger, fields, build, done, children, close }: Props & { close: () => void }): VNode {
+  const [step, setStep] = useState<{ planned: Planned; form: Form }>();
+  const { busy, error, attempt } = useAttempt();
+  const review = (form: Form): void => attempt(async () => setStep({ planned: await prepare(build(form)), form }));
+  useEffect(() => (fields ? undefined : review({})), []);
+  const submit = (form: HTMLFormElement): void => {
+    if (!step) return review(values(form));
+    attempt(async () => {
+      const started = await apply(step.planned);
+      close();
+      done?.(started, step.form);
+    });
+  };
+  return (
+    <Dialog label={label} subject={subject} close={close} submit={submit}>
+      {fields && (
+        <div class="stack" hidden={!!step}>
+          {fields}
+        </div>
+      )}
+      {step && (
+        <>
+          {children}
+          <PlanView plan={step.planned.plan} />
+          <Superseding planned={step.planned} />
+        </>
+      )}
+      <Failure error={error} />
+      <div class="end">
+        <button type="button" onClick={close}>
+          Cancel
+        </button>
+        {step && fields && (
+          <button type="button" onClick={() => attempt(async () => setStep(undefined))}>
+            Back
+          </button>
+        )}
+        <button class={danger && step ? "primary danger" : "primary"} disabled={busy}>
+          {step ? "Confirm" : "Review"}
+        </button>
+      </div>
+    </Dialog>
+  );
+}

@@ -1,0 +1,178 @@
+// Applications: the groups of services, such as Compose projects, with their jobs.
+import type { VNode } from "preact";
+import { ActionLink, useIsLive, useMay } from "../components/action";
+import { Badge, Card, Empty, Header, Load, Tabs, Time } from "../components/basics";
+import { paged, useWorkloads } from "../components/builtin";
+import { Traffic } from "../components/ingress";
+import { Logs } from "../components/logs";
+import { addresses } from "../components/reach";
+import { type Column, Rows, Table } from "../components/table";
+import { Terminal } from "../components/terminal";
+import { Usage } from "../components/usage";
+import { link } from "../router";
+import type { JobSummary } from "../types";
+import { applicationLink, type Deployment, groupOf, plural, type Service, type Summary, taskPrefix } from "../workloads";
+import { DEPLOYMENT_COLUMNS } from "./deployments";
+import { Events } from "./history";
+import { JOB_COLUMNS } from "./jobs";
+import { SERVICE_COLUMNS, Serving, states } from "./services";
+
+/** Each costs a request per poll. */
+const ADDRESSES_MAX = 20;
+const DEPLOYMENTS_MAX = 50;
+
+interface Application {
+  group: string;
+  services: Summary[];
+}
+
+/** Returns the worst of the services' states, and of their deployments'. */
+function statesOf(services: Summary[]): string[] {
+  const all = services.flatMap(states);
+  const kinds = [
+    ["down", "degraded", "starting", "healthy", "removing", "suspended", "completed"],
+    ["update_failing", "update_failed", "canary", "deploying"],
+  ];
+  const worst = kinds.flatMap((kind) => kind.find((it) => all.includes(it)) ?? []);
+  return worst.map((it) => (it === "down" && services.some((service) => service.serving) ? "service_down" : it));
+}
+
+function Total({ services }: { services: Summary[] }): VNode {
+  const counted = services.filter((it) => !it.step);
+  const sum = (count: (it: Summary) => number): number => counted.reduce((sum, it) => sum + count(it), 0);
+  // One service's surplus must not hide what another lacks.
+  return <Serving serving={sum((it) => Math.min(it.serving, it.desired))} desired={sum((it) => it.desired - it.completed)} />;
+}
+
+const COLUMNS: Column<Application>[] = [
+  [
+    "group",
+    "Application",
+    (it) => (
+      <a class="name" href={applicationLink(it.group)}>
+        {it.group}
+      </a>
+    ),
+  ],
+  [
+    "state",
+    "State",
+    (it) => (
+      <span class="chips">
+        {statesOf(it.services).map((state) => (
+          <Badge key={state} state={state} />
+        ))}
+      </span>
+    ),
+  ],
+  ["serving", "Instances", (it) => <Total services={it.services} />],
+  [
+    "changed",
+    "Changed",
+    (it) => (
+      <Time
+        value={
+          it.services
+            .map(({ version }) => version)
+            .sort()
+            .at(-1) ?? 0
+        }
+      />
+    ),
+  ],
+  ["services", "Services", (it) => it.services.map(({ id }) => id.slice(it.group.length + 1)).join(", "), "wide"],
+];
+
+export function Applications(): VNode {
+  const [result, may] = [useWorkloads<{ services: Summary[] }>("services"), useMay()];
+  const list = ({ services }: { services: Summary[] }): Application[] => {
+    const groups = new Map<string, Summary[]>();
+    for (const it of services) groups.set(groupOf(it.id), [...(groups.get(groupOf(it.id)) ?? []), it]);
+    return [...groups].filter(([group]) => group).map(([group, services]) => ({ group, services }));
+  };
+  const empty = "No applications. An application is a Compose project, or a group such as /shop with the service /shop/web.";
+  return (
+    <Table result={paged(result, list, (it) => it.group)} columns={COLUMNS} empty={empty} isList>
+      <div class="end">{may("define", "") && <ActionLink href={link(["create", "compose"])}>Deploy a Compose file</ActionLink>}</div>
+    </Table>
+  );
+}
+
+function Addresses({ id }: { id: string }): VNode {
+  const { data } = useWorkloads<Service>("services", ...id.split("/").filter(Boolean));
+  return <>{data && addresses(data)}</>;
+}
+
+function Overview({ group, services }: Application): VNode {
+  const prefix = `${group.slice(1).replaceAll("/", ".")}.`;
+  const jobs = useWorkloads<{ jobs: JobSummary[] }>("jobs").data?.jobs.filter((it) => it.name.startsWith(prefix)) ?? [];
+  const [isLive, ids] = [useIsLive(), services.map((it) => it.id)];
+  const reach: Column<Summary> = [
+    "reach",
+    "Reach it at",
+    (it) => ids.indexOf(it.id) < ADDRESSES_MAX && <Addresses key={it.id} id={it.id} />,
+  ];
+  return (
+    <div class="stack">
+      <Card name="Services">
+        <Rows columns={SERVICE_COLUMNS.with(3, reach)} rows={services} empty="No services." isList />
+      </Card>
+      {isLive && <Traffic services={ids} />}
+      {isLive && <Usage prefix={`${taskPrefix(group)}_`} services={ids} />}
+      {jobs.length > 0 && (
+        <Card name="Jobs">
+          <Rows columns={JOB_COLUMNS} rows={jobs} empty="" isList />
+        </Card>
+      )}
+    </div>
+  );
+}
+
+function History({ group }: { group: string }): VNode {
+  const isOwn = ({ actions }: Deployment): boolean => actions.some((it) => groupOf(it.service) === group);
+  return (
+    <Card name="Deployments">
+      <Load result={useWorkloads<{ deployments: Deployment[] }>("deployments")}>
+        {(it) => (
+          <Rows columns={DEPLOYMENT_COLUMNS} rows={it.deployments.filter(isOwn).slice(0, DEPLOYMENTS_MAX)} empty="No deployments." isList />
+        )}
+      </Load>
+    </Card>
+  );
+}
+
+function View({ group, services }: Application): VNode {
+  const [may, isLive] = [useMay(), useIsLive()];
+  const scope = { prefix: `${taskPrefix(group)}_`, services: services.map((it) => it.id) };
+  const [name, namespace, deeper] = group.split("/").filter(Boolean).reverse();
+  return (
+    <div class="stack">
+      <Header parent="applications" name={group} state={statesOf(services)}>
+        <span class="muted">{plural(services.length, "service")}</span>
+        {may("define", group) && !deeper && (
+          <ActionLink href={link(["create", "compose"], { name, namespace })}>Update from a Compose file</ActionLink>
+        )}
+      </Header>
+      <Tabs
+        tabs={[
+          ["", "Overview", <Overview group={group} services={services} />],
+          ["logs", "Logs", <Logs {...scope} />],
+          ["terminal", "Terminal", isLive && may("define", group) && <Terminal {...scope} />],
+          ["deployments", "Deployments", <History group={group} />],
+          ["events", "Events", may("audit") && <Events filter={{ service: group }} />],
+        ]}
+      />
+    </div>
+  );
+}
+
+export function ApplicationPage({ group }: { group: string }): VNode {
+  return (
+    <Load result={useWorkloads<{ services: Summary[] }>("services")}>
+      {({ services: all }) => {
+        const services = all.filter((it) => groupOf(it.id) === group);
+        return services.length ? <View group={group} services={services} /> : <Empty>The group {group} has no services.</Empty>;
+      }}
+    </Load>
+  );
+}

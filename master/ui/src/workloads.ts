@@ -1,0 +1,201 @@
+// The responses of the typed API about services and deployments, and what the pages derive from them.
+import { link, type Params } from "./router";
+
+export interface Summary {
+  id: string;
+  kind: "app" | "pod";
+  state: string;
+  perAgent: boolean;
+  stateful: boolean;
+  desired: number;
+  serving: number;
+  updated: number;
+  /** The instances that exited with 0, and stay stopped. `desired` includes them. */
+  completed: number;
+  /** Whether it runs once in each deployment, and serves nothing. */
+  step: boolean;
+  /** Whether its deployment has not reached it yet. */
+  queued: boolean;
+  unhealthy: number;
+  waiting: number;
+  reason: string | null;
+  updateFailure: string | null;
+  deployment: string | null;
+  version: string;
+  role: string;
+  image: string | null;
+  lastFailure: { taskId: string; message: string; host: string; timestamp: string; version: string } | null;
+}
+
+export interface Instance {
+  id: string;
+  state: string;
+  agentId: string;
+  host: string;
+  ports: number[];
+  version: string;
+  outdated: boolean;
+  launchedAt: string;
+  tasks: { id: string; name: string; cause: string | null }[];
+}
+
+export interface FieldChange {
+  path: string;
+  from: unknown;
+  to: unknown;
+}
+
+export interface Version {
+  version: string;
+  author: string | null;
+  restarted: boolean;
+  changes: FieldChange[] | null;
+}
+
+export interface Deployment {
+  id: string;
+  version: string;
+  author: string | null;
+  state: string;
+  cause: string | null;
+  successor: string | null;
+  rollbackOf: string | null;
+  endedAt: string | null;
+  currentStep: number;
+  totalSteps: number;
+  actions: { service: string; action: string }[];
+}
+
+export interface Container {
+  command?: { shell?: string; exec?: { program: string; arguments?: string[] }; entrypoint?: string[] };
+  image?: { name: string };
+  resources?: { cpus?: number; mem?: number };
+  ports?: { name?: string; container?: number; service?: number }[];
+}
+
+export interface Template {
+  containers: Container[];
+  volumes?: object[];
+  routes?: { host: string; path?: string }[];
+  network?: string | { cluster?: { published?: { port: number; target: number; protocol?: string; loopback?: boolean }[] } };
+}
+
+/** What services and jobs share, for their editor. */
+export interface Editable {
+  spec: object;
+  definition: object;
+  hasDocument: boolean;
+  mayChange: boolean;
+}
+
+export interface Service extends Summary, Editable {
+  frameworkId: string;
+  address: string | null;
+  template: Template;
+  instances: Instance[];
+  versions: Version[];
+  deployments: Deployment[];
+}
+
+/** How long a task's failure counts as a problem of a service that serves again. */
+const RECENT_MS = 300_000;
+
+const segments = (id: string): string[] => id.split("/").filter(Boolean);
+
+export function serviceLink(id: string, params: Params = {}): string {
+  return link(["services", ...segments(id)], params);
+}
+
+export function applicationLink(group: string, params: Params = {}): string {
+  return link(["applications", ...segments(group)], params);
+}
+
+/** Returns the group that directly contains a service, which is empty for the root. */
+export function groupOf(id: string): string {
+  return id.slice(0, id.lastIndexOf("/"));
+}
+
+/** Returns what the ids of a service's tasks start with, or with a group, those of all its services. */
+export function taskPrefix(id: string): string {
+  return segments(id).join("_");
+}
+
+/** Returns the service or job that a task of the built-in scheduler belongs to. */
+export function ownerOf(taskId: string): { service?: string; job?: string } {
+  const service = /^(.+)\.instance-[0-9a-f-]{36}(\.|$)/.exec(taskId)?.[1];
+  return { service: service && `/${service.replaceAll("_", "/")}`, job: /^ct[:~]\d+[:~]\d+[:~]([^:~]+)[:~]/.exec(taskId)?.[1] };
+}
+
+/** Shortens the id of an instance or of its task, such as `web-3f2a91`. */
+export function shortName(id: string): string {
+  const [, service, uuid, container] = /^(?:.*_)?(.+)\.instance-([0-9a-f-]{36})(?:\.([a-z][\w-]*))?/.exec(id) ?? [];
+  return service ? `${service}-${uuid.slice(-6)}${container ? `/${container}` : ""}` : id;
+}
+
+export function plural(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? "" : "s"}`;
+}
+
+export function commandOf({ command }: Container): string {
+  return (
+    command?.shell ?? (command?.exec ? [command.exec.program, ...(command.exec.arguments ?? [])] : (command?.entrypoint ?? [])).join(" ")
+  );
+}
+
+/** Returns whether tasks of the definition that is being deployed have failed. */
+export function isFailing({ deployment, lastFailure, version }: Summary): boolean {
+  return !!deployment && !!lastFailure && lastFailure.version >= version;
+}
+
+/** Names how a service serves. Unlike its `state`, this does not hide an outage behind a deployment. */
+export function health(service: Summary): string {
+  const { state, desired, serving, deployment, reason, unhealthy } = service;
+  if (state === "removing" || state === "completed") return state;
+  if (service.step)
+    return state === "failed" || isFailing(service) ? "failed" : !deployment ? "idle" : service.queued ? "waiting" : "running";
+  if (state === "suspended") return state;
+  if (serving + service.completed >= desired) return desired ? "healthy" : "suspended";
+  if (serving > 0) return "degraded";
+  return service.queued || (deployment && !reason && !unhealthy && !isFailing(service)) ? "starting" : "down";
+}
+
+/** Explains why a service is not as it should be. */
+export function explanation(service: Summary): string | null {
+  const { reason, unhealthy, lastFailure, deployment, desired, updated } = service;
+  if (isFailing(service) && !service.waiting) return `new instances fail: ${lastFailure?.message}`;
+  if (reason?.startsWith("backing off") && lastFailure) return `${lastFailure.message}; ${reason}`;
+  if (reason) return reason;
+  if (unhealthy) return `the health check fails for ${plural(unhealthy, "instance")}`;
+  return deployment && !service.step && updated < desired ? "new instances have not become healthy yet" : null;
+}
+
+/** Rates what a service needs attention for, if anything. */
+export function problem(service: Summary, now: number): { state: string; detail: string | null } | undefined {
+  const [own, detail, { lastFailure, deployment, waiting }] = [health(service), explanation(service), service];
+  if (own === "removing" || own === "suspended") return;
+  if (own === "down") return { state: own, detail };
+  if (service.updateFailure) return { state: "update_failed", detail };
+  if (isFailing(service)) return { state: "update_failing", detail };
+  if (service.state === "canary") return { state: "canary", detail };
+  if (own === "degraded" && (!deployment || waiting || service.unhealthy)) return { state: own, detail };
+  if (deployment && waiting) return { state: "update_waiting", detail };
+  if (own !== "completed" && lastFailure && lastFailure.version >= service.version && now - Date.parse(lastFailure.timestamp) < RECENT_MS)
+    return { state: "restarted", detail: lastFailure.message };
+}
+
+/** Finds the deployment that explains the present state of a service. The list has the newest first. */
+export function relevantDeployment(service: Summary, deployments: Deployment[]): Deployment | undefined {
+  const running = deployments.find((it) => it.id === service.deployment);
+  if (running) return deployments.find((it) => it.id === running.rollbackOf) ?? running;
+  if (service.updateFailure) return deployments.find((it) => it.state === "failed" && it.actions.some((it) => it.service === service.id));
+}
+
+const VERBS: Record<string, string> = { start: "Creation", scale: "Scaling", restart: "Update", stop: "Removal" };
+
+/** Names a deployment, such as `Update of /shop/web`. */
+export function deploymentName({ actions, rollbackOf }: Deployment): string {
+  const [services, kinds] = [[...new Set(actions.map((it) => it.service))], new Set(actions.map((it) => it.action))];
+  const verb = rollbackOf ? "Rollback" : (kinds.size === 1 && VERBS[actions[0].action]) || "Update";
+  if (!services.length) return "Change without effect";
+  return `${verb} of ${services.length > 2 ? `${services[0]} and ${services.length - 1} more` : services.join(" and ")}`;
+}

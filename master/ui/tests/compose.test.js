@@ -1,0 +1,89 @@
+// Deploys pasted Compose files. The cluster has no agent, so no image is needed.
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { after, before, test } from "node:test";
+import { Cluster } from "./cluster.js";
+import { DESKTOP, launch, visit } from "./page.js";
+
+const FILE = `services:
+  web:
+    image: shop:\${TAG}
+    secrets: [password]
+    configs: [{source: settings, target: /etc/shop.conf}]
+  cache:
+    image: cache
+secrets: {password: {environment: PASSWORD}}
+configs: {settings: {content: "workers = 4"}}
+`;
+const cluster = new Cluster();
+let browser;
+
+const read = async (path) => (await cluster.fetch(`/api/workloads/${path}`)).json();
+
+async function post(query, body, user) {
+  const response = await cluster.fetch(`/api/workloads/compose?${query}`, {
+    method: "POST",
+    body: JSON.stringify({ name: "shop", ...body }),
+    user,
+  });
+  return { status: response.status, text: await response.text() };
+}
+
+before(async () => {
+  browser = await launch();
+  process.env.OF_THE_MASTER = "private-value";
+  await cluster.start(1, ["--cluster-network"]);
+});
+
+after(async () => {
+  await cluster.stop();
+  await browser?.close();
+});
+
+test("a pasted file is planned, and then deployed with its secret and its config", async () => {
+  const problems = [];
+  const { page, see, follow, review, confirm, checkLayout } = await visit(browser, "ops", DESKTOP, problems);
+  await page.goto(`http://${cluster.masters[0]}/#/applications`);
+  await follow("Deploy a Compose file");
+  await review({ file: FILE.replace("image: cache", "imaeg: cache"), name: "shop", variables: "TAG=1\nPASSWORD=hunter2" });
+  await see(/:7: .*imaeg/);
+  await review({ file: FILE });
+  await see("/shop/cache", ".plan");
+  await checkLayout("compose");
+  assert.deepEqual([(await read("services")).services, (await read("secrets")).secrets], [[], []]);
+  await confirm();
+  await see("/shop", "h1");
+  const [{ image, mounts }] = (await read("services/shop/web")).template.containers;
+  assert.deepEqual([image.name, mounts.map((it) => it.path)], ["shop:1", ["/etc/shop.conf", "/run/secrets/password"]]);
+  assert.deepEqual((await read("secrets")).secrets[0].services, ["/shop/web"]);
+  assert.deepEqual(problems, []);
+});
+
+test("a plan is not applied once the project has changed", async () => {
+  const body = { file: "services: {web: {image: 'shop:2'}}", removeOrphans: true };
+  const { version } = JSON.parse((await post("dryRun=true&force=true", body)).text);
+  await cluster.fetch("/api/workloads/services/shop/cache/scale?force=true", { method: "POST", body: '{"instances": 2}' });
+  assert.equal((await post(`force=true&ifVersion=${version}`, body)).status, 412);
+  assert.equal((await post("force=true&dry_run=true", body)).status, 400);
+  assert.equal((await post("force=true", body, "viewer")).status, 403);
+  assert.equal((await read("services/shop/web")).image, "shop:1");
+});
+
+test("a pasted file cannot use the master's files or environment", async () => {
+  const path = `${cluster.dir}/private.yaml`;
+  writeFileSync(path, "services: {web: {image: private-value}}");
+  for (const file of [
+    `include: [${path}]`,
+    `services: {web: {extends: {file: ${path}, service: web}}}`,
+    `services: {web: {image: a, env_file: ${path}}}`,
+    `services: {web: {image: a, label_file: ${path}}}`,
+    `{services: {web: {image: a, secrets: [s]}}, secrets: {s: {file: ${path}}}}`,
+    `{services: {web: {image: a, configs: [c]}}, configs: {c: {file: ${path}}}}`,
+    "services: {web: {image: a, volumes: ['./data:/data']}}",
+    "services: {web: {build: .}}",
+    'services: {web: {image: "${OF_THE_MASTER:?}"}}',
+  ]) {
+    const { status, text } = await post("dryRun=true&force=true", { file });
+    assert(status === 400 && !text.includes("private-value"), `${file}: ${status} ${text}`);
+  }
+});

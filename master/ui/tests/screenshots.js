@@ -1,0 +1,118 @@
+// Fills a cluster with an application, a broken release and jobs, and saves every page of them to the directory in the argument.
+import { mkdirSync } from "node:fs";
+import { Cluster, until } from "./cluster.js";
+import { DESKTOP, launch, PHONE, visit } from "./page.js";
+
+const directory = process.argv[2];
+const [cluster, browser, problems] = [new Cluster(), await launch(), []];
+const idle = `while [ -d ${cluster.dir} ]; do sleep 1; done`;
+const read = async (path) => (await cluster.fetch(`/api/workloads/${path}`)).json();
+const send = (method, path, body) =>
+  until(async () => (await cluster.fetch(`/api/workloads/${path}`, { method, body: JSON.stringify(body) })).ok);
+const template = (shell, more) => ({ containers: [{ command: { shell }, resources: { cpus: 0.25, mem: 256 }, ...more }] });
+const service = (id, instances, shell, more) => ({ id, instances, template: template(shell, { ports: [{ name: "http" }], ...more }) });
+const settled = () => until(async () => (await read("deployments")).deployments.every((it) => it.state !== "running"));
+
+function web(host) {
+  const check = `[ $DATABASE_HOST = db ] || { sleep 1; echo "error: cannot resolve host $DATABASE_HOST" >&2; exit 1; }`;
+  const shell = `echo "shop 1.4 is starting"; ${check}; printf '\\033[32mlistening\\033[0m on %s\\n' $PORT; ${idle}`;
+  const update = { deadline: 10, autoRollback: true, minimumReady: 2, maximumSurge: 0.34, withdrawal: 0 };
+  return { ...service("/shop/web", 3, shell, { environment: { DATABASE_HOST: host } }), update };
+}
+
+async function populate() {
+  await cluster.start();
+  for (const name of ["node-1", "node-2"]) await cluster.addAgent(name, "cpus:4;mem:8192;disk:20000;ports:[31000-31099]", "rack:a");
+  const db = service("/shop/db", 1, `echo ready for connections; ${idle}`);
+  db.template.volumes = [{ name: "data", size: 1024 }];
+  await send("PUT", "services", {
+    services: [web("db"), db, service("/shop/worker", 2, `echo waiting for orders; ${idle}`), service("/blog/site", 1, idle)],
+  });
+  await settled();
+  await send("PUT", "services", { services: [web("db-new")] });
+  const resize = template(
+    'echo "resizing batch $MESOLITH_JOB_INDEX of $DAY"; [ $MESOLITH_JOB_INDEX != 2 ] || { echo "corrupt image" >&2; exit 3; }',
+  );
+  const jobs = [
+    { name: "shop.backup", schedule: { expression: "30 2 * * *" }, template: template("sleep 2; echo saved") },
+    { name: "shop.report", parents: ["shop.backup"], template: template("sleep 1") },
+    { name: "resize", count: 4, retries: 1, retryDelay: 1, parameters: { DAY: "monday" }, template: resize },
+    { name: "train", timeLimit: 3600, concurrentRuns: 3, template: template(idle, { resources: { cpus: 3, mem: 512 } }) },
+  ];
+  await send("PUT", "jobs", { jobs });
+  await send("PUT", "secrets/shop/password", "value");
+  for (const name of ["shop.backup", "resize"]) await send("POST", `jobs/${name}/start`);
+  await settled();
+  for (let i = 0; i < 3; i++) await send("POST", "jobs/train/start");
+  return (await read("deployments")).deployments.find((it) => it.state === "failed").id;
+}
+
+async function capture(suffix, viewport, colorScheme, deployment) {
+  const { page, see, button, review } = await visit(browser, "ops", viewport, problems);
+  await page.emulateMedia({ colorScheme });
+  const views = {
+    overview: ["/", () => see("Needs attention")],
+    deployment: [`/deployments/${deployment}`, () => see("cannot resolve", "pre")],
+    moment: [
+      `/deployments/${deployment}`,
+      () =>
+        page
+          .locator(".steps .bad > a")
+          .first()
+          .click()
+          .then(() => see("At the selected")),
+    ],
+    applications: ["/applications"],
+    application: ["/applications/shop", () => page.getByRole("img", { name: "Memory over time" }).waitFor()],
+    logs: ["/applications/shop?tab=logs", () => see("listening", "pre")],
+    terminal: [
+      "/services/shop/web?tab=terminal",
+      () =>
+        button("Open a shell")
+          .click()
+          .then(() => see("kills the shell"))
+          .then(() => page.keyboard.type("ls --color -l /\n"))
+          .then(() => see("usr", "pre")),
+    ],
+    services: ["/services"],
+    service: ["/services/shop/web"],
+    versions: ["/services/shop/web?tab=versions"],
+    editor: ["/services/shop/web?edit=1", () => button("Review").waitFor()],
+    plan: [
+      "/services/shop/worker",
+      () =>
+        button("Scale")
+          .click()
+          .then(() => review({ instances: "40" }))
+          .then(() => button("Confirm").waitFor()),
+    ],
+    remove: ["/services/shop/db", () => button("Remove").click()],
+    create: ["/create/service"],
+    compose: ["/create/compose"],
+    deployments: ["/deployments"],
+    jobs: ["/jobs"],
+    job: ["/jobs/resize"],
+    queue: ["/queue"],
+    secrets: ["/secrets"],
+  };
+  for (const [name, [hash, prepare]] of Object.entries(views)) {
+    await page.goto(`http://${cluster.masters[0]}/#${hash}`);
+    await prepare?.().catch((error) => problems.push(`${name}: ${error.message}`));
+    await page.locator("main").getByText("Loading…").first().waitFor({ state: "detached" });
+    await page.evaluate("scrollTo(0, 0)");
+    await page.screenshot({ path: `${directory}/${name}${suffix}.png`, fullPage: true });
+    await page.keyboard.press("Escape");
+  }
+  await page.close();
+}
+
+try {
+  mkdirSync(directory, { recursive: true });
+  const deployment = await populate();
+  await capture("", DESKTOP, "light", deployment);
+  await capture("-phone", PHONE, "dark", deployment);
+} finally {
+  await browser.close();
+  await cluster.stop();
+}
+if (problems.length) throw new Error(problems.join("\n"));
