@@ -53,6 +53,7 @@ test("a service is created, scaled, edited, rolled back and removed", async () =
   await see("<b>old</b>", "dialog ins");
   await see("This change supersedes it", "dialog");
   await confirm();
+  await follow("Overview");
   await see("1 of 1 serving");
   await page.goto(`${origin}/#/services`);
   await see("Healthy", "table");

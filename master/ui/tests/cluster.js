@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
 export const MESOLITH = process.env.MESOLITH ?? new URL("../../../target/debug/mesolith", import.meta.url).pathname;
-export const TIMEOUT_MS = 90_000;
+export const TIMEOUT_MS = Number(process.env.TIMEOUT_MS ?? 90_000);
 export const SECRET = "test-secret";
 
 const deny = (principal, objects) => [{ principals: { values: [principal] }, [objects]: { type: "NONE" } }];

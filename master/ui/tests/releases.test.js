@@ -87,7 +87,7 @@ test("an application's page merges and searches the logs, and opens a shell", as
   await follow("Terminal");
   await button("Open a shell").click();
   await see("Leaving this tab kills the shell");
-  await page.keyboard.type("echo $MARATHON_APP_ID-$((6 * 7))-é\n");
+  await page.keyboard.type('printf "$MARATHON_APP_ID-$((6 * 7))-\\303\\251\\n"\n');
   await see("/shop/web-42-é", "pre");
   await checkLayout("terminal");
   await page.keyboard.press("Control+d");

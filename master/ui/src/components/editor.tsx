@@ -108,16 +108,7 @@ export function Source({ label, name, text, placeholder }: { label: string; name
   return (
     <label>
       {label}
-      <textarea
-        class="source"
-        name={name}
-        defaultValue={text}
-        placeholder={placeholder}
-        required
-        spellcheck={false}
-        autocapitalize="off"
-        wrap="off"
-      />
+      <textarea class="source" name={name} defaultValue={text} placeholder={placeholder} required spellcheck={false} autocapitalize="off" />
     </label>
   );
 }

@@ -109,7 +109,7 @@ function Lines({ tasks, omitted }: { tasks: Task[]; omitted: number }): VNode {
       ))}
       {shown?.length ? (
         <pre
-          class="log"
+          class="log merged"
           ref={view}
           tabIndex={0}
           onScroll={({ currentTarget: it }) => (atEnd.current = it.scrollHeight - it.scrollTop - it.clientHeight < 20)}

@@ -3,7 +3,7 @@ import type { VNode } from "preact";
 import type { Service } from "../workloads";
 
 /** Lists the URLs, names and ports of a service. Returns nothing if it has none. */
-export function addresses({ id, template, address, instances }: Service): VNode | undefined {
+export function addresses({ id, template, address, instances }: Service, isBrief = false): VNode | undefined {
   const cluster = typeof template.network === "object" ? template.network.cluster : undefined;
   const ports = template.containers.flatMap((it) => it.ports ?? []);
   const name = [...id.split("/").filter(Boolean).reverse(), "cluster.internal"].join(".");
@@ -35,6 +35,7 @@ export function addresses({ id, template, address, instances }: Service): VNode 
     ),
     ...ports.map(
       (it) =>
+        !isBrief &&
         !!it.service && (
           <>
             <code>port {it.service}</code> on a load balancer

@@ -218,7 +218,10 @@ function Minute({ steps, id, launches, samples }: { steps: Step[]; id: string; l
 
 export function Steps({ history: { steps, samples, start, isTruncated }, id }: { history: History; id: string }): VNode {
   const minutes = new Map<number, Step[]>();
-  for (const it of steps) {
+  // The journal records the start of a rollback before the end that causes it.
+  const reversal = steps.find((it) => it.kind === "rollback")?.index;
+  const rank = (it: Step): number => (it.kind === "rollback" ? -1 : it.deployment === id && it.index === reversal ? -2 : 0);
+  for (const it of steps.toSorted((a, b) => a.index - b.index || rank(a) - rank(b))) {
     const minute = Math.floor(it.time / 60_000);
     if (!minutes.get(minute)?.push(it)) minutes.set(minute, [it]);
   }

@@ -64,7 +64,9 @@ function Attempts({ path, run }: { path: string; run: Detail }): VNode {
         </header>
       )}
       <Load result={result}>
-        {() => <Rows columns={COLUMNS} rows={attempts} empty={outcome || index ? "No attempt matches." : "No task has been launched."} />}
+        {() => (
+          <Rows columns={COLUMNS} rows={attempts} isList empty={outcome || index ? "No attempt matches." : "No task has been launched."} />
+        )}
       </Load>
       {(cursor || !!next) && (
         <footer>

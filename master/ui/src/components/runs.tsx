@@ -26,7 +26,7 @@ export function RunTimeline({ jobs, now }: { jobs: JobSummary[]; now: number }):
               return (
                 <a
                   key={number}
-                  class={tone(state)}
+                  class={`${tone(state)} ${startedAt ? "" : "unstarted"}`}
                   style={style}
                   title={label}
                   aria-label={label}

@@ -100,7 +100,7 @@ export function Applications(): VNode {
 
 function Addresses({ id }: { id: string }): VNode {
   const { data } = useWorkloads<Service>("services", ...id.split("/").filter(Boolean));
-  return <>{data && addresses(data)}</>;
+  return <>{data && addresses(data, true)}</>;
 }
 
 function Overview({ group, services }: Application): VNode {

@@ -67,10 +67,12 @@ function Verdict({ deployment, history }: { deployment: Progress; history?: Hist
       rollback ?? ""
     ];
     return (
-      <p class="notice bad">
-        <b>The deployment failed{successor ? outcome && `, ${outcome}` : ", and was not rolled back"}.</b> {cause}{" "}
-        {next("View the rollback")}
-      </p>
+      <div class="notice bad">
+        <p>
+          <b>The deployment failed{successor ? outcome && `, ${outcome}` : ", and was not rolled back"}.</b> {next("View the rollback")}
+        </p>
+        <p>{cause}</p>
+      </div>
     );
   }
   if (state === "rolled-back") return <p class="notice warn">It was rolled back on request. {next("View the rollback")}</p>;

@@ -100,7 +100,7 @@ function Runs({ job }: { job: Job }): VNode {
       {run && <RunView key={run} job={job.name} number={run} mayChange={job.mayChange} />}
       {job.runs.length > 0 && (
         <Card name="Runs">
-          <Rows columns={RUNS} rows={job.runs.toReversed()} empty="" />
+          <Rows columns={RUNS} rows={job.runs.toReversed()} empty="" isList />
         </Card>
       )}
       {job.skips.length > 0 && (

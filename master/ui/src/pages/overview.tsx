@@ -83,7 +83,7 @@ export function Overview({ samples, start, end }: { samples: Sample[]; start: nu
               <b>{number(it.tasks)}</b> tasks
             </a>
             <a class="count" href={link(["frameworks"])}>
-              <b>{number(it.frameworks)}</b> frameworks
+              <b>{number(it.frameworks)}</b> {it.frameworks === 1 ? "framework" : "frameworks"}
             </a>
             <a class="count" href={link(["agents"])}>
               <b>{number(it.active_agents)}</b> of {number(it.agents)} agents active

@@ -76,7 +76,7 @@ export function Secrets(): VNode {
     </>
   );
   return (
-    <Table result={page} columns={COLUMNS} empty="No secrets.">
+    <Table result={page} columns={COLUMNS} empty="No secrets." isList>
       <div class="end">
         {may("define", "") && (
           <Change label="Create" subject="secret" fields={fields} build={({ name, value }) => set(name, value, "none")}>

@@ -67,7 +67,7 @@ function Instances({ service }: { service: Service }): VNode {
   ];
   return (
     <Card name="Instances" aside={instances.length > INSTANCES_MAX && `The first ${INSTANCES_MAX}`}>
-      <Rows columns={columns} rows={instances.slice(0, INSTANCES_MAX)} empty="No instances." />
+      <Rows columns={columns} rows={instances.slice(0, INSTANCES_MAX)} empty="No instances." isList />
     </Card>
   );
 }
@@ -79,11 +79,45 @@ const FAILURES: Column<Task>[] = [
   ["message", "Reason", (it) => it.message ?? title(it.reason ?? it.state), "wide"],
 ];
 
+function Facts({ service }: { service: Service }): VNode {
+  const { id, template, deployment, updated, desired, versions } = service;
+  const total = (name: "cpus" | "mem"): number => template.containers.reduce((sum, it) => sum + (it.resources?.[name] ?? 0), 0);
+  const command = template.containers.length === 1 && commandOf(template.containers[0]);
+  const latest = service.deployments.find((it) => it.version === service.version);
+  return (
+    <Properties
+      items={{
+        Instances: <ServiceCount service={service} />,
+        Updated: deployment && `${updated} of ${desired}`,
+        Application: groupOf(id) && <a href={applicationLink(groupOf(id))}>{groupOf(id)}</a>,
+        "Reach it at": addresses(service),
+        Image: template.containers.flatMap((it) => it.image?.name ?? []).join(", "),
+        "Per instance": `${number(total("cpus"))} CPUs, ${megabytes(total("mem"))}`,
+        Role: service.role !== "*" && service.role,
+        Changed: (
+          <>
+            {latest ? (
+              <a href={link(["deployments", latest.id])}>
+                <Time value={service.version} />
+              </a>
+            ) : (
+              <Time value={service.version} />
+            )}
+            {versions[0]?.author && ` by ${versions[0].author}`}
+          </>
+        ),
+        Command: command && <code class="clamp">{command}</code>,
+      }}
+    />
+  );
+}
+
 function Overview({ service, now }: { service: Service; now: number }): VNode {
   const { prefix, services } = scope(service);
   const [failed, isLive, { lastFailure }] = [useTasks(prefix, services, "failed").tasks, useIsLive(), service];
   return (
     <div class="stack">
+      <Facts service={service} />
       {lastFailure && problem(service, now) && (
         <Card name="Log of the last failed task" aside={<Time value={lastFailure.timestamp} />}>
           <p class="lead">
@@ -97,7 +131,7 @@ function Overview({ service, now }: { service: Service; now: number }): VNode {
       {isLive && <Usage {...scope(service)} />}
       {failed.length > 0 && (
         <Card name="Recent failures">
-          <Rows columns={FAILURES} rows={failed.slice(0, FAILURES_MAX)} empty="" />
+          <Rows columns={FAILURES} rows={failed.slice(0, FAILURES_MAX)} empty="" isList />
         </Card>
       )}
     </div>
@@ -139,7 +173,7 @@ function Versions({ service }: { service: Service }): VNode {
   ];
   return (
     <Card name="Versions">
-      <Rows columns={columns} rows={service.versions} empty="" />
+      <Rows columns={columns} rows={service.versions} empty="" isList />
     </Card>
   );
 }
@@ -158,33 +192,13 @@ function Notice({ service }: { service: Service }): VNode | null {
 
 function View({ service }: { service: Service & { time?: number } }): VNode {
   const [may, isLive, now] = [useMay(), useIsLive(), useNow(service.time)];
-  const { id, template, deployment, updated, desired, versions } = service;
-  const total = (name: "cpus" | "mem"): number => template.containers.reduce((sum, it) => sum + (it.resources?.[name] ?? 0), 0);
-  const command = template.containers.length === 1 && commandOf(template.containers[0]);
+  const { id } = service;
   return (
     <div class="stack">
       <Header parent="services" name={id} state={states(service)}>
         <ServiceActions service={service} />
       </Header>
       <Notice service={service} />
-      <Properties
-        items={{
-          Instances: <ServiceCount service={service} />,
-          Updated: deployment && `${updated} of ${desired}`,
-          Application: groupOf(id) && <a href={applicationLink(groupOf(id))}>{groupOf(id)}</a>,
-          "Reach it at": addresses(service),
-          Image: template.containers.flatMap((it) => it.image?.name ?? []).join(", "),
-          "Per instance": `${number(total("cpus"))} CPUs, ${megabytes(total("mem"))}`,
-          Role: service.role !== "*" && service.role,
-          Changed: (
-            <>
-              <Time value={service.version} />
-              {versions[0]?.author && ` by ${versions[0].author}`}
-            </>
-          ),
-          Command: command && <code class="clamp">{command}</code>,
-        }}
-      />
       <Tabs
         tabs={[
           ["instances", "Overview", <Overview service={service} now={now} />],
