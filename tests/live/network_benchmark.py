@@ -10,7 +10,7 @@ import statistics
 import subprocess
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from daemons import wait
@@ -18,8 +18,9 @@ from docker_run.images import save_all
 from managed import CLONE_NEWNET, Host, Hosts, ip
 from overlay import HERE, define, overview, service, wait_joined
 
-ROUNDS = 7
+ROUNDS = 5
 BATCH = 500
+PROPAGATION_SECONDS_MAX = 70
 
 
 def within(namespace: str, work: Callable[[], Any]) -> concurrent.futures.Future:
@@ -82,38 +83,44 @@ def throughput(client: str, server: str, address: str, plain: list[Host]) -> Non
         "bare": lambda: iperf(plain[0].netns, "10.78.0.2"),
     }).values()
     print(f"iperf3 through a service address: {ours:.2f} Gbit/s")
-    print(f"  manual link between containers: {routed:.2f} ({ours / routed:.0%}); between the hosts: {bare:.2f} ({ours / bare:.0%})")
+    print(f"  manual link between containers: {routed:.2f} ({ours / routed:.0%}); between the hosts: {bare:.2f} ({ours / bare:.0%})", flush=True)
 
 
-def connection_rate(hosts: Hosts, client: str, server: str, address: str) -> None:
-    """The other services have no instances, so their entries are added to the client's host directly."""
-    program, host = hosts.directory / "connections", hosts.all[0]
-    subprocess.run(["cc", "-O2", "-o", program, HERE / "connections.c"], check=True)
-    subprocess.Popen([*enter(server), program])
-    idle = [it["address"] for it in overview(hosts)["services"] if it["id"].startswith("/idle/")]
-    fake = [f"10.223.{index // 250}.{index % 250}" for index in range(len(idle))]
+@contextlib.contextmanager
+def endpoints_for(addresses: list[str], *hosts: Host) -> Iterator[None]:
+    """Adds an endpoint for each service address to the hosts' maps, because one machine cannot run that many instances."""
+    absent = [f"10.223.{index // 250}.{index % 250}" for index in range(len(addresses))]
     elements = {
-        "services": [(it, "goto pick_1") for it in idle],
-        "endpoints": [(f"{it} . 0", endpoint) for it, endpoint in zip(idle, fake, strict=True)],
-        "zones": [(it, "1") for it in fake],
+        "services": [(it, "goto pick_1") for it in addresses],
+        "endpoints": [(f"{it} . 0", endpoint) for it, endpoint in zip(addresses, absent, strict=True)],
+        "zones": [(it, "1") for it in absent],
     }
 
     def change(verb: str, text: Callable[[tuple], str]) -> None:
-        lines = (f"{verb} element ip mesolith {name} {{ {', '.join(map(text, pairs))} }}\n" for name, pairs in elements.items())
-        host.run("nft", "-f", "-", input="".join(lines))
+        lines = [f"{verb} element ip mesolith {name} {{ {', '.join(map(text, pairs))} }}\n" for name, pairs in elements.items()]
+        for host in hosts:
+            host.run("nft", "-f", "-", input="".join(lines))
+
+    change("add", " : ".join)
+    yield
+    change("delete", lambda pair: pair[0])
+
+
+def connection_rate(hosts: Hosts, client: str, server: str, address: str, idle: list[str]) -> None:
+    program = hosts.directory / "connections"
+    subprocess.run(["cc", "-O2", "-o", program, HERE / "connections.c"], check=True)
+    subprocess.Popen([*enter(server), program])
 
     def rate() -> float:
         command = [*enter(client), program, address]
         return float(wait("the server", lambda: subprocess.run(command, capture_output=True, check=False).stdout))
 
     def with_all() -> float:
-        change("add", " : ".join)
-        measured = rate()
-        change("delete", lambda pair: pair[0])
-        return measured
+        with endpoints_for(idle, *hosts.all[:2]):
+            return rate()
 
     one, many = compare({"one": rate, "many": with_all}).values()
-    print(f"new connections a second: {many:.0f} with {len(idle)} further services, {one:.0f} without: {many / one:.0%}")
+    print(f"new connections a second: {many:.0f} with {len(idle)} further services, {one:.0f} without: {many / one:.0%}", flush=True)
 
 
 class Health:
@@ -153,14 +160,14 @@ def propagation(hosts: Hosts, health: Health, address: str, samples: int) -> Non
 
         return max(it.result(60) for it in [within(host.netns, poll) for host in hosts.all[:3]])
 
-    delays = []
-    for _ in range(samples):
+    delays, deadline = [], time.monotonic() + PROPAGATION_SECONDS_MAX
+    while len(delays) < samples and time.monotonic() < deadline:
         health.is_healthy = False
         until(False)
         health.passed_at, health.is_healthy = 0.0, True
         delays.append(1000 * (until(True) - health.passed_at))
     p99 = statistics.quantiles(delays, n=100, method="inclusive")[98]
-    print(f"healthy to reachable from all hosts: median {statistics.median(delays):.0f} ms, p99 {p99:.0f} ms")
+    print(f"healthy to reachable from all hosts: median {statistics.median(delays):.0f} ms, p99 {p99:.0f} ms, {len(delays)} samples")
 
 
 def main() -> None:
@@ -179,7 +186,9 @@ def main() -> None:
         probe = {"http": {"port": {"number": 8080}, "path": "/"}}
         check = {"probe": probe, "interval": 0.1, "timeout": 5, "gracePeriod": 300, "maxFailures": 0}
         define(hosts, service(hosts, "/client", "sleep 1d", on=a), service(hosts, "/server", "sleep 1d", on=b))
-        hosts.request("PUT", "/api/workloads/services", {"services": [service(hosts, "/checked", "sleep 1d", on=c, healthChecks=[check])]})
+        checked = service(hosts, "/checked", "sleep 1d", on=c, healthChecks=[check])
+        status, body = hosts.request("PUT", "/api/workloads/services", {"services": [checked]})
+        assert status == 200, body
         health = Health(wait("the container", lambda: namespace_of(c, "/checked")))
         for first in range(0, arguments.services, BATCH):
             numbers = range(first, min(first + BATCH, arguments.services))
@@ -188,8 +197,10 @@ def main() -> None:
         address = {it["id"]: it["address"] for it in overview(hosts)["services"]}
         client, server = namespace_of(a, "/client"), namespace_of(b, "/server")
         throughput(client, server, address["/server"], plain)
-        connection_rate(hosts, client, server, address["/server"])
-        propagation(hosts, health, address["/checked"], arguments.samples)
+        idle = [it for name, it in address.items() if name.startswith("/idle/")]
+        connection_rate(hosts, client, server, address["/server"], idle)
+        with endpoints_for(idle, a, b, c):
+            propagation(hosts, health, address["/checked"], arguments.samples)
 
 
 if __name__ == "__main__":
