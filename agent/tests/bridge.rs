@@ -92,7 +92,11 @@ fn a_loopback_resolver_is_replaced_or_forwarded() {
             while let Ok((length, client)) = server.recv_from(&mut query) {
                 let record = [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 9, 0, 4, 192, 0, 2, 99];
                 let header = [query[0], query[1], 0x81, 0x80, 0, 1, 0, 1, 0, 0, 0, 0];
-                let _ = server.send_to(&[&header, &query[12..length], &record].concat(), client);
+                let response = [&header, &query[12..length], &record].concat();
+                // Like systemd-resolved.
+                if client.ip().is_loopback() {
+                    let _ = server.send_to(&response, client);
+                }
             }
         });
         let lookup =

@@ -348,9 +348,7 @@ fn build_optional(
         IsolatorKind::FileSystem => Box::new(LinuxFilesystem::new(config, hidden)?),
         IsolatorKind::Strict => Box::new(Strict { work_dir: config.work_dir.clone() }),
         IsolatorKind::OwnIpc => Box::new(IpcNamespace::new(&config.linux, &config.work_dir)?),
-        IsolatorKind::Network => {
-            Box::new(Networks::new(&config.network, &config.work_dir, Arc::clone(network))?)
-        }
+        IsolatorKind::Network => Box::new(Networks::new(config, Arc::clone(network))?),
         IsolatorKind::Ports => Box::new(Ports::new(config)),
         IsolatorKind::PortMapping => Box::new(PortMapping::new(config)?),
         IsolatorKind::Devices => Box::new(Devices::new(cgroups?, config.linux.allowed_devices())?),

@@ -13,7 +13,7 @@ use network::host::helper::{self, Instructions};
 use network::host::{Reply, Resolver};
 use network::names::{DOMAIN, SEARCH_DOMAIN};
 
-use super::{etc_files, resolver};
+use super::{dns_relay, etc_files, resolver};
 
 const PORT: u16 = 53;
 const TTL_SECONDS: u32 = 5;
@@ -23,7 +23,8 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of different lists of name servers whose failures are remembered.
 const UPSTREAMS_MAX: usize = 64;
 
-/// Runs the helper of the cluster network for the work directory in `arguments`. Returns the process's exit status.
+/// Runs the helper of the cluster network for the work directory in `arguments`, or the DNS relay of another network.
+/// Returns the process's exit status.
 pub fn network_helper_main(arguments: &[OsString]) -> i32 {
     // It outlives the agent's service.
     let _ = agent_shim::cgroups::leave_service(std::process::id());
@@ -35,6 +36,7 @@ pub fn network_helper_main(arguments: &[OsString]) -> i32 {
     };
     let result = match arguments {
         [work_dir] => helper::run(Path::new(work_dir), serve),
+        [flag, gateway, prefix] if flag == dns_relay::FLAG => dns_relay::run(gateway, prefix),
         _ => Err(io::Error::other("only an agent starts this command")),
     };
     i32::from(result.inspect_err(|error| drop(writeln!(io::stderr(), "{error}"))).is_err())

@@ -3,6 +3,7 @@
 pub(crate) mod bandwidth;
 pub(crate) mod cluster_dns;
 pub(crate) mod cni;
+mod dns_relay;
 pub(crate) mod etc_files;
 pub(super) mod helper;
 mod kernel;

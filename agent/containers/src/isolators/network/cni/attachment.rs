@@ -13,6 +13,7 @@ use super::host_ports::{Port, Ports};
 use super::plugin::{self, PluginError};
 use super::{bridge, cluster, port_mapper};
 use crate::container::namespaces;
+use crate::isolators::network::dns_relay::DnsRelay;
 use crate::isolators::network::kernel::conntrack;
 use crate::isolators::network::kernel::links::Links;
 
@@ -49,6 +50,7 @@ pub(super) enum Mapped {
 pub(super) struct PluginContext<'a> {
     pub(super) plugins: &'a [PathBuf],
     pub(super) cluster: &'a network::host::Member,
+    pub(super) relay: &'a DnsRelay,
     pub(super) container_id: &'a str,
     /// Path of the container's network namespace.
     pub(super) namespace: &'a Path,
@@ -124,7 +126,7 @@ impl Attachment {
     pub(super) fn restore_rules(&self, context: PluginContext<'_>) -> Result<(), String> {
         for plugin in &self.network.plugins {
             if plugin["type"] == bridge::PLUGIN {
-                bridge::restore(plugin).map_err(|error| error.to_string())?;
+                bridge::restore(plugin, context.relay).map_err(|error| error.to_string())?;
             } else if plugin["type"] == port_mapper::PLUGIN && !self.is_changing() {
                 let mut mapper = self.clone();
                 mapper.network.plugins = vec![plugin.clone()];
@@ -174,7 +176,9 @@ impl Attachment {
             (LOOPBACK_PLUGIN, _) => {
                 Links::of(context.namespace).and_then(|it| it.set_up("lo")).map(unchanged)
             }
-            (bridge::PLUGIN, "ADD") => bridge::add(&config, context.namespace, &self.interface),
+            (bridge::PLUGIN, "ADD") => {
+                bridge::add(&config, context.namespace, &self.interface, context.relay)
+            }
             (bridge::PLUGIN, _) => {
                 bridge::delete(context.namespace, &self.interface).map(unchanged)
             }
@@ -269,6 +273,7 @@ mod tests {
         attachment.add(PluginContext {
             plugins: &plugins,
             cluster: &network::host::Member::default(),
+            relay: &DnsRelay::default(),
             container_id: "c",
             namespace,
             lock: &lock,

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::config::Network;
 use super::port_mapper;
 use crate::container::namespaces;
+use crate::isolators::network::dns_relay::{self, DnsRelay};
 use crate::isolators::network::kernel::iptables::{Firewall, Rule};
 use crate::isolators::network::kernel::links::{self, Links, Veth};
 use crate::isolators::network::kernel::sysctl;
@@ -22,6 +23,8 @@ use crate::isolators::network::resolver;
 pub(super) const NETWORK: &str = "bridge";
 pub(super) const PLUGIN: &str = "mesolith-bridge";
 const INTERFACE: &str = "mesolith0";
+/// The start of the names of the containers' links.
+const PREFIX: &str = "vethmb";
 
 /// Describes the network that applies when no configuration file defines `bridge`.
 pub(super) fn network(flags: &NetworkFlags) -> Network {
@@ -34,7 +37,12 @@ pub(super) fn network(flags: &NetworkFlags) -> Network {
 }
 
 /// Connects a namespace to the bridge, and returns the CNI result.
-pub(super) fn add(config: &Value, namespace: &Path, interface: &str) -> io::Result<Value> {
+pub(super) fn add(
+    config: &Value,
+    namespace: &Path,
+    interface: &str,
+    relay: &DnsRelay,
+) -> io::Result<Value> {
     let host = Links::of_host()?;
     let subnet = create(&host, config["subnet"].as_str().and_then(|it| it.parse().ok()))?;
     let (gateway, requested) = (subnet.addr(), config["args"]["cni"]["ips"][0].as_str());
@@ -43,7 +51,7 @@ pub(super) fn add(config: &Value, namespace: &Path, interface: &str) -> io::Resu
         .hosts()
         .filter(|it| *it != gateway && wanted.as_ref().is_none_or(|wanted| *wanted == Ok(*it)));
     let veth = Veth {
-        prefix: "vethmb",
+        prefix: PREFIX,
         namespace,
         interface,
         mtu: links::container_mtu(config["uplink"].as_str()),
@@ -63,14 +71,27 @@ pub(super) fn add(config: &Value, namespace: &Path, interface: &str) -> io::Resu
     container.add_address(interface, address, subnet)?;
     container.set_up(interface)?;
     container.add_default_route(gateway, address)?;
+    if needs_relay() {
+        relay.ensure(subnet, PREFIX);
+    }
     Ok(
         json!({ "ips": [{ "address": format!("{address}/{}", subnet.prefix_len()), "gateway": gateway }] }),
     )
 }
 
 /// Repairs the bridge and its rules for containers that are already connected.
-pub(super) fn restore(config: &Value) -> io::Result<()> {
-    create(&Links::of_host()?, config["subnet"].as_str().and_then(|it| it.parse().ok())).map(drop)
+pub(super) fn restore(config: &Value, relay: &DnsRelay) -> io::Result<()> {
+    let configured = config["subnet"].as_str().and_then(|it| it.parse().ok());
+    let subnet = create(&Links::of_host()?, configured)?;
+    if needs_relay() {
+        relay.ensure(subnet, PREFIX);
+    }
+    Ok(())
+}
+
+/// Returns whether containers can reach none of the host's name servers, and so ask the gateway.
+fn needs_relay() -> bool {
+    resolver::on_loopback().is_some() && resolver::for_namespace(false).nameservers.is_empty()
 }
 
 /// Warns if firewalld rejects the bridge's traffic, which iptables rules cannot override.
@@ -125,7 +146,7 @@ fn create(host: &Links, configured: Option<Ipv4Net>) -> io::Result<Ipv4Net> {
 }
 
 fn rules(subnet: Ipv4Net) -> Vec<Rule> {
-    let (gateway, subnet) = (subnet.addr(), subnet.trunc());
+    let (gateway, server, subnet) = (subnet.addr(), dns_relay::address(subnet), subnet.trunc());
     let mut rules =
         vec![Rule::new("filter", "FORWARD", format!("-i {INTERFACE} -o {INTERFACE} -j ACCEPT"))];
     rules.extend(Rule::gateway(INTERFACE));
@@ -137,9 +158,7 @@ fn rules(subnet: Ipv4Net) -> Vec<Rule> {
     rules.extend(
         masqueraded.map(|it| Rule::new("nat", "POSTROUTING", format!("{it} -j MASQUERADE"))),
     );
-    if let Some(server) = resolver::on_loopback()
-        && resolver::for_namespace(false).nameservers.is_empty()
-    {
+    if needs_relay() {
         rules.extend(["tcp", "udp"].map(|protocol| {
             let query = format!("-i {INTERFACE} -d {gateway} -p {protocol} --dport 53");
             Rule::new("nat", "PREROUTING", format!("{query} -j DNAT --to-destination {server}"))

@@ -26,6 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Instant;
 
+use agent_config::Config;
 use agent_config::dns::Dns;
 use agent_config::network::NetworkFlags;
 use agent_model::allocation::{Allocation, ports};
@@ -48,6 +49,7 @@ use self::attachment::{Attachment, LOOPBACK_PLUGIN, Mapped, PluginContext};
 use self::config::Network;
 use self::host_ports::{HostPorts, port_of};
 use self::plugin::{PAUSE, PLUGIN_TIMEOUT};
+use super::dns_relay::DnsRelay;
 use super::kernel::traffic;
 use super::resolver;
 use crate::container::{Container, namespaces};
@@ -64,6 +66,7 @@ pub(crate) struct Networks {
     plugins: Vec<PathBuf>,
     flags: Arc<NetworkFlags>,
     cluster: Arc<Member>,
+    relay: DnsRelay,
     /// See [`Self::container_lock`].
     locks: Arc<Mutex<HashMap<String, Weak<Mutex<()>>>>>,
     ports: Arc<HostPorts>,
@@ -75,18 +78,15 @@ pub(crate) struct Networks {
 
 impl Networks {
     /// Fails if network namespaces are unavailable.
-    pub(crate) fn new(
-        flags: &NetworkFlags,
-        work_dir: &Path,
-        cluster: Arc<Member>,
-    ) -> Result<Self, String> {
+    pub(crate) fn new(config: &Config, cluster: Arc<Member>) -> Result<Self, String> {
         namespaces::check("net")?;
-        let plugins = std::env::split_paths(&flags.network_cni_plugins_dir).collect();
+        let plugins = std::env::split_paths(&config.network.network_cni_plugins_dir).collect();
         Ok(Self {
-            directory: work_dir.join(NETWORKS),
+            directory: config.work_dir.join(NETWORKS),
             plugins,
-            flags: Arc::new(flags.clone()),
+            flags: Arc::new(config.network.clone()),
             cluster,
+            relay: DnsRelay::new(config),
             locks: Arc::default(),
             ports: Arc::default(),
             failures: Arc::default(),
@@ -113,6 +113,7 @@ impl Networks {
         PluginContext {
             plugins: &self.plugins,
             cluster: &self.cluster,
+            relay: &self.relay,
             container_id: id,
             namespace,
             lock,

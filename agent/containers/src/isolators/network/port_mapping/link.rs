@@ -8,10 +8,11 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::Path;
 
 use agent_model::allocation::Ranges;
-use ipnet::Ipv4AddrRange;
+use ipnet::{Ipv4AddrRange, Ipv4Net};
 use serde::{Deserialize, Serialize};
 
 use crate::container::namespaces::in_network;
+use crate::isolators::network::dns_relay::{self, DnsRelay};
 use crate::isolators::network::kernel::iptables::{Firewall, Rule};
 use crate::isolators::network::kernel::links::{Links, Veth};
 use crate::isolators::network::kernel::{conntrack, sysctl};
@@ -22,6 +23,8 @@ const PREFIX: &str = "vethmp";
 /// The host's address on every link. Transit addresses follow it.
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 64, 1);
 const LAST_ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 95, 254);
+/// Contains the gateway and all transit addresses.
+const TRANSIT: Ipv4Net = Ipv4Net::new_assert(GATEWAY, 19);
 const PROTOCOLS: [&str; 2] = ["tcp", "udp"];
 
 /// The persistent description of a container's link.
@@ -108,11 +111,11 @@ impl Link {
     }
 
     /// Forwards exactly these ports of the host to the container.
-    pub(super) fn forward(&self, owner: &str, ports: &Ranges) -> io::Result<()> {
+    pub(super) fn forward(&self, owner: &str, ports: &Ranges, relay: &DnsRelay) -> io::Result<()> {
         let Self { transit, host_end, ephemeral: (first, last), .. } = self;
         let (agent, mut rules) = (*self.agent.ip(), Vec::new());
         let destination = if agent.is_loopback() { format!("-d {agent} ") } else { String::new() };
-        let to_host = |matches: &str, target: Ipv4Addr| {
+        let to_host = |matches: &str, target: &dyn std::fmt::Display| {
             let text =
                 format!("-i {host_end} -d {GATEWAY} {matches} -j DNAT --to-destination {target}");
             Rule::new("nat", "PREROUTING", text).fallback()
@@ -132,9 +135,11 @@ impl Link {
                 "POSTROUTING",
                 format!("-p {protocol} {masquerade} --to-ports {first}-{last}"),
             ));
-            rules.extend(
-                resolver::on_loopback().map(|it| to_host(&format!("-p {protocol} --dport 53"), it)),
-            );
+        }
+        if resolver::on_loopback().is_some() {
+            relay.ensure(TRANSIT, PREFIX);
+            let server = dns_relay::address(TRANSIT);
+            rules.extend(PROTOCOLS.map(|it| to_host(&format!("-p {it} --dport 53"), &server)));
         }
         rules.push(Rule::new("nat", "POSTROUTING", masquerade));
         // The container would treat a packet from the agent's address as its own.
@@ -145,7 +150,7 @@ impl Link {
                 format!("-o {host_end} {source} -j SNAT --to-source {GATEWAY}"),
             ));
         }
-        rules.push(to_host("", agent));
+        rules.push(to_host("", &agent));
         let firewall = Firewall::lock()?;
         firewall.replace(PREFIX, &shared_rules())?;
         firewall.replace(owner, &rules)?;

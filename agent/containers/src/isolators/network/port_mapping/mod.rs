@@ -23,6 +23,7 @@ use nix::sched::CloneFlags;
 use protocol::v1;
 
 use self::link::{INTERFACE, Link};
+use super::dns_relay::DnsRelay;
 use super::kernel::iptables::{self, Firewall};
 use super::kernel::links::{self, Links};
 use super::kernel::traffic;
@@ -35,6 +36,7 @@ type Range = (u64, u64);
 pub(crate) struct PortMapping {
     directory: PathBuf,
     flags: NetworkFlags,
+    relay: DnsRelay,
     /// The listening address, for containers whose environment does not name the agent.
     agent: String,
     /// The host's own ephemeral ports, which are never forwarded.
@@ -87,6 +89,7 @@ impl PortMapping {
         Ok(Self {
             directory: config.work_dir.join(PORT_MAPPING),
             flags: config.network.clone(),
+            relay: DnsRelay::new(config),
             agent: format!("{}:{}", config.advertise_ip.unwrap_or(config.ip), config.port),
             host_range,
             slices: Mutex::new(slices),
@@ -144,7 +147,11 @@ impl PortMapping {
 
     fn forward(&self, id: &str, link: &Link, ports: &Ranges) -> io::Result<()> {
         let ephemeral = Some(link.ephemeral).filter(|it| !overlap(*it, self.host_range));
-        link.forward(&self.owner(id), &ports.iter().copied().chain(ephemeral).collect())
+        link.forward(
+            &self.owner(id),
+            &ports.iter().copied().chain(ephemeral).collect(),
+            &self.relay,
+        )
     }
 
     /// Removes whatever exists of a container's network. The rules go first, because they name its transit address.
