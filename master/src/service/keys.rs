@@ -10,9 +10,8 @@ use futures::future::join_all;
 use journal::MemberStatus;
 use platform_state::Sealed;
 use platform_state::secrets::{Command, Replacement};
-use statemachine::cluster::FeatureLevel;
 
-use super::builtin::decide_platform;
+use super::builtin::{Snapshot, decide_platform};
 use super::master::Master;
 use crate::leader::Caller;
 
@@ -124,7 +123,7 @@ async fn activate(
     caller: Caller,
     next: &mut Option<u64>,
 ) -> Result<u64, KeyError> {
-    if master.committed.state().cluster.feature_level < FeatureLevel::WORKLOADS {
+    if !Snapshot::latest(master).view().has_workloads_level() {
         return Err(KeyError::FeatureLevel);
     }
     let key = if let Some(key) = *next {

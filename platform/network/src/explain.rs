@@ -102,8 +102,8 @@ impl Explanation {
         self.steps.push(Step { subject: subject.into(), ok, detail });
     }
 
-    /// Checks the name, the policy and the endpoints, and returns the probes that test the rest. `name` is a DNS name or a
-    /// service's id. Services that fail `may_view` count as missing, unless they allow the client.
+    /// Checks the name, the policy and the endpoints, and returns the probes that test the rest. `name` is a DNS name, or a
+    /// service's id or address. Services that fail `may_view` count as missing, unless they allow the client.
     pub fn examine(
         &mut self,
         directory: &Directory,
@@ -111,11 +111,8 @@ impl Explanation {
         (name, port): (&str, Option<u16>),
         may_view: &dyn Fn(&Workload) -> bool,
     ) -> Vec<Probe> {
-        let name = if name.contains('/') {
-            names::full_name(name)
-        } else {
-            name.trim_end_matches('.').to_ascii_lowercase()
-        };
+        let name =
+            dns_name(directory, name, &|it| may_view(it) || policy::check(client, it).is_ok());
         let found = names::find(directory, client, &name, &|it| policy::check(client, it).is_ok())
             .or_else(|| names::find(directory, client, &name, may_view));
         let Some((service, selection)) = found else {
@@ -147,7 +144,14 @@ impl Explanation {
             to.len(),
             service.instances.len()
         );
-        if to.is_empty() {
+        if let (true, Selection::Index(index)) = (to.is_empty(), selection) {
+            self.push(
+                "endpoints",
+                false,
+                format!("{path} has no running instance with the index {index}"),
+            );
+            return Vec::new();
+        } else if to.is_empty() {
             self.push("endpoints", false, format!("{counts}; see `mesolith service show {path}`"));
             return Vec::new();
         }
@@ -201,7 +205,8 @@ impl Explanation {
                     "tunnel",
                     false,
                     format!(
-                        "{from} gets no response from {to}; allow UDP port {udp} between them, in both directions"
+                        "{from} gets no response from {to}; that host may be down, or a firewall drops UDP port {udp} or the \
+                         packets of the msl* interfaces. An administrator sees the hosts' problems in `mesolith network show`"
                     ),
                 ),
                 Finding::TunnelLosesLargePackets(mtu) => (
@@ -229,6 +234,18 @@ impl Explanation {
     }
 }
 
+/// Returns the name that a client would look up for a name, or for the id or address of a service that `is_visible`.
+fn dns_name(directory: &Directory, text: &str, is_visible: &dyn Fn(&Workload) -> bool) -> String {
+    let owner = text.parse::<Ipv4Addr>().ok().and_then(|address| {
+        directory.workloads.values().find(|it| it.address == Some(address) && is_visible(it))
+    });
+    match owner {
+        Some(it) => names::full_name(&it.path),
+        None if text.contains('/') => names::full_name(text),
+        None => text.trim_end_matches('.').to_ascii_lowercase(),
+    }
+}
+
 fn missing(
     directory: &Directory,
     client: &Workload,
@@ -237,10 +254,17 @@ fn missing(
 ) -> String {
     let suffix = format!("/{}", name.split('.').next().unwrap_or_default());
     let mut services = directory.workloads.values().filter(|it| it.address.is_some());
+    let note =
+        if client.is_internal { ", which is internal and resolves no other names" } else { "" };
     let cause =
-        format!("no service on the cluster network has the name {name} for {}", client.path);
+        format!("no service on the cluster network has the name {name} for {}{note}", client.path);
     match services.find(|it| it.path.ends_with(&suffix) && may_view(it)) {
         Some(other) => format!("{cause}; {} is {}", other.path, names::full_name(&other.path)),
+        None if name.contains('.') && !name.ends_with(".internal") && !client.is_internal => {
+            format!(
+                "{cause}; other names and addresses are reached as from the host, and are not checked"
+            )
+        }
         None => format!("{cause}; `mesolith network show` lists the services"),
     }
 }

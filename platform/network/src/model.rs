@@ -88,6 +88,9 @@ pub struct Workload {
     /// Its ports on the hosts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub published: Vec<Published>,
+    /// Whether it is limited to the addresses and names of the network.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_internal: bool,
     /// Whether it is meant to have several instances.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_replicated: bool,

@@ -88,7 +88,8 @@ pub fn resolve(directory: &Directory, client: &Workload, own: Ipv4Addr, name: &s
         find(directory, client, name, &|it| policy::check(client, it).is_ok())
     else {
         let is_ours = [DOMAIN, SEARCH_DOMAIN].iter().any(|it| relative_to(name, it).is_some());
-        return if is_ours || is_reverse(directory, name) {
+        // A query for another name would carry data out of an internal workload.
+        return if is_ours || client.is_internal || is_reverse(directory, name) {
             Lookup::Missing
         } else {
             Lookup::Foreign
@@ -160,6 +161,9 @@ mod tests {
             ("", Lookup::Foreign),
         ] {
             assert_eq!(resolve(&all, &web, [10, 1, 0, 1].into(), name), expected, "{name}");
+            let internal = Workload { is_internal: true, ..web.clone() };
+            let expected = if expected == Lookup::Foreign { Lookup::Missing } else { expected };
+            assert_eq!(resolve(&all, &internal, [10, 1, 0, 1].into(), name), expected, "{name}");
         }
     }
 }

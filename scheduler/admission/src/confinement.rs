@@ -60,6 +60,9 @@ fn check_network(context: Context<'_>, network: &Network) -> Result<(), String> 
             it.published.iter().all(|it| is_free_port(it.port)),
             "it publishes a port below 1024, or one that the hosts need; publish another, or give it a host name",
         ),
+        Network::Named(all) if all.iter().all(|it| it.name == "none" && it.labels.is_empty()) => {
+            Ok(())
+        }
         _ if context.has_network() => {
             Err("it is not on the cluster network; name no other network".into())
         }

@@ -143,7 +143,7 @@ pub(crate) fn check(
 }
 
 fn check_settings(settings: &ClusterNetwork, error: &mut dyn FnMut(&str, &str)) {
-    let ClusterNetwork { aliases, segments, allow, published } = settings;
+    let ClusterNetwork { aliases, segments, allow, published, internal: _ } = settings;
     let is_label = |it: &str| {
         (1..=LABEL_BYTES_MAX).contains(&it.len())
             && it.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))

@@ -41,7 +41,7 @@ impl View<'_> {
     }
 
     /// Returns whether the feature level allows the events that release 0.2.0 lacks.
-    pub(crate) fn has_workloads_level(&self) -> bool {
+    pub fn has_workloads_level(&self) -> bool {
         self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::WORKLOADS
     }
 }

@@ -9,7 +9,6 @@ use platform_state::network::{Command, Settings};
 use scheduler_api::NetworkMode;
 use scheduler_core::State;
 use scheduler_core::model::Path;
-use statemachine::cluster::FeatureLevel;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -18,7 +17,7 @@ use super::source::changed;
 use crate::leader::Caller;
 use crate::quorum::leadership::LeaderStatus;
 use crate::quorum::replica::Machines;
-use crate::service::builtin::decide_platform;
+use crate::service::builtin::{Snapshot, decide_platform};
 use crate::service::master::Master;
 
 /// The pause between rounds, in which commits and reports are coalesced.
@@ -90,13 +89,13 @@ fn is_needed(master: &Master, machines: &Machines) -> bool {
         state.services.values().any(|it| settings_of(it).is_some())
             || jobs.any(|it| it.cluster().is_some())
     };
-    machines.cluster.state.cluster.feature_level >= FeatureLevel::WORKLOADS
-        && match master.config.options.services.network() {
-            _ if state.platform.nodes.is_managed() => true,
-            NetworkMode::On => true,
-            NetworkMode::OnDemand => is_used(),
-            NetworkMode::Off => false,
-        }
+    let is_wanted = match master.config.options.services.network() {
+        _ if state.platform.nodes.is_managed() => true,
+        NetworkMode::On => true,
+        NetworkMode::OnDemand => is_used(),
+        NetworkMode::Off => false,
+    };
+    is_wanted && Snapshot::latest(master).view().has_workloads_level()
 }
 
 /// Gives a subnet to each agent that can join, and releases those of the agents that the cluster no longer knows.

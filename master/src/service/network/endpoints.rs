@@ -95,12 +95,20 @@ impl States<'_> {
 }
 
 fn workload(path: String, settings: &ClusterNetwork) -> Workload {
-    let ClusterNetwork { aliases, segments, allow, published } = settings.clone();
+    let ClusterNetwork { aliases, segments, allow, published, internal } = settings.clone();
     let port = |it: PublishedPort| Published {
         port: HostPort { number: it.port, is_udp: it.protocol == Transport::Udp },
         target: it.target,
         is_loopback: it.loopback,
     };
     let published = published.into_iter().map(port).collect();
-    Workload { path, aliases, segments, allow, published, ..Workload::default() }
+    Workload {
+        path,
+        aliases,
+        segments,
+        allow,
+        published,
+        is_internal: internal,
+        ..Workload::default()
+    }
 }

@@ -6,8 +6,8 @@ use super::application::Kind;
 use super::context::{Context, Draft, add, seconds};
 use crate::node::Node;
 
-const OF_SERVICES: [&str; 7] =
-    ["allow", "canaries", "constraints", "deadline", "ingress", "job", "priority"];
+const OF_SERVICES: [&str; 8] =
+    ["allow", "canaries", "constraints", "deadline", "ingress", "job", "priority", "withdrawal"];
 const OF_STEPS: [&str; 4] = ["constraints", "deadline", "job", "priority"];
 const OF_JOBS: [&str; 5] = ["constraints", "job", "priority", "schedule", "time_zone"];
 const OF_ROUTES: [&str; 7] =
@@ -32,8 +32,10 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     {
         draft.definition["update"]["canaries"] = it.into();
     }
-    if let Some(it) = context.setting(own, ("deadline", "a duration such as 2m"), seconds) {
-        draft.definition["update"]["deadline"] = it.into();
+    for key in ["deadline", "withdrawal"] {
+        if let Some(it) = context.setting(own, (key, "a duration such as 2m"), seconds) {
+            draft.definition["update"][key] = it.into();
+        }
     }
     match (extension.get("schedule"), extension.get("time_zone")) {
         (Some(it), zone) => {
@@ -56,7 +58,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                 add(&mut cluster["allow"], it.as_str().into());
             }
             Some(_) => context.error(it, "expected an id such as /blog or /blog/web"),
-            None => context.error(it, "it cannot be combined with the host network"),
+            None => context.error(it, "it cannot be combined with this `network_mode`"),
         }
     }
     for it in one_or_many(extension, "ingress") {

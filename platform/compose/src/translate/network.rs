@@ -26,16 +26,38 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                 "the host network needs no published ports; remove them",
             );
         }
+        Some((_, "none")) => {
+            draft.definition["template"]["network"] = json!({"named": [{"name": "none"}]});
+            if let Some(it) = draft.node.get(EXTENSION).and_then(|it| it.get("ingress")) {
+                context.error(it, "it cannot be combined with this `network_mode`");
+            }
+            return context.ignore(draft.node, &["ports"], "the service has no network; remove them");
+        }
         Some((_, "bridge" | "default")) => segments.push("default"),
-        Some((it, _)) => context.error(it, "not supported; use `networks`, or the mode host"),
+        Some((it, mode)) => context.error(it, match mode.strip_prefix("service:") {
+            Some(other) => format!(
+                "not supported, because services can run on different hosts; remove it, and connect to '{other}' instead of localhost"
+            ),
+            None => "not supported; use `networks`, or the mode host or none".to_owned(),
+        }),
     }
     for (name, attachment) in networks.into_iter().flat_map(Node::entries) {
         check_network(context, name, attachment);
     }
     let mut cluster = json!({"segments": segments});
+    let is_internal = |name: &&str| {
+        context.resource("networks", name).is_some_and(|it| it.str_of("internal") == "true")
+    };
+    let is_internal =
+        networks.is_some() && !segments.is_empty() && segments.iter().all(is_internal);
+    if is_internal {
+        cluster["internal"] = true.into();
+        let reason = "all networks of the service are internal; add one that is not";
+        context.ignore(draft.node, &["ports"], reason);
+    }
     if draft.kind == Kind::Service {
         cluster["aliases"] = json!(aliases(context, draft));
-        for port in ports {
+        for port in ports.iter().filter(|_| !is_internal) {
             publish(context, draft, port, &mut cluster);
         }
     } else {
@@ -61,9 +83,6 @@ fn check_network(context: &mut Context<'_>, name: &str, attachment: &Node) {
         network.get("driver").filter(|it| !["bridge", "overlay"].contains(&it.as_str()))
     {
         context.error(it, "not supported; remove it, or use `network_mode: host`");
-    }
-    if let Some(it) = network.get("internal") {
-        context.error(it, "the cluster cannot block outgoing connections; remove it");
     }
     if let Some(it) = network.get("ipam").filter(|it| it.entries().next().is_some()) {
         context.warn(it, "ignored: the cluster assigns the addresses; remove it");

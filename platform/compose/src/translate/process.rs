@@ -73,10 +73,11 @@ pub(super) fn settings<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     }
     for it in draft.take_items("extra_hosts") {
         if it.as_str().ends_with("=host-gateway") {
-            context.warn(it, "ignored: a service can run on any host; give an address");
-        } else {
-            draft.parameters.push(("add-host", it.as_str().replacen('=', ":", 1)));
+            let cause =
+                "it leads to whichever host runs the instance, and is closed to a namespace";
+            context.warn(it, format!("{cause}; constrain the service, or give an address"));
         }
+        draft.parameters.push(("add-host", it.as_str().replacen('=', ":", 1)));
     }
     if let Some(logging) = draft.take("logging") {
         log_driver(context, draft, logging);

@@ -76,6 +76,20 @@ fn names_networks_and_ports_reach_the_cluster_network() {
 }
 
 #[test]
+fn a_service_is_internal_if_all_its_networks_are() {
+    let text = "services:\n  a: {image: a, networks: [back], ports: ['1:2']}\n  \
+                b: {image: a, networks: [back, front]}\n  c: {image: a, network_mode: none}\n\
+                networks: {back: {internal: true}, front: {internal: false}}";
+    let Application { workloads, warnings, .. } =
+        translate(text, &Target::default()).expect("valid");
+    let [a, b, c] = [0, 1, 2].map(|it| &workloads[it].definition["template"]["network"]);
+    assert_eq!(a["cluster"], json!({"aliases": [], "segments": ["back"], "internal": true}));
+    assert_eq!(b["cluster"], json!({"aliases": [], "segments": ["back", "front"]}));
+    assert_eq!(*c, json!({"named": [{"name": "none"}]}));
+    assert_eq!(warnings.iter().map(|it| &it.key).collect::<Vec<_>>(), ["services.a.ports"]);
+}
+
+#[test]
 fn only_direct_members_belong_to_a_project() {
     let names = Names::new(Some("shop"), "shop");
     assert_eq!(
@@ -251,7 +265,7 @@ fn what_cannot_be_honoured_is_an_error_with_its_line() {
         ("volumes: ['/var/run/docker.sock:/a']", "no Docker daemon"),
         ("volumes: ['./absent:/a:ro']", "does not exist"),
         ("post_start: [{command: a}]", "hooks are not supported"),
-        ("network_mode: none", "not supported"),
+        ("network_mode: container:a", "not supported"),
         ("ports: ['10.0.0.1:80:80']", "remove the address"),
         ("mac_address: a", "not supported"),
         ("x-mesolith: {ingres: a}", "expected a mapping with the keys"),

@@ -29,6 +29,7 @@ impl Guard {
             format!("add chain {table} forward {{ type filter hook forward priority -1; }}"),
             format!("add chain {table} output {{ type filter hook output priority -1; }}"),
             format!("add rule {table} prerouting {dns}"),
+            format!("add rule {table} forward ct state established accept"),
             format!(
                 "add rule {table} input ip daddr {gateway} meta l4proto {{ tcp, udp }} th dport {DNS_PORT} accept"
             ),

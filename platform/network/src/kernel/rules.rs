@@ -28,6 +28,7 @@ pub(super) const DECLARATIONS: &str = "
     set sources { type ifname . ipv4_addr; }
     set hairpins { type ipv4_addr . ipv4_addr; }
     set confined { type ipv4_addr; }
+    set internal { type ipv4_addr; }
     set hosts { type ipv4_addr; }
     set peers { type ipv4_addr; }
     chain verify { type filter hook prerouting priority -301; }
@@ -79,6 +80,9 @@ impl Desired<'_> {
             if workload.namespace.is_some() {
                 ruleset.add("confined", Term::Address(*address), None);
             }
+            if workload.is_internal {
+                ruleset.add("internal", Term::Address(*address), None);
+            }
         }
         for workload in self.directory.workloads.values() {
             add_service(&mut ruleset, workload);
@@ -114,9 +118,13 @@ impl Desired<'_> {
 
     fn filters(&self) -> [(&'static str, String); 7] {
         let Settings { range, services, .. } = self.settings;
-        // `route_localnet` would otherwise expose the host's loopback services.
+        // Every packet passes this chain, so the first rules accept the common ones. `route_localnet` would expose the
+        // host's loopback services.
         let verify = format!(
-            r#"iifname "mslv*" iifname . ip saddr != @sources drop
+            r#"ip daddr != {range} ip saddr != {range} iifname != "msl*" accept
+            ip daddr {range} ip saddr {range} iifname "msl-*" accept
+            ip daddr {range} iifname . ip saddr @sources accept
+            iifname "mslv*" iifname . ip saddr != @sources drop
             iifname "msl*" ip daddr 127.0.0.0/8 drop
             iifname "msl-*" ip saddr != {range} drop
             iifname != "msl*" iifname != "lo" ip daddr {range} drop
@@ -126,9 +134,10 @@ impl Desired<'_> {
             r#"udp dport {VXLAN_PORT} ip saddr != @peers drop
             iifname != "mslv*" accept
             ct state established,related accept
+            ip daddr {range} meta l4proto {{ tcp, udp }} th dport {DNS_PORT} goto approve
+            ip saddr @internal goto refuse
             ip saddr != @confined goto approve
             meta l4proto icmp goto approve
-            ip daddr {range} meta l4proto {{ tcp, udp }} th dport {DNS_PORT} goto approve
             tcp dport {INGRESS_PORTS} goto approve
             goto refuse"#
         );
@@ -142,6 +151,8 @@ impl Desired<'_> {
         // A destination among the services' addresses means that the service has no endpoint.
         let from_container = format!(
             "ip daddr {services} goto refuse
+            ip saddr @internal ct original ip daddr != {range} goto refuse
+            ip saddr @internal ct status dnat ct original ip daddr != {services} goto refuse
             ip daddr {range} ct status dnat ct original ip daddr != {services} goto approve
             ip daddr {range} meta mark set ip daddr map @zones ip saddr . meta mark @allowed meta mark set 0 goto approve
             ip daddr {range} goto refuse

@@ -18,7 +18,7 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
 /// Limits the work on a host where another program changes its rules constantly.
 const FIREWALLS_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// The endpoints of each service address and published port.
+/// The endpoints of each published port, and of each service address that has any.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Flows {
     services: BTreeMap<Ipv4Addr, Vec<Ipv4Addr>>,
@@ -134,9 +134,8 @@ impl Kernel {
             (nft::generation(), self.repaired_at.elapsed() >= REPAIR_INTERVAL);
         if generation != self.generation || is_due {
             (self.generation, self.are_firewalls_due) = (generation, true);
-            if !nft::list(&format!("chain {TABLE} stamp"))
-                .is_ok_and(|it| it.contains(&self.stamp.to_string()))
-            {
+            let name = TABLE.trim_start_matches("ip ");
+            if !nft::has_comment(name, "stamp", &self.stamp.to_string()).unwrap_or(false) {
                 tracing::warn!(
                     "another program has removed the rules of the cluster network; restoring them"
                 );
@@ -172,7 +171,11 @@ impl Kernel {
     fn note_flows(&mut self, desired: &Desired<'_>) {
         let mut flows = Flows::default();
         for workload in desired.directory.workloads.values() {
-            flows.services.extend(workload.address.map(|it| (it, workload.endpoints().collect())));
+            if let Some(address) = workload.address
+                && workload.instances.iter().any(|it| it.is_ready)
+            {
+                flows.services.insert(address, workload.endpoints().collect());
+            }
             let ports = workload.published.iter().map(|it| it.port);
             let ports = ports.filter(|it| desired.ports.contains(it));
             flows.ports.extend(ports.map(|it| (it, workload.endpoints().collect())));

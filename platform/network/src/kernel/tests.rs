@@ -287,6 +287,36 @@ fn the_policy_isolates_namespaces_segments_and_hosts() {
 }
 
 #[test]
+fn an_internal_workload_connects_only_to_other_workloads() {
+    let Some(mut cluster) = Cluster::new(false) else { return };
+    let db = cluster.define(Workload { is_internal: true, ..workload("/db", None) });
+    let port = HostPort { number: 8080, is_udp: false };
+    let published = vec![Published { port, target: PORT, is_loopback: false }];
+    let web = cluster.define(Workload { published, ..workload("/web", None) });
+    let (inner, outer) = (cluster.start("/db", 0, "db").0, cluster.start("/web", 1, "web"));
+    assert_eq!(outer.0.reach(db, PORT), Ok("db".into()));
+    for address in [web, outer.1] {
+        assert_eq!(inner.reach(address, PORT), Ok("web".into()));
+    }
+    cluster.outside.serve("outside");
+    let mut closed = vec![(Ipv4Addr::new(192, 0, 2, 254), PORT)];
+    for Node { namespace, host, .. } in &cluster.nodes {
+        namespace.serve("host");
+        closed.extend([(host.address, PORT), (host.address, 8080)]);
+    }
+    let own = gateway(cluster.nodes[0].host.subnet);
+    closed.extend([(own, PORT), (own, 8080)]);
+    for (address, port) in &closed {
+        assert_eq!(inner.reach(*address, *port), REFUSED, "{address}:{port}");
+    }
+    cluster.service("/db").is_internal = false;
+    cluster.apply();
+    for (address, port) in closed {
+        assert!(inner.reach(address, port).is_ok(), "{address}:{port}");
+    }
+}
+
+#[test]
 fn a_published_port_answers_on_every_host() {
     let Some(mut cluster) = Cluster::new(false) else { return };
     let port = |number, is_loopback| Published {
@@ -334,6 +364,7 @@ fn connections_survive_a_flush_and_a_restart() {
     let _guard = namespace.run(|| Guard::start(gateway(host.subnet), services)).expect("a guard");
     wait_for(|| namespace.run(|| nft::list("tables")).expect("tables").contains("mesolith_guard"));
     let (session, _) = web.connect(db, PORT).expect("a connection");
+    namespace.sh("nft add table ip other");
     assert!(!namespace.run(|| kernel.needs_repair()));
     namespace.sh("nft flush ruleset");
     echo(&session);

@@ -24,6 +24,9 @@ pub struct ClusterNetwork {
     /// The ports that lead to a service from every ingress host.
     #[serde(skip_serializing_if = "is_default")]
     pub published: Vec<PublishedPort>,
+    /// Rejects its connections to addresses outside the network, and resolves no other names for it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub internal: bool,
 }
 
 /// A port of the hosts that is forwarded to the healthy instances.
