@@ -126,13 +126,37 @@ fn settings(master: &Master, given: api::Settings) -> Result<Command, ApiError> 
     };
     let constraints: Option<Result<Vec<_>, ApiError>> =
         given.constraints.map(|it| it.iter().map(constraint).collect());
+    let constraints = constraints.transpose()?;
+    if constraints.as_ref().is_some_and(|it| would_close_all(master, it)) {
+        return Err(ApiError::Conflict(
+            "no agent satisfies these constraints, so all routes and published ports would be offline; give an agent the \
+             attribute first"
+                .into(),
+        ));
+    }
     let settings = Settings {
         http_port: given.http_port.unwrap_or(current.http_port),
         https_port: given.https_port.unwrap_or(current.https_port),
-        constraints: constraints.transpose()?.unwrap_or(current.constraints),
+        constraints: constraints.unwrap_or(current.constraints),
         trusted_proxies: given.trusted_proxies.unwrap_or(current.trusted_proxies),
     };
     Ok(Command::ConfigureIngress { settings })
+}
+
+/// Returns whether constraints select no agent, although a service needs an ingress host.
+fn would_close_all(master: &Master, constraints: &[[String; 3]]) -> bool {
+    use scheduler_core::ingress::{constraint, routes, selects_by};
+    let snapshot = Snapshot::latest(master);
+    let is_needed = snapshot.machines.scheduler.services.values().any(|it| {
+        let network = it.current.spec.template.network.cluster();
+        !routes(it).is_empty()
+            || network.is_some_and(|it| it.published.iter().any(|it| !it.loopback))
+    });
+    let parsed: Vec<_> = constraints.iter().filter_map(|it| constraint(it).ok()).collect();
+    let view = snapshot.view();
+    is_needed
+        && !parsed.is_empty()
+        && !view.cluster.agents.values().any(|it| selects_by(&parsed, view, it))
 }
 
 async fn enable_acme(store: Store<'_>, given: api::Acme) -> Result<Command, ApiError> {

@@ -1,6 +1,6 @@
 //! The leader's end of the [feed](network::feed): the table for the agents, and their reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -54,6 +54,8 @@ pub(crate) struct Hub {
     pub(crate) woken: Notify,
     /// The connection tests that clients wait for, by their ids.
     pub(crate) probes: watch::Sender<BTreeMap<String, network::model::Probe>>,
+    /// The agents whose feed may be open, but that do not respond to probes.
+    pub(crate) silent: watch::Sender<BTreeSet<AgentId>>,
     /// Each with the number of the stream that delivered them.
     reports: Mutex<BTreeMap<AgentId, (u64, Reports)>>,
     reported: watch::Sender<()>,

@@ -1,4 +1,4 @@
-//! Finds the agents of service instances that have stopped responding, long before their ping timeouts expire.
+//! Finds the agents of service instances and proxies that have stopped responding, long before their ping timeouts expire.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,15 +23,20 @@ pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(tokio::spawn(async move {
         let mut hosts = Hosts::default();
         // The sessions in a report belong to one term, so those of the next leadership always differ.
-        let mut reported = BTreeMap::new();
+        let (mut reported, mut probed) = (BTreeMap::new(), 0);
         loop {
-            tokio::time::sleep(INTERVAL.max(INTERVAL_PER_AGENT * hosts.agents.len() as u32)).await;
+            tokio::time::sleep(INTERVAL.max(INTERVAL_PER_AGENT * probed)).await;
             let LeaderStatus::Leading(term) = master.leadership.now() else {
-                hosts = Hosts::default();
+                (hosts, probed) = (Hosts::default(), 0);
                 continue;
             };
             hosts.update(&master.committed.machines().scheduler);
-            let silent = probe(&master, &hosts.agents);
+            let mut agents = hosts.agents.clone();
+            agents.extend(master.ingress.lock().agents.keys());
+            probed = agents.len() as u32;
+            let mut silent = probe(&master, &agents);
+            master.feed.silent.send_replace(silent.keys().copied().collect());
+            silent.retain(|agent, _| hosts.agents.contains(agent));
             if silent != reported && report(&master, term, silent.clone()).await {
                 for agent in silent.keys().filter(|it| !reported.contains_key(*it)) {
                     let agent = master.committed.state().agent_text(*agent);

@@ -71,7 +71,8 @@ impl Proxies {
 impl IngressHost {
     /// Lists why it does not serve both ports.
     pub(crate) fn problems(&self) -> Vec<String> {
-        let silence = "the agent does not report; its proxy keeps its last configuration";
+        let silence =
+            "the agent does not respond; if its host is up, the proxy keeps its last configuration";
         if self.is_connected { self.report.problems.clone() } else { vec![silence.to_owned()] }
     }
 }

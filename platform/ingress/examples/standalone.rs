@@ -5,6 +5,7 @@
 use std::error::Error;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ingress::config::{Certificate, Config, Endpoint, Entry, Route, Service};
 use ingress::proxy::{Limits, Proxy, listen};
@@ -35,7 +36,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         Config::from([("service".into(), service.into()), ("pem".into(), certificate.into())]);
     let open = |port: u16| listen((Ipv4Addr::LOCALHOST, port).into()).map(Some);
     let listeners = [open(http.parse()?)?, open(https.parse()?)?];
-    let mut proxy = Proxy::start(listeners, threads.parse()?, Limits::default())?;
+    // Opening thousands of idle connections takes longer than the default.
+    let limits = Limits { idle: Duration::from_secs(3600), ..Limits::default() };
+    let mut proxy = Proxy::start(listeners, threads.parse()?, limits)?;
     proxy.configure(&Arc::new(config));
     std::future::pending().await
 }

@@ -72,8 +72,8 @@ struct Configure {
     #[arg(long, value_name = "PORT")]
     https_port: Option<u16>,
 
-    /// Run proxies only on the agents that satisfy this, such as `edge:IS:true`; repeatable. The operator is IS, LIKE
-    /// or UNLIKE. Without a value, all agents
+    /// Serve routes and published ports only on the agents that satisfy this, such as `edge:IS:true`; repeatable. The
+    /// operator is IS, LIKE or UNLIKE. Without a value, all agents
     #[arg(long, value_name = "FIELD:OPERATOR:VALUE", num_args = 0..=1)]
     constraint: Option<Vec<String>>,
 

@@ -120,6 +120,10 @@ pub(super) struct Run {
     #[arg(long, value_name = "DURATION", default_value = "10mins", value_parser = seconds)]
     deadline: Seconds,
 
+    /// Maximum time that a replaced instance keeps its requests and open connections [default: 30s with --host]
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    withdrawal: Option<Seconds>,
+
     #[command(flatten)]
     network: ServiceNetworkFlags,
 
@@ -188,6 +192,7 @@ impl Run {
             update: Update {
                 canaries: self.canaries,
                 deadline: Some(self.deadline),
+                withdrawal: self.withdrawal,
                 auto_rollback: true,
                 ..Update::default()
             },

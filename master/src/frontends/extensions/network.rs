@@ -106,7 +106,12 @@ fn overview(master: &Master, context: Context<'_>, is_brief: bool) -> Overview {
             error: Some("the agent is disconnected, or of an older release".into()),
             ..Status::default()
         };
-        let status = master.feed.report(agent.id, STATUS_TOPIC).unwrap_or(silent);
+        let responds = !master.feed.silent.borrow().contains(&agent.id);
+        let status = master
+            .feed
+            .report::<Status>(agent.id, STATUS_TOPIC)
+            .filter(|_| responds)
+            .unwrap_or(silent);
         let host = network.hosts.get(&agent.id);
         HostOverview {
             name: agent.description.hostname.to_string(),
@@ -186,7 +191,12 @@ fn examine(
     let (from, to) = (parameter("from")?, parameter("to")?);
     let invalid = || ApiError::BadRequest("The port must be a number from 1 to 65535".into());
     let target = match to.split_once(':') {
+        Some((_, port)) if port.ends_with("/udp") => {
+            let cause = "UDP ports cannot be tested; omit the port to check everything else";
+            return Err(ApiError::BadRequest(cause.into()));
+        }
         Some((name, port)) => {
+            let port = port.trim_end_matches("/tcp");
             (name, Some(port.parse::<u16>().ok().filter(|it| *it != 0).ok_or_else(invalid)?))
         }
         None => (&to[..], None),

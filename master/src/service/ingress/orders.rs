@@ -19,6 +19,8 @@ use crate::service::master::Master;
 const ORDER_TIMEOUT: Duration = Duration::from_secs(180);
 /// How long an order waits for all proxies to serve its challenge.
 const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The type of problem with which a server reports that it has lost or deleted the account.
+const ACCOUNT_MISSING: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 fn state(master: &Master) -> State {
@@ -36,7 +38,12 @@ pub(super) async fn run(master: Arc<Master>, term: u64, host: Arc<str>) {
         Ok(()) => tracing::info!(%host, "obtained a certificate"),
         // The settings that replaced these start without a backoff.
         Err(_) if state(&master).acme.is_none_or(|it| it.directory != acme.directory) => {}
-        Err(cause) => {
+        Err(mut cause) => {
+            if cause.contains(ACCOUNT_MISSING)
+                && let Ok(Ok(())) = timeout(ORDER_TIMEOUT, Box::pin(register(store, acme))).await
+            {
+                cause.push_str("; the next order uses a new account");
+            }
             tracing::warn!(%host, cause, "cannot obtain a certificate");
             // It is rejected only if the host no longer needs an order from this master.
             let _ = store.commit(Command::FailCertificateOrder { host, cause }).await;

@@ -42,7 +42,7 @@ fn observe(master: &Master) {
     let proxies = &mut *master.ingress.lock();
     for (id, host) in &mut proxies.agents {
         let report = reports.remove(id);
-        host.is_connected = report.is_some();
+        host.is_connected = report.is_some() && !master.feed.silent.borrow().contains(id);
         if let Some(mut report) = report {
             proxies.statistics.observe(id.0, std::mem::take(&mut report.traffic), now);
             (host.report, host.seen_at) = (report, now);

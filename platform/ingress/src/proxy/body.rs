@@ -18,8 +18,10 @@ use super::limits::BODY_PROGRESS_BYTES;
 pub(super) struct SlowBody;
 
 /// The body that a client sends.
+#[derive(Default)]
 pub(super) struct RequestBody {
-    inner: Incoming,
+    /// `None` is empty.
+    inner: Option<Incoming>,
     /// `None` once it is complete.
     upload: Option<Box<Upload>>,
 }
@@ -46,7 +48,7 @@ impl RequestBody {
                 is_complete: false,
             })
         });
-        Self { inner, upload }
+        Self { inner: Some(inner), upload }
     }
 }
 
@@ -67,7 +69,8 @@ impl Body for RequestBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = self.get_mut();
-        let polled = Pin::new(&mut this.inner).poll_frame(cx)?;
+        let Some(inner) = &mut this.inner else { return Poll::Ready(None) };
+        let polled = Pin::new(&mut *inner).poll_frame(cx)?;
         let Some(upload) = &mut this.upload else { return polled.map(|it| it.map(Ok)) };
         let Poll::Ready(frame) = polled else {
             if upload.quota.is_none() {
@@ -82,7 +85,7 @@ impl Body for RequestBody {
         if upload.quota.is_some_and(|it| upload.received >= it) {
             (upload.received, upload.timeout) = (0, None);
         }
-        if length.is_none() || this.inner.is_end_stream() {
+        if length.is_none() || inner.is_end_stream() {
             upload.is_complete = true;
             this.upload = None;
         }
@@ -90,11 +93,11 @@ impl Body for RequestBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.inner.is_end_stream()
+        self.inner.as_ref().is_none_or(Incoming::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.inner.size_hint()
+        self.inner.as_ref().map_or_else(|| SizeHint::with_exact(0), Incoming::size_hint)
     }
 }
 

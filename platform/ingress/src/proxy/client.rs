@@ -56,6 +56,8 @@ pub(super) struct Client {
 /// The instance's side of a connection that has switched protocols.
 pub(super) struct Tunnel {
     pub(super) upgrade: OnUpgrade,
+    /// Whether the instance has left the configuration. `None` unless the protocol is WebSocket.
+    pub(super) is_withdrawn: Option<Rc<Cell<bool>>>,
     /// Keeps the instance busy.
     pub(super) _lease: Rc<dyn std::any::Any>,
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use tokio::io::{self, AsyncWriteExt};
+use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -18,6 +18,7 @@ use super::client::{Client, Tunnel};
 use super::forward::respond;
 use super::limits::{HEAD_BYTES_MAX, STREAMS_MAX};
 use super::upstream::LocalExecutor;
+use super::websocket::Frames;
 use super::wire::{Stream, Wire};
 
 /// The start of an HTTP/2 connection.
@@ -28,6 +29,8 @@ const REQUEST_TIMEOUT: &[u8] =
 const CHECKS: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
 /// How long a closing connection is still read. Unread data would reset it, and destroy the last response.
 const LINGER: Duration = Duration::from_secs(2);
+/// The buffer for what an instance sends after a switch of protocols.
+const TUNNEL_BUFFER_BYTES: usize = 8 << 10;
 
 pub(super) async fn serve(socket: TcpStream, client: Rc<Client>) {
     let Some(mut wire) = Box::pin(open(socket, client)).await else { return };
@@ -60,9 +63,17 @@ async fn open(socket: TcpStream, client: Rc<Client>) -> Option<Wire> {
             wire.read_ahead().await.then_some(())?;
             wire.is_http1 = !wire.pending.starts_with(PREFACE);
         }
-        Some(wire)
+        (!wire.is_http1 || may_be_http1(&wire.pending)).then_some(wire)
     };
     timeout(limit, opening).await.ok()?
+}
+
+/// Returns `false` if the first line is complete and names no version of HTTP. Such a client could not read a response.
+fn may_be_http1(start: &[u8]) -> bool {
+    const VERSION: &[u8] = b" HTTP/";
+    let text = start.trim_ascii_start();
+    let end = text.iter().position(|it| *it == b'\n');
+    end.is_none_or(|end| text[..end].windows(VERSION.len()).any(|it| it == VERSION))
 }
 
 /// Measures for how long a condition has held while a counter stood still.
@@ -153,16 +164,29 @@ async fn join(mut wire: Wire, tunnel: Tunnel) {
     let (mut from_instance, mut to_instance) = io::split(TokioIo::new(instance));
     let mut upward = pin!(async {
         let _ = io::copy(&mut from_client, &mut to_instance).await;
-        to_instance.shutdown().await
+        let _ = to_instance.shutdown().await;
+        // Unread data would reset the connection, and destroy the last frames.
+        io::copy(&mut from_client, &mut io::sink()).await
     });
     let mut downward = pin!(async {
-        let _ = io::copy(&mut from_instance, &mut to_client).await;
+        let (mut buffer, mut frames) = (vec![0; TUNNEL_BUFFER_BYTES], Frames::default());
+        while let Ok(length @ 1..) = from_instance.read(&mut buffer).await {
+            if tunnel.is_withdrawn.is_some() {
+                frames.observe(&buffer[..length]);
+            }
+            to_client.write_all(&buffer[..length]).await?;
+            to_client.flush().await?;
+        }
+        // A crash is not announced as an orderly end.
+        if tunnel.is_withdrawn.as_ref().is_some_and(|it| it.get()) {
+            to_client.write_all(frames.farewell()).await?;
+        }
         to_client.shutdown().await
     });
-    let _ = tokio::select! {
-        _ = &mut upward => timeout(limit, downward).await,
-        _ = &mut downward => timeout(LINGER, upward).await,
-    };
+    tokio::select! {
+        _ = &mut upward => drop(timeout(limit, downward).await),
+        _ = &mut downward => drop(timeout(LINGER, upward).await),
+    }
 }
 
 async fn serve_http2(wire: Wire) {

@@ -7,7 +7,9 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, LOCATION, TRANSFER_ENCODING};
+use http::header::{
+    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, LOCATION, TRANSFER_ENCODING, UPGRADE,
+};
 use http::request::Parts;
 use http::uri::{PathAndQuery, Scheme};
 use http::{HeaderValue, Request, Response, StatusCode, Uri, Version};
@@ -19,6 +21,7 @@ use super::body::{RequestBody, ResponseBody, SlowBody, Source};
 use super::client::{Active, Client, Tunnel};
 use super::headers::{self, FORWARDED_PREFIX, Origin, Refusal};
 use super::limits::ATTEMPTS_MAX;
+use super::socket::is_unread;
 use super::table::Rule;
 use super::upstream::{Lease, Sender, Upstream};
 use crate::config::Route;
@@ -165,7 +168,7 @@ fn target_for_instance(uri: &Uri, host: &HeaderValue, route: &Route) -> Option<U
 }
 
 impl Exchange {
-    /// Sends the request. It tries another connection or instance only as long as no byte of it was written.
+    /// Sends the request. It tries another connection or instance only if the instance has not read it.
     async fn send(
         &mut self,
         client: &Client,
@@ -181,6 +184,9 @@ impl Exchange {
                 sender => sender,
             };
             if let Some(sender) = sender {
+                // The instance may be closing a connection that was idle.
+                let is_pooled = !is_new && matches!(sender, Sender::Http1(_));
+                let copy = if is_pooled { duplicate(&request) } else { None };
                 let (sent, connection) = match sender {
                     Sender::Http1(mut it) => {
                         (wait(client, is_grpc, it.try_send_request(request)).await?, Some(it))
@@ -195,7 +201,9 @@ impl Exchange {
                         return self.reply(client, response, Lease { upstream, connection });
                     }
                     Err(mut error) => {
-                        request = error.take_message().ok_or_else(|| blame(error.error()))?;
+                        let copy = copy.filter(|_| is_unread(error.error())).map(|it| *it);
+                        let again = error.take_message().or(copy);
+                        request = again.ok_or_else(|| blame(error.error()))?;
                     }
                 }
             }
@@ -223,9 +231,23 @@ impl Exchange {
             return Err(BROKEN);
         }
         let upgrade = hyper::upgrade::on(&mut response);
-        client.tunnel.set(Some(Box::new(Tunnel { upgrade, _lease: lease.upstream.clone() })));
+        let protocol = response.headers().get(UPGRADE).map(HeaderValue::as_bytes);
+        let is_websocket = protocol.is_some_and(|it| it.eq_ignore_ascii_case(b"websocket"));
+        let is_withdrawn = is_websocket.then(|| lease.upstream.is_withdrawn.clone());
+        let tunnel = Tunnel { upgrade, is_withdrawn, _lease: lease.upstream.clone() };
+        client.tunnel.set(Some(Box::new(tunnel)));
         Ok(response.map(|_| Source::Proxy(None)))
     }
+}
+
+/// Copies a request without a body. It must be idempotent, because a program can also reset a connection after reading.
+fn duplicate(request: &Request<RequestBody>) -> Option<Box<Request<RequestBody>>> {
+    (request.method().is_idempotent() && request.body().is_end_stream()).then(|| {
+        let mut copy = Box::new(Request::new(RequestBody::default()));
+        (*copy.method_mut(), *copy.uri_mut()) = (request.method().clone(), request.uri().clone());
+        *copy.headers_mut() = request.headers().clone();
+        copy
+    })
 }
 
 /// Waits for the head of a response. The timeout starts again while the client is still sending.

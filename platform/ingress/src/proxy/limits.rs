@@ -14,8 +14,11 @@ pub(super) const BODY_PROGRESS_BYTES: usize = 1024;
 pub(super) const ATTEMPTS_MAX: usize = 5;
 /// How long an instance is avoided after a failed connection.
 pub(super) const AVOIDANCE: Duration = Duration::from_secs(3);
-/// How long an unused connection to an instance is kept. If the instance closed it first, a request that is sent at that
-/// moment could not be retried, so this is below the shortest common keep-alive timeout, Gunicorn's 2 seconds.
+/// How often a withdrawn instance that still has requests is checked, and how long its host may take to respond.
+pub(super) const LOSS_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const LOSS_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an unused connection to an instance is kept. If the instance closed it first, a body that is sent at that
+/// moment could not be sent again, so this is below the shortest common keep-alive timeout, Gunicorn's 2 seconds.
 pub(super) const POOL_IDLE: Duration = Duration::from_millis(1500);
 
 /// The limits that tests shorten.

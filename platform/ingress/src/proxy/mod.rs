@@ -11,9 +11,11 @@ mod forward;
 mod gate;
 mod headers;
 mod limits;
+mod socket;
 mod table;
 mod tls;
 mod upstream;
+mod websocket;
 mod wire;
 mod worker;
 

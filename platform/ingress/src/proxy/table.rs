@@ -83,6 +83,11 @@ impl Table {
         self.hosts = hosts;
         let known = self.upstreams.keys().map(|(instance, ..)| instance);
         self.withdrawn = known.filter(|it| !instances.contains(it)).cloned().collect();
+        for ((instance, ..), upstream) in &self.upstreams {
+            if let Some(upstream) = upstream.upgrade() {
+                upstream.set_withdrawn(self.withdrawn.contains(instance));
+            }
+        }
     }
 
     fn targets(&mut self, service: &Service) -> Vec<Rc<Target>> {

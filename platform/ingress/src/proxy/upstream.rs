@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::SocketAddr;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
 use hyper::client::conn::{http1, http2};
@@ -11,10 +11,11 @@ use hyper_util::rt::TokioIo;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::task::spawn_local;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::body::RequestBody;
-use super::limits::{AVOIDANCE, HEAD_BYTES_MAX, POOL_IDLE};
+use super::limits::{AVOIDANCE, HEAD_BYTES_MAX, LOSS_INTERVAL, LOSS_TIMEOUT, POOL_IDLE};
+use super::socket::Sockets;
 
 /// Detects a peer whose host has failed, within a minute.
 pub(super) const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
@@ -35,11 +36,14 @@ impl<F: Future + 'static> hyper::rt::Executor<F> for LocalExecutor {
 /// A port of an instance. Only the routing table and running requests hold it, so it exists as long as it is in use.
 pub(super) struct Upstream {
     pub(super) address: SocketAddr,
+    /// Whether the instance has left the configuration.
+    pub(super) is_withdrawn: Rc<Cell<bool>>,
     is_h2c: bool,
     /// The unused HTTP/1 connections with the time of their last response, oldest first.
     idle: RefCell<Vec<(http1::SendRequest<RequestBody>, Instant)>>,
     multiplexed: RefCell<Option<http2::SendRequest<RequestBody>>>,
     avoided_until: Cell<Option<Instant>>,
+    sockets: Sockets,
 }
 
 /// A connection that can take a request.
@@ -56,8 +60,23 @@ pub(super) struct Lease {
 
 impl Upstream {
     pub(super) fn new(address: SocketAddr, is_h2c: bool) -> Self {
-        let (idle, multiplexed) = Default::default();
-        Self { address, is_h2c, idle, multiplexed, avoided_until: Cell::new(None) }
+        let (is_withdrawn, idle, multiplexed, sockets) = Default::default();
+        Self {
+            address,
+            is_withdrawn,
+            is_h2c,
+            idle,
+            multiplexed,
+            avoided_until: Cell::new(None),
+            sockets,
+        }
+    }
+
+    /// Records whether the instance has left the configuration.
+    pub(super) fn set_withdrawn(self: &Rc<Self>, is_withdrawn: bool) {
+        if !self.is_withdrawn.replace(is_withdrawn) && is_withdrawn {
+            spawn_local(close_if_lost(Rc::downgrade(self)));
+        }
     }
 
     /// Returns whether a connection to it has failed recently.
@@ -94,7 +113,7 @@ impl Upstream {
         let socket = TcpStream::connect(self.address).await?;
         socket.set_nodelay(true)?;
         SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
-        let socket = TokioIo::new(socket);
+        let socket = TokioIo::new(self.sockets.add(socket));
         if self.is_h2c {
             let mut builder = http2::Builder::new(LocalExecutor);
             let handshake = builder.max_header_list_size(HEAD_BYTES_MAX as u32).handshake(socket);
@@ -112,6 +131,23 @@ impl Upstream {
 
     pub(super) fn close_idle_connections(&self, now: Instant) {
         self.idle.borrow_mut().retain(|(_, since)| now.duration_since(*since) < POOL_IDLE);
+    }
+}
+
+/// Ends the connections of a withdrawn instance once its host does not respond. TCP would retransmit for minutes.
+async fn close_if_lost(upstream: Weak<Upstream>) {
+    let withdrawn = || upstream.upgrade().filter(|it| it.is_withdrawn.get());
+    loop {
+        sleep(LOSS_INTERVAL).await;
+        let Some(address) = withdrawn().map(|it| it.address) else { return };
+        // An instance that is shutting down refuses connections, and still finishes its requests.
+        let is_lost = match timeout(LOSS_TIMEOUT, TcpStream::connect(address)).await {
+            Ok(result) => result.is_err_and(|it| it.kind() == io::ErrorKind::HostUnreachable),
+            Err(_) => true,
+        };
+        if let Some(it) = withdrawn().filter(|_| is_lost) {
+            it.sockets.shut_down();
+        }
     }
 }
 

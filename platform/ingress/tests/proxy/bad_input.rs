@@ -36,6 +36,7 @@ async fn oversized_and_ambiguous_requests_are_rejected() {
         let response = rest(&mut it.send(&request).await).await;
         assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{request:.200}: {response}");
     }
+    assert_eq!(rest(&mut it.send("ANOTHER PROTOCOL\r\n\r\n").await).await, "");
     let seen = it.get("/.well-known/a..b", "upgrade: h2c\r\n").await;
     assert!(seen.contains("200 OK") && !seen.contains("h2c"), "{seen}");
 }

@@ -34,6 +34,60 @@ async fn a_request_that_an_instance_received_is_not_retried() {
 }
 
 #[tokio::test]
+async fn a_get_is_sent_again_only_if_a_pooled_connection_closed_before_reading_it() {
+    const OK: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nend";
+    for (method, reads, sends_fin, status) in [
+        ("GET", false, false, " 200 "),
+        ("GET", false, true, " 200 "),
+        ("GET", true, true, " 502 "),
+        ("POST", false, false, " 502 "),
+    ] {
+        let (endpoint, listener) = raw_instance("web").await;
+        let it = Fixture::new(vec![route(&[&endpoint])], Limits::default()).await;
+        let mut client = it.send("GET / HTTP/1.1\r\nhost: shop.test\r\n\r\n").await;
+        let (mut server, _) = listener.accept().await.expect("a connection");
+        until(&mut server, "\r\n\r\n").await;
+        server.write_all(OK).await.expect("sent");
+        until(&mut client, "\r\n\r\nend").await;
+        let request = format!("{method} /second HTTP/1.0\r\nhost: shop.test\r\n\r\n");
+        client.write_all(request.as_bytes()).await.expect("sent");
+        server.peek(&mut [0]).await.expect("a request");
+        if reads {
+            until(&mut server, "\r\n\r\n").await;
+        }
+        if sends_fin {
+            server.shutdown().await.expect("sent");
+        }
+        drop(server);
+        if status == " 200 " {
+            let (mut server, _) = listener.accept().await.expect("a connection");
+            assert_has(
+                &until(&mut server, "\r\n\r\n").await,
+                &["GET /second HTTP/1.1", "x-real-ip"],
+            );
+            server.write_all(OK).await.expect("sent");
+        }
+        assert_has(&rest(&mut client).await, &[status]);
+    }
+}
+
+#[tokio::test]
+async fn the_requests_of_a_withdrawn_instance_fail_once_its_host_does_not_respond() {
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let (address, listener) = (socket.local_addr().expect("an address"), socket.listen(0));
+    let endpoint = Endpoint { instance: "lost".into(), address, is_canary: false };
+    let mut it = Fixture::new(vec![route(&[&endpoint])], Limits::default()).await;
+    let (mut client, listener) = (it.send(POST).await, listener.expect("a listener"));
+    let (mut server, _) = listener.accept().await.expect("a connection");
+    until(&mut server, "body").await;
+    // With a full backlog, the kernel ignores further connections.
+    let _queued = tokio::net::TcpStream::connect(address).await.expect("a connection");
+    it.set_routes(vec![route(&[])]).await;
+    assert_has(&rest(&mut client).await, &[" 502 "]);
+}
+
+#[tokio::test]
 async fn canaries_receive_their_share() {
     let (old, new) = (instance("old").await, Endpoint { is_canary: true, ..instance("new").await });
     let mut it = Fixture::new(Vec::new(), Limits::default()).await;

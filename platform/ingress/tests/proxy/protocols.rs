@@ -148,6 +148,36 @@ async fn a_websocket_outlasts_withdrawal_and_retirement() {
 }
 
 #[tokio::test]
+async fn a_websocket_is_closed_with_a_frame_only_if_its_instance_was_withdrawn() {
+    use tokio::io::AsyncReadExt;
+    for (protocol, is_withdrawn, sent, added) in [
+        ("WebSocket", true, &b"\x81\x02hi"[..], &b"\x88\x02\x03\xe9"[..]),
+        ("websocket", false, b"\x81\x02hi", b""),
+        ("websocket", true, b"\x81\x02h", b""),
+        ("websocket", true, b"\x88\x02\x03\xf4", b""),
+        ("other", true, b"\x81\x02hi", b""),
+    ] {
+        let (endpoint, listener) = raw_instance("old").await;
+        let mut it = Fixture::new(vec![route(&[&endpoint])], Limits::default()).await;
+        let upgrade = format!("connection: Upgrade\r\nupgrade: {protocol}\r\n\r\n");
+        let mut client = it.send(&format!("GET / HTTP/1.1\r\nhost: shop.test\r\n{upgrade}")).await;
+        let (mut server, _) = listener.accept().await.expect("a connection");
+        until(&mut server, "\r\n\r\n").await;
+        let response = format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}");
+        server.write_all(response.as_bytes()).await.expect("sent");
+        until(&mut client, "\r\n\r\n").await;
+        if is_withdrawn {
+            it.set_routes(vec![route(&[])]).await;
+        }
+        server.write_all(sent).await.expect("sent");
+        drop(server);
+        let mut received = Vec::new();
+        client.read_to_end(&mut received).await.expect("an orderly end");
+        assert_eq!(received, [sent, added].concat(), "{protocol} {is_withdrawn}");
+    }
+}
+
+#[tokio::test]
 async fn a_retired_proxy_answers_the_next_request_of_an_idle_connection() {
     let mut it = Fixture::new(vec![route(&[&instance("web").await])], Limits::default()).await;
     let request = "GET / HTTP/1.1\r\nhost: shop.test\r\n\r\n";

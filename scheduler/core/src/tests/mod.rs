@@ -9,6 +9,7 @@ mod golden;
 mod group_volumes;
 mod health;
 mod images;
+mod ingress;
 mod jobs;
 mod lifecycle;
 mod placement;
