@@ -15,6 +15,7 @@ import statistics
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.dont_write_bytecode = True
@@ -37,7 +38,7 @@ HAPROXY = """global
 defaults
   mode http
   timeout connect 2s
-  timeout client 75s
+  timeout client 1h
   timeout server 300s
 frontend in
   bind 127.0.0.1:{http}
@@ -103,13 +104,18 @@ def idle_memory(proxy: Proxy, uses_tls: bool) -> float:
     """Returns the resident memory with connections that have each had one request."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    with contextlib.ExitStack() as stack:
-        for _ in range(IDLE_CONNECTIONS):
-            connection = socket.create_connection(("127.0.0.1", proxy.https if uses_tls else proxy.http))
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            connection = stack.enter_context(context.wrap_socket(connection, server_hostname="localhost") if uses_tls else connection)
-            connection.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
-            assert connection.recv(4096).startswith(b"HTTP/1.1 200")
+
+    def connect(_: int) -> socket.socket:
+        connection = socket.create_connection(("127.0.0.1", proxy.https if uses_tls else proxy.http))
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection = context.wrap_socket(connection, server_hostname="localhost") if uses_tls else connection
+        connection.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        assert connection.recv(4096).startswith(b"HTTP/1.1 200")
+        return connection
+
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor(16) as pool:
+        for connection in pool.map(connect, range(IDLE_CONNECTIONS)):
+            stack.enter_context(connection)
         time.sleep(2)
         assert len(os.listdir(f"/proc/{proxy.process.pid}/fd")) > IDLE_CONNECTIONS
         return proxy.resident_mb()
@@ -143,7 +149,8 @@ def main() -> None:
             for name in "Mesolith", "HAProxy":
                 with contextlib.closing(Proxy(name, arguments.standalone, directory, instance)) as proxy:
                     sizes.append(idle_memory(proxy, uses_tls))
-            print(f"idle connections{', TLS' * uses_tls}: MB: {sizes[0]:.1f}; HAProxy {sizes[1]:.1f}; ratio {sizes[0] / sizes[1]:.2f}")
+            ratio = sizes[0] / sizes[1]
+            print(f"idle connections{', TLS' * uses_tls}: MB: {sizes[0]:.1f}; HAProxy {sizes[1]:.1f}; ratio {ratio:.2f}", flush=True)
 
 
 if __name__ == "__main__":

@@ -1,9 +1,7 @@
 """Measures the cluster network on three hosts in network namespaces. Needs root, iperf3 and a C compiler."""
 
 import argparse
-import concurrent.futures
 import contextlib
-import ctypes
 import json
 import socket
 import statistics
@@ -11,30 +9,15 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import Any
 
 from daemons import wait
 from docker_run.images import save_all
-from managed import CLONE_NEWNET, Host, Hosts, ip
-from overlay import HERE, define, overview, service, wait_joined
+from managed import Host, Hosts, ip
+from overlay import HERE, define, overview, service, wait_joined, within
 
-ROUNDS = 5
+ROUNDS = 11
 BATCH = 500
-PROPAGATION_SECONDS_MAX = 70
-
-
-def within(namespace: str, work: Callable[[], Any]) -> concurrent.futures.Future:
-    """Runs a function on a new thread in a network namespace."""
-
-    def enter() -> Any:
-        with open(namespace) as file:
-            assert ctypes.CDLL(None).setns(file.fileno(), CLONE_NEWNET) == 0
-        return work()
-
-    pool = concurrent.futures.ThreadPoolExecutor(1)
-    future = pool.submit(enter)
-    pool.shutdown(wait=False)
-    return future
+PROPAGATION_SECONDS_MAX = 80
 
 
 def namespace_of(host: Host, name: str) -> str:
@@ -47,10 +30,13 @@ def enter(namespace: str) -> list[str]:
     return ["nsenter", f"--net={namespace}"]
 
 
-def compare(measurements: dict[str, Callable[[], float]]) -> dict[str, float]:
-    """Takes the measurements in alternation, and returns their medians."""
-    rounds = [{name: measure() for name, measure in measurements.items()} for _ in range(ROUNDS)]
-    return {name: statistics.median(it[name] for it in rounds) for name in measurements}
+def compare(what: str, measurements: dict[str, Callable[[], float]]) -> None:
+    """Takes the measurements in alternation. Prints their medians, and the ratios of the first to the others within a round."""
+    rounds = [[measure() for measure in measurements.values()] for _ in range(ROUNDS)]
+    for index, name in enumerate(measurements):
+        ratios = sorted(it[0] / it[index] for it in rounds)
+        ratio = f"; ratio {statistics.median(ratios):.2f} ({ratios[0]:.2f}–{ratios[-1]:.2f})" if index else ""
+        print(f"{what}, {name}: {statistics.median(it[index] for it in rounds):,.2f}{ratio}", flush=True)
 
 
 def connect_manually(own: Host, other: Host, number: int) -> str:
@@ -73,17 +59,15 @@ def throughput(client: str, server: str, address: str, plain: list[Host]) -> Non
         subprocess.Popen([*enter(namespace), "iperf3", "--server"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def iperf(namespace: str, target: str) -> float:
-        command = [*enter(namespace), "iperf3", "--client", target, "--time=2", "--json"]
+        command = [*enter(namespace), "iperf3", "--client", target, "--time=1", "--json"]
         report = wait("iperf3", lambda: json.loads(subprocess.run(command, capture_output=True, check=False).stdout)["end"])
         return report["sum_received"]["bits_per_second"] / 1e9
 
-    ours, routed, bare = compare({
-        "ours": lambda: iperf(client, address),
-        "routed": lambda: iperf(near, "10.78.2.2"),
-        "bare": lambda: iperf(plain[0].netns, "10.78.0.2"),
-    }).values()
-    print(f"iperf3 through a service address: {ours:.2f} Gbit/s")
-    print(f"  manual link between containers: {routed:.2f} ({ours / routed:.0%}); between the hosts: {bare:.2f} ({ours / bare:.0%})", flush=True)
+    compare("iperf3 in Gbit/s", {
+        "service address": lambda: iperf(client, address),
+        "manual link between containers": lambda: iperf(near, "10.78.2.2"),
+        "manual link between the hosts": lambda: iperf(plain[0].netns, "10.78.0.2"),
+    })
 
 
 @contextlib.contextmanager
@@ -119,8 +103,7 @@ def connection_rate(hosts: Hosts, client: str, server: str, address: str, idle: 
         with endpoints_for(idle, *hosts.all[:2]):
             return rate()
 
-    one, many = compare({"one": rate, "many": with_all}).values()
-    print(f"new connections a second: {many:.0f} with {len(idle)} further services, {one:.0f} without: {many / one:.0%}", flush=True)
+    compare("new connections a second", {f"{len(idle)} further services": with_all, "none": rate})
 
 
 class Health:

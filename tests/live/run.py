@@ -39,6 +39,7 @@ from scenarios import (
     image_push,
     image_versions,
     ingress,
+    ingress_grpc,
     ingress_local,
     jobs,
     kill,
@@ -55,6 +56,7 @@ from scenarios import (
     monitoring,
     namespaces,
     network,
+    network_options,
     network_setup,
     nodes,
     nodes_benchmark,
@@ -89,6 +91,7 @@ from scenarios import (
     team_acls,
     tokens,
     tutorial,
+    uninterrupted,
     upgrade,
     upgrade_workloads,
     vanished_scheduler,
@@ -146,6 +149,7 @@ SCENARIOS = {
     "dns": dns.run,
     "dns-api": dns_api.run,
     "network": network.run,
+    "network-options": network_options.run,
     "network-setup": network_setup.run,
     "services": services.run,
     "availability": availability.run,
@@ -206,6 +210,7 @@ ON_REQUEST |= {"other-builders": compose_build.run_others}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec}
+ON_REQUEST |= {"uninterrupted": uninterrupted.run, "grpc": ingress_grpc.run}
 
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)

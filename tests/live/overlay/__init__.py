@@ -1,11 +1,14 @@
 """Defines workloads on the cluster network. They run the host's programs, from a busybox image with the host's /usr."""
 
+import concurrent.futures
+import ctypes
 import json
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from daemons import wait
-from managed import Host, Hosts
+from managed import CLONE_NEWNET, Host, Hosts
 
 HERE = Path(__file__).resolve().parent
 
@@ -55,3 +58,17 @@ def overview(hosts: Hosts) -> dict:
 def wait_joined(hosts: Hosts) -> None:
     """Waits until every running host has configured its kernel."""
     wait("the network", lambda: sum(bool(it["mtu"]) for it in overview(hosts)["hosts"]) == sum(bool(it.process) for it in hosts))
+
+
+def within(namespace: str, work: Callable[[], Any]) -> concurrent.futures.Future:
+    """Runs a function on a new thread in a network namespace."""
+
+    def enter() -> Any:
+        with open(namespace) as file:
+            assert ctypes.CDLL(None).setns(file.fileno(), CLONE_NEWNET) == 0
+        return work()
+
+    pool = concurrent.futures.ThreadPoolExecutor(1)
+    future = pool.submit(enter)
+    pool.shutdown(wait=False)
+    return future

@@ -1,4 +1,4 @@
-/* Accepts connections on port 7000, or opens them to an address for two seconds and prints their rate. */
+/* Accepts connections on port 7000, or opens them to an address for a second and prints their rate. */
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <time.h>
@@ -28,7 +28,7 @@ int main(int count, char **arguments) {
     address.sin_addr.s_addr = inet_addr(arguments[1]);
     long opened = 0;
     double began = now();
-    for (; now() - began < 2; opened++) {
+    for (; now() - began < 1; opened++) {
         int connection = socket(AF_INET, SOCK_STREAM, 0);
         char byte = 0;
         if (connect(connection, (struct sockaddr *)&address, sizeof address) || write(connection, &byte, 1) != 1) return perror("connect"), 1;

@@ -62,6 +62,7 @@ def run(mesolith: str, rng: random.Random, outage_seconds: int = 2) -> None:
         check("a rolling update")
         assert {it.get()[1][0] for it in sites for _ in range(3)} == {"2"}
         wait("one renewed certificate", lambda: shared_certificate(hosts, pebble) not in (None, issued))
+        replace_lost_account(hosts, pebble)
         hosts.cli("ingress", "acme", "disable")
         drain(hosts)
         check("a drain")
@@ -91,6 +92,18 @@ def issue_across_failover(hosts: Hosts, pebble: Pebble) -> bytes:
     assert first_order.count("Added order") == 1, first_order
     assert not pebble.count("web.test"), "a private name must not be ordered"
     return certificate
+
+
+def replace_lost_account(hosts: Hosts, pebble: Pebble) -> None:
+    def is_renewed() -> bytes | None:
+        if "the order failed" in hosts.cli("ingress", "show"):
+            hosts.cli("ingress", "certificate", "renew", "chat.example.org")
+        return shared_certificate(hosts, pebble)
+
+    pebble.restart()
+    hosts.cli("ingress", "certificate", "renew", "chat.example.org")
+    wait("a certificate for a new account", is_renewed)
+    assert "accountDoesNotExist" in "".join(it.log() for it in hosts)
 
 
 def drain(hosts: Hosts) -> None:

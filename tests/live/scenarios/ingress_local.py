@@ -74,6 +74,7 @@ def check_names(local: Local) -> None:
     local.run("ingress", "host", "assign", "*.blog.test", "blog")
     assert "belongs to another namespace" in local.deploy("shop/api", "--host=a.blog.test", status=1)
     assert "--accept-terms" in local.run("ingress", "acme", "enable", status=1)
+    assert "no agent satisfies" in local.run("ingress", "configure", "--constraint=edge:IS:true", status=1)
     before = local.instances("shop/web")
     local.deploy("shop/web", "--host=shop.test", "--host=www.shop.test/app", "--strip-prefix", "-eVERSION=1")
     wait("the new route", lambda: local.site("www.shop.test").get("/app/x") == (200, "1 127.0.0.1 /x"))
@@ -151,8 +152,9 @@ def run_h2spec(mesolith: str, rng: random.Random) -> None:
         raise SkipTest("h2spec is not installed")
     with Cluster(mesolith, masters=1, agents=1) as cluster:
         local = Local(cluster)
-        local.deploy("web", "--host=localhost")
+        local.deploy("web", "--host=localhost", "--allow-http")
         wait("the route", lambda: local.site("localhost").get()[0] == 200)
-        command = ["h2spec", "--host=localhost", f"--port={local.https}", "--tls", "--insecure", "--timeout=10"]
-        result = subprocess.run(command, capture_output=True, text=True, check=False)
-        assert result.returncode == 0 and " 0 failed" in result.stdout, result.stdout[-5000:]
+        for flags in ([f"--port={local.https}", "--tls", "--insecure"], [f"--port={local.http}"]):
+            result = subprocess.run(["h2spec", "--host=localhost", "--timeout=10", *flags], capture_output=True, text=True, check=False)
+            assert result.returncode == 0 and " 0 failed" in result.stdout, result.stdout[-5000:]
+            print(f"  {result.stdout.strip().splitlines()[-1]}", flush=True)

@@ -41,7 +41,7 @@ def run(mesolith: str, rng: random.Random, outage_seconds: float = 0, encryption
         hosts.cli("namespace", "create", "shop")
         hosts.cli("namespace", "create", "pay")
         with occupied(b, 8081):
-            deploy(hosts)
+            define(hosts, *database_and_client(hosts), shop_web(hosts, "one"), pay_api(hosts))
             check_published_ports(hosts)
         assert not any(it.wait() for it in compilers)
         check_names(hosts)
@@ -103,7 +103,8 @@ def pay_api(hosts: Hosts, *allow: str) -> dict:
     return web(hosts, "/pay/api", "pay", on=hosts.all[2], network={"allow": allow})
 
 
-def deploy(hosts: Hosts) -> None:
+def database_and_client(hosts: Hosts) -> tuple[dict, dict]:
+    """Returns PostgreSQL on the second host, and on the first a client of it and of `web`."""
     a, b, _ = hosts
     command = (
         f"{POSTGRES}/initdb --no-sync --locale=C -U test -D /home/app/pg && echo 'host all all all trust' >> /home/app/pg/pg_hba.conf"
@@ -113,7 +114,7 @@ def deploy(hosts: Hosts) -> None:
     checks = [CHECK | {"interval": 1, "probe": {"command": {"shell": f"{POSTGRES}/pg_isready -h db -U test"}}}]
     database = service(hosts, "/shop/db", f"su app -c \"{command}\"", on=b, healthChecks=checks)
     client = service(hosts, "/shop/client", f"exec /usr/bin/python3 /test/client.py {POSTGRES}/psql", on=a)
-    define(hosts, database, shop_web(hosts, "one"), pay_api(hosts), client | {"dependencies": ["db", "web"]})
+    return database, client | {"dependencies": ["db", "web"]}
 
 
 def check_published_ports(hosts: Hosts) -> None:

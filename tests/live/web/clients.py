@@ -14,6 +14,9 @@ from typing import Self
 
 from daemons import TIMEOUT, wait
 
+# WebSocket frames.
+PING, ECHO, GOING_AWAY = b"\x81\x84\0\0\0\0ping", b"\x81\x04ping", b"\x88\x02\x03\xe9"
+
 
 def application(directory: Path) -> str:
     """Installs the application where tasks can read it, and returns its command without the port."""
@@ -70,12 +73,42 @@ class WebSocket:
             pass
 
     def check(self) -> None:
-        self.connection.sock.sendall(b"\x81\x84\0\0\0\0ping")
-        assert self.frames.read(6) == b"\x81\x04ping"
+        self.connection.sock.sendall(PING)
+        assert self.frames.read(6) == ECHO
 
     def close(self) -> None:
         self.frames.close()
         self.connection.close()
+
+
+class Chat(threading.Thread):
+    """Keeps a WebSocket busy. It reconnects after a Close frame with the status 1001, and any other end is a failure."""
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(daemon=True)
+        self.site, self.websocket, self.echoes, self.reconnections = site, WebSocket(site), 0, 0
+        self.failure: Exception | None = None
+        self.start()
+
+    def run(self) -> None:
+        try:
+            while True:
+                self.websocket.connection.sock.sendall(PING)
+                head = self.websocket.frames.read(4)
+                if head == GOING_AWAY:
+                    self.websocket.close()
+                    self.websocket, self.reconnections = WebSocket(self.site), self.reconnections + 1
+                else:
+                    assert head + self.websocket.frames.read(2) == ECHO, head
+                    self.echoes += 1
+                time.sleep(0.1)
+        except (OSError, AssertionError) as error:
+            self.failure = error
+
+    def check(self, after: str) -> None:
+        earlier = self.echoes
+        wait("more echoes", lambda: self.failure or self.echoes > earlier + 1)
+        assert not self.failure, f"the WebSocket through {self.site.ip} failed during {after}: {self.failure!r}"
 
 
 class Load:

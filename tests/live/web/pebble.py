@@ -33,13 +33,21 @@ class Pebble:
         config = {"listenAddress": f"{ip}:{ACME_PORT}", "managementListenAddress": f"{ip}:{MANAGEMENT_PORT}", "httpPort": VALIDATION_PORT,
                   "certificate": str(self.certificate), "privateKey": str(key), "certificateValidityPeriod": lifetime_seconds}
         (directory / "pebble.json").write_text(json.dumps({"pebble": config}))
-        environment = os.environ | {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"}
+        self.environment = os.environ | {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"}
         only_dns = ["-http01=", "-https01=", "-tlsalpn01=", "-defaultIPv6=", f"-management={ip}:8055", f"-dns01={ip}:{DNS_PORT}"]
         with open(self.log, "wb") as log:
             subprocess.Popen(["pebble-challtestsrv", f"-defaultIPv4={ip}", *only_dns], stdout=subprocess.DEVNULL, stderr=log)
             command = ["pebble", "-strict", "-config", directory / "pebble.json", "-dnsserver", f"{ip}:{DNS_PORT}"]
-            subprocess.Popen(command, stdout=log, stderr=log, env=environment)
+            self.process = subprocess.Popen(command, stdout=log, stderr=log, env=self.environment)
         self.relay = self.start_relay(proxies)
+
+    def restart(self) -> None:
+        """Loses all accounts and orders, and creates another CA."""
+        self.process.kill()
+        self.process.wait()
+        with open(self.log, "ab") as log:
+            self.process = subprocess.Popen(self.process.args, stdout=log, stderr=log, env=self.environment)
+        self.root()
 
     def start_relay(self, proxies: list[str]) -> http.server.HTTPServer:
         pebble = self
