@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use platform_state::Sealed;
 use scheduler_core::State;
-use scheduler_core::services::{host_owner, may_serve, secrets};
+use scheduler_core::services::{host_owner, may_serve, pushed, secrets};
 
 use super::{Violation, require};
 
@@ -87,11 +87,20 @@ pub(super) fn consistent(state: &State) -> Result<(), Violation> {
         ("members belong to existing namespaces", platform.namespaces.check()),
         ("nodes are distinct", nodes(&platform.nodes)),
         ("a definition in use has its secrets", secrets::check(state)),
+        ("a retained version has its pushed images", images(state)),
         ("a route has one service, and a host one namespace", routes(state)),
     ];
     findings
         .into_iter()
         .try_for_each(|(invariant, it)| it.map_err(|text| Violation { invariant, text }))
+}
+
+fn images(state: &State) -> Result<(), String> {
+    let lost = pushed::retained(state)
+        .find(|(_, it)| it.id.is_some() && state.platform.images.resolve(*it).is_none());
+    lost.map_or(Ok(()), |(workload, image)| {
+        Err(format!("{workload} runs {image}, which was deleted"))
+    })
 }
 
 fn nodes(state: &platform_state::nodes::State) -> Result<(), String> {

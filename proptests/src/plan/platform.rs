@@ -22,11 +22,13 @@ pub enum Subject {
     Network,
     /// The routes of services, and the confirmations of proxies.
     Routes,
+    /// Pushed images, their collection, and the services that run them.
+    Images,
 }
 
 impl Subject {
     /// All subjects.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Nodes,
         Self::People,
         Self::Namespaces,
@@ -34,13 +36,15 @@ impl Subject {
         Self::SharedSecret,
         Self::Network,
         Self::Routes,
+        Self::Images,
     ];
 }
 
 impl Plan {
     /// Adds commands about three subjects, so that each gets enough to build on one another. Some services get a secret.
     pub(super) fn add_platform(&mut self, rng: &mut Rng) {
-        let subjects = [(); 3].map(|()| Subject::ALL[rng.below(7) as usize]);
+        let subjects =
+            [(); 3].map(|()| Subject::ALL[rng.below(Subject::ALL.len() as u64) as usize]);
         let is_shared = subjects.contains(&Subject::SharedSecret);
         let has_secret = [(); 8].map(|()| is_shared && rng.chance(600));
         let mut first = None;

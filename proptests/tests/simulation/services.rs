@@ -65,7 +65,7 @@ fn the_administrator_changes_every_subject_across_a_failover_and_a_restore() {
     let outcome = run(&Plan { seed: 1, shape: SHAPE, steps }, None, true);
     assert_eq!(outcome.violation, None);
     let events = "NodeJoined TokensRevoked MembershipChanged ValuesResealed SubnetAssigned \
-                  AddressAssigned HostAssigned RestoreDetected";
+                  AddressAssigned HostAssigned ImagePushed RestoreDetected";
     for event in events.split(' ') {
         assert!(outcome.trace.iter().any(|it| it.contains(event)), "no {event}");
     }

@@ -1,6 +1,6 @@
 //! `mesolith compose build`, and the images of a project: builds and pushes them, and puts their ids into definitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -128,12 +128,12 @@ pub(super) async fn resolve(
     let containers = workloads
         .iter_mut()
         .filter_map(|it| it.definition["template"]["containers"].as_array_mut());
-    let mut images: Vec<&mut Value> =
+    let images: Vec<&mut Value> =
         containers.flatten().filter_map(|it| it.get_mut("image")).collect();
-    let mut built = BTreeMap::new();
+    let (mut built, mut explained) = (BTreeMap::new(), BTreeSet::new());
     for build in project.builds().0 {
         let Some(image) = images.iter().find(|it| it["name"] == *build.image) else { continue };
-        if !built.contains_key(&build.image)
+        if explained.insert(build.image.clone())
             && let Some(reference) =
                 Box::pin(store.provide(&build, image["forcePull"] == true, policy)).await?
         {
@@ -141,16 +141,22 @@ pub(super) async fn resolve(
         }
     }
     let mut others = Vec::new();
-    for image in images.drain(..) {
+    for image in images {
         let name = image["name"].as_str().unwrap_or_default();
-        let is_pulled = image["forcePull"] == true && Reference::of_image(name).is_none();
-        let pushed = || store.find(name).filter(|_| !is_pulled).map(|it| it.reference.clone());
-        match built.get(name).cloned().or_else(pushed) {
-            Some(reference) => {
-                (image["name"], image["forcePull"]) = (reference.into(), false.into())
-            }
-            None => others.push(image),
+        let is_explicit = Reference::of_image(name).is_some();
+        let pushed = store.find(name).filter(|_| is_explicit || image["forcePull"] != true);
+        let Some(reference) = built.get(name).or(pushed.map(|it| &it.reference)).cloned() else {
+            others.push(image);
+            continue;
+        };
+        if !is_explicit && explained.insert(name.to_owned()) {
+            say(&format!(
+                "{name} is the pushed image {}",
+                Reference { id: None, ..Reference::split(&reference) }
+            ));
         }
+        image["name"] = reference.into();
+        image["forcePull"] = false.into();
     }
     let stores = !policy.is_dry_run && !policy.flags.no_registry_login;
     logins::add(leader, &Names::new(namespace, &project.name), others, stores).await

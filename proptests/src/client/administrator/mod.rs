@@ -4,6 +4,7 @@
 //! sends what a real leader sends by itself: subnets, addresses, resealed values and the collection of secrets.
 
 mod identities;
+mod images;
 mod resources;
 
 use platform_state::Sealed;
@@ -42,6 +43,12 @@ pub fn change(subject: Subject, quorum: &Quorum, env: &mut Environment) {
             Subject::Routes => {
                 route(quorum, env);
                 None
+            }
+            Subject::Images => {
+                match images::reference(&state.images, rng).filter(|_| rng.chance(300)) {
+                    Some(image) => return run_image(&image, quorum, env),
+                    None => Some((images::command(&state.images, rng).into(), None)),
+                }
             }
             Subject::SharedSecret => return set_shared_secret(quorum, env),
         };
@@ -100,6 +107,16 @@ fn route(quorum: &Quorum, env: &mut Environment) {
         }
     };
     request.send(quorum, env);
+}
+
+/// Gives one of the services without instances a version with a pushed image.
+fn run_image(image: &str, quorum: &Quorum, env: &mut Environment) {
+    let id = one_of(&ROUTED, &mut env.rng);
+    let container = json!({"image": {"name": image}, "resources": {"cpus": 0.1, "mem": 16}});
+    let service = json!({"id": id, "instances": 0, "placement": {"role": ROLE}, "template": {"containers": [container]}});
+    typed(id, "PUT", "/services".into(), env)
+        .body(json!({"services": [service]}))
+        .send(quorum, env);
 }
 
 /// Confirms for the proxies that they have dropped every instance. That may affect only the withdrawn ones.

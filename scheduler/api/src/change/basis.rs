@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use platform_state::images::Reference;
 use scheduler_admission::Command;
 use scheduler_core::model::{JobName, JobSpec, Path, Spec};
 use scheduler_core::{Event, State, jobs, services};
@@ -21,6 +22,8 @@ pub(super) struct Basis {
     jobs: BTreeMap<JobName, Option<Arc<JobSpec>>>,
     /// The revision of the stored secrets and files, if the change depends on them.
     store: Option<u64>,
+    /// The pushed images that it names, and that existed.
+    images: Vec<String>,
 }
 
 impl Basis {
@@ -59,6 +62,7 @@ impl Basis {
             namespaces: state.platform.namespaces.clone(),
             store: (is_conditional || uses_store(command))
                 .then_some(state.platform.secrets.revision),
+            images: images(state, command),
             services: services.into_iter().map(|id| (id.clone(), service(state, id))).collect(),
             groups: groups.into_iter().map(|id| (id.clone(), group(state, id))).collect(),
             jobs: jobs.into_iter().map(|name| (name.clone(), job(state, name).cloned())).collect(),
@@ -70,23 +74,40 @@ impl Basis {
         self.framework.is_none_or(|it| state.framework == Some(it))
             && self.namespaces == state.platform.namespaces
             && self.store.is_none_or(|it| state.platform.secrets.revision == it)
+            && self
+                .images
+                .iter()
+                .all(|it| state.platform.images.resolve(Reference::split(it)).is_some())
             && self.services.iter().all(|(id, seen)| service(state, id) == *seen)
             && self.groups.iter().all(|(id, seen)| group(state, id) == *seen)
             && self.jobs.iter().all(|(name, seen)| job(state, name) == seen.as_ref())
     }
 }
 
-fn uses_store(command: &Command) -> bool {
-    let uses = |it: &Spec| it.template.secrets().chain(it.template.files()).next().is_some();
+fn specs(command: &Command) -> Vec<&Spec> {
     match command {
         Command::Services(services::Command::Change(change)) => {
-            change.services.iter().any(|it| uses(&it.spec))
+            change.services.iter().map(|it| &*it.spec).collect()
         }
         Command::Jobs(jobs::Command::Change { defined, .. }) => {
-            defined.iter().any(|(_, it)| uses(&it.task))
+            defined.iter().map(|(_, it)| &*it.task).collect()
         }
-        Command::Services(_) | Command::Jobs(_) => false,
+        Command::Services(_) | Command::Jobs(_) => Vec::new(),
     }
+}
+
+fn uses_store(command: &Command) -> bool {
+    specs(command)
+        .iter()
+        .any(|it| it.template.secrets().chain(it.template.files()).next().is_some())
+}
+
+fn images(state: &State, command: &Command) -> Vec<String> {
+    let named = specs(command).into_iter().flat_map(services::pushed::named);
+    named
+        .filter(|it| state.platform.images.resolve(*it).is_some())
+        .map(|it| it.to_string())
+        .collect()
 }
 
 fn service(state: &State, id: &Path) -> Option<(Time, bool)> {

@@ -1,0 +1,34 @@
+//! Chooses commands about pushed images, and the image of a definition.
+
+use std::sync::Arc;
+
+use platform_state::images::{Command, Digest, REGISTRY, State};
+
+use super::one_of;
+use crate::rng::Rng;
+
+const REPOSITORIES: [&str; 2] = ["kept/web", "kept/api"];
+const TAGS: [&str; 2] = ["1", "2"];
+
+/// Pushes or removes a tag, or asks for the collection of every image.
+pub(super) fn command(state: &State, rng: &mut Rng) -> Command {
+    let (repository, tag): (Arc<str>, Arc<str>) =
+        (one_of(&REPOSITORIES, rng).into(), one_of(&TAGS, rng).into());
+    match rng.below(4) {
+        0 => Command::RemoveImage { repository, tag },
+        1 => Command::CollectImages {
+            images: state.all().map(|(name, id, _)| (name.clone(), id.clone())).collect(),
+        },
+        _ => {
+            let id: Digest = format!("sha256:{:064x}", rng.below(4)).into();
+            Command::PushImage { repository, tag, layers: [id.clone()].into(), id }
+        }
+    }
+}
+
+/// Returns the name of an image with its id, if there is any.
+pub(super) fn reference(state: &State, rng: &mut Rng) -> Option<String> {
+    let all: Vec<String> =
+        state.all().map(|(name, id, _)| format!("{REGISTRY}/{name}@{id}")).collect();
+    rng.pick(&all).cloned()
+}
