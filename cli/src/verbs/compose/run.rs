@@ -96,13 +96,13 @@ impl Run {
             environment: self.env,
             user: self.user,
             working_directory: self.workdir,
-            skips_dependencies: self.no_deps,
             has_input: !self.detach,
             has_terminal,
         };
         let target = Target {
             namespace: flags.namespace.clone(),
             one_off: Some(one_off),
+            skips_dependencies: self.no_deps,
             ..Target::default()
         };
         let policy = Policy { flags: self.images, is_dry_run: false };

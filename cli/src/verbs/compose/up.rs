@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use clap::Args;
 use compose::{Names, Target, Workload};
-use scheduler_api::types::{JobAction, ServiceState, Services};
+use scheduler_api::types::{JobAction, JobChanges, Plan, ServiceState, Services};
 
 use super::images::{BuildFlags, Policy};
 use super::inspect::Logs;
 use super::project::{Deployed, ProjectFlags};
 use super::stack::{Stack, define_jobs, delete_job};
 use crate::client::Leader;
+use crate::plain::plain;
 use crate::say::say;
 use crate::verbs::service::{WaitFlags, print_prediction};
 
@@ -28,6 +29,14 @@ pub(super) struct Up {
     /// Only these services and their dependencies
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
+
+    /// Leave their dependencies as they are
+    #[arg(long)]
+    no_deps: bool,
+
+    /// Number of instances of a service, instead of that in the files; repeatable
+    #[arg(long, value_name = "SERVICE=NUMBER", value_parser = scale)]
+    scale: Vec<(String, u32)>,
 
     /// Exit after the deployment, instead of following the logs
     #[arg(long, short)]
@@ -60,6 +69,11 @@ pub(super) struct Timeout {
     wait_timeout: u32,
 }
 
+fn scale(text: &str) -> Result<(String, u32), &'static str> {
+    let parsed = text.split_once('=').and_then(|(name, it)| Some((name.into(), it.parse().ok()?)));
+    parsed.ok_or("expected SERVICE=NUMBER")
+}
+
 impl Timeout {
     fn duration(self) -> Duration {
         Duration::from_secs(self.wait_timeout.into())
@@ -80,6 +94,8 @@ impl Up {
         let target = Target {
             namespace: flags.namespace.clone(),
             services: self.services.clone(),
+            skips_dependencies: self.no_deps,
+            scales: self.scale.clone(),
             ..Target::default()
         };
         let stack = Stack::prepare(
@@ -95,18 +111,7 @@ impl Up {
         let (services, jobs) = (stack.services(), stack.jobs());
         let (mut plan, mut changes) = stack.validate(leader, &old_services).await?;
         if self.dry_run {
-            let mut out = io::stdout();
-            print_prediction(&plan)?;
-            changes
-                .jobs
-                .iter()
-                .try_for_each(|it| writeln!(out, "job {}: {}", it.name, it.action))?;
-            old_jobs
-                .iter()
-                .try_for_each(|it| writeln!(out, "job {}: removed", crate::plain::plain(it)))?;
-            stack.secrets.iter().try_for_each(|(it, _)| {
-                writeln!(out, "secret {it}: a new value restarts its services")
-            })?;
+            print_plan(&stack, &plan, &changes, &old_jobs)?;
             return Ok(ExitCode::SUCCESS);
         }
         stack.store(leader).await?;
@@ -157,6 +162,22 @@ impl Up {
             deployed.jobs.iter().map(|it| it.name.clone()).filter(is_obsolete).collect(),
         )
     }
+}
+
+fn print_plan(
+    stack: &Stack,
+    plan: &Plan,
+    changes: &JobChanges,
+    old_jobs: &[String],
+) -> io::Result<()> {
+    print_prediction(plan)?;
+    let jobs = changes.jobs.iter().map(|it| format!("job {}: {}", it.name, it.action));
+    let removed = old_jobs.iter().map(|it| format!("job {it}: removed"));
+    let secrets = stack
+        .secrets
+        .iter()
+        .map(|(it, _)| format!("secret {it}: a new value restarts its services"));
+    jobs.chain(removed).chain(secrets).try_for_each(|it| writeln!(io::stdout(), "{}", plain(&it)))
 }
 
 async fn wait_until_healthy(

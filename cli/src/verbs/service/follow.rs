@@ -89,7 +89,7 @@ impl WaitFlags {
 
     async fn follow(self, leader: &Leader, id: &str) -> anyhow::Result<End> {
         let (mut shown, mut printed) = (BTreeMap::<String, String>::new(), BTreeSet::new());
-        let (mut progress_at, mut best) = (Instant::now(), (0, 0));
+        let (mut progress_at, mut best, mut explained) = (Instant::now(), (0, 0), BTreeSet::new());
         loop {
             let DeploymentProgress { deployment, pending } =
                 match leader.workloads(&format!("deployments/{id}")).await {
@@ -105,6 +105,12 @@ impl WaitFlags {
                 let line = progress(service, &deployment);
                 if shown.insert(service.id.clone(), line.clone()).as_ref() != Some(&line) {
                     say(&line);
+                }
+                if service.unhealthy > 0
+                    && explained.len() < OUTPUTS_MAX
+                    && explained.insert(service.id.clone())
+                {
+                    print_failed_check(leader, &service.id).await;
                 }
                 let has_failed = failure(service, &deployment).is_some();
                 if has_failed && printed.len() < OUTPUTS_MAX && printed.insert(service.id.clone()) {
@@ -161,6 +167,15 @@ fn failure<'a>(service: &'a ServiceSummary, deployment: &Deployment) -> Option<&
     service.last_failure.as_ref().filter(|it| it.version == deployment.version)
 }
 
+/// Prints why a health check of a service fails, if it still does.
+async fn print_failed_check(leader: &Leader, id: &str) {
+    let service = leader.workloads::<Service>(&format!("services{id}")).await;
+    let mut tasks = service.into_iter().flat_map(|it| it.instances).flat_map(|it| it.tasks);
+    if let Some(cause) = tasks.find_map(|it| it.cause) {
+        say(&format!("{id}: {cause}"));
+    }
+}
+
 /// Prints the end of the output of a service's failed task. An error does not change the deployment's result.
 async fn print_output(leader: &Leader, id: &str, deployment: &Deployment) {
     let print = async {
@@ -184,7 +199,9 @@ async fn print_output(leader: &Leader, id: &str, deployment: &Deployment) {
 
 fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
     let (id, desired) = (&service.id, service.desired);
-    let mut line = if service.step {
+    let mut line = if service.state == ServiceState::Removing {
+        format!("{id}: removing")
+    } else if service.step {
         format!("{id}: {}/{desired} completed, {} running", service.completed, service.running)
     } else {
         format!("{id}: {}/{desired} updated and healthy", service.updated)

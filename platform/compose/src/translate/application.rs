@@ -10,6 +10,10 @@ pub struct Target {
     /// All enabled services if empty.
     pub services: Vec<String>,
     pub one_off: Option<OneOff>,
+    /// Whether the services that those depend on are left out.
+    pub skips_dependencies: bool,
+    /// The numbers of instances that replace those of the files.
+    pub scales: Vec<(String, u32)>,
     /// The persistent volumes that exist, each as the id of its group or service and its name.
     pub volumes: Vec<(String, String)>,
 }
@@ -25,7 +29,6 @@ pub struct OneOff {
     pub environment: Vec<(String, String)>,
     pub user: Option<String>,
     pub working_directory: Option<String>,
-    pub skips_dependencies: bool,
     /// Whether its stdin stays open for a client.
     pub has_input: bool,
     pub has_terminal: bool,

@@ -42,6 +42,8 @@ pub(super) struct Draft<'a> {
     pub(super) mounts: Vec<Value>,
     pub(super) uploads: Vec<Upload>,
     pub(super) seeds: Vec<Upload>,
+    /// The paths of the agent that may hold data, each with its mount.
+    pub(super) host_paths: Vec<(String, Node)>,
     /// Whether its only instance writes to a group volume.
     pub(super) has_data: bool,
     /// Whether an old and a new instance would compete for files or ports of the host.
@@ -206,6 +208,7 @@ impl<'a> Draft<'a> {
             mounts: Vec::new(),
             uploads: Vec::new(),
             seeds: Vec::new(),
+            host_paths: Vec::new(),
             has_data: false,
             is_exclusive: false,
         }
@@ -231,6 +234,12 @@ impl<'a> Draft<'a> {
 
     pub(super) fn is_global(&self) -> bool {
         self.deployed(&["mode"]).is_some_and(|it| it.as_str() == "global")
+    }
+
+    /// Adds a mount of the file, with its source on the cluster.
+    pub(super) fn show(&mut self, mount: &Node, source: &Value) {
+        let (path, is_read_only) = (mount.str_of("target"), mount.is_set("read_only"));
+        self.mounts.push(json!({"path": path, "source": source, "readOnly": is_read_only}));
     }
 
     pub(super) fn constrain(&mut self, field: &str, operator: &str, value: &str) {

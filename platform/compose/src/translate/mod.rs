@@ -4,6 +4,7 @@ mod application;
 mod context;
 mod deploy;
 mod extension;
+mod host_paths;
 mod image;
 mod image_check;
 mod lifecycle;
@@ -30,7 +31,7 @@ use crate::node::{Diagnostic, Node};
 type Part = for<'a> fn(&mut Context<'a>, &mut Draft<'a>);
 
 /// A later part may depend on what an earlier one has set.
-const PARTS: [Part; 11] = [
+const PARTS: [Part; 12] = [
     image::translate,
     process::command,
     process::settings,
@@ -41,6 +42,7 @@ const PARTS: [Part; 11] = [
     deploy::translate,
     lifecycle::translate,
     extension::translate,
+    host_paths::anchor,
     image_check::translate,
 ];
 
@@ -52,6 +54,12 @@ impl Project {
         if let Some(run) = &target.one_off {
             add_one_off(&mut model, run);
         }
+        for (name, count) in &target.scales {
+            let services = model.entry("services");
+            let place = services.place.clone();
+            let missing = || vec![place.report(format!("there is no service '{name}' to scale"))];
+            *services.get_mut(name).ok_or_else(missing)?.entry("scale") = place.plain(count);
+        }
         let mut context = Context::new(self, &model, target);
         let all = context.services.keys().map(|it| (*it).to_owned());
         let roots = match &target.one_off {
@@ -60,7 +68,9 @@ impl Project {
             None => target.services.clone(),
         };
         let (mut workloads, mut ids) = (Vec::new(), BTreeMap::new());
-        for name in context.in_order(&roots) {
+        let is_meant =
+            |name: &&str| !target.skips_dependencies || roots.iter().any(|it| it == name);
+        for name in context.in_order(&roots).into_iter().filter(is_meant) {
             let node = context.services[name];
             if let Some(other) = ids.insert(context.names.service(name), name) {
                 context
@@ -99,9 +109,6 @@ fn add_one_off(model: &mut Node, run: &OneOff) {
     }
     for (name, value) in &run.environment {
         *copy.entry("environment").entry(name) = place.text(value);
-    }
-    if run.skips_dependencies {
-        copy.remove("depends_on");
     }
     *model.entry("services").entry(&run.name) = copy;
 }

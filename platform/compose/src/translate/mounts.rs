@@ -1,13 +1,11 @@
 //! Translates volumes, bind mounts, secrets and configs.
 
-use std::path::Path;
-
 use serde_json::json;
 
 use super::application::{Secret, Source, Upload};
 use super::context::{Context, Draft};
-use super::volumes::{host, local, named};
-use crate::model::RELATIVE;
+use super::host_paths::{host, is_local};
+use super::volumes::{local, named};
 use crate::node::Node;
 
 pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
@@ -62,12 +60,6 @@ pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             _ => context.error(mount, "the type is not supported; use volume, bind or tmpfs"),
         }
     }
-}
-
-fn is_local(context: &Context<'_>, mount: &Node) -> bool {
-    let directory = &context.project.directory;
-    mount.get(RELATIVE).is_some()
-        || directory != "/" && Path::new(mount.str_of("source")).starts_with(directory)
 }
 
 /// Translates secrets and configs.

@@ -3,10 +3,11 @@
 use std::fs;
 use std::path::{Component, Path};
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::application::{Kind, Source, Upload};
 use super::context::{Context, Draft, EXTENSION, megabytes};
+use super::host_paths::host;
 use super::names::{BIND_SUFFIX, volume_name};
 use crate::node::Node;
 use crate::syntax::units;
@@ -18,10 +19,6 @@ const DATA_PATHS: [&str; 7] =
     ["/var/lib/", "/var/log/", "/data/", "/logs/", "/uploads/", "/storage/", "/bitnami/"];
 /// It is also taken for data if its local name is one of these, or ends with one after `-` or `_`.
 const DATA_NAMES: [&str; 6] = ["data", "pgdata", "logs", "uploads", "storage", "backups"];
-
-fn show(draft: &mut Draft<'_>, mount: &Node, source: &Value) {
-    draft.mounts.push(json!({"path": mount.str_of("target"), "source": source, "readOnly": mount.is_set("read_only")}));
-}
 
 /// Lists the mounts of all services that have the same source as this one.
 fn users<'a>(context: &Context<'a>, mount: &Node) -> Vec<(&'a Node, &'a Node)> {
@@ -164,7 +161,7 @@ pub(super) fn named<'a>(
         draft.is_exclusive |= !mount.is_set("read_only");
         let external =
             json!({"name": name, "driver": driver, "options": options, "shared": is_shared});
-        show(draft, mount, &json!({"external": external}));
+        draft.show(mount, &json!({"external": external}));
     } else if let Some(it) = volume.get("external") {
         context.error(it, format!("the cluster has no such volume; remove the key, or name the agent that has it as `host` in {EXTENSION}"));
     } else if let Some(options) = volume.get("driver_opts") {
@@ -204,7 +201,7 @@ fn per_agent(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node, nam
     context
         .warn(mount, "each agent has its own volume, which starts empty and which `down -v` keeps");
     let external = json!({"name": context.names.volume(name), "driver": "local", "shared": true});
-    show(draft, mount, &json!({"external": external}));
+    draft.show(mount, &json!({"external": external}));
 }
 
 fn group_volume(
@@ -237,24 +234,5 @@ fn group_volume(
     draft.has_data |= is_exclusive;
     let size = size.map_or(VOLUME_MEGABYTES, |it| megabytes(it as f64)) as u64;
     let volume = json!({"group": group, "name": name, "size": size, "exclusive": is_exclusive, "noCopy": no_copy});
-    show(draft, mount, &json!({"group": volume}));
-}
-
-/// Translates the bind mount of a path on the agent.
-pub(super) fn host(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node, path: &str) {
-    if let Some(it) = mount
-        .get("bind")
-        .and_then(|it| it.get("propagation"))
-        .filter(|it| it.as_str().ends_with("shared"))
-    {
-        context.error(it, "not supported; remove it");
-    }
-    let is_system = ["/etc/", "/proc/", "/sys/", "/dev/", "/run/", "/var/run/"]
-        .iter()
-        .any(|it| format!("{path}/").starts_with(it));
-    if !is_system && !draft.is_global() {
-        context.warn(mount, format!("{path} is on the agent that runs the instance; use a named volume, or a placement constraint"));
-    }
-    draft.is_exclusive |= !is_system && !mount.is_set("read_only");
-    show(draft, mount, &json!({"host": path}));
+    draft.show(mount, &json!({"group": volume}));
 }

@@ -189,6 +189,38 @@ fn volumes_from_shares_named_and_anonymous_volumes() {
 }
 
 #[test]
+fn the_users_of_written_host_paths_stay_on_one_agent() {
+    for (mount, rest, is_anchored) in [
+        ("/srv/db:/a", "", true),
+        ("/etc/pihole:/a", "", true),
+        ("/srv/db:/a:ro", "}\n  db: {image: a, volumes: ['/srv:/a']", true),
+        ("/srv/db:/a:ro", "", false),
+        ("/etc/localtime:/a", "", false),
+        ("/srv/db:/a", ", deploy: {placement: {constraints: [node.hostname == a]}}", false),
+        ("/srv/db:/a", ", deploy: {mode: global}", false),
+    ] {
+        let text = format!("services:\n  web: {{image: a, volumes: ['{mount}']{rest}}}");
+        let web = translate(&text, &Target::default()).expect("valid").workloads.pop();
+        let anchor = &web.expect("web").definition["template"]["containers"][0]["mounts"][1];
+        assert_eq!(anchor["source"]["group"]["name"] == "host-paths.bind", is_anchored, "{text}");
+    }
+}
+
+#[test]
+fn a_target_selects_and_scales_services() {
+    let text = "services: {web: {image: a, depends_on: [db]}, db: {image: a}}";
+    let target = |scaled: &str| Target {
+        services: vec!["web".into()],
+        skips_dependencies: true,
+        scales: vec![(scaled.into(), 3)],
+        ..Target::default()
+    };
+    let workloads = translate(text, &target("web")).expect("valid").workloads;
+    assert_eq!((workloads.len(), &workloads[0].definition["instances"]), (1, &json!(3)));
+    assert!(translate(text, &target("wb")).expect_err("unknown").contains("no service 'wb'"));
+}
+
+#[test]
 fn restart_policies_become_those_of_the_cluster() {
     for (keys, policy, retries) in [
         ("", "onFailure", None),

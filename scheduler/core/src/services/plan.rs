@@ -171,12 +171,16 @@ impl<'a> Planner<'a> {
             stateful::retired(self.view, self.service, &self.members, &self.plan.withdraw, desired);
         self.plan.withdraw.extend(retired);
         // An old instance keeps running while its successor could not get its volumes.
-        if matches!(self.plan.site, Some(Site::Nowhere(_))) {
+        let lacks_volumes = matches!(self.plan.site, Some(Site::Nowhere(_)));
+        if lacks_volumes {
             self.timer.reached(self.view.now.after_ms(stateful::RECHECK_MS));
         } else {
             self.replace_outdated(floor, canaries);
         }
         self.plan_launches(desired, ceiling, canaries, vacant);
+        if lacks_volumes {
+            self.plan.waiting = self.plan.waiting.max(self.standing(Standing::Outdated));
+        }
         self.replace_displaced(desired, floor);
         self.assess(desired.saturating_sub(self.plan.ended.succeeded), canaries);
     }
