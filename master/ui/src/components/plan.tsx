@@ -29,6 +29,7 @@ export interface PlannedJob {
   action: string;
   version?: string;
   nextRuns: string[];
+  warnings?: string[];
   launches?: number;
   fitting?: number;
   evicts?: Victim[];
@@ -111,7 +112,7 @@ function ServicePlan({ service }: { service: PlannedService }): VNode {
   );
 }
 
-function JobPlan({ job: { name, action, nextRuns, launches = 0, fitting = 0, evicts } }: { job: PlannedJob }): VNode {
+function JobPlan({ job: { name, action, nextRuns, launches = 0, fitting = 0, evicts, warnings = [] } }: { job: PlannedJob }): VNode {
   return (
     <section>
       <p>
@@ -122,7 +123,7 @@ function JobPlan({ job: { name, action, nextRuns, launches = 0, fitting = 0, evi
           Next run: <Time value={nextRuns[0]} />
         </p>
       )}
-      <Warnings texts={[fitting < launches && `${fitting} of ${plural(launches, "task")} fit now`, evictions(evicts)]} />
+      <Warnings texts={[fitting < launches && `${fitting} of ${plural(launches, "task")} fit now`, evictions(evicts), ...warnings]} />
     </section>
   );
 }
