@@ -110,7 +110,7 @@ function Overview({ group, services }: Application): VNode {
   const reach: Column<Summary> = [
     "reach",
     "Reach it at",
-    (it) => ids.indexOf(it.id) < ADDRESSES_MAX && <Addresses key={it.id} id={it.id} />,
+    (it) => !it.step && ids.indexOf(it.id) < ADDRESSES_MAX && <Addresses key={it.id} id={it.id} />,
   ];
   return (
     <div class="stack">
