@@ -119,11 +119,7 @@ function View({ job }: { job: Job }): VNode {
       <Header parent="jobs" name={job.name} state={jobState(job)}>
         <Actions job={job} />
       </Header>
-      {job.reason && (
-        <p class="notice warn">
-          {sentence(job.reason)}. <a href={link(["queue"])}>View the queue</a>
-        </p>
-      )}
+      {job.reason && <p class="notice warn">{sentence(job.reason)}</p>}
       <Properties
         items={{
           Trigger: trigger(job),
