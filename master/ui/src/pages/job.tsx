@@ -5,7 +5,7 @@ import { Badge, Card, Header, Load, Properties, Tabs, Time } from "../components
 import { Definition, Field, useNow, useWorkloads } from "../components/builtin";
 import { Change, type Request, type Started } from "../components/change";
 import { Editor } from "../components/editor";
-import { parametersOf, RunView } from "../components/run";
+import { type Detail, parametersOf, RunView } from "../components/run";
 import { RunTimeline } from "../components/runs";
 import { type Column, Rows } from "../components/table";
 import { duration, number, sentence } from "../format";
@@ -29,6 +29,8 @@ interface Job extends JobSummary, Editable {
   time?: number;
   nextRuns: string[];
   reason?: string;
+  frameworkId: string;
+  runs: Detail[];
   skips: Skip[];
 }
 
@@ -93,11 +95,11 @@ const SKIPS: Column<Skip>[] = [
 ];
 
 function Runs({ job }: { job: Job }): VNode {
-  const run = Number(route().query.run) || (job.runs.findLast((it) => it.startedAt) ?? job.runs[0])?.number;
+  const run = job.runs.find((it) => String(it.number) === route().query.run) ?? job.runs.findLast((it) => it.startedAt) ?? job.runs[0];
   return (
     <div class="stack">
       <RunTimeline jobs={[job]} now={useNow(job.time)} />
-      {run && <RunView key={run} job={job.name} number={run} mayChange={job.mayChange} />}
+      {run && <RunView run={run} framework={job.frameworkId} />}
       {job.runs.length > 0 && (
         <Card name="Runs">
           <Rows columns={RUNS} rows={job.runs.toReversed()} empty="" isList />
