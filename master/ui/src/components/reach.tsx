@@ -46,7 +46,9 @@ export function addresses({ id, template, address, instances }: Service, isBrief
   return lines.length ? (
     <>
       {lines.map((it, i) => (
-        <div key={i} class="address">{it}</div>
+        <div key={i} class="address">
+          {it}
+        </div>
       ))}
     </>
   ) : undefined;

@@ -54,7 +54,13 @@ export function RunView({ run, framework }: { run: Detail; framework: string }):
           <header>
             <h3>Log of {label(shown).toLowerCase()}</h3>
           </header>
-          <Tail key={shown.taskId + shown.state} framework={framework} task={shown.taskId} at={shown.endedAt ?? at} follows={shown.state === "TASK_RUNNING"} />
+          <Tail
+            key={shown.taskId + shown.state}
+            framework={framework}
+            task={shown.taskId}
+            at={shown.endedAt ?? at}
+            follows={shown.state === "TASK_RUNNING"}
+          />
         </>
       )}
       <Rows columns={COLUMNS} rows={tasks} empty="No task has been launched." isList />
