@@ -7,14 +7,15 @@ use platform_state::{ingress, namespaces};
 use super::AGENT;
 use crate::model::{Scale, Spec};
 use crate::services::{Change, Command};
-use crate::template::Template;
+use crate::template::{Container, Template};
 use crate::testing::{Harness, definition, path, spec};
 
 /// Defines services, each with one route, in one change.
 fn route(harness: &mut Harness, routes: &[(&str, &str)]) -> Result<(), String> {
     let service = |(id, route): &(&str, &str)| {
         let routes = vec![route.parse().expect("a route")];
-        let template = Arc::new(Template { routes, ..Template::default() });
+        let containers = vec![Container::default()];
+        let template = Arc::new(Template { containers, routes, ..Template::default() });
         definition(id, Spec { template, ..spec(1) }, Scale::Count(0))
     };
     let services = routes.iter().map(service).collect();
