@@ -90,7 +90,8 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let member = Arc::clone(&isolation.network);
     let networking = Arc::clone(&member)
         .run(cluster_network::config(&config, address.ip(), &isolation)?, feed.clone());
-    let pushed = agent_containers::images::pushed::node(&config.work_dir, tls.clone());
+    let pushed = agent_containers::images::pushed::node(&config.work_dir, tls.clone())
+        .reserving(config.options.min_free_disk.unwrap_or(0));
     let containerizer =
         Arc::new(startup::containerizer(&config, address, isolation, &modules, pushed.clone())?);
     let oversubscription =

@@ -29,7 +29,14 @@ pub struct Node {
 impl Node {
     /// Keeps blobs in `directory`, and incomplete ones in `staging`. It creates both when it needs them.
     pub fn new(directory: PathBuf, staging: PathBuf, tls: Option<Tls>) -> Self {
-        Self { store: Store { directory, staging }, tls }
+        Self { store: Store { directory, staging, reserved_bytes: 0 }, tls }
+    }
+
+    /// Leaves this much further disk space free.
+    #[must_use]
+    pub fn reserving(mut self, bytes: u64) -> Self {
+        self.store.reserved_bytes = bytes;
+        self
     }
 
     /// Serves a request below `/images`. `token` is that of the agent's session, and `on_admission` is called if the

@@ -25,6 +25,8 @@ pub(crate) struct Store {
     pub(crate) directory: PathBuf,
     /// Holds incomplete files, on the same filesystem.
     pub(crate) staging: PathBuf,
+    /// Disk space that is left in addition to [`RESERVE_BYTES`].
+    pub(crate) reserved_bytes: u64,
 }
 
 /// Runs file operations outside the runtime's threads.
@@ -63,7 +65,9 @@ impl Store {
         fs::create_dir_all(&self.staging)?;
         let disk = rustix::fs::statvfs(&self.staging)?;
         let reserve = RESERVE_BYTES.min(disk.f_blocks * disk.f_frsize / RESERVE_DIVISOR);
-        Ok((disk.f_bavail * disk.f_frsize).saturating_sub(reserve))
+        Ok((disk.f_bavail * disk.f_frsize)
+            .saturating_sub(reserve)
+            .saturating_sub(self.reserved_bytes))
     }
 
     /// Writes a body of a declared size to a temporary file, and verifies it.

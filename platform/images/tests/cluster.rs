@@ -213,6 +213,16 @@ async fn uploads_are_limited_before_they_start() {
     assert!(matches!(without_agents, Err(Error::Unavailable(_))));
 }
 
+#[tokio::test]
+async fn an_agent_without_disk_space_takes_no_blob() {
+    let ((leader, hosts), key) = (cluster(&[1]).await, key("shop", b"a"));
+    upload(&leader, &key, b"a").await.expect("stored");
+    let mut full = Host::start(9, 9).await;
+    full.node = full.node.reserving(u64::MAX);
+    assert!(matches!(full.fetch(&key, &leader.sources(&key, 0)).await, Err(Error::Full(_))));
+    assert_eq!(holders(&hosts, &key), [0]);
+}
+
 #[test]
 fn a_key_names_no_other_file() {
     let digest = key("a", b"").digest().to_owned();

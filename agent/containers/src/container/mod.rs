@@ -143,7 +143,7 @@ impl Container {
                 may_be_cached,
                 logins,
                 is_for_docker: true,
-                is_private: true,
+                is_private: logins.is_some(),
             });
         }
         let request = ImageRequest::of(info.mesos.as_ref()?.image.as_ref()?)?;

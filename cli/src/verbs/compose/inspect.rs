@@ -56,7 +56,7 @@ impl Row for Line {
     fn cells(&self) -> Vec<String> {
         vec![
             self.service.clone(),
-            or_dash(&self.image),
+            or_dash(self.image.split('@').next().unwrap_or_default()),
             self.state.clone(),
             format!("{}/{}", self.ready, self.desired),
             or_dash(&self.hosts.iter().map(String::as_str).collect::<Vec<_>>().join(",")),
