@@ -62,8 +62,8 @@ proptest! {
         }
         collect_all(&mut state, now.after_ms(SUPERSEDED_MS))?;
         for (name, repository) in &state.images.repositories {
-            let is_tagged = |id| model.iter().any(|((own, _), it)| *own == &**name && digest(*it) == *id);
-            prop_assert!(!repository.images.is_empty() && repository.images.keys().cloned().all(|it| is_tagged(&it)));
+            let is_tagged = |id: &Digest| model.iter().any(|((own, _), it)| *own == &**name && digest(*it) == *id);
+            prop_assert!(!repository.images.is_empty() && repository.images.keys().all(is_tagged));
         }
     }
 }
