@@ -108,7 +108,7 @@ test("services and jobs are shown in the past, with their authors", async () => 
   const [first, second] = [await define("sleep 1"), await define("sleep 2")];
   await page.goto(`${origin}/#/services/idle?tab=versions`);
   await see("sleep 2", "ins");
-  await page.getByRole("cell", { name: "ops", exact: true }).first().waitFor();
+  await page.getByRole("cell", { name: "By ops", exact: true }).first().waitFor();
   await checkLayout("versions");
   await page.goto(`${origin}/#/services/idle?tab=definition&at=${first}`);
   await see("cmd: sleep 1");
