@@ -5,7 +5,7 @@
 //!
 //! The modules are layers, lowest first:
 //!
-//! - `blob`, `compression`, [`archive`]: names and verifies blobs, and reads saved images.
+//! - `compression`, `blob`, [`archive`]: decompresses, names and verifies blobs, and reads saved images.
 //! - [`api`]: the bodies that clients, masters and agents exchange.
 //! - `store`, `peer`, `server`, `node`: an agent's blobs, the requests for them, and the [`Node`] that has both ends.
 //! - `catalog`, `coordinator`: the leader's record of the copies, and the [`Coordinator`] that maintains them.

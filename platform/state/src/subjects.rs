@@ -113,6 +113,12 @@ impl State {
     }
 }
 
+impl AsRef<images::State> for State {
+    fn as_ref(&self) -> &images::State {
+        &self.images
+    }
+}
+
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

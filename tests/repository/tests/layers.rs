@@ -36,7 +36,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("platform/identity", "token session api oidc contexts"),
     (
         "platform/images",
-        "blob compression archive api store peer server node catalog coordinator pack builder",
+        "compression blob archive api store peer server node catalog coordinator pack builder",
     ),
     ("platform/ingress", "config report statistics api certificates acme proxy process"),
     ("journal", "runtime types storage reader raft service"),

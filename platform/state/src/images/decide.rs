@@ -31,11 +31,11 @@ named! {
 }
 
 pub(crate) fn decide(
-    all: &crate::State,
+    all: &impl AsRef<State>,
     now: Time,
     command: &Command,
 ) -> Result<Vec<Event>, Rejection> {
-    let state = &all.images;
+    let state = all.as_ref();
     let event = match command.clone() {
         Command::PushImage { repository, tag, id, layers } => {
             let reference = Reference { repository: &repository, tag: &tag, id: Some(&id) };

@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use crate::secrets;
-
 /// The registry in the name by which a definition refers to a pushed image. No host has that name.
 pub const REGISTRY: &str = "mesolith.internal";
 /// Stands for the namespace of an image whose name has no slash. No name can start with it.
@@ -78,7 +76,8 @@ pub fn check_namespace(namespace: &str) -> Result<(), String> {
 }
 
 pub(super) fn is_digest(text: &str) -> bool {
-    text.strip_prefix("sha256:").is_some_and(secrets::is_digest)
+    let digits = text.strip_prefix("sha256:").unwrap_or_default();
+    digits.len() == 64 && digits.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 fn is_segment(text: &str) -> bool {
