@@ -38,7 +38,8 @@ def run(mesolith: str, rng: random.Random) -> None:
         flags = ["--host=localhost/Test", "--h2c", "--withdrawal=10mins", "--health-command=bash -c \": </dev/tcp/127.0.0.1/$PORT\""]
         local.deploy("rpc", *flags, "-eVERSION=1")
         credentials = grpc.ssl_channel_credentials(local.run("ingress", "ca").encode())
-        with grpc.secure_channel(f"localhost:{local.https}", credentials, [("grpc.enable_retries", 0), ("grpc.enable_http_proxy", 0)]) as channel:
+        options = [("grpc.enable_retries", 0), ("grpc.enable_http_proxy", 0)]
+        with grpc.secure_channel(f"localhost:{local.https}", credentials, options) as channel:
             echo, chat = channel.unary_unary("/Test/Echo"), channel.stream_stream("/Test/Chat")
             wait("the route", lambda: outcome(lambda: echo(b"", timeout=TIMEOUT))[0] == "OK")
             message = rng.randbytes(LARGE)

@@ -53,7 +53,8 @@ class Clients:
         assert not report["failures"] and len(report["backends"]) == 1 and report["backends"][0].isdigit(), (after, report)
         assert not any(it.reconnections for it in self.steady), after
         echoes, closed = sum(it.echoes for it in self.steady + self.moving), self.reconnections()
-        print(f"  after {after}: {self.load.counts.total()} requests, {report['rounds']} queries, {echoes} echoes, closes {closed}", flush=True)
+        counts = f"{self.load.counts.total()} requests, {report['rounds']} queries, {echoes} echoes, closes {closed}"
+        print(f"  after {after}: {counts}", flush=True)
 
     def reconnections(self) -> list[int]:
         return [it.reconnections for it in self.moving]
