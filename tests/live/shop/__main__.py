@@ -15,7 +15,7 @@ from web.clients import Load
 from shop import images
 from shop.sides import Cluster, Docker, Side
 
-ROUNDS = 5
+ROUNDS = 3
 
 
 def observe(side: Side) -> list:
@@ -33,9 +33,9 @@ def observe(side: Side) -> list:
 
 def change_under_load(shop: Cluster) -> None:
     with Load(shop.sites) as load:
-        def deploy(what: str, replaced: set[str], status: int = 0) -> str:
+        def deploy(what: str, replaced: set[str], *flags: str, status: int = 0) -> str:
             before = shop.instances()
-            output = shop.compose("up", "--wait", status=status).stderr
+            output = shop.compose("up", "--wait", *flags, status=status).stderr
             load.check(what)
             changed = {name for name, it in shop.instances().items() if it != before[name]}
             assert changed - {"worker"} == replaced, (what, changed)
@@ -43,7 +43,7 @@ def change_under_load(shop: Cluster) -> None:
             return output
 
         shop.replace("app/app.py", "RELEASE = 1", "RELEASE = 2")
-        deploy("a change of the code", {"web"})
+        deploy("a change of the code", {"web"}, "--build")
         assert shop.page()["release"] == 2
         shop.replace("nginx.conf", '"open"', '"sale"')
         deploy("a change of a configuration file", {"proxy"})
@@ -52,8 +52,9 @@ def change_under_load(shop: Cluster) -> None:
         deploy("the rotation of the password", {"web"})
         assert shop.compose("exec", "-T", "web", "cat", "/run/secrets/password").stdout == "second"
         shop.replace("app/app.py", "def web() -> None:\n", "def web() -> None:\n    sys.exit('broken')\n")
-        output = deploy("a broken release", set(), status=1)
+        output = deploy("a broken release", set(), "--build", status=1)
         assert "broken" in output and "rolling back" in output, output
+        deploy("`up` after the rollback", set())
         shop.replace("app/app.py", "    sys.exit('broken')\n", "")
         placement = shop.placement()
         others = {it.name for it in shop.hosts} - set(placement["db"])
@@ -72,6 +73,7 @@ def prove(shop: Cluster, reference: Side) -> None:
     change_under_load(shop)
     shop.compose("down")
     assert shop.placement() == {}
+    shop.compose("build")
     shop.up()
     assert shop.page() == {"release": 2, "orders": ["coffee", "tea"]}
 

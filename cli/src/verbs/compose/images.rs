@@ -12,11 +12,12 @@ use images::builder::{Builder, Recipe};
 use images::pack::cluster_name;
 use platform_state::images::{REGISTRY, Reference};
 use platform_state::namespaces::prefix_of;
+use scheduler_api::types::Service;
 use serde_json::Value;
 
 use super::logins;
 use super::project::{ProjectFlags, warn};
-use crate::client::Leader;
+use crate::client::{Leader, ServiceError};
 use crate::say::say;
 use crate::verbs::image::{BuilderFlag, checked_name, push};
 
@@ -159,7 +160,46 @@ pub(super) async fn resolve(
         image["forcePull"] = false.into();
     }
     let stores = !policy.is_dry_run && !policy.flags.no_registry_login;
-    logins::add(leader, &Names::new(namespace, &project.name), others, stores).await
+    logins::add(leader, &Names::new(namespace, &project.name), others, stores).await?;
+    let unbuilt = project.builds().0.into_iter().filter(|it| !built.contains_key(&it.image));
+    let unbuilt: Vec<&Image> = unbuilt.filter_map(|it| store.find(&it.image)).collect();
+    for workload in workloads.iter_mut().filter(|it| it.kind.is_service()) {
+        keep_restored(leader, workload, &unbuilt).await?;
+    }
+    Ok(())
+}
+
+/// Keeps the image that a rollback has restored, because the tag still names the one that it undid.
+async fn keep_restored(
+    leader: &Leader,
+    workload: &mut Workload,
+    unbuilt: &[&Image],
+) -> anyhow::Result<()> {
+    let name = &mut workload.definition["template"]["containers"][0]["image"]["name"];
+    let Some(tagged) =
+        unbuilt.iter().find(|it| *name == it.reference && it.used_by.contains(&workload.id))
+    else {
+        return Ok(());
+    };
+    let service: Service = match leader.workloads(&format!("services{}", workload.id)).await {
+        Err(error) if ServiceError::is_not_found(&error) => return Ok(()),
+        found => found?,
+    };
+    let is_undone = service
+        .deployments
+        .iter()
+        .any(|it| it.rollback_of.is_some() && it.version > tagged.pushed_at);
+    let repository = Reference::split(&tagged.reference).repository;
+    if let Some(current) = service.summary.image.filter(|it| {
+        is_undone && *it != tagged.reference && Reference::split(it).repository == repository
+    }) {
+        say(&format!(
+            "{} keeps its image, because the latest build was rolled back; pass --build to replace it",
+            workload.name
+        ));
+        *name = current.into();
+    }
+    Ok(())
 }
 
 impl<'a> Store<'a> {

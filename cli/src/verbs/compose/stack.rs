@@ -8,13 +8,15 @@ use std::process::ExitCode;
 use anyhow::{anyhow, bail};
 use compose::{Project, Secret, Source, Target, Workload};
 use http::Method;
-use scheduler_api::types::{JobChanges, Plan, Secrets, VolumeState, Volumes};
+use scheduler_api::types::{
+    JobChanges, Plan, Secrets, Service, ServiceState, VolumeState, Volumes,
+};
 use serde_json::{Value, json};
 
 use super::images::{self, Policy};
-use super::project::warn;
+use super::project::{Deployed, warn};
 use super::seeds::add_seeds;
-use crate::client::Leader;
+use crate::client::{Leader, ServiceError};
 use crate::say::say;
 use crate::verbs::definitions::files::Files;
 use crate::verbs::service::{DeployFlags, Submission, WaitFlags};
@@ -87,8 +89,53 @@ impl Stack {
         services: &[&Workload],
         remove: &[String],
     ) -> anyhow::Result<Plan> {
+        // A member of a namespace may not send a change that names no service.
+        if services.is_empty() && remove.is_empty() {
+            return Ok(Plan::default());
+        }
         let plan = self.submission(services, remove).check(leader, true).await;
         plan.map_err(|error| locate(error, "services", services))
+    }
+
+    /// Rejects a second writer next to an orphan that stays or stops. After a rename, two databases would have the same files open.
+    pub(super) async fn check_orphans(
+        &self,
+        leader: &Leader,
+        deployed: &Deployed,
+        remove: &[String],
+    ) -> anyhow::Result<()> {
+        for summary in deployed.services.iter().filter(|it| !remove.contains(&it.id)) {
+            let remedy = if summary.state == ServiceState::Removing {
+                "try again once it has stopped"
+            } else if summary.desired > summary.completed && deployed.is_orphan(&summary.id) {
+                "run `mesolith compose up --remove-orphans`"
+            } else {
+                continue;
+            };
+            let id = &summary.id;
+            let orphan: Service = match leader.workloads(&format!("services{id}")).await {
+                Err(error) if ServiceError::is_not_found(&error) => continue,
+                found => found?,
+            };
+            for volume in orphan.template.group_volumes().filter(|it| it.exclusive) {
+                let is_it = |mount: &Value| {
+                    let own = &mount["source"]["group"];
+                    own["name"] == volume.name && own["exclusive"] == true
+                };
+                let writes = |it: &&Workload| {
+                    let mounts = it.definition["template"]["containers"][0]["mounts"].as_array();
+                    deployed.services.iter().all(|service| service.id != it.id)
+                        && mounts.is_some_and(|all| all.iter().any(is_it))
+                };
+                if let Some(writer) = self.workloads.iter().find(writes) {
+                    bail!(writer.place.report(format!(
+                        "{id} still writes to the volume '{}'; {remedy}",
+                        volume.name
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Validates all workloads before anything is stored. The master rejects the mount of a secret that does not exist

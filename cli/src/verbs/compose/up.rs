@@ -80,7 +80,7 @@ impl Timeout {
     }
 
     pub(super) fn flags(self) -> WaitFlags {
-        WaitFlags::for_at_most(self.duration())
+        WaitFlags::for_project(self.duration())
     }
 }
 
@@ -108,6 +108,7 @@ impl Up {
         let names = Names::new(flags.namespace.as_deref(), &project.name);
         let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
         let (old_services, old_jobs) = self.obsolete(&stack, &deployed);
+        stack.check_orphans(leader, &deployed, &old_services).await?;
         let (services, jobs) = (stack.services(), stack.jobs());
         let (mut plan, mut changes) = stack.validate(leader, &old_services).await?;
         if self.dry_run {
@@ -127,6 +128,12 @@ impl Up {
             }
         } else if !changes_jobs && old_jobs.is_empty() {
             say("no changes");
+            for it in deployed.services.iter().filter(|it| it.serving + it.completed < it.desired) {
+                say(&format!(
+                    "warning: {} is {}; see `mesolith service show {0}`",
+                    it.id, it.state
+                ));
+            }
         }
         // A release that is rolled back must not replace the scheduled jobs.
         if changes_jobs {

@@ -40,6 +40,9 @@ pub(crate) struct WaitFlags {
     /// Exit with 1, and leave the deployment running, once its instances have failed or found no agent for this long
     #[arg(long, value_name = "DURATION", default_value = "10mins", value_parser = protocol::duration_text::parse)]
     timeout: Duration,
+
+    #[arg(skip)]
+    is_for_project: bool,
 }
 
 /// Why a deployment is no longer followed.
@@ -52,8 +55,8 @@ enum End {
 }
 
 impl WaitFlags {
-    pub(crate) fn for_at_most(timeout: Duration) -> Self {
-        Self { detach: false, timeout }
+    pub(crate) fn for_project(timeout: Duration) -> Self {
+        Self { detach: false, timeout, is_for_project: true }
     }
 
     pub(crate) async fn follow_all(
@@ -132,13 +135,15 @@ impl WaitFlags {
             let updated = pending.iter().map(|it| it.updated).sum::<usize>();
             let reached = (shown.len().saturating_sub(pending.len()), updated);
             let is_stuck = |it: &ServiceSummary| {
-                it.waiting + it.unhealthy > 0 || failure(it, &deployment).is_some()
+                let is_held = self.is_for_project && it.stopping > 0 && it.reason.is_some();
+                is_held || it.waiting + it.unhealthy > 0 || failure(it, &deployment).is_some()
             };
             if reached > best || !pending.iter().any(is_stuck) {
                 (progress_at, best) = (Instant::now(), best.max(reached));
             } else if progress_at.elapsed() >= self.timeout {
+                let verb = if self.is_for_project { "compose" } else { "service" };
                 say(&format!(
-                    "deployment {id} makes no progress, and keeps running; undo it with `mesolith service rollback`"
+                    "deployment {id} makes no progress, and keeps running; undo it with `mesolith {verb} rollback`"
                 ));
                 return Ok(End::TimedOut);
             }

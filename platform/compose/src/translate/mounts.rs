@@ -5,10 +5,11 @@ use serde_json::json;
 use super::application::{Secret, Source, Upload};
 use super::context::{Context, Draft};
 use super::host_paths::{host, is_local};
-use super::volumes::{local, named};
+use super::volumes::{local, named, warn_of_image_volume};
 use crate::node::Node;
 
 pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    warn_of_image_volume(context, draft);
     for it in draft.take_items("volumes_from") {
         if it.as_str().starts_with("container:") {
             context.error(it, "the cluster has no such container; name a service");

@@ -66,6 +66,15 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     draft.definition["template"]["network"] = json!({"cluster": cluster});
 }
 
+/// Counts the values that contain an address.
+fn mentions(node: &Node, address: &str) -> usize {
+    let text = node.as_str();
+    let mut ends = text.match_indices(address).map(|(at, _)| &text[at + address.len()..]);
+    let own = ends.any(|rest| !rest.starts_with(|it: char| it.is_ascii_hexdigit()));
+    let children = node.items().iter().chain(node.entries().map(|(_, it)| it));
+    usize::from(own) + children.map(|it| mentions(it, address)).sum::<usize>()
+}
+
 fn check_network(context: &mut Context<'_>, name: &str, attachment: &Node) {
     context.ignore(
         attachment,
@@ -73,8 +82,19 @@ fn check_network(context: &mut Context<'_>, name: &str, attachment: &Node) {
         "a container has one interface; remove it",
     );
     for it in ["ipv4_address", "ipv6_address"].iter().filter_map(|key| attachment.get(key)) {
-        context
-            .error(it, "the cluster assigns the addresses; remove it, and use the service's name");
+        if context.resource("networks", name).is_some_and(|it| it.get("external").is_some()) {
+            context.error(
+                it,
+                "the cluster cannot join an external network; remove it, and publish ports",
+            );
+        } else if mentions(&context.project.model, it.as_str()) > 1 {
+            context.error(it, "the cluster assigns the addresses, and the files use this one; use the service's name");
+        } else {
+            context.warn(
+                it,
+                "ignored: the cluster assigns the addresses; clients must use the service's name",
+            );
+        }
     }
     context
         .only(attachment, &["aliases", "priority", "gw_priority", "ipv4_address", "ipv6_address"]);

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::application::{Kind, Source, Upload};
 use super::context::{Context, Draft, EXTENSION, megabytes};
-use super::host_paths::host;
-use super::names::{BIND_SUFFIX, volume_name};
+use super::host_paths::{host, is_local};
+use super::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, volume_name};
 use crate::node::Node;
 use crate::syntax::units;
 
@@ -19,6 +19,17 @@ const DATA_PATHS: [&str; 7] =
     ["/var/lib/", "/var/log/", "/data/", "/logs/", "/uploads/", "/storage/", "/bitnami/"];
 /// It is also taken for data if its local name is one of these, or ends with one after `-` or `_`.
 const DATA_NAMES: [&str; 6] = ["data", "pgdata", "logs", "uploads", "storage", "backups"];
+/// The `VOLUME` of common images, by the last part of their names. Only an agent reads an image's own.
+const IMAGE_VOLUMES: [(&str, &str); 8] = [
+    ("mariadb", "/var/lib/mysql"),
+    ("mongo", "/data/db"),
+    ("mysql", "/var/lib/mysql"),
+    ("postgis", "/var/lib/postgresql"),
+    ("postgres", "/var/lib/postgresql"),
+    ("rabbitmq", "/var/lib/rabbitmq"),
+    ("redis", "/data"),
+    ("valkey", "/data"),
+];
 
 /// Lists the mounts of all services that have the same source as this one.
 fn users<'a>(context: &Context<'a>, mount: &Node) -> Vec<(&'a Node, &'a Node)> {
@@ -103,6 +114,7 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
         context
             .notes
             .push(mount.error(format!("{shown} is uploaded, and mounted read-only{remedy}")));
+        reject_secrets(context, mount);
         return draft.uploads.push(upload);
     } else if Path::new(source).is_file() {
         return context.error(
@@ -123,8 +135,65 @@ pub(super) fn local<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, mount:
         return per_agent(context, draft, mount, &name);
     }
     context.notes.push(mount.error(format!("{shown} is the volume '{name}', which {start}")));
+    if has_seed && !exists {
+        reject_secrets(context, mount);
+    }
+    warn_of_nesting(context, mount, &shown);
     draft.seeds.extend(has_seed.then_some(upload));
     group_volume(context, draft, (mount, &name), (own, true));
+}
+
+/// Rejects the upload of a directory that has the file of a secret, because uploads are not encrypted.
+fn reject_secrets(context: &mut Context<'_>, mount: &Node) {
+    let (project, source) = (context.project, Path::new(mount.str_of("source")));
+    for (key, secret) in project.model.entries_of("secrets") {
+        let file = Path::new(secret.str_of("file"));
+        if file != source && file.starts_with(source) {
+            let message = format!(
+                "it would upload the secret '{key}' unencrypted; move its file out of the directory"
+            );
+            context.error(mount, message);
+        }
+    }
+}
+
+/// Warns of the mounts of other services that would share files with this volume in Docker.
+fn warn_of_nesting<'a>(context: &mut Context<'a>, mount: &Node, shown: &str) {
+    let own = Path::new(mount.str_of("source"));
+    let mounts = context.services.values().map(|&it| it.items_of("volumes"));
+    let others = mounts.filter(|all| all.iter().all(|it| it.get("source") != mount.get("source")));
+    let is_nested = |it: &&Node| {
+        let other = Path::new(it.str_of("source"));
+        it.str_of("type") == "bind"
+            && is_local(context, it)
+            && (own.starts_with(other) || other.starts_with(own))
+    };
+    let nested: Vec<&'a Node> = others.flatten().filter(is_nested).collect();
+    for it in nested {
+        let message = format!(
+            "it shares no files with {shown}, which is a separate volume; mount the same path in both services"
+        );
+        context.warn(it, message);
+    }
+}
+
+/// Warns if no mount keeps the data of a common image.
+pub(super) fn warn_of_image_volume(context: &mut Context<'_>, draft: &Draft<'_>) {
+    let Some(image) = draft.node.get("image").filter(|_| draft.kind == Kind::Service) else {
+        return;
+    };
+    let name = image.as_str().rsplit('/').next().and_then(|it| it.split([':', '@']).next());
+    let Some((_, path)) = IMAGE_VOLUMES.iter().find(|it| name == Some(it.0)) else { return };
+    let is_mounted = draft.node.items_of("volumes").iter().any(|it| {
+        let target = Path::new(it.str_of("target"));
+        target.starts_with(path) || Path::new(path).starts_with(target)
+    });
+    if !is_mounted {
+        let message = format!(
+            "its data in {path} is deleted with each instance, also by an update; mount a named volume to keep it"
+        );
+        context.warn(image, message);
+    }
 }
 
 /// Translates the mount of a named volume.
@@ -170,10 +239,30 @@ pub(super) fn named<'a>(
         per_agent(context, draft, mount, &name);
     } else {
         if is_named {
-            context.ignore(volume, &["name"], "the volume belongs to this project");
+            context.ignore(volume, &["name"], "the cluster knows the volume by its key");
+        }
+        if let Some(old) = abandoned(context).filter(|_| !context.has_volume(&name)) {
+            let problem = format!("'{name}' starts empty, and the files no longer mount '{old}'");
+            if is_named {
+                let remedy = "restore its key, or remove `name` if this volume is new";
+                return context.error(volume, format!("{problem}; {remedy}"));
+            }
+            context.warn(volume, format!("{problem}, which keeps its data"));
         }
         group_volume(context, draft, (mount, &name), (own, no_copy));
     }
+}
+
+/// Returns a named volume of the project that exists, and that the files no longer use.
+fn abandoned(context: &Context<'_>) -> Option<String> {
+    let is_used = |name: &str| {
+        name.ends_with(BIND_SUFFIX)
+            || name.ends_with(ANONYMOUS_SUFFIX)
+            || context.project.model.entries_of("volumes").any(|(key, _)| volume_name(key) == name)
+    };
+    let group = context.names.group();
+    let mut existing = context.target.volumes.iter();
+    existing.find(|(owner, name)| *owner == group && !is_used(name)).map(|(_, name)| name.clone())
 }
 
 /// Translates a volume of the local driver that has options.

@@ -47,7 +47,7 @@ fn a_build_becomes_flags_and_names_its_image() {
 fn a_service_without_a_test_has_the_check_of_its_image() {
     let check = |keys: &str| {
         let project = load(&format!("services: {{web: {{image: a, {keys}}}}}"));
-        container(&project, &Target::default())["healthChecks"][0].take()
+        container(&project, &Target::default())["healthChecks"][0].clone()
     };
     assert_eq!(check("")["probe"], json!({"image": {"retries": null}}));
     let tuned = check("healthcheck: {interval: 2s, retries: 5}");

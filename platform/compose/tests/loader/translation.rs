@@ -158,6 +158,28 @@ fn existing_data_is_never_replaced_by_an_upload_or_an_empty_volume() {
 }
 
 #[test]
+fn data_that_would_be_lost_split_or_exposed_is_reported() {
+    let target = Target { volumes: vec![("/shop".into(), "old".into())], ..Target::default() };
+    let report = |text: &str| {
+        let warnings = |it: Application| it.warnings.iter().map(ToString::to_string).collect();
+        translate(text, &target).map_or_else(|error| format!("error: {error}"), warnings)
+    };
+    let renamed = |it| {
+        report(&format!(
+            "services: {{a: {{image: a, volumes: ['new:/a']}}}}\nvolumes: {{new: {it}}}"
+        ))
+    };
+    assert!(renamed("{}").contains("no longer mount 'old', which keeps its data"));
+    assert!(renamed("{name: precious}").starts_with("error: "));
+    let nested = "services: {a: {image: a, volumes: ['./files/in:/in']}, b: {image: a, volumes: ['./files:/a']}}";
+    assert!(report(nested).contains("shares no files with ./files/in"));
+    assert!(report("services: {a: {image: 'postgres:15'}}").contains("in /var/lib/postgresql is"));
+    let secret = "services: {a: {image: a, volumes: ['./site:/a'], secrets: [b]}}\nsecrets: {b: {file: site/index.html}}";
+    assert!(report(secret).contains("upload the secret 'b' unencrypted"));
+    assert_eq!(report("services: {a: {image: redis, volumes: ['./data:/data']}}"), "");
+}
+
+#[test]
 fn only_the_single_writer_of_a_volume_stops_first() {
     for (keys, is_exclusive) in [
         ("volumes: ['data:/a']\ndeploy: {update_config: {order: start-first}}", true),
@@ -299,6 +321,10 @@ fn what_cannot_be_honoured_is_an_error_with_its_line() {
         ("post_start: [{command: a}]", "hooks are not supported"),
         ("network_mode: container:a", "not supported"),
         ("ports: ['10.0.0.1:80:80']", "remove the address"),
+        (
+            "networks: {default: {ipv4_address: 10.0.0.2}}\ncommand: [10.0.0.2:53]",
+            "the files use this one",
+        ),
         ("mac_address: a", "not supported"),
         ("x-mesolith: {ingres: a}", "expected a mapping with the keys"),
         ("x-mesolith: {ingress: a.org}", "needs `host`, and `port`"),
