@@ -12,7 +12,9 @@ const LAYER: &str = "sha256:ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410
 type Files = Vec<(&'static str, Vec<u8>)>;
 
 fn config() -> Vec<u8> {
-    json!({"rootfs": {"diff_ids": [LAYER]}}).to_string().into()
+    json!({"rootfs": {"diff_ids": [LAYER]}, "config": {"Volumes": {"/data": {}}}})
+        .to_string()
+        .into()
 }
 
 fn gzip(content: &[u8]) -> Vec<u8> {
@@ -72,6 +74,7 @@ fn every_format_gives_the_same_blobs() {
     for name in ["layout", "oci.tar", "docker.tar", "docker.tar.gz"] {
         let image = Local::open(&directory.path().join(name), |it| it == "b:1").expect(name);
         assert_eq!(image.push.layers, [LAYER], "{name}");
+        assert_eq!(image.volumes, ["/data"], "{name}");
         assert_eq!(
             (content(&image, LAYER), content(&image, &image.push.id)),
             (b"abc".to_vec(), config()),

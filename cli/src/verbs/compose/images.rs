@@ -247,7 +247,14 @@ impl<'a> Store<'a> {
     ) -> anyhow::Result<Option<String>> {
         let (BuildFlags { build: is_requested, no_build, .. }, image) =
             (policy.flags, &build.image);
-        if no_build || !is_requested && !build.is_forced {
+        let is_due = !no_build && (is_requested || build.is_forced);
+        let is_stale = !is_due && self.is_stale(image).await?;
+        if is_stale {
+            say(&format!(
+                "warning: the cluster was restored, and runs instances that may be newer than its {image}"
+            ));
+        }
+        if !is_due && (no_build || !is_stale) {
             if let Some(pushed) = self.find(image) {
                 if pushed.hosts == 0 {
                     say(&format!(
@@ -279,6 +286,25 @@ impl<'a> Store<'a> {
             return Ok(None);
         }
         self.build(build).await.map(Some)
+    }
+
+    /// Returns whether a user of the image has adopted instances. A restore has then set its tag back.
+    async fn is_stale(&self, image: &str) -> anyhow::Result<bool> {
+        let users = self.find(image).into_iter().flat_map(|it| &it.used_by);
+        for id in users.filter(|it| it.starts_with('/')) {
+            match self
+                .leader
+                .workloads::<scheduler_api::types::Service>(&format!("services{id}"))
+                .await
+            {
+                Ok(service) if service.instances.iter().any(|it| it.adopted) => return Ok(true),
+                Err(error) if !crate::client::ServiceError::is_not_found(&error) => {
+                    return Err(error);
+                }
+                _ => {}
+            }
+        }
+        Ok(false)
     }
 
     fn name_of(&self, build: &compose::Build) -> anyhow::Result<String> {
@@ -315,6 +341,14 @@ impl<'a> Store<'a> {
             return Ok(current.reference.clone());
         }
         let saved = builder.export(image).map_err(|it| failed(&it))?;
+        let is_mounted =
+            |path: &&String| build.mounts.iter().any(|it| Path::new(path).starts_with(it));
+        for path in saved.volumes.iter().filter(|it| !is_mounted(it)) {
+            let cause = format!(
+                "an update deletes the files in the image's VOLUME {path}; mount a named volume there"
+            );
+            say(&format!("warning: {}", build.place.report(cause)));
+        }
         push(self.leader, &name, &saved).await.with_context(|| format!("cannot push {image}"))
     }
 }
