@@ -219,7 +219,7 @@ impl Coordinator {
             {
                 Ok(_) => self.catalog().changed(&agent, key, Some(bytes), Instant::now()),
                 Err(error) => {
-                    tracing::warn!(%error, blob = %key, "cannot copy a part of a pushed image")
+                    tracing::warn!(%error, blob = %key, "cannot copy a part of a pushed image");
                 }
             }
         }

@@ -145,9 +145,9 @@ impl Translated {
             warnings.extend(remove.drain(..).map(warning));
         }
         let version = |id: &str| Some(state.service(&id.parse().ok()?)?.current.at);
-        let named = services.iter().map(|it| &it.id).chain(&remove);
+        let affected = services.iter().map(|it| &it.id).chain(&remove);
         let conditions = (
-            named.map(|it| condition(it, version(it))).collect(),
+            affected.map(|it| condition(it, version(it))).collect(),
             jobs.iter()
                 .map(|it| condition(&it.id, state.job(&it.id).map(|it| it.defined_at)))
                 .collect(),

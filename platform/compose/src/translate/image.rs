@@ -158,7 +158,7 @@ fn flags(
     match (service.get("platform"), platforms) {
         (Some(it), _) | (None, [it]) => all.push(format!("--platform={}", it.as_str())),
         (None, [_, it, ..]) => {
-            warnings.push(it.error("ignored: a pushed image has one platform; set `platform`"))
+            warnings.push(it.error("ignored: a pushed image has one platform; set `platform`"));
         }
         (None, []) => {}
     }

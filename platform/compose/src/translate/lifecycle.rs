@@ -22,7 +22,8 @@ fn dependencies<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     for (name, it) in draft.take("depends_on").into_iter().flat_map(Node::entries) {
         if !context.services.contains_key(name) {
             continue;
-        } else if context.kind(name) == Kind::Scheduled {
+        }
+        if context.kind(name) == Kind::Scheduled {
             context.error(it, "nothing can wait for a scheduled job; remove the dependency");
         } else if draft.kind.is_service() {
             let until =

@@ -81,6 +81,7 @@ body! {
     }
 
     /// A service with its progress.
+    #[expect(clippy::struct_excessive_bools, reason = "independent keys of the response")]
     pub struct ServiceSummary {
         pub id: String,
         pub kind: ServiceKind,

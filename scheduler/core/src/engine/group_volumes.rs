@@ -56,7 +56,7 @@ impl Step<'_> {
                 roots: Vec::new(),
             };
             let (volumes, accepts_unreserved) = (vec![volume], true);
-            let needs = Needs { volumes, accepts_unreserved, ..Needs::clone(&spec.needs) };
+            let needs = Needs { accepts_unreserved, volumes, ..Needs::clone(&spec.needs) };
             if self.create_volume(agent, (&group, owner.as_ref()), &needs).is_none() {
                 return;
             }
