@@ -219,7 +219,7 @@ pub(super) fn named<'a>(
     }
     if driver != "local" || host.is_some() && volume.get("external").is_some() {
         if context.has_volume(&name) {
-            return context.error(mount, format!("it would start without the data of the cluster's volume '{name}'; export and wipe that first"));
+            return context.error(mount, format!("it would lack the data of the cluster's volume '{name}'; export and wipe that first"));
         }
         let name = if is_named { volume.str_of("name").into() } else { context.names.volume(key) };
         let options = volume.get("driver_opts").map_or(json!({}), Node::to_json);
@@ -232,7 +232,7 @@ pub(super) fn named<'a>(
             json!({"name": name, "driver": driver, "options": options, "shared": is_shared});
         draft.show(mount, &json!({"external": external}));
     } else if let Some(it) = volume.get("external") {
-        context.error(it, format!("the cluster has no such volume; remove the key, or name the agent that has it as `host` in {EXTENSION}"));
+        context.error(it, format!("the cluster has no such volume; remove the key, or name its agent as `host` in {EXTENSION}"));
     } else if let Some(options) = volume.get("driver_opts") {
         mounted_device(context, draft, mount, options);
     } else if draft.is_global() {
