@@ -91,7 +91,7 @@ impl Image {
                     .await
                     .with_context(|| format!("cannot push {}", verb.source))?,
                 Verb::List { json } => {
-                    list(leader, namespace, json).await.context("cannot list images")?
+                    list(leader, namespace, json).await.context("cannot list images")?;
                 }
                 Verb::Remove { names } => {
                     let names = names

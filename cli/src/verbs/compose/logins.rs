@@ -93,7 +93,7 @@ fn configs() -> Vec<Logins> {
         };
         parsed
             .inspect_err(|cause| {
-                say(&format!("warning: cannot read the logins in {}: {cause}", path.display()))
+                say(&format!("warning: cannot read the logins in {}: {cause}", path.display()));
             })
             .ok()
     };

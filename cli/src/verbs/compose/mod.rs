@@ -79,7 +79,7 @@ impl Compose {
                     verb.run(leader, project).await.context("cannot run the command")
                 }
                 Verb::Run(verb) => {
-                    verb.run(leader, project).await.context("cannot run the command")
+                    Box::pin(verb.run(leader, project)).await.context("cannot run the command")
                 }
                 Verb::Restart(verb) => {
                     verb.run(leader, project).await.context("cannot restart the services")

@@ -29,7 +29,7 @@ impl Client {
     }
 
     /// Requests the collection of all images, and returns those of the first three that remain.
-    fn collect(&mut self) -> Vec<u8> {
+    fn collect_images(&mut self) -> Vec<u8> {
         self.harness.pass_ms(SUPERSEDED_MS);
         let all = self
             .harness
@@ -87,12 +87,12 @@ fn an_image_stays_while_a_rollback_can_restore_it() {
             );
         }
     }
-    assert_eq!(client.collect(), [1, 3]);
+    assert_eq!(client.collect_images(), [1, 3]);
     let remove = Command::RemoveImage { repository: "shop/web".into(), tag: "latest".into() };
     assert!(!client.platform(remove.clone()));
     client.apply("PUT /services", service("nginx"));
     assert!(client.platform(remove));
-    assert_eq!(client.collect(), [1, 3]);
+    assert_eq!(client.collect_images(), [1, 3]);
 }
 
 #[test]

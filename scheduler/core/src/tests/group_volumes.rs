@@ -145,7 +145,7 @@ fn random_changes_keep_the_users_with_their_data() {
             match (pick(1, 6), running) {
                 (0, Some(task)) => harness.report(&task, TaskState::Failed, None),
                 (1, Some(_)) if harness.state().service(&path(id)).is_some() => {
-                    remove(&mut harness, id)
+                    remove(&mut harness, id);
                 }
                 (2, _) => harness.restart_scheduler(),
                 _ => {
