@@ -118,14 +118,9 @@ impl Stack {
                 found => found?,
             };
             for volume in orphan.template.group_volumes().filter(|it| it.exclusive) {
-                let is_it = |mount: &Value| {
-                    let own = &mount["source"]["group"];
-                    own["name"] == volume.name && own["exclusive"] == true
-                };
                 let writes = |it: &&Workload| {
-                    let mounts = it.definition["template"]["containers"][0]["mounts"].as_array();
                     deployed.services.iter().all(|service| service.id != it.id)
-                        && mounts.is_some_and(|all| all.iter().any(is_it))
+                        && it.is_writer_of(&volume.name)
                 };
                 if let Some(writer) = self.workloads.iter().find(writes) {
                     bail!(writer.place.report(format!(

@@ -107,6 +107,26 @@ fn mount_configs(
     Ok(())
 }
 
+/// Rejects a second writer next to an orphan that stays. After a rename, two databases would have the same files open.
+fn check_orphans(
+    state: &scheduler_core::State,
+    orphans: &[String],
+    services: &[Workload],
+) -> Result<(), Error> {
+    let find = |id: &str| state.service(&id.parse().ok()?);
+    let new: Vec<_> = services.iter().filter(|it| find(&it.id).is_none()).collect();
+    for orphan in orphans.iter().filter_map(|it| find(it)) {
+        for volume in orphan.current.spec.template.group_volumes().filter(|it| it.exclusive) {
+            if let Some(writer) = new.iter().find(|it| it.is_writer_of(&volume.name)) {
+                let (id, name) = (&orphan.id, &volume.name);
+                let cause = format!("{id} still writes to the volume '{name}'; remove the orphans");
+                return Err(invalid(&[writer.place.report(cause)]));
+            }
+        }
+    }
+    Ok(())
+}
+
 fn condition(name: &str, version: Option<Time>) -> String {
     format!("{name}@{}", version.map_or_else(|| "none".into(), history::moment_text))
 }
@@ -141,6 +161,7 @@ impl Translated {
         let mut remove: Vec<String> =
             own.map(|it| it.id.to_string()).filter(|it| !is_declared(it)).collect();
         if !pasted.remove_orphans {
+            check_orphans(state, &remove, &services)?;
             let warning = |id| format!("the file has no service for {id}, which keeps running");
             warnings.extend(remove.drain(..).map(warning));
         }

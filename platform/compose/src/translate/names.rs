@@ -35,7 +35,10 @@ pub(super) fn label(name: &str) -> String {
 impl Names {
     /// Places a project in the root group, or in a namespace. In the namespace of its own name, it is that group.
     pub fn new(namespace: Option<&str>, project: &str) -> Self {
-        let mut segments: Vec<String> = namespace.into_iter().chain([project]).map(label).collect();
+        // Docker keeps `my_app` and `my-app` apart, so `down -v` of one must not destroy the other's volumes.
+        let project = project.replace('_', "--");
+        let mut segments: Vec<String> =
+            namespace.into_iter().chain([&*project]).map(label).collect();
         segments.dedup();
         Self { segments }
     }

@@ -91,6 +91,10 @@ fn a_service_is_internal_if_all_its_networks_are() {
 
 #[test]
 fn only_direct_members_belong_to_a_project() {
+    assert_eq!(
+        ["my_app", "my-app"].map(|it| Names::new(None, it).group()),
+        ["/my--app", "/my-app"]
+    );
     let names = Names::new(Some("shop"), "shop");
     assert_eq!(
         (names.service("tasks"), names.job("a.b")),
