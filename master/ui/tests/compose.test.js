@@ -87,3 +87,11 @@ test("a pasted file cannot use the master's files or environment", async () => {
     assert(status === 400 && !text.includes("private-value"), `${file}: ${status} ${text}`);
   }
 });
+
+test("a renamed service does not write to a volume next to its orphan", async () => {
+  const project = (service) => ({ name: "data", file: `{services: {${service}: {image: a, volumes: ["v:/v"]}}, volumes: {v: {}}}` });
+  assert((await post("force=true", project("old"))).status < 300);
+  const { status, text } = await post("force=true", project("new"));
+  assert(status === 400 && text.includes("/data/old still writes to the volume 'v'"), text);
+  assert((await post("force=true", { ...project("new"), removeOrphans: true })).status < 300);
+});
