@@ -69,7 +69,9 @@ impl Step<'_> {
         self.scheduler
             .agenda
             .set_timer(key, [plan.wake, deadline, review_at].into_iter().flatten().min());
-        if current_failure(&service).is_some() && plan.healthy >= plan.desired.max(1) {
+        if current_failure(&service).is_some_and(|it| Some(it.version) == service.target)
+            && plan.healthy >= plan.desired.max(1)
+        {
             self.record(&Event::UpdateFailureChanged { service: id.clone(), failure: None });
         }
         if plan.is_converged {

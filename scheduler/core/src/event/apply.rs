@@ -345,7 +345,11 @@ impl State {
             action.previous = None;
             let Some(service) = self.service_mut(&action.service) else { continue };
             // A service that a successor has taken over switches its version when that one reaches it.
-            if service.rollout.take_if(|it| it.deployment == id).is_some() {
+            let Some(rollout) = service.rollout.take_if(|it| it.deployment == id) else { continue };
+            // One that still waited for its prerequisites keeps the version that had met them.
+            let has_waited = rollout.phase == Phase::Queued
+                && !service.current.spec.lifecycle.waits_for.is_empty();
+            if !has_waited || service.is_new() {
                 service.target = Some(service.current.at);
             }
         }

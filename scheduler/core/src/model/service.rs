@@ -214,6 +214,14 @@ impl Service {
         self.versions.get(&self.target?)
     }
 
+    /// Returns whether no deployment has finished it, and nothing shows that it has had an instance.
+    pub(crate) fn is_new(&self) -> bool {
+        self.stable.is_none()
+            && self.instances.is_empty()
+            && self.last_failure.is_none()
+            && self.exits.is_none()
+    }
+
     /// Returns the version that an instance was launched with.
     pub fn version_of(&self, instance: &Instance) -> &Arc<Version> {
         self.versions.get(&instance.version).unwrap_or(&self.current)

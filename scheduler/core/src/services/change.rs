@@ -58,7 +58,14 @@ pub(crate) fn reverse(
         if existing.is_some_and(|it| it.rollout.is_none_or(|it| it.deployment != deployment.id)) {
             continue;
         }
-        match &action.previous {
+        // The earlier version of such a service may still wait for a step, and a rollback runs none.
+        let is_new = |it: &Arc<Service>| {
+            let lifecycle = &it.current.spec.lifecycle;
+            it.stable.is_none()
+                && !it.is_removed
+                && (lifecycle.step || !lifecycle.waits_for.is_empty())
+        };
+        match action.previous.as_ref().filter(|_| !existing.is_some_and(is_new)) {
             Some(it) => {
                 let scale = existing.map_or(it.scale, |service| restored_scale(service, it));
                 builder.define(&action.service, &it.spec, scale, it.restarted_at, Some(it.at))?;

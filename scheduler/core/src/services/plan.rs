@@ -77,7 +77,7 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
         None if service.is_removed => &service.current,
         None => return Plan { hold: Some(Hold::Dependencies), ..Plan::default() },
     };
-    if service.rollout.is_none() && awaited(state, view.cluster, service).is_some() {
+    if service.is_new() && awaited(state, view.cluster, service).is_some() {
         return Plan { hold: Some(Hold::Dependencies), ..Plan::default() };
     }
     let mut timer = Timer { now: view.now, next: None };

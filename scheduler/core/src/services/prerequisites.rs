@@ -34,13 +34,7 @@ pub(crate) fn awaited(
                     && (it.phase == Phase::Queued || it.phase == Phase::Active && !has_started())
             }
             (Some(_), _) => false,
-            (None, _) => {
-                service.stable.is_none()
-                    && service.instances.is_empty()
-                    && service.last_failure.is_none()
-                    && service.exits.is_none()
-                    && !(works(other) || has_started())
-            }
+            (None, _) => service.is_new() && !(works(other) || has_started()),
         }
     };
     prerequisites(service).filter(|_| !service.is_removed).find(is_unmet).map(|(id, _)| id)

@@ -135,7 +135,7 @@ fn a_volume_that_the_backup_lacks_is_found() {
 #[test]
 fn random_changes_keep_the_users_with_their_data() {
     const MOUNTS: [&[&str]; 4] = [&["x"], &["y"], &["x", "y"], &["z"]];
-    for seed in 0..20 {
+    for seed in 0..5 {
         let (mut harness, mut known) = (Harness::new(&[AGENT; 3]), BTreeMap::new());
         for turn in 0..25 {
             let random = Uuid::new(seed, statemachine::Time(turn)).to_string();

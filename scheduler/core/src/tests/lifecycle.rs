@@ -193,3 +193,39 @@ fn a_removed_definition_is_archived_until_its_id_is_used_again() {
         assert!(harness.state().archive.is_empty());
     }
 }
+
+/// However deployments end, no version of the web server starts before its migration has succeeded, and migrations
+/// never overlap.
+#[test]
+fn random_changes_start_nothing_before_its_step() {
+    for seed in 0..24 {
+        let (mut harness, mut migrated) = (Harness::new(&[AGENT]), Vec::new());
+        let check = |harness: &Harness, migrated: &[u64]| {
+            assert!(harness.instances("a/migrate").len() <= 1, "seed {seed}");
+            let versions = fingerprints(harness, "a/web");
+            assert!(versions.iter().all(|it| migrated.contains(it)), "seed {seed}: {versions:?}");
+        };
+        up(&mut harness, (1, 1), seed % 2 == 0);
+        for turn in 2..22 {
+            let random = Uuid::new(seed, statemachine::Time(turn)).to_string();
+            let pick = |at: usize, count: u8| random.as_bytes()[at] % count;
+            let running = harness.state().deployments.keys().next().copied();
+            let is_running = |id: &str| !harness.instances(id).is_empty();
+            match (pick(0, 7), running) {
+                (0 | 1, _) if is_running("a/migrate") => {
+                    migrated.extend(fingerprints(&harness, "a/migrate"));
+                    exit(&mut harness, "a/migrate", TaskState::Finished);
+                }
+                (2, _) if is_running("a/migrate") => {
+                    exit(&mut harness, "a/migrate", TaskState::Failed);
+                }
+                (3, _) if is_running("a/web") => exit(&mut harness, "a/web", TaskState::Failed),
+                (4, Some(id)) => drop(harness.request(&Command::Cancel(id))),
+                (5, _) => harness.restart_scheduler(),
+                _ => _ = up(&mut harness, (turn, turn), seed % 2 == 0),
+            }
+            check(&harness, &migrated);
+            harness.run(pick(1, 3).into(), |it| check(it, &migrated));
+        }
+    }
+}
