@@ -101,6 +101,7 @@ fn act(world: &mut World, action: Action) {
         | Action::RemoveMaster { .. }
         | Action::ReplaceMaster { .. }
         | Action::HandOver { .. } => {
+            allow_inherited_step(world, &action);
             world.quorum_operator.act(action, &mut world.quorum, &mut world.env);
         }
         Action::DrainAgent { .. }
@@ -198,6 +199,16 @@ fn step_clock(world: &mut World, pick: u8, offset_s: i32, for_ms: u64) {
     }
     env.executor.faults(id).step_ms = step_ms;
     env.after(for_ms, SimEvent::CorrectClock(id));
+}
+
+/// A master that joins a single voter takes that voter's clock for the majority's, even during a step that the voter ignores.
+fn allow_inherited_step(world: &mut World, action: &Action) {
+    if let [voter] = world.quorum.voters[..]
+        && !matches!(action, Action::HandOver { .. })
+    {
+        let step_ms = world.env.executor.faults(voter).step_ms;
+        world.env.oracle.time.allow_ahead(step_ms.try_into().unwrap_or(0));
+    }
 }
 
 /// Applies a fault to the leader or to all masters.
