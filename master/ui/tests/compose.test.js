@@ -89,9 +89,10 @@ test("a pasted file cannot use the master's files or environment", async () => {
 });
 
 test("a renamed service does not write to a volume next to its orphan", async () => {
-  const project = (service) => ({ name: "data", file: `{services: {${service}: {image: a, volumes: ["v:/v"]}}, volumes: {v: {}}}` });
-  assert((await post("force=true", project("old"))).status < 300);
+  const project = (service) => ({ name: "data", file: `{services: {${service}: {image: a, volumes: ["db:/db"]}}, volumes: {db: {}}}` });
+  const created = await post("force=true", project("old"));
+  assert(created.status < 300, created.text);
   const { status, text } = await post("force=true", project("new"));
-  assert(status === 400 && text.includes("/data/old still writes to the volume 'v'"), text);
+  assert(status === 400 && text.includes("/data/old still writes to the volume 'db'"), text);
   assert((await post("force=true", { ...project("new"), removeOrphans: true })).status < 300);
 });

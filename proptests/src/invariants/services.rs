@@ -142,8 +142,9 @@ fn stays(
     let earlier = service.instances.get(&launched.id);
     require(
         earlier.is_none_or(|it| {
-            it.is_stopped()
-                && (it.agent == launched.agent || !cluster.agents.contains_key(&it.agent))
+            // An agent can return under a new id, with its volumes.
+            let host = |id| cluster.agents.get(&id).map(|it| &it.description.hostname);
+            it.is_stopped() && host(it.agent).is_none_or(|it| Some(it) == host(launched.agent))
         }),
         "a stateful instance restarts only on its agent, after it has stopped",
         || format!("{launched:?} follows {earlier:?}"),

@@ -104,7 +104,9 @@ function Shell({ task: { framework_id, task_id } }: { task: Task }): VNode {
         onKeyDown={onKeyDown}
         onInput={onInput}
       />
-      <footer role="status">{state || "Leaving this tab kills the shell. Shift+Tab moves the focus out of it."}</footer>
+      <footer>
+        <span role="status">{state || "Leaving this tab kills the shell. Shift+Tab moves the focus out of it."}</span>
+      </footer>
     </div>
   );
 }

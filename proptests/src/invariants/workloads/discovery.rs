@@ -42,10 +42,11 @@ pub(super) fn check(
         let is_wanted = |it: &&Process| {
             it.has_served && it.serves() && !it.is_condemned && it.record(cluster).is_some()
         };
-        let hidden =
-            all.of(service).find(is_wanted).filter(|_| published.is_empty()).map(|it| &it.task);
+        let hidden = all.of(service).find(is_wanted).filter(|_| published.is_empty());
         require(hidden.is_none(), "lost contact does not empty discovery", || {
-            format!("{hidden:?}")
+            let task = hidden.and_then(|it| it.record(cluster));
+            let instance = task.and_then(|it| scheduler.instance_of(&it.key.task)).map(|it| it.1);
+            format!("{:?} of {instance:?}", task.map(|it| (&it.key.task, &it.statuses)))
         })?;
     }
     Ok(())
