@@ -87,6 +87,8 @@ export class Cluster {
 
   async addAgent(hostname, resources, attributes, extraFlags = []) {
     const flags = [`--master=${this.masters}`, `--hostname=${hostname}`, `--resources=${resources}`, `--attributes=${attributes}`];
+    // On a nearly full disk, the agent would delete the sandboxes that later tests read.
+    flags.push("--gc-disk-headroom=0");
     this.spawn(hostname, "agent", await freePort(), [...flags, ...extraFlags, "--launcher=posix", "--isolation=posix/cpu,posix/mem"]);
     return (await this.row("agents", { hostname })).agent_id;
   }
