@@ -15,7 +15,7 @@ from pathlib import Path
 
 from disk import base_image
 from payload import build_payload
-from scenarios import ansible, isolation, network, nodes, package, power, units
+from scenarios import ansible, isolation, network, nodes, package, power, units, wireguard
 from testbed import Testbed
 
 SCENARIOS = {
@@ -33,6 +33,7 @@ SCENARIOS = {
     "shutdown": power.shutdown,
     "power-loss": power.power_loss,
     "nodes": nodes.run,
+    "wireguard": wireguard.run,
     "ansible": ansible.run,
 }
 SHORT = ["install", "oom", "restart"]
@@ -83,7 +84,7 @@ def main() -> None:
         return
     for each in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(each, lambda number, _: sys.exit(128 + number))
-    install_missing(TOOLS | (ANSIBLE_TOOLS if "ansible" in names else {}))
+    install_missing(TOOLS | (ANSIBLE_TOOLS if "ansible" in names else {}) | ({"wg": "wireguard-tools"} if "wireguard" in names else {}))
     cache = Path(os.environ.get("CARGO_TARGET_DIR", Path(__file__).parents[2] / "target")).resolve() / "host"
     cache.mkdir(parents=True, exist_ok=True)
     # The path must be short enough for Unix sockets, and so is not below the cache.
