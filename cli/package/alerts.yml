@@ -110,6 +110,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Job {{ $labels.name }} did not run at a scheduled time"
+      - alert: MesolithWebhookFailing
+        expr: mesolith_webhooks_failing > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} webhooks cannot deliver their notifications"
       - alert: MesolithClusterNearlyFull
         expr: mesolith_master_resource_used / mesolith_master_resource_capacity > 0.9
         for: 30m

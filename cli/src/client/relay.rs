@@ -102,6 +102,16 @@ impl AgentTarget {
         Self { leader: leader.clone(), path, agent: Located::Id(task.agent_id.value.clone()) }
     }
 
+    /// Refers to a task by its ids. The master need not list it any more.
+    pub(crate) fn on_agent(
+        leader: &Leader,
+        (framework, task): (&str, &str),
+        agent_id: &str,
+    ) -> Self {
+        let (path, agent) = (task_path(framework, task), Located::Id(agent_id.to_owned()));
+        Self { leader: leader.clone(), path, agent }
+    }
+
     /// Refers to a task that this process has launched.
     pub(crate) fn launched(
         leader: &Leader,

@@ -57,6 +57,7 @@ mod task_show;
 mod task_updates;
 mod volume;
 mod volume_list;
+mod webhook;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -122,6 +123,7 @@ pub(crate) enum Verb {
     Image(image::Image),
     Ingress(ingress::Ingress),
     Preemption(preemption::Preemption),
+    Webhook(webhook::Webhook),
     Namespace(namespace::Namespace),
     Admin(namespace::Admin),
     /// List, inspect and kill tasks, read their logs and run commands in their containers
@@ -249,6 +251,7 @@ impl Verb {
             Self::Secret(verb) => verb.run(),
             Self::Image(verb) => verb.run(),
             Self::Preemption(verb) => verb.run(),
+            Self::Webhook(verb) => verb.run(),
             Self::Ingress(verb) => verb.run(),
             Self::Namespace(verb) => verb.run(),
             Self::Admin(verb) => verb.run(),

@@ -25,3 +25,4 @@ pub(crate) mod render;
 pub(crate) mod scheduler;
 pub(crate) mod secrets;
 pub(crate) mod takeover;
+pub(crate) mod webhooks;

@@ -96,7 +96,7 @@ impl Wire for BuiltinWire {
     }
 
     fn launch_job(&self, cluster: &State, launch: &JobLaunch<'_>) -> Result<Operation, String> {
-        let role = &launch.job.spec.task.needs.role;
+        let role = &launch.spec().task.needs.role;
         let operation = scheduler_render::attempt(cluster, launch, |it| {
             convert::resources::write(it, Some(role))
         });

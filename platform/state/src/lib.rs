@@ -1,6 +1,6 @@
 //! The replicated state of everything around the workloads: nodes, people, namespaces, secrets, the network, the
-//! ingress and pushed images. It is pure, and part of the built-in scheduler's state, so the journal, snapshots, backups
-//! and `replay` include it.
+//! ingress, pushed images and webhooks. It is pure, and part of the built-in scheduler's state, so the journal,
+//! snapshots, backups and `replay` include it.
 //!
 //! Each subject is a module with its own `State`, `Command` and `Event`. The types of those names here combine them.
 #![forbid(unsafe_code)]
@@ -19,6 +19,7 @@ pub mod secrets;
 mod subjects;
 #[cfg(test)]
 mod tests;
+pub mod webhooks;
 
 pub use events::Facts;
 pub use rejection::Rejection;

@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
-use crate::{Facts, Rejection, images, ingress, namespaces, network, nodes, people, secrets};
+use crate::{
+    Facts, Rejection, images, ingress, namespaces, network, nodes, people, secrets, webhooks,
+};
 
 macro_rules! subjects {
     ($($name:ident: $module:ident),*) => {
@@ -103,7 +105,8 @@ subjects! {
     Secrets: secrets,
     Network: network,
     Ingress: ingress,
-    Images: images
+    Images: images,
+    Webhooks: webhooks
 }
 
 impl State {

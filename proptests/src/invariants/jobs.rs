@@ -23,9 +23,9 @@ pub(super) fn event(
             slots(job, at, (skip.first, skip.count), *next)
         }
         (Event::AttemptLaunched { run, attempt, .. }, Some(job)) => {
-            let running = job.active.get(run).map(|it| &it.running);
-            let is_free = running.is_some_and(|it| {
-                !it.contains_key(&attempt.index) && it.len() < job.spec.parallelism as usize
+            let is_free = job.active.get(run).is_some_and(|it| {
+                !it.running.contains_key(&attempt.index)
+                    && it.running.len() < job.spec_of(it).parallelism as usize
             });
             require(is_free, "an index has one attempt at a time", || format!("{attempt:?}"))
         }

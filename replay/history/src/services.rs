@@ -130,8 +130,10 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .number("slots", skip.count)
             .text("reason", if skip.is_overlap { "Overlap" } else { "Missed" })
             .maybe("next", next.map(moment::text)),
-        Event::RunCreated { run, cause, due, next, .. } => it
+        Event::RunCreated { run, cause, due, next, input, .. } => it
             .number("run", *run)
+            .maybe("round", input.as_ref().map(|it| it.round.label()))
+            .maybe("repeats", input.as_ref().and_then(|it| it.repeats))
             .text("reason", format!("{cause:?}"))
             .text("due", moment::text(*due))
             .maybe("next", next.map(moment::text)),

@@ -45,8 +45,25 @@ pub fn authorize(
     Ok(events)
 }
 
-/// Authorizes a command about nodes, people, namespaces, secrets, the network or the ingress.
-fn authorize_platform(context: Context<'_>, _: &platform_state::Command) -> Result<(), Error> {
+/// Authorizes a command about nodes, people, namespaces, secrets, the network, the ingress or webhooks.
+fn authorize_platform(
+    context: Context<'_>,
+    command: &platform_state::Command,
+) -> Result<(), Error> {
+    use platform_state::webhooks::Command as Webhooks;
+    if let platform_state::Command::Webhooks(
+        Webhooks::SetWebhook { webhook, .. }
+        | Webhooks::RemoveWebhook { webhook }
+        | Webhooks::TestWebhook { webhook },
+    ) = command
+        && !permissions::is_administrator(context.permissions)
+    {
+        if prefix_of_job(webhook).is_some_and(|it| context.permissions.is_operator_of(it)) {
+            return Ok(());
+        }
+        let cause = "a webhook's name must be NAMESPACE.NAME, in a namespace that it operates";
+        return Err(for_administrators(context, cause));
+    }
     permissions::check_administrator(context.permissions).map_err(Error::Forbidden)
 }
 
@@ -186,7 +203,19 @@ fn authorize_jobs(context: Context<'_>, command: &jobs::Command) -> Result<(), E
             defined.iter().try_for_each(|(name, spec)| may_start(name, &spec.task))
         }
         jobs::Command::Start { job, .. } => current(job).map_or(Ok(()), |it| may_start(job, it)),
-        jobs::Command::Stop(job) | jobs::Command::MarkSuccessful(job) => may_use(job),
+        jobs::Command::Submit { .. } => {
+            let defined = command.definitions();
+            authorize_jobs(context, &jobs::Command::Change { defined, deleted: Vec::new() })
+        }
+        jobs::Command::Repeat { job: name, run, uses_latest } => {
+            may_use(name)?;
+            let Some(job) = context.state.jobs.get(name) else { return Ok(()) };
+            let run = job.run(*run).filter(|_| !uses_latest);
+            may_start(name, &run.map_or(&job.spec, |it| job.spec_of(&it)).task)
+        }
+        jobs::Command::Stop(job)
+        | jobs::Command::StopRun { job, .. }
+        | jobs::Command::MarkSuccessful(job) => may_use(job),
     }
 }
 

@@ -1,5 +1,6 @@
 //! The typed definitions of services and jobs. Every format translates to these.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use scheduler_core::model::Timetable;
@@ -98,7 +99,7 @@ pub struct JobDefinition {
     pub placement: Placement,
     /// Without a schedule or parents, the job starts only manually.
     pub schedule: Option<Timetable>,
-    /// It runs whenever all of these jobs have succeeded.
+    /// It runs whenever all of these jobs have succeeded in one round.
     #[serde(default)]
     pub parents: Vec<String>,
     #[serde(default)]
@@ -118,7 +119,7 @@ pub struct JobDefinition {
     pub time_limit: Option<Seconds>,
     /// A task fails when its agent has been unreachable for this long; 900 by default.
     pub unreachable: Option<Seconds>,
-    /// By default `skip`, or `queue` if all missed slots run.
+    /// By default `skip`, or `queue` with `concurrentRuns` or if all missed slots run.
     pub overlap: Option<Overlap>,
     /// `latest` by default.
     pub missed: Option<Missed>,
@@ -127,6 +128,18 @@ pub struct JobDefinition {
     /// A failed run also starts the job's children.
     #[serde(default)]
     pub soft_error: bool,
+    /// The parameters of a run, with their defaults. One whose default is null is required.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub parameters: BTreeMap<String, Option<String>>,
+    /// The maximum number of runs that execute at a time: by default 1, or any number if overlap is allowed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub concurrent_runs: Option<u32>,
+    /// A run stops once this many indexes have failed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub max_failures: Option<u32>,
+    /// A task that exits with one of these is not retried.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_retry_exit_codes: BTreeSet<u8>,
 }
 
 /// What a slot does while an earlier run has not ended.

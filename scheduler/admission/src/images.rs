@@ -6,8 +6,8 @@
 use platform_state::images::{NO_NAMESPACE, Reference, namespace_of};
 use protocol::access::{Action, Rights};
 use scheduler_core::model::Spec;
+use scheduler_core::services;
 use scheduler_core::services::pushed::named;
-use scheduler_core::{jobs, services};
 use statemachine::cluster::FeatureLevel;
 
 use crate::context::Context;
@@ -54,13 +54,11 @@ pub fn check_references(
                 check(context, &it.spec, earlier.map(|it| &*it.spec), is_dry_run)
             })
         }
-        Command::Jobs(jobs::Command::Change { defined, .. }) => {
-            defined.iter().try_for_each(|(name, spec)| {
-                let current = context.state.job(name).map(|it| &*it.spec.task);
-                check(context, &spec.task, current.into_iter(), is_dry_run)
-            })
-        }
-        Command::Services(_) | Command::Jobs(_) => Ok(()),
+        Command::Jobs(command) => command.definitions().iter().try_for_each(|(name, spec)| {
+            let current = context.state.job(name).map(|it| &*it.spec.task);
+            check(context, &spec.task, current.into_iter(), is_dry_run)
+        }),
+        Command::Services(_) => Ok(()),
     }
 }
 

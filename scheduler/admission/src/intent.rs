@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use scheduler_core::model::{Path, Version};
+use scheduler_core::model::{Parameters, Path, Version};
 use scheduler_core::services::{Change, Definition};
 use scheduler_core::{jobs, services};
 use serde::{Deserialize, Serialize};
@@ -95,6 +95,7 @@ impl Intent {
         context: Context<'_>,
         request: &Request,
         job: &str,
+        parameters: Parameters,
     ) -> Result<jobs::Command, Error> {
         let job = context.job(job)?.name.clone();
         let arguments = request.parameters("arguments").last().filter(|it| !it.is_empty());
@@ -103,6 +104,6 @@ impl Intent {
                 "Invalid parameter 'arguments': expected at most {ARGUMENTS_BYTES_MAX} bytes without a NUL character"
             )));
         }
-        Ok(jobs::Command::Start { job, arguments: arguments.map(Arc::from) })
+        Ok(jobs::Command::Start { job, arguments: arguments.map(Arc::from), parameters })
     }
 }

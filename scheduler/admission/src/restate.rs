@@ -66,6 +66,7 @@ fn update(spec: &Spec) -> Update {
 impl JobDefinition {
     /// Returns the definition of a stored job, with its defaults filled in.
     pub fn of(name: &str, spec: &JobSpec) -> Self {
+        let parameters = spec.policy.parameters.iter();
         Self {
             name: name.to_owned(),
             template: Template::clone(&spec.task.template),
@@ -93,6 +94,12 @@ impl JobDefinition {
             }),
             lateness_ms: Some(spec.lateness_ms),
             soft_error: spec.is_soft_error,
+            parameters: parameters
+                .map(|(name, it)| (name.to_string(), it.as_deref().map(Into::into)))
+                .collect(),
+            concurrent_runs: spec.policy.concurrent_runs,
+            max_failures: spec.policy.max_failures,
+            no_retry_exit_codes: spec.policy.fatal_exit_codes.clone(),
         }
     }
 }

@@ -79,14 +79,19 @@ pub fn check_references(
                 check_files(context, &it.spec, earlier.map(|it| &*it.spec), is_dry_run)
             })
         }
-        Command::Jobs(jobs::Command::Change { defined, .. }) => {
-            defined.iter().try_for_each(|(name, spec)| {
-                let current = state.job(name).map(|it| &*it.spec.task);
-                check_secrets(context, &spec.task, current, !spec.definition.is_empty())?;
-                check_files(context, &spec.task, current.into_iter(), is_dry_run)
-            })
+        // Nothing new is named, but the principal must be allowed what the current definition lacks.
+        Command::Jobs(jobs::Command::Repeat { job, run, uses_latest: false }) => {
+            let Some((job, run)) = state.job(job).and_then(|it| Some((it, it.run(*run)?))) else {
+                return Ok(());
+            };
+            check_secrets(context, &job.spec_of(&run).task, Some(&job.spec.task), true)
         }
-        Command::Services(_) | Command::Jobs(_) => Ok(()),
+        Command::Jobs(command) => command.definitions().iter().try_for_each(|(name, spec)| {
+            let current = state.job(name).map(|it| &*it.spec.task);
+            check_secrets(context, &spec.task, current, !spec.definition.is_empty())?;
+            check_files(context, &spec.task, current.into_iter(), is_dry_run)
+        }),
+        Command::Services(_) => Ok(()),
     }
 }
 

@@ -58,7 +58,7 @@ pub fn read(context: Context<'_>, api: Api, request: Request) -> Response {
         }
         (Api::Workloads, request) => {
             let response = routes::find("GET", &request).and_then(|found| match found {
-                (Handler::Read(read), parameter) => read(context, &parameter),
+                (Handler::Read(read), parameter) => read(context, &request, &parameter),
                 (Handler::Change(_), _) => Err(Error::MethodNotAllowed),
             });
             response.unwrap_or_else(Response::from)

@@ -41,7 +41,7 @@ fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
             json!({"description": "Success, or the plan of a dry run", "content": content(json!({"anyOf": all}))})
         }
     };
-    if bodies.is_empty() && !route.path.starts_with("jobs") {
+    if bodies.is_empty() && !["jobs", "runs"].iter().any(|it| route.path.starts_with(it)) {
         let plan = content(generator.subschema_for::<Plan>().into());
         responses["200"] = json!({"description": "The plan of a dry run", "content": plan});
     }
@@ -76,6 +76,12 @@ fn parameters(route: &Route) -> Vec<Value> {
                 "A retry with the same key gets the first response, and changes nothing.",
             ),
             "name" => ("string", "The name of a job."),
+            "run" => ("string", "The name of a job, a slash, and the number of its run."),
+            "after" => ("integer", "Lists the runs with a higher number."),
+            "from" => ("integer", "The first index of the page."),
+            "index" => ("integer", "Lists only the attempts of this index."),
+            "failed" => ("boolean", "Lists only the attempts of failed indexes."),
+            "latest" => ("boolean", "Uses the job's latest definition instead of the run's."),
             _ => ("string", "It may contain slashes."),
         };
         json!({"name": name, "in": place, "required": place == "path", "description": description, "schema": {"type": r#type}})

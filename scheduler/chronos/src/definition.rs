@@ -1,6 +1,6 @@
 //! Translates the document of a job to the typed definition.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use scheduler_admission::definition::{JobDefinition, Missed, Overlap};
@@ -16,7 +16,7 @@ use crate::schema::JOB;
 use crate::template::template;
 
 /// The starts of typed fields, and their names in a job.
-const FIELDS: [(&str, &str); 14] = [
+const FIELDS: &[(&str, &str)] = &[
     ("template/containers(0)/environment", "environmentVariables"),
     ("template/containers(0)/image/name", "container/image"),
     ("template/containers(0)/image", "container"),
@@ -31,6 +31,7 @@ const FIELDS: [(&str, &str); 14] = [
     ("schedule/expression", "schedule"),
     ("count", "mesolith/count"),
     ("parallelism", "mesolith/parallelism"),
+    ("parameters", "mesolith/parameters"),
 ];
 
 /// Reads one document. Errors are reported below `path`.
@@ -63,6 +64,7 @@ pub(crate) fn read(
         return None;
     }
     complete(&mut job);
+    require_nulls(&given, &mut job);
     restore_schedule(reader.context, &mut job);
     let definition =
         definition(&job, &mut |field, cause| reader.report.error(format!("{path}/{field}"), cause));
@@ -182,6 +184,7 @@ fn definition(job: &Value, error: &mut dyn FnMut(&str, String)) -> JobDefinition
     let count = |field: &str| extensions[field].as_u64().map(|it| it as u32);
     let overlap: Option<Overlap> = serde_json::from_value(extensions["overlap"].clone()).ok();
     let missed: Option<Missed> = serde_json::from_value(extensions["missed"].clone()).ok();
+    let codes = extensions["noRetryExitCodes"].items().iter();
     JobDefinition {
         name: job["name"].text().to_owned(),
         template: template(job),
@@ -201,7 +204,27 @@ fn definition(job: &Value, error: &mut dyn FnMut(&str, String)) -> JobDefinition
         missed: missed.or(job["epsilon"].is_string().then_some(Missed::Skip)),
         lateness_ms,
         soft_error: job["softError"].flag(),
+        parameters: parameters(extensions),
+        concurrent_runs: count("concurrentRuns"),
+        max_failures: count("maxFailures"),
+        no_retry_exit_codes: codes.map(|it| it.number() as u8).collect(),
     }
+}
+
+/// Keeps the parameters whose default is null, which a normalized document cannot have.
+fn require_nulls(given: &Value, job: &mut Value) {
+    let nulls = given["mesolith"]["parameters"].entries().filter(|(_, it)| it.is_null());
+    let mut required: BTreeSet<String> = nulls.map(|(name, _)| name.clone()).collect();
+    if !required.is_empty() {
+        required.extend(job["mesolith"]["requiredParameters"].texts());
+        job["mesolith"].set("requiredParameters", Vec::from_iter(required));
+    }
+}
+
+fn parameters(extensions: &Value) -> BTreeMap<String, Option<String>> {
+    let optional = extensions["parameters"].entries().map(|(name, it)| (name.clone(), it.owned()));
+    let required = extensions["requiredParameters"].texts().into_iter().map(|it| (it, None));
+    required.chain(optional).collect()
 }
 
 /// Requires the attributes of `UNLIKE`. In Chronos, unlike in Marathon, an agent without one does not satisfy it.

@@ -34,6 +34,9 @@ fn describe(name: &str, spec: &JobSpec) -> Value {
     });
     let (command, arguments) = invocation(of);
     let (timetable, seconds) = (spec.timetable.as_ref(), |ms: u64| ms as f64 / 1000.0);
+    let policy = &spec.policy;
+    let required = policy.parameters.iter().filter(|(_, default)| default.is_none());
+    let required: Vec<&str> = required.map(|(name, _)| &**name).collect();
     let extensions = json!({
         "role": placement.role, "priority": placement.priority, "gpus": of.resources.gpus,
         "count": spec.count, "parallelism": spec.parallelism,
@@ -43,6 +46,10 @@ fn describe(name: &str, spec: &JobSpec) -> Value {
         "unreachableSeconds": seconds(spec.unreachable_ms),
         "killGracePeriodSeconds": of.kill_grace_period.map(|it| it.ms.div_ceil(1000)),
         "secrets": secrets,
+        "parameters": Some(&policy.parameters).filter(|it| !it.is_empty()),
+        "requiredParameters": Some(required).filter(|it| !it.is_empty()),
+        "concurrentRuns": policy.concurrent_runs, "maxFailures": policy.max_failures,
+        "noRetryExitCodes": Some(&policy.fatal_exit_codes).filter(|it| !it.is_empty()),
     });
     let given = json!({
         "name": name, "command": command, "arguments": arguments, "runAsUser": of.user,

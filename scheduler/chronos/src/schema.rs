@@ -114,4 +114,9 @@ const EXTENSIONS: Rule = Object(&[
     Field("unreachableSeconds", SECONDS, Optional),
     Field("killGracePeriodSeconds", Integer(0, 31_536_000), Optional),
     Field("secrets", Map(&Text), Optional),
+    Field("parameters", Map(&Text), Optional),
+    Field("requiredParameters", List(&Text), Optional),
+    Field("concurrentRuns", Integer(1, 10_000), Optional),
+    Field("maxFailures", Integer(1, COUNT_MAX), Optional),
+    Field("noRetryExitCodes", List(&Integer(1, 255)), Optional),
 ]);

@@ -46,7 +46,7 @@ pub fn status_and_state(job: &Job) -> (&'static str, &'static str) {
         (0, _) => "success",
         _ => "failure",
     };
-    let is_running = job.active.values().any(|it| !it.running.is_empty());
+    let is_running = job.started().any(|it| !it.running.is_empty());
     (
         status,
         if is_running {

@@ -14,7 +14,7 @@ use statemachine::{
 };
 
 use crate::event::Event;
-use crate::model::{Attempt, Instance, Job, Path, Run, Spec, Uuid, Version};
+use crate::model::{Attempt, Instance, Job, JobSpec, Path, Run, Spec, Uuid, Version};
 
 /// The cluster at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -134,6 +134,13 @@ pub struct JobLaunch<'a> {
     pub run: &'a Run,
     pub attempt: &'a Attempt,
     pub resources: &'a Resources,
+}
+
+impl<'a> JobLaunch<'a> {
+    /// Returns the definition of its run.
+    pub fn spec(&self) -> &'a JobSpec {
+        self.job.spec_of(self.run)
+    }
 }
 
 /// An instance that is about to be launched.

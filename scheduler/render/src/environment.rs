@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
+use scheduler_core::model::JobTask;
 use scheduler_core::template::{Amount, Container, Network, Resources};
 use scheduler_core::{JobLaunch, Launch};
 use statemachine::Time;
@@ -109,8 +110,10 @@ fn add_ports(variables: &mut Variables, shared: &Shared<'_>) {
 /// Adds the variables that Chronos sets, and those of the run.
 pub(crate) fn add_job(variables: &mut Variables, launch: &JobLaunch<'_>, container: &Container) {
     let (JobLaunch { run, attempt, .. }, resources) = (launch, container.resources);
+    // Scripts split this one at its colons.
+    let chronos_id = JobTask::parse(&attempt.task).map(JobTask::chronos_id);
     let all = [
-        ("mesos_task_id", attempt.task.to_string()),
+        ("mesos_task_id", chronos_id.as_ref().unwrap_or(&attempt.task).to_string()),
         ("CHRONOS_JOB_NAME", launch.job.name.to_string()),
         // The template of a job with an owner replaces this.
         ("CHRONOS_JOB_OWNER", String::new()),
@@ -124,6 +127,13 @@ pub(crate) fn add_job(variables: &mut Variables, launch: &JobLaunch<'_>, contain
         ("MESOLITH_JOB_COUNT", run.count.to_string()),
     ];
     variables.extend(all.map(|(name, value)| (name.to_owned(), value)));
+    let Some(round) = run.round() else { return };
+    variables.insert("MESOLITH_ROUND".into(), round.label());
+    variables.insert("MESOLITH_ROUND_TIME".into(), round.due.0.to_string());
+    // The prefix keeps a parent from setting a variable such as `PATH` for its children.
+    let parameters = round.parameters.iter();
+    variables
+        .extend(parameters.map(|(name, it)| (format!("MESOLITH_PARAM_{name}"), it.to_string())));
 }
 
 /// Formats an amount with at least one decimal place, as the JVM does.

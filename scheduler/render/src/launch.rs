@@ -85,10 +85,10 @@ pub fn attempt(
     launch: &JobLaunch<'_>,
     write: impl Fn(&Resources) -> Vec<v1::Resource>,
 ) -> offer::Operation {
-    let (template, attempt) = (&*launch.job.spec.task.template, launch.attempt);
+    let (template, attempt) = (&*launch.spec().task.template, launch.attempt);
     let shared = Shared {
         template,
-        stored: &launch.job.spec.task.secrets,
+        stored: &launch.spec().task.secrets,
         ports: Vec::new(),
         workload: format!("job:{}", launch.job.name),
         agent: cluster.agents.get(&attempt.agent).map(AsRef::as_ref),
@@ -106,7 +106,8 @@ pub fn attempt(
         }
     });
     let (job, mut tasks) = (launch.job, with_user(tasks.collect(), launch.substitute_user));
-    authority::add(&mut tasks, &job.spec.task, job.name.split('.').next(), job.author.as_deref());
+    let author = job.author_of(launch.run).map(|it| &**it);
+    authority::add(&mut tasks, &launch.spec().task, job.name.split('.').next(), author);
     single(tasks)
 }
 

@@ -95,4 +95,4 @@ class Workloads:
 
 
 def is_built_in(task_id: str) -> bool:
-    return ".instance-" in task_id or task_id.startswith("ct:")
+    return ".instance-" in task_id or task_id.startswith(("ct~", "ct:"))

@@ -47,6 +47,8 @@ def populate(site: Site) -> dict[str, str]:
     assert not ann.call("PUT", f"/api/images/names/zebra/{PRIVATE}", {"id": digest, "layers": []})["missing"]
     ann.call("POST", "/api/auth/tokens", {"description": PRIVATE})
     admin.workloads("PUT", "preemption/roles/zebra", {"priority": 0})
+    admin.workloads("POST", "webhook-hosts", {"allow": ["127.0.0.1:5099"]})
+    ann.workloads("PUT", "webhooks/zebra.ops", {"url": f"http://127.0.0.1:5099/{PRIVATE}", "kinds": ["run-missed"]})
     admin.run("role", "set", "zebra", "--weight", "3")
     site.bob.workloads("PUT", "services", {"services": [{"id": "blog/web", "template": template("exec sleep 1000")}]})
     for name in ("zebra/web", "zebra/old", "zebra/pod", "blog/web"):
@@ -179,7 +181,7 @@ def try_grpc(site: Site, agent: Caller) -> Iterator[str]:
 
 def objects(site: Site) -> list:
     """Returns everything that a request could have changed."""
-    paths = ("services/zebra/web", "volumes", "jobs", "namespaces", "administrators", "preemption", "secrets")
+    paths = ("services/zebra/web", "volumes", "jobs", "namespaces", "administrators", "preemption", "secrets", "webhooks")
     found = [site.admin.workloads("GET", it) for it in paths]
     found += [site.admin.call("GET", it) for it in ("/v2/groups", "/quota", "/weights", "/maintenance/schedule")]
     found.append([it["id"] for it in site.admin.call("GET", "/v2/deployments")])

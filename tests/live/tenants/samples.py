@@ -53,6 +53,18 @@ operator POST   /jobs/zebra.backup/stop
 operator POST   /jobs/zebra.backup/suspend
 operator POST   /jobs/zebra.backup/resume
 operator DELETE /jobs/zebra.backup
+viewer   GET    /jobs/zebra.backup/runs
+viewer   GET    /runs/zebra.backup/1
+viewer   GET    /runs/zebra.backup/1/attempts
+viewer   GET    /runs/zebra.backup/1/failed
+operator POST   /runs {"job": {"name": "zebra.backup", "template": $template}}
+operator POST   /runs/zebra.backup/1/repeat
+operator POST   /runs/zebra.backup/1/stop
+member   GET    /webhooks
+operator PUT    /webhooks/zebra.ops {"url": "http://127.0.0.1:5099/"}
+operator POST   /webhooks/zebra.ops/test
+operator DELETE /webhooks/zebra.ops
+admin    POST   /webhook-hosts {"allow": ["hooks.test"]}
 member   GET    /preemption
 admin    PUT    /preemption/roles/zebra {"priority": 0}
 admin    DELETE /preemption/roles/zebra

@@ -3,6 +3,7 @@
 pub(crate) mod base_spec;
 pub(crate) mod docker;
 pub(crate) mod docker_dns;
+pub(crate) mod login;
 pub(crate) mod namespaces;
 pub mod secrets;
 pub mod user;

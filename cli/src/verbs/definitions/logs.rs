@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use protocol::v1::master::call::Type;
 
-use crate::client::{Leader, OutputError, Sandbox};
+use crate::client::{AgentTarget, Leader, OutputError, Sandbox};
 use crate::exit;
 use crate::say::{chain, say};
 use crate::verbs::task_log::sandbox;
@@ -25,6 +25,27 @@ pub(crate) struct Logs {
 impl Logs {
     pub(crate) fn new(tail: Option<u64>, follows: bool) -> Self {
         Self { sandboxes: BTreeMap::new(), last: String::new(), tail, follows }
+    }
+
+    /// Locates a job's task by its agent, which spares the master's list of tasks. One that `has_ended` must have a
+    /// sandbox.
+    pub(crate) fn locate(
+        &mut self,
+        leader: &Leader,
+        ids: (&str, &str),
+        agent_id: &str,
+        has_ended: bool,
+    ) {
+        let sandbox =
+            self.sandboxes.entry(ids.1.to_owned()).or_default().get_or_insert_with(|| {
+                let mut sandbox =
+                    Sandbox::of_task(AgentTarget::on_agent(leader, ids, agent_id), ids, None);
+                sandbox.protect_terminal();
+                sandbox
+            });
+        if has_ended {
+            sandbox.require();
+        }
     }
 
     /// Prints the new output of these tasks, and the rest of those that the previous call named.

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use crate::client::Leader;
 use crate::plain::plain;
+use crate::say::say;
 use crate::verbs::definitions::{IfVersion, evictions, read, warn_of_ignored};
 
 /// Create or replace jobs from a file of Chronos definitions
@@ -62,6 +63,9 @@ pub(super) async fn define(
 /// Prints what happened to each job, or would happen.
 pub(super) fn print(changes: &JobChanges) -> anyhow::Result<ExitCode> {
     for job in &changes.jobs {
+        for warning in &job.warnings {
+            say(&format!("warning: the schedule of {}: {warning}", job.name));
+        }
         let mood = if job.launches.is_some() { "would be " } else { "" };
         let mut lines = vec![format!("{}: {mood}{}", job.name, job.action)];
         lines.extend(job.version.iter().map(|it| format!("  current version: {it}")));

@@ -1,24 +1,19 @@
-//! Starts, stops, suspends and removes a job, and follows its runs.
+//! Starts, repeats, stops, suspends and removes a job.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
-use std::time::Duration;
 
+use anyhow::Context;
 use clap::Args;
 use http::Method;
 use scheduler_api::template::Command;
-use scheduler_api::types::{Attempt, Job, JobChanges, Run, RunState, StartedRun};
+use scheduler_api::types::{JobChanges, RunState, StartRun, StartedRun};
 
 use super::apply::print;
-use super::target::{encode, find, run, tasks};
+use super::target::{encode, find, route};
+use super::wait::follow;
 use crate::client::Leader;
-use crate::exit;
-use crate::say::say;
-use crate::verbs::definitions::Logs;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Waiting for a run outlasts an outage of the masters of this length.
-const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
+use crate::verbs::definitions::pair;
 
 #[derive(Debug, Args)]
 pub(super) struct Named {
@@ -39,32 +34,45 @@ pub(super) struct Start {
     #[arg(long, short)]
     detach: bool,
 
+    /// Value of a parameter that the job declares. The task gets it in `MESOLITH_PARAM_NAME`; repeatable
+    #[arg(long, short, value_name = "NAME=VALUE", value_parser = pair)]
+    param: Vec<(String, String)>,
+
     /// Arguments to append to the command
     #[arg(last = true, value_name = "ARGUMENT")]
     arguments: Vec<String>,
 }
 
-/// Print the stdout and stderr of a run's tasks
+/// Run the indexes of an ended run again that failed or never ran, and exit with the result
+///
+/// The new run has the definition, parameters and pipeline round of the earlier one.
 #[derive(Debug, Args)]
-pub(super) struct ShowLogs {
+pub(super) struct Repeat {
     #[command(flatten)]
     job: Named,
 
-    /// Number of the run [default: the latest]
+    /// Number of the run [default: the latest that has ended without success]
     #[arg(long, value_name = "NUMBER")]
     run: Option<u64>,
 
-    /// Only the task with this index
-    #[arg(long, value_name = "NUMBER")]
-    index: Option<u64>,
+    /// Use the job's latest definition instead of the run's
+    #[arg(long)]
+    latest: bool,
 
-    /// Keep printing until the run ends
+    /// Print the number of the new run instead of waiting for it
     #[arg(long, short)]
-    follow: bool,
+    detach: bool,
+}
 
-    /// Print only the last LINES lines of each stream
-    #[arg(long, short = 'n', value_name = "LINES")]
-    tail: Option<u64>,
+/// Cancel the running and queued runs of a job
+#[derive(Debug, Args)]
+pub(super) struct Stop {
+    #[command(flatten)]
+    job: Named,
+
+    /// Only the run with this number
+    #[arg(long, value_name = "NUMBER")]
+    run: Option<u64>,
 }
 
 impl Named {
@@ -96,7 +104,33 @@ impl Start {
             if has_shell { format!("'{}'", it.replace('\'', r"'\''")) } else { it.clone() }
         };
         let arguments: Vec<String> = self.arguments.iter().map(quote).collect();
-        start(leader, &self.job.name, &arguments.join(" "), self.detach).await
+        let body = StartRun { parameters: self.param.into_iter().collect() };
+        start_with(leader, (&self.job.name, &arguments.join(" ")), &body, self.detach).await
+    }
+}
+
+impl Repeat {
+    pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        let (name, runs) = (&self.job.name, find(leader, &self.job.name).await?.summary.runs);
+        let is_repeated = |number| runs.iter().any(|it| it.repeats == Some(number));
+        let ended =
+            runs.iter().filter(|it| it.ended_at.is_some() && it.state != RunState::Succeeded);
+        let latest = ended.map(|it| it.number).filter(|it| !is_repeated(*it)).max();
+        let number =
+            self.run.or(latest).context("no recent run is left to repeat; name one with --run")?;
+        let path = format!("{}/repeat?latest={}", route(name, number), self.latest);
+        let started = leader.change_workloads(Method::POST, &path, &()).await?;
+        attend(leader, name, started, self.detach).await
+    }
+}
+
+impl Stop {
+    pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        let Some(number) = self.run else { return self.job.post(leader, "stop").await };
+        find(leader, &self.job.name).await?;
+        let path = format!("{}/stop", route(&self.job.name, number));
+        leader.change_workloads::<()>(Method::POST, &path, &()).await?;
+        Ok(ExitCode::SUCCESS)
     }
 }
 
@@ -107,80 +141,29 @@ pub(crate) async fn start(
     arguments: &str,
     detach: bool,
 ) -> anyhow::Result<ExitCode> {
+    start_with(leader, (name, arguments), &StartRun::default(), detach).await
+}
+
+async fn start_with(
+    leader: &Leader,
+    (name, arguments): (&str, &str),
+    body: &StartRun,
+    detach: bool,
+) -> anyhow::Result<ExitCode> {
     let path = format!("jobs/{}/start?arguments={}", encode(name), encode(arguments));
-    let StartedRun { run: number } = leader.change_workloads(Method::POST, &path, &()).await?;
+    attend(leader, name, leader.change_workloads(Method::POST, &path, body).await?, detach).await
+}
+
+/// Prints the number of a new run if it is detached, and otherwise follows it with its output.
+pub(super) async fn attend(
+    leader: &Leader,
+    name: &str,
+    started: StartedRun,
+    detach: bool,
+) -> anyhow::Result<ExitCode> {
     if detach {
-        writeln!(io::stdout(), "{number}")?;
+        writeln!(io::stdout(), "{}", started.run)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let leader = &leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
-    let (mut logs, mut shown) = (Logs::new(None, true), String::new());
-    loop {
-        let job = find(leader, name).await?;
-        let run = run(&job, Some(number))?;
-        if run.count == 1 {
-            logs.print(
-                leader,
-                job.framework_id.as_deref().unwrap_or_default(),
-                &task_ids(run, None),
-            )
-            .await?;
-        }
-        let line = progress(&job, run);
-        if line != shown {
-            say(&format!("run {number} {line}"));
-            shown = line;
-        }
-        if run.ended_at.is_some() {
-            return Ok(if run.state == RunState::Succeeded {
-                ExitCode::SUCCESS
-            } else {
-                exit::FAILED.into()
-            });
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-fn progress(job: &Job, run: &Run) -> String {
-    let mut failed = tasks(run).iter().filter(|it| it.state.as_deref() != Some("TASK_FINISHED"));
-    let detail = match run.state {
-        RunState::Waiting => job.reason.clone(),
-        RunState::Retrying | RunState::Failed => failed.find_map(|it| it.message.clone()),
-        _ => None,
-    };
-    let counts = (run.count != 1)
-        .then(|| format!("{} of {} succeeded, {} failed", run.succeeded, run.count, run.failed));
-    [Some(run.state.to_string()), counts, detail]
-        .into_iter()
-        .flatten()
-        .collect::<Vec<_>>()
-        .join(": ")
-}
-
-pub(crate) fn task_ids(run: &Run, index: Option<u64>) -> Vec<&str> {
-    let tasks =
-        tasks(run).iter().filter(|it| index.is_none_or(|index| u64::from(it.index) == index));
-    let has_sandbox =
-        |it: &&Attempt| !matches!(it.state.as_deref(), Some("TASK_STAGING" | "TASK_ERROR"));
-    tasks.filter(has_sandbox).map(|it| it.task_id.as_str()).collect()
-}
-
-impl ShowLogs {
-    pub(super) async fn run(mut self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let mut logs = Logs::new(self.tail, self.follow);
-        loop {
-            let job = find(leader, &self.job.name).await?;
-            let run = run(&job, self.run)?;
-            let (tasks, has_ended) = (task_ids(run, self.index), run.ended_at.is_some());
-            let code =
-                logs.print(leader, job.framework_id.as_deref().unwrap_or_default(), &tasks).await?;
-            if has_ended || !self.follow {
-                anyhow::ensure!(!tasks.is_empty(), "run {} has no such task on record", run.number);
-                return Ok(code);
-            }
-            self.run = Some(run.number);
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
+    follow(leader, name, started.run, true).await
 }

@@ -1,17 +1,18 @@
-//! `mesolith job list` and `show`.
+//! `mesolith job list`, `show`, `runs` and `failed`.
 
 use std::fmt;
+use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::Args;
-use scheduler_api::types::{Attempt, Job, JobSummary, Jobs, Run, Skip};
+use scheduler_api::types::{Attempt, FailedIndexes, Job, JobSummary, Jobs, Run, RunDetail, Skip};
 use serde::Serialize;
 
-use super::target::{find, run, tasks};
+use super::target::{find, read_run, route, runs_after, select, tasks};
 use crate::client::Leader;
 use crate::table::{self, Row, or_dash};
 use crate::verbs::definitions::Outline;
-use crate::verbs::details::{fields, section};
+use crate::verbs::details::{fields, pairs, section};
 
 /// List jobs with their schedules and latest results
 #[derive(Debug, Args)]
@@ -37,6 +38,50 @@ pub(super) struct Show {
     json: bool,
 }
 
+/// List all retained and queued runs of a job
+#[derive(Debug, Args)]
+pub(super) struct ListRuns {
+    /// Job name
+    #[arg(value_name = "JOB")]
+    name: String,
+
+    /// Print one JSON array instead of a table
+    #[arg(long)]
+    json: bool,
+}
+
+/// Print all failed indexes of a run, such as 3,7-9
+#[derive(Debug, Args)]
+pub(super) struct Failed {
+    /// Job name
+    #[arg(value_name = "JOB")]
+    name: String,
+
+    /// Number of the run [default: the latest that has started]
+    #[arg(long, value_name = "NUMBER")]
+    run: Option<u64>,
+}
+
+impl ListRuns {
+    pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        find(leader, &self.name).await?;
+        table::print(&runs_after(leader, &self.name, 0).await?, self.json)?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl Failed {
+    pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
+        let number = select(&find(leader, &self.name).await?, self.run)?;
+        let path = format!("{}/failed", route(&self.name, number));
+        let failed: FailedIndexes = leader.workloads(&path).await?;
+        if failed.count > 0 {
+            writeln!(io::stdout(), "{}", failed.indexes)?;
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
 impl List {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         table::print(&leader.workloads::<Jobs>("jobs").await?.jobs, self.json)?;
@@ -47,10 +92,11 @@ impl List {
 impl Show {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let job = find(leader, &self.name).await?;
-        if self.run.is_some() {
-            run(&job, self.run)?;
-        }
-        table::print_report(&Report { job, run: self.run }, self.json)?;
+        let run = match select(&job, self.run) {
+            Ok(number) => Some(read_run(leader, &self.name, number).await?),
+            Err(_) => None,
+        };
+        table::print_report(&Report { job, run }, self.json)?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -89,13 +135,15 @@ impl Row for JobSummary {
 
 impl Row for Run {
     const HEADINGS: &'static [&'static str] =
-        &["RUN", "STATE", "CAUSE", "DUE", "ENDED", "TASKS", "SUCCEEDED", "FAILED"];
+        &["RUN", "STATE", "CAUSE", "DUE", "ENDED", "TASKS", "SUCCEEDED", "FAILED", "PARAMETERS"];
 
     fn cells(&self) -> Vec<String> {
-        let mut cells =
-            vec![self.number.to_string(), self.state.to_string(), self.cause.to_string()];
+        let cause =
+            self.repeats.map_or_else(|| self.cause.to_string(), |it| format!("repeats {it}"));
+        let mut cells = vec![self.number.to_string(), self.state.to_string(), cause];
         cells.extend([self.due.clone(), optional(self.ended_at.as_ref())]);
-        cells.extend([self.count, self.succeeded, self.failed].map(|it| it.to_string()));
+        cells.extend([self.size, self.succeeded, self.failed].map(|it| it.to_string()));
+        cells.push(or_dash(&pairs(&self.parameters)));
         cells
     }
 }
@@ -123,8 +171,8 @@ impl Row for Attempt {
 struct Report {
     #[serde(flatten)]
     job: Job,
-    #[serde(skip)]
-    run: Option<u64>,
+    /// The run whose tasks are listed.
+    run: Option<RunDetail>,
 }
 
 impl fmt::Display for Report {
@@ -135,6 +183,11 @@ impl fmt::Display for Report {
             "{} succeeded, {} failed, {} missed, {} skipped for overlap",
             summary.successes, summary.errors, summary.missed, summary.overlaps
         );
+        let declared = job.spec.parameters.iter().map(|(name, default)| match default {
+            Some(value) => format!("{name}={value}"),
+            None => format!("{name} (required)"),
+        });
+        let queued = (summary.queued > 0).then(|| format!("{} runs", summary.queued));
         fields(
             f,
             &[
@@ -150,12 +203,39 @@ impl fmt::Display for Report {
                 ("Secrets", &outline.secrets),
                 ("Files", &outline.files),
                 ("Version", &job.defined_at),
+                ("Parameters", &declared.collect::<Vec<_>>().join(", ")),
                 ("Runs", &results),
+                ("Queued", &queued.unwrap_or_default()),
                 ("Waiting", job.reason.as_deref().unwrap_or_default()),
             ],
         )?;
         section(f, &summary.runs)?;
         section(f, &job.skips)?;
-        section(f, run(job, self.run).map_or(&[][..], tasks))
+        self.run.as_ref().map_or(Ok(()), |it| show_run(f, it))
     }
+}
+
+fn show_run(f: &mut fmt::Formatter<'_>, detail: &RunDetail) -> fmt::Result {
+    let run = &detail.run;
+    let outline = detail.spec.as_ref().map(|it| Outline::of(&it.template, "task"));
+    let round = run.round.iter().filter(|(root, _)| **root != detail.job);
+    let round: Vec<String> = round.map(|(root, it)| format!("{root}:{it}")).collect();
+    f.write_str("\n\n")?;
+    fields(
+        f,
+        &[
+            ("Run", &format!("{} ({})", run.number, run.state)),
+            ("Command", outline.as_ref().map_or("", |it| &it.command)),
+            ("Image", outline.as_ref().map_or("", |it| &it.image)),
+            ("Resources", outline.as_ref().map_or("", |it| &it.resources)),
+            ("Parameters", &pairs(&run.parameters)),
+            ("Round", &round.join(",")),
+            (
+                "Failed indexes",
+                run.failed_indexes.as_deref().filter(|_| run.count > 1).unwrap_or_default(),
+            ),
+            ("Waiting", detail.reason.as_deref().unwrap_or_default()),
+        ],
+    )?;
+    section(f, tasks(run))
 }

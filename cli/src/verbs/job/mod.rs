@@ -5,15 +5,18 @@ mod control;
 mod differences;
 mod import;
 mod inspect;
+mod logs;
 mod run;
 mod target;
+mod wait;
 
 use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
 
-pub(super) use self::control::{start, task_ids};
+pub(super) use self::control::start;
+pub(super) use self::logs::task_ids;
 pub(super) use self::target::{encode, find_if_any};
 use super::{Masters, block_on};
 
@@ -22,6 +25,9 @@ Examples:
   mesolith job run backup --schedule '30 2 * * *' --time-zone Europe/Berlin -- ./backup.sh
   mesolith job run report --after backup -- ./report.sh
   mesolith job run resize --count 1000 --parallelism 20 -- './resize $MESOLITH_JOB_INDEX'
+  mesolith job repeat resize
+  mesolith job start convert --param FILE=a.png --detach
+  mesolith job wait convert --all
   mesolith job list
   mesolith job logs backup";
 
@@ -44,11 +50,15 @@ enum Verb {
     List(inspect::List),
     #[command(visible_alias = "history")]
     Show(inspect::Show),
+    Runs(inspect::ListRuns),
+    Failed(inspect::Failed),
     #[command(visible_alias = "log")]
-    Logs(control::ShowLogs),
+    Logs(logs::ShowLogs),
     Start(control::Start),
-    /// Cancel the active runs of a job
-    Stop(control::Named),
+    Wait(wait::Wait),
+    #[command(visible_alias = "retry")]
+    Repeat(control::Repeat),
+    Stop(control::Stop),
     /// Stop starting runs by schedule or after parents
     Suspend(control::Named),
     /// Continue a suspended job with its next time; the times in between do not run
@@ -70,7 +80,13 @@ impl Job {
                 Verb::Show(verb) => verb.run(leader).await.context("cannot show the job"),
                 Verb::Logs(verb) => verb.run(leader).await.context("cannot read the logs"),
                 Verb::Start(verb) => verb.run(leader).await.context("cannot start the job"),
-                Verb::Stop(job) => job.post(leader, "stop").await.context("cannot stop the job"),
+                Verb::Runs(verb) => verb.run(leader).await.context("cannot list the runs"),
+                Verb::Failed(verb) => {
+                    verb.run(leader).await.context("cannot list the failed indexes")
+                }
+                Verb::Wait(verb) => verb.run(leader).await.context("cannot wait for the run"),
+                Verb::Repeat(verb) => verb.run(leader).await.context("cannot repeat the run"),
+                Verb::Stop(verb) => verb.run(leader).await.context("cannot stop the job"),
                 Verb::Suspend(job) => {
                     job.post(leader, "suspend").await.context("cannot suspend the job")
                 }

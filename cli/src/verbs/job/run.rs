@@ -1,17 +1,18 @@
 //! `mesolith job run`: defines a job from flags.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::Args;
 use http::Method;
 use scheduler_api::definition::{JobDefinition, Timetable};
 use scheduler_api::template::{Amount, Container, Resources, Seconds, Template};
-use scheduler_api::types::DefineJobs;
+use scheduler_api::types::{DefineJobs, SubmitRun};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::apply::print;
-use super::control::start;
-use super::target::find;
+use super::control::attend;
+use super::target::find_if_any;
 use crate::client::Leader;
 use crate::verbs::definitions::network::NetworkFlag;
 use crate::verbs::definitions::{
@@ -20,7 +21,7 @@ use crate::verbs::definitions::{
 
 /// Create or replace a job without a file
 ///
-/// With --schedule or --after, it prints the next run times and returns. Otherwise the job runs once, now: the command
+/// With --schedule, --after or --no-start, it prints the next run times and returns. Otherwise the job runs once, now: the command
 /// waits for it, and exits with 0 if it succeeds.
 #[derive(Debug, Args)]
 pub(super) struct Define {
@@ -48,6 +49,14 @@ pub(super) struct Define {
     #[arg(long, value_parser = ["skip", "latest", "all"])]
     missed: Option<String>,
 
+    /// Maximum number of runs that execute at a time; the others wait in order [default: 1, or any with --overlap allow]
+    #[arg(long, value_name = "NUMBER")]
+    concurrent_runs: Option<u32>,
+
+    /// Declare a parameter with its default, or a required one. Tasks get it in `MESOLITH_PARAM_NAME`; repeatable
+    #[arg(long, short, value_name = "NAME[=VALUE]")]
+    param: Vec<String>,
+
     /// Number of tasks per run; each gets its index in `MESOLITH_JOB_INDEX`
     #[arg(long, value_name = "NUMBER")]
     count: Option<u32>,
@@ -59,6 +68,14 @@ pub(super) struct Define {
     /// How often a failed task runs again [default: 2, or 0 for a job that runs now]
     #[arg(long, value_name = "NUMBER")]
     retries: Option<u32>,
+
+    /// Do not retry a task that exits with this code; repeatable
+    #[arg(long, value_name = "CODE", value_delimiter = ',')]
+    no_retry_exit_code: Vec<u8>,
+
+    /// Stop a run once this many indexes have failed
+    #[arg(long, value_name = "NUMBER")]
+    max_failures: Option<u32>,
 
     /// Delay before the first retry [default: the master's --failure-retry]
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
@@ -122,6 +139,10 @@ pub(super) struct Define {
     #[arg(long, short)]
     detach: bool,
 
+    /// Only define the job, for `job start`
+    #[arg(long, conflicts_with = "detach")]
+    no_start: bool,
+
     /// Print the next run times and whether the tasks fit, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -134,7 +155,7 @@ pub(super) struct Define {
 impl Define {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         if self.runs_now()
-            && let Ok(job) = find(leader, &self.name).await
+            && let Ok(Some(job)) = find_if_any(leader, &self.name).await
         {
             anyhow::ensure!(
                 job.summary.schedule.is_none() && job.summary.parents.is_empty(),
@@ -151,16 +172,16 @@ impl Define {
             leader.change_workloads::<IgnoredAny>(Method::PUT, "jobs?dryRun=true", &body).await?;
             files.upload(leader).await?;
         }
-        let response = leader.change_workloads(Method::PUT, &path, &body).await?;
-        if self.runs_now() && !self.dry_run {
-            start(leader, &self.name, "", self.detach).await
-        } else {
-            print(&response)
+        if !self.runs_now() || self.dry_run {
+            return print(&leader.change_workloads(Method::PUT, &path, &body).await?);
         }
+        let body = SubmitRun { job: body.jobs.remove(0), parameters: BTreeMap::new() };
+        let started = leader.change_workloads(Method::POST, "runs", &body).await?;
+        attend(leader, &self.name, started, self.detach).await
     }
 
     fn runs_now(&self) -> bool {
-        self.schedule.is_none() && self.after.is_empty()
+        self.schedule.is_none() && self.after.is_empty() && !self.no_start
     }
 
     fn definition(&self) -> anyhow::Result<JobDefinition> {
@@ -189,9 +210,17 @@ impl Define {
             time_limit: self.time_limit,
             overlap: word(self.overlap.as_deref())?,
             missed: word(self.missed.as_deref())?,
+            parameters: self.param.iter().map(|it| parameter(it)).collect(),
+            concurrent_runs: self.concurrent_runs,
+            max_failures: self.max_failures,
+            no_retry_exit_codes: self.no_retry_exit_code.iter().copied().collect(),
             ..JobDefinition::default()
         })
     }
+}
+
+fn parameter(text: &str) -> (String, Option<String>) {
+    text.split_once('=').map_or((text.into(), None), |(name, it)| (name.into(), Some(it.into())))
 }
 
 /// Converts a flag's value to the enumeration of the same words.

@@ -1,8 +1,8 @@
-//! Finds the job that a command names.
+//! Finds the job or run that a command names.
 
 use anyhow::Context;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use scheduler_api::types::{Attempt, Job, Jobs, Run};
+use scheduler_api::types::{Attempt, Job, Jobs, Run, RunDetail, Runs};
 
 use crate::client::{Leader, ServiceError};
 
@@ -33,17 +33,40 @@ pub(super) async fn find(leader: &Leader, name: &str) -> anyhow::Result<Job> {
     Err(replay::Unknown { what: "job", name, place, near }.into())
 }
 
-/// Returns the run with this number, or else the latest one that has started.
-pub(super) fn run(job: &Job, number: Option<u64>) -> anyhow::Result<&Run> {
-    let mut runs = job.summary.runs.iter();
-    match number {
-        Some(number) => runs
-            .find(|it| it.number == number)
-            .with_context(|| format!("run {number} is not in the job's history")),
-        None => runs
-            .max_by_key(|it| (it.started_at.is_some(), it.number))
-            .context("the job has not run yet"),
+/// Returns the route of a run.
+pub(super) fn route(name: &str, number: u64) -> String {
+    format!("runs/{}/{number}", encode(name))
+}
+
+/// Reads a run.
+pub(super) async fn read_run(
+    leader: &Leader,
+    name: &str,
+    number: u64,
+) -> anyhow::Result<RunDetail> {
+    leader.workloads(&route(name, number)).await
+}
+
+/// Returns `number`, or else that of the latest run that has started.
+pub(super) fn select(job: &Job, number: Option<u64>) -> anyhow::Result<u64> {
+    let latest = job.summary.runs.iter().max_by_key(|it| (it.started_at.is_some(), it.number));
+    number.or(latest.map(|it| it.number)).context("the job has not run yet")
+}
+
+/// Reads all retained runs with a number above `after`.
+pub(super) async fn runs_after(
+    leader: &Leader,
+    name: &str,
+    after: u64,
+) -> anyhow::Result<Vec<Run>> {
+    let (mut all, mut next) = (Vec::new(), Some(after));
+    while let Some(after) = next {
+        let page: Runs =
+            leader.workloads(&format!("jobs/{}/runs?after={after}", encode(name))).await?;
+        all.extend(page.runs);
+        next = page.next;
     }
+    Ok(all)
 }
 
 /// Returns the tasks of a run that the master retains.

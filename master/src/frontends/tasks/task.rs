@@ -13,8 +13,8 @@ use protocol::recordio::Decoder;
 use protocol::v1::agent::Call;
 use protocol::v1::{ContainerId, TaskStatus};
 use scheduler_api::TaskAccess;
-use statemachine::TaskKey;
 use statemachine::task::Task;
+use statemachine::{AgentId, TaskKey};
 
 use super::agent::{Link, pair};
 use super::authorize::Named;
@@ -25,6 +25,7 @@ use crate::frontends::http::body::{ApiError, Body};
 use crate::frontends::http::{caller, route};
 use crate::frontends::transport::Upload;
 use crate::quorum::leadership::LeaderStatus;
+use crate::service::builtin::Snapshot;
 use crate::service::master::Master;
 use crate::wire::convert::{decode_own, task};
 
@@ -42,7 +43,10 @@ struct Target<'a> {
     parts: &'a Parts,
     permissions: Permissions,
     framework: &'a str,
-    task: Arc<Task>,
+    id: &'a str,
+    agent: AgentId,
+    /// `None` for a job's attempt that the master no longer lists. Only its sandbox can be read.
+    task: Option<Arc<Task>>,
     user: String,
     container: Option<ContainerId>,
 }
@@ -54,7 +58,10 @@ pub(super) async fn handle(
     verb: &[&str],
     payload: Payload,
 ) -> Result<Response<Body>, ApiError> {
-    let is_complete = || Target::find(master, parts, ids).is_some_and(|it| it.container.is_some());
+    let is_complete = || {
+        Target::find(master, parts, ids)
+            .is_some_and(|it| it.container.is_some() || it.task.is_none())
+    };
     if verb.is_empty() && !matches!(master.leadership.now(), LeaderStatus::Leading(_)) {
         let mut applied = master.journal.watch_applied();
         let _ = tokio::time::timeout(CATCH_UP, applied.wait_for(|_| is_complete())).await;
@@ -77,65 +84,77 @@ impl<'a> Target<'a> {
     fn find(
         master: &'a Master,
         parts: &'a Parts,
-        (framework, id): (&'a str, &str),
+        (framework, id): (&'a str, &'a str),
     ) -> Option<Self> {
         let state = &master.committed.load().state;
         let mut removed = state.completed_frameworks.iter().rev().map(|it| &*it.framework);
         let owner = state.framework_by_wire_id(framework).map(|it| &**it);
         let owner = owner.or_else(|| removed.find(|it| *it.wire_id == *framework))?;
         let key = TaskKey { framework: owner.id, task: id.into() };
-        let task = state
-            .tasks
-            .get(&key)
-            .or_else(|| owner.completed.iter().rev().find(|it| it.key == key))?
-            .clone();
-        let info = decode_own(&task.payload);
-        let user = task::user(&info).unwrap_or(runs_as(None, &owner.description.user)).to_owned();
-        let mut statuses =
-            task.statuses.iter().rev().map(|it| decode_own::<TaskStatus>(&it.payload));
-        let container = statuses.find_map(|it| it.container_status?.container_id);
+        let task = state.tasks.get(&key);
+        let task = task.or_else(|| owner.completed.iter().rev().find(|it| it.key == key)).cloned();
+        let (agent, user) = match &task {
+            Some(task) => (task.agent, task::user(&decode_own(&task.payload)).map(str::to_owned)),
+            None => past_attempt(master, &key)?,
+        };
+        let user = user.unwrap_or_else(|| runs_as(None, &owner.description.user).to_owned());
+        let statuses = task.iter().flat_map(|it| it.statuses.iter().rev());
+        let container = statuses
+            .map(|it| decode_own::<TaskStatus>(&it.payload))
+            .find_map(|it| it.container_status?.container_id);
         let permissions = caller::permissions(master, parts);
         let named = Named { framework, task: id, user: &user };
         let is_visible = permissions.can_view_framework(owner)
             && permissions.may(Action::ViewTasks, Some(&user))
             || named.check_member(master, &permissions, TaskAccess::Read, String::new()).is_ok();
-        is_visible.then_some(Self { master, parts, permissions, framework, task, user, container })
+        is_visible.then_some(Self {
+            master,
+            parts,
+            permissions,
+            framework,
+            id,
+            agent,
+            task,
+            user,
+            container,
+        })
     }
 
     fn named(&self) -> Named<'_> {
-        Named { framework: self.framework, task: &self.task.key.task, user: &self.user }
+        Named { framework: self.framework, task: self.id, user: &self.user }
     }
 
     /// A command task's executor has the task's id.
     fn executor(&self) -> &str {
-        self.task.executor.as_deref().unwrap_or(&self.task.key.task)
+        self.task.as_ref().and_then(|it| it.executor.as_deref()).unwrap_or(self.id)
     }
 
     fn is_running(&self) -> bool {
-        self.container.is_some() && !self.task.state.is_terminal()
+        self.container.is_some() && self.task.as_ref().is_some_and(|it| !it.state.is_terminal())
     }
 
     /// Authorizes an effect, and returns the way to the agent.
     fn link(&self, effect: &Effect) -> Result<Link<'a>, ApiError> {
         let (named, master, permissions) = (self.named(), self.master, &self.permissions);
+        let task = || self.task.as_deref().ok_or_else(|| ApiError::Conflict(NOT_RUNNING.into()));
         let has_volumes = match effect {
             Effect::Reads => named.check_read(master, permissions)?,
             Effect::Runs(user) => named
-                .check_enter(master, permissions, (&self.task, user.as_deref()))
+                .check_enter(master, permissions, (task()?, user.as_deref()))
                 .map(|()| false)?,
             Effect::Attaches => {
-                named.check_enter(master, permissions, (&self.task, None)).map(|()| false)?
+                named.check_enter(master, permissions, (task()?, None)).map(|()| false)?
             }
         };
-        let link = Link::to(master, self.parts, Some(self.task.agent)).map_err(|_| {
-            let agent = master.committed.load().state.agent_text(self.task.agent);
+        let link = Link::to(master, self.parts, Some(self.agent)).map_err(|_| {
+            let agent = master.committed.load().state.agent_text(self.agent);
             ApiError::BadGateway(format!("agent {agent} is not registered"))
         })?;
         Ok(link.confined((self.framework, self.executor()), has_volumes))
     }
 
     fn log(&self, action: &str) {
-        let (client, task) = (caller::operator(self.parts), &self.task.key.task);
+        let (client, task) = (caller::operator(self.parts), self.id);
         tracing::info!(principal = client.principal.as_deref(), origin = client.origin.as_deref(), %task, action, "entering a task");
     }
 
@@ -239,6 +258,16 @@ impl<'a> Target<'a> {
         }
         Ok(relay.respond(response))
     }
+}
+
+/// Returns the agent of a job's attempt, and its user unless that is the framework's.
+fn past_attempt(master: &Master, key: &TaskKey) -> Option<(AgentId, Option<String>)> {
+    let snapshot = Snapshot::latest(master);
+    let state = &snapshot.machines.scheduler;
+    let (agent, spec) =
+        state.find_attempt(&key.task).filter(|_| state.framework == Some(key.framework))?;
+    let user = spec.task.tasks.first().and_then(|it| it.user.as_deref());
+    Some((agent, user.or(snapshot.view().substitute_user(state.framework)).map(str::to_owned)))
 }
 
 /// Returns the call in the first record, and all bytes that were received with it.

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use network::model::{self, HostPort, Published, Workload};
 use protocol::v1::TaskStatus;
 use scheduler_core::State;
-use scheduler_core::model::{Job, Scale, Service};
+use scheduler_core::model::{Job, Run, Scale, Service};
 use scheduler_core::template::{ClusterNetwork, PublishedPort, Transport};
 use statemachine::{AgentId, TaskId, TaskKey};
 
@@ -79,12 +79,14 @@ impl States<'_> {
     pub(super) fn job(self, job: &Job) -> Option<Described> {
         let path = format!("/{}", job.name.replace('.', "/"));
         let namespace = self.scheduler.platform.namespaces.namespace_of_job(&job.name);
-        let mut workload = Workload {
-            namespace: namespace.map(ToString::to_string),
-            ..workload(path, job.spec.task.template.network.cluster()?)
-        };
+        let network = |run: &Run| job.spec_of(run).task.template.network.cluster();
+        let current = job.spec.task.template.network.cluster();
+        let settings = current.or_else(|| job.started().find_map(|it| network(it)))?;
+        let mut workload =
+            Workload { namespace: namespace.map(ToString::to_string), ..workload(path, settings) };
         let mut is_incomplete = false;
-        for attempt in job.active.values().flat_map(|it| it.running.values()) {
+        let runs = job.started().filter(|it| network(it).is_some());
+        for attempt in runs.flat_map(|it| it.running.values()) {
             let address = self.address(attempt.agent, &attempt.task);
             is_incomplete |= address.is_none();
             let instance = |address| model::Instance { address, is_ready: false, index: None };

@@ -36,8 +36,8 @@ pub fn prefix_of_job(job: &str) -> Option<&str> {
 
 /// Returns the prefix of the service or job that the built-in scheduler's id of a task or executor names.
 pub fn prefix_of_task(id: &str) -> Option<&str> {
-    match id.strip_prefix("ct:") {
-        Some(rest) => prefix_of_job(rest.split(':').nth(2)?),
+    match id.strip_prefix("ct~").or_else(|| id.strip_prefix("ct:")) {
+        Some(rest) => prefix_of_job(rest.split(['~', ':']).nth(2)?),
         None => id.split_once(".instance-")?.0.split_once('_').map(|(prefix, _)| prefix),
     }
 }

@@ -99,6 +99,8 @@ fn names_select_their_namespace() {
         ("b.instance-1._app.1", None),
         ("ct:5:0:b.backup:1.0", Some("b")),
         ("ct:5:0:b:1.0", None),
+        ("ct~5~0~b.backup~1.0", Some("b")),
+        ("ct~5~0~b_a.instance-x~1.0", Some("b_a")),
         ("b_web", None),
     ] {
         assert_eq!(prefix_of_task(id), expected, "{id}");

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use scheduler_core::model::JobTask;
 use statemachine::{State, TaskState};
 
 use super::process::{End, Process};
@@ -23,8 +24,8 @@ const STREAK_MAX: usize = 6;
 
 /// Returns a job's task id without the number of its attempt: the slot, the job, the run and the index.
 pub(super) fn index_of(task: &str) -> Option<String> {
-    let (due, rest) = task.strip_prefix("ct:")?.split_once(':')?;
-    Some(format!("{due}:{}", rest.split_once(':')?.1))
+    let JobTask { due, job, run, index, .. } = JobTask::parse(task)?;
+    Some(format!("{}:{job}:{run}.{index}", due.0))
 }
 
 impl Runs {

@@ -203,7 +203,7 @@ fn run(job: &str, it: &Run) -> Builder {
         .number("run", it.number)
         .text("state", state)
         .text("due", moment::text(it.due))
-        .number("tasks", it.count)
+        .number("tasks", it.size())
         .number("running", it.running.len())
         .number("succeeded", it.succeeded)
         .number("failed", it.failed)

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use scheduler_core::jobs::{Calendar, count_from_latest_slot, java_zone, parse_interval};
+use scheduler_core::jobs::{
+    Calendar, count_from_latest_slot, java_zone, normalize_cron, parse_interval, split_zone,
+};
 use scheduler_core::model::{
     JobName, JobSpec, Recurrence, RetryPolicy, Schedule, Spec, Timetable, Trigger,
 };
@@ -10,7 +12,7 @@ use scheduler_core::services::DEPENDENCIES_MAX;
 use scheduler_core::template::{MountSource, Template};
 
 use super::service::{fingerprint, permille, restates};
-use super::{Reader, Source};
+use super::{Reader, Source, run_policy};
 use crate::definition::{JobDefinition, Missed, Overlap, ServiceDefinition};
 use crate::rules::Errors;
 
@@ -30,6 +32,11 @@ impl Reader<'_> {
         given: JobDefinition,
         source: Source<'_>,
     ) -> Option<(JobName, Arc<JobSpec>)> {
+        self.require(self.context.authorize_job(&given.name))?;
+        self.enter_job(&given.name);
+        let (errors, locate) = (self.report.errors.len(), source.locate);
+        let policy =
+            run_policy::read(&given, &mut |field, cause| self.report.error(locate(field), cause));
         let JobDefinition {
             name,
             mut template,
@@ -48,10 +55,8 @@ impl Reader<'_> {
             missed,
             lateness_ms,
             soft_error,
+            ..
         } = given;
-        self.require(self.context.authorize_job(&name))?;
-        self.enter_job(&name);
-        let (errors, locate) = (self.report.errors.len(), source.locate);
         let earlier = self.context.state.job(&name).map(|it| &it.spec);
         if let Some(earlier) = earlier.filter(|_| !source.document.is_empty()) {
             keep_files(&earlier.task.template, &mut template);
@@ -62,21 +67,15 @@ impl Reader<'_> {
         let trigger = trigger.map_err(|(field, cause)| error(field, &cause)).ok();
         let count = count.unwrap_or(1);
         let parallelism = parallelism.unwrap_or(count);
-        for (field, value) in [("count", count), ("parallelism", parallelism)] {
-            if !(1..=COUNT_MAX).contains(&value) {
-                error(field, &format!("must be an integer from 1 to {COUNT_MAX}"));
-            }
-        }
-        if retries > RETRIES_MAX {
-            error("retries", &format!("must be at most {RETRIES_MAX}"));
-        }
+        check_numbers(count, parallelism, retries, error);
         let factor_permille = permille("retryFactor", retry_factor.unwrap_or(1.0), error);
         self.admit(&name, &template, &source, "name");
         let service = ServiceDefinition { template, placement, ..ServiceDefinition::default() };
         let task = self.spec(service, Source { document: Vec::new(), locate });
         let kept = earlier.map(|it| &it.task).filter(|it| restates(&task, it)).cloned();
         let missed = missed.unwrap_or(Missed::Latest);
-        let usual = if missed == Missed::All { Overlap::Queue } else { Overlap::Skip };
+        let queues = missed == Missed::All || policy.concurrent_runs.is_some();
+        let usual = if queues { Overlap::Queue } else { Overlap::Skip };
         let spec = JobSpec {
             task: kept
                 .unwrap_or_else(|| Arc::new(Spec { fingerprint: fingerprint(&task), ..task })),
@@ -94,6 +93,7 @@ impl Reader<'_> {
             is_soft_error: soft_error,
             definition: source.document.into(),
             timetable: schedule,
+            policy,
         };
         let unchanged = earlier.filter(|it| {
             spec.definition.is_empty()
@@ -128,7 +128,11 @@ impl Reader<'_> {
         if let Some(earlier) = earlier.filter(|it| it.timetable.as_ref() == schedule) {
             return Ok(earlier.trigger.clone());
         }
-        let (text, zone) = (timetable.expression.trim(), timetable.time_zone.as_deref());
+        let (own_zone, text) = split_zone(timetable.expression.trim());
+        let zone = own_zone.or(timetable.time_zone.as_deref());
+        if timetable.time_zone.as_deref().is_some_and(|it| Some(it) != zone) {
+            return Err(("schedule/timeZone", "the expression names another time zone".into()));
+        }
         let known =
             zone.map(|it| if text.starts_with('R') { java_zone(it) } else { it.to_owned() });
         known
@@ -140,7 +144,8 @@ impl Reader<'_> {
         } else if text.starts_with('R') {
             parse_interval(text, zone, now)
         } else {
-            Ok(Schedule { zone: zone.unwrap_or("UTC").into(), rule: Recurrence::Cron(text.into()) })
+            let zone = zone.unwrap_or("UTC").into();
+            normalize_cron(text).map(|it| Schedule { zone, rule: Recurrence::Cron(it.into()) })
         };
         let checked = schedule.and_then(|it| Calendar::new(&it).map(|_| it));
         let mut schedule = checked.map_err(|cause| ("schedule/expression", cause))?;
@@ -162,6 +167,17 @@ fn keep_files(earlier: &Template, template: &mut Template) {
                 container.mounts.push(mount.clone());
             }
         }
+    }
+}
+
+fn check_numbers(count: u32, parallelism: u32, retries: u32, error: Errors<'_>) {
+    for (field, value) in [("count", count), ("parallelism", parallelism)] {
+        if !(1..=COUNT_MAX).contains(&value) {
+            error(field, &format!("must be an integer from 1 to {COUNT_MAX}"));
+        }
+    }
+    if retries > RETRIES_MAX {
+        error("retries", &format!("must be at most {RETRIES_MAX}"));
     }
 }
 

@@ -4,6 +4,7 @@ mod home;
 mod job;
 mod needs;
 mod ports;
+mod run_policy;
 mod service;
 
 use std::collections::BTreeSet;

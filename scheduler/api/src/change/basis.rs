@@ -54,6 +54,9 @@ impl Basis {
                     defined.iter().flat_map(|(name, it)| it.parents().iter().chain([name])),
                 );
             }
+            Command::Jobs(jobs::Command::Submit { job, spec, .. }) => {
+                jobs.extend(spec.parents().iter().chain([job]));
+            }
             Command::Jobs(jobs::Command::Stop(name)) => jobs.push(name),
             Command::Services(_) | Command::Jobs(_) => {}
         }
@@ -92,6 +95,7 @@ fn specs(command: &Command) -> Vec<&Spec> {
         Command::Jobs(jobs::Command::Change { defined, .. }) => {
             defined.iter().map(|(_, it)| &*it.task).collect()
         }
+        Command::Jobs(jobs::Command::Submit { spec, .. }) => vec![&*spec.task],
         Command::Services(_) | Command::Jobs(_) => Vec::new(),
     }
 }

@@ -189,14 +189,15 @@ fn decide(context: Context<'_>, command: &Command) -> Result<Vec<Event>, Error> 
     let (state, now) = (context.state, context.view.now);
     Ok(match command {
         Command::Services(command) => services::decide(state, now, 0, command)?.events,
-        Command::Jobs(command) => jobs::decide(state, now, command)?,
+        Command::Jobs(command) => jobs::decide(state, context.view, command)?,
     })
 }
 
 /// Returns the run that a command would create.
 fn next_run(state: &State, command: &Command) -> Reply {
-    let Command::Jobs(jobs::Command::Start { job, .. }) = command else { return Reply::Done };
-    Reply::Run(state.job(job).map_or(0, |it| it.totals.runs) + 1)
+    let Command::Jobs(command) = command else { return Reply::Done };
+    let next = |job: &str| Reply::Run(state.jobs.get(job).map_or(0, |it| it.totals.runs) + 1);
+    command.started_job().map_or(Reply::Done, |it| next(it))
 }
 
 /// Gives the definitions the form that every master of the cluster can run.
@@ -222,6 +223,9 @@ fn restrict_to_level(context: Context<'_>, command: &mut Command) -> Result<(), 
                 *spec =
                     scheduler::view::job_for_level_4(name, spec).ok_or_else(|| too_new(name))?;
             }
+        }
+        Command::Jobs(jobs::Command::Submit { job, spec, .. }) => {
+            *spec = scheduler::view::job_for_level_4(job, spec).ok_or_else(|| too_new(job))?;
         }
         Command::Services(_) | Command::Jobs(_) => {}
     }

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use scheduler_admission::definition::JobDefinition;
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Source};
 use scheduler_core::jobs::Command;
-use scheduler_core::model::JobSpec;
+use scheduler_core::model::{JobName, JobSpec};
 use serde_json::Value;
 
 use super::Route;
-use crate::types::{DefineJobs, JobChanges, Jobs, StartedRun};
+use crate::types::{DefineJobs, JobChanges, Jobs};
 use crate::views::jobs::{detail, summary};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -21,10 +22,6 @@ pub(super) fn routes() -> Vec<Route> {
         "Create or replace one Chronos job or a list",
         |reader, request, _| Ok(changes(chronos::api::definitions(reader, &request.body))),
     );
-    let start =
-        Route::action(("POST", "jobs/{name}/start"), "Start a run now", |reader, request, name| {
-            Ok(Intent::jobs(Intent::start(reader.context, request, name)?, 200, Body::Run))
-        });
     let stop =
         Route::action(("POST", "jobs/{name}/stop"), "Cancel the active runs", |reader, _, name| {
             Ok(Intent::jobs(
@@ -56,7 +53,6 @@ pub(super) fn routes() -> Vec<Route> {
         }),
         define.responds::<JobChanges>(),
         chronos.takes::<Value>().responds::<JobChanges>(),
-        start.with_query(&["arguments"]).responds::<StartedRun>(),
         stop,
         suspend.responds::<JobChanges>(),
         resume.responds::<JobChanges>(),
@@ -70,18 +66,28 @@ fn changes(command: Command) -> Intent {
 
 fn define(reader: &mut Reader<'_>, given: &Value, body: DefineJobs) -> Intent {
     let mut defined = Vec::new();
-    for (index, mut definition) in body.jobs.into_iter().enumerate() {
+    for (index, definition) in body.jobs.into_iter().enumerate() {
         if reader.is_exhausted() {
             break;
         }
-        if given["jobs"][index]["template"]["network"].is_null() {
-            let current = reader.context.state.job(&definition.name).map(|it| &*it.spec.task);
-            reader.context.apply_default_network(&mut definition.template, current);
-        }
-        let locate = |field: &str| format!("/jobs({index})/{field}");
-        defined.extend(reader.job(definition, Source { document: Vec::new(), locate: &locate }));
+        defined.extend(read(reader, definition, &given["jobs"][index], &format!("/jobs({index})")));
     }
     changes(Command::Change { defined, deleted: Vec::new() })
+}
+
+/// Reads one definition, which the request has as `given` at `path`.
+pub(super) fn read(
+    reader: &mut Reader<'_>,
+    mut definition: JobDefinition,
+    given: &Value,
+    path: &str,
+) -> Option<(JobName, Arc<JobSpec>)> {
+    if given["template"]["network"].is_null() {
+        let current = reader.context.state.job(&definition.name).map(|it| &*it.spec.task);
+        reader.context.apply_default_network(&mut definition.template, current);
+    }
+    let locate = |field: &str| format!("{path}/{field}");
+    reader.job(definition, Source { document: Vec::new(), locate: &locate })
 }
 
 fn set_suspended(context: Context<'_>, name: &str, is_suspended: bool) -> Result<Intent, Error> {

@@ -8,9 +8,11 @@ mod jobs;
 mod namespaces;
 mod preemption;
 mod route;
+mod runs;
 pub(crate) mod secrets;
 mod services;
 mod volumes;
+mod webhooks;
 
 use std::sync::LazyLock;
 
@@ -26,7 +28,9 @@ pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         volumes::routes,
         deployments::routes,
         drains::routes,
+        runs::routes,
         jobs::routes,
+        webhooks::routes,
         namespaces::routes,
         preemption::routes,
         adoption::routes,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use serde_path_to_error::Segment;
 
 type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
-type Read = dyn Fn(Context<'_>, &str) -> Result<Response, Error> + Send + Sync;
+type Read = dyn Fn(Context<'_>, &Request, &str) -> Result<Response, Error> + Send + Sync;
 type Change = dyn Fn(&mut Reader<'_>, &Request, &str) -> Result<Intent, Error> + Send + Sync;
 
 /// A method on a path.
@@ -38,8 +38,20 @@ impl Route {
         summary: &'static str,
         read: fn(Context<'_>, &str) -> Result<R, Error>,
     ) -> Self {
-        let handler = Handler::Read(Box::new(move |context, it| {
+        let handler = Handler::Read(Box::new(move |context, _, it| {
             Ok(Response::json(200, &read(context, it)?))
+        }));
+        Self::new(("GET", path), summary, handler).responds::<R>()
+    }
+
+    /// Declares a GET with query parameters.
+    pub(super) fn query<R: Serialize + JsonSchema + 'static>(
+        path: &'static str,
+        summary: &'static str,
+        read: fn(Context<'_>, &Request, &str) -> Result<R, Error>,
+    ) -> Self {
+        let handler = Handler::Read(Box::new(move |context, request, it| {
+            Ok(Response::json(200, &read(context, request, it)?))
         }));
         Self::new(("GET", path), summary, handler).responds::<R>()
     }

@@ -118,7 +118,7 @@ fn a_task_has_the_arguments_of_its_run_and_chronos_variables() {
         .task_infos
         .remove(0);
     let command = task.command.expect("a command");
-    assert_eq!((&*task.task_id.value, command.value()), ("ct:1000000:0:a:1.0", "echo /etc/hosts"));
+    assert_eq!((&*task.task_id.value, command.value()), ("ct~1000000~0~a~1.0", "echo /etc/hosts"));
     let names: Vec<_> =
         command.environment.expect("variables").variables.into_iter().map(|it| it.name).collect();
     assert!(

@@ -11,6 +11,7 @@ mod marathon;
 mod marathon_clients;
 mod marathon_tasks;
 mod namespaces;
+mod runs;
 mod secrets;
 mod stored;
 mod typed;

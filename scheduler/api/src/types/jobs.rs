@@ -1,5 +1,7 @@
 //! Jobs, their runs and their tasks.
 
+use std::collections::BTreeMap;
+
 use scheduler_admission::definition::JobDefinition;
 use scheduler_core::template::Template;
 use serde_json::Value;
@@ -33,6 +35,22 @@ pub struct DefineJobs {
     pub jobs: Vec<JobDefinition>,
 }
 
+/// The parameters of a run.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct StartRun {
+    pub parameters: BTreeMap<String, String>,
+}
+
+/// A job that is created or replaced, and run with exactly this definition.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SubmitRun {
+    pub job: JobDefinition,
+    #[serde(default)]
+    pub parameters: BTreeMap<String, String>,
+}
+
 body! {
     pub struct Jobs {
         pub jobs: Vec<JobSummary>,
@@ -55,7 +73,11 @@ body! {
         pub errors: u64,
         pub missed: u64,
         pub overlaps: u64,
-        /// The retained runs, and then the active ones.
+        /// The number of the latest run, or 0.
+        pub latest_run: u64,
+        /// The number of runs that have not started.
+        pub queued: usize,
+        /// The 20 latest ended runs, and then the first 100 active ones.
         pub runs: Vec<Run>,
     }
 
@@ -78,6 +100,7 @@ body! {
         pub may_change: bool,
         /// In the schedule's time zone.
         pub next_runs: Vec<String>,
+        /// The parents that have a result which has not started a run.
         pub satisfied_parents: Vec<String>,
         pub children: Vec<String>,
         pub skips: Vec<Skip>,
@@ -94,17 +117,65 @@ body! {
         pub started_at: Option<String>,
         pub ended_at: Option<String>,
         pub count: u32,
+        /// The number of indexes that it executes. A repeat has fewer than `count`.
+        pub size: u32,
         pub running: usize,
         pub succeeded: u32,
         pub failed: u32,
         #[serde(skip_serializing_if = "Option::is_none")]
         pub arguments: Option<String>,
-        /// Absent in a list of jobs.
+        /// The run whose unfinished indexes it executes.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub repeats: Option<u64>,
+        /// The run of each job without parents that it descends from. Absent in a list of jobs.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        pub round: BTreeMap<String, u64>,
+        /// Absent in a list of jobs. Other lists have the start of each value.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        pub parameters: BTreeMap<String, String>,
+        /// Such as `3,7-9`. After 100 ranges it ends with `,...`. Absent in lists.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub failed_indexes: Option<String>,
+        /// Some of its attempts, failures first. Absent in lists.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub tasks: Option<Vec<Attempt>>,
     }
 
-    /// One task of a run.
+    /// A page of a job's runs, in the order of their numbers.
+    pub struct Runs {
+        pub runs: Vec<Run>,
+        /// The value of `after` for the next page.
+        pub next: Option<u64>,
+    }
+
+    /// Everything about a run.
+    pub struct RunDetail {
+        #[serde(flatten)]
+        pub run: Run,
+        pub job: String,
+        /// The definition that it was created with, if the principal may view that.
+        pub spec: Option<JobDefinition>,
+        /// Why it waits.
+        pub reason: Option<String>,
+        pub framework_id: Option<String>,
+    }
+
+    pub struct FailedIndexes {
+        pub count: u32,
+        /// Such as `3,7-9`.
+        pub indexes: String,
+    }
+
+    /// A page of a run's attempts, in the order of their indexes.
+    pub struct Attempts {
+        pub attempts: Vec<Attempt>,
+        /// The value of `from` for the next page.
+        pub next: Option<u32>,
+        /// All lower indexes have had their last attempt.
+        pub first_open: u32,
+    }
+
+    /// One task of a run. Once its details are pruned, it has no message, and its times are empty.
     pub struct Attempt {
         pub index: u32,
         pub attempt: u32,
@@ -144,6 +215,9 @@ body! {
         #[serde(skip_serializing_if = "Option::is_none")]
         pub version: Option<String>,
         pub next_runs: Vec<String>,
+        /// Where other schedulers would read its schedule differently.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub warnings: Vec<String>,
         /// In a dry run, the tasks that a run launches at once.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub launches: Option<usize>,

@@ -44,6 +44,7 @@ mod preemption;
 mod secrets;
 mod services;
 mod volumes;
+mod webhooks;
 
 pub use deployments::*;
 pub use drains::*;
@@ -53,6 +54,7 @@ pub use preemption::*;
 pub use secrets::*;
 pub use services::*;
 pub use volumes::*;
+pub use webhooks::*;
 
 body! {
     /// The body of every error.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use scheduler_admission::Context;
 use scheduler_admission::json::timestamp;
 use scheduler_core::Event;
+use scheduler_core::jobs::{cron_warnings, split_zone};
 use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Version, Workload};
 use scheduler_core::placement::{Demand, Site, simulate};
 use scheduler_core::preemption::{is_withheld, select};
@@ -142,6 +143,9 @@ pub(crate) fn of_jobs(
             JobChange { name: name.to_string(), action, next_runs, ..JobChange::default() };
         change.version =
             context.state.job(name).filter(|_| is_dry_run).map(|it| timestamp(it.defined_at));
+        if let Some(timetable) = &spec.timetable {
+            change.warnings = cron_warnings(split_zone(timetable.expression.trim()).1);
+        }
         if is_dry_run && position < FORECASTS_MAX {
             predict(context, name, spec, &mut change);
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use scheduler_admission::json::Fields;
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
 use scheduler_core::jobs::{Calendar, Command, parse_interval};
-use scheduler_core::model::{Job, JobName, Trigger};
+use scheduler_core::model::{Job, JobName, Parameters, Trigger};
 use serde_json::Value;
 
 use super::unknown_route;
@@ -32,7 +32,7 @@ pub fn translate(reader: &mut Reader<'_>, request: &Request) -> Result<Intent, E
             for (_, value) in &mut request.query {
                 *value = without_semicolons(value);
             }
-            Intent::start(context, &request, job)?
+            Intent::start(context, &request, job, Parameters::new())?
         }
         ("PUT", ["job", "success", job]) => {
             let body = Body::Json(format!("Marked job {job} as successful").into());

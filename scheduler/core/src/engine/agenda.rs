@@ -172,7 +172,11 @@ impl Agenda {
         }
         match event {
             Event::ServiceDefined { .. } | Event::JobDefined { .. } => self.subscription = true,
-            Event::RunEnded { job, .. } | Event::JobMarkedSuccessful { job } => {
+            // The scheduler may have dropped the role of an earlier definition.
+            Event::RunCreated { input: Some(it), .. } if it.keeps_definition => {
+                self.subscription = true
+            }
+            Event::RunEnded { job, .. } | Event::JobMarkedSuccessful { job, .. } => {
                 self.workloads.extend(state.children_of(job).cloned().map(Workload::Job));
             }
             Event::PreemptibilitySet { .. } => {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use statemachine::{AgentId, Time};
 
 use crate::event::Event;
+use crate::jobs::launchable;
 use crate::model::{Attempt, AttemptEnd, Job, State, Verdict, Workload};
 use crate::placement::Avoidance;
 
@@ -77,7 +78,7 @@ impl Failures {
             }
         }
         for job in state.jobs.values() {
-            for attempt in job.active.values().flat_map(|it| it.retries.values()) {
+            for attempt in job.started().flat_map(|it| it.retries.values()) {
                 if let Some(end) = &attempt.end {
                     failures.end_attempt(&Workload::Job(job.name.clone()), attempt, end);
                 }
@@ -174,7 +175,7 @@ impl Failures {
     /// job works elsewhere, because otherwise the job is the likely cause.
     pub(super) fn exclusions(&self, job: &Job, now: Time) -> Vec<(AgentId, Time)> {
         let Some(history) = self.0.get(&Workload::Job(job.name.clone())) else { return Vec::new() };
-        let has_only_retries = job.active.values().all(|it| it.next_index >= it.count);
+        let has_only_retries = launchable(job, now).all(|(it, _)| it.fresh_count() == 0);
         let exclusion = |streak: &Streak| {
             let Incident { agent, at, retry_at, .. } = streak.last;
             let repeated = at.after_ms(streak.duration_ms(EXCLUSION_DOUBLINGS_MAX));
@@ -183,7 +184,7 @@ impl Failures {
             (until > now).then_some((agent, until))
         };
         let exclusions: Vec<_> = history.agents.values().filter_map(exclusion).collect();
-        let mut witnesses = job.active.values().flat_map(|run| {
+        let mut witnesses = job.started().flat_map(|run| {
             run.running.values().chain(run.results.iter().filter(|it| it.has_succeeded()))
         });
         let works_elsewhere =

@@ -7,7 +7,7 @@ use super::Step;
 use super::updates::truncated;
 use crate::event::Event;
 use crate::host::JobLaunch;
-use crate::jobs::{Ending, demand, end_of, next_attempt, plan};
+use crate::jobs::{Ending, demand, end_of, head, missing_parameter, next_attempt, plan};
 use crate::model::{JobName, Owner, Workload};
 use crate::placement::Allocation;
 
@@ -27,10 +27,12 @@ impl Step<'_> {
                 }
             }
             let (now, job) = (view.now, job.cloned());
-            if let Some((job, demand)) = job.zip(launch.take_if(|it| it.site.is_some())) {
+            if let Some((job, demand)) = job.zip(launch.take_if(|it| it.site.is_some()))
+                && let Some(run) = head(&job, now)
+            {
                 let recheck;
                 (launch, recheck) =
-                    self.provide_volumes((&job.spec.task, job.author.as_ref()), demand);
+                    self.provide_volumes((&job.spec_of(run).task, job.author_of(run)), demand);
                 wake = wake.into_iter().chain(recheck).min();
             }
             self.scheduler.agenda.set_waiting(&id, launch.map(|it| (None, it)), now);
@@ -72,7 +74,14 @@ impl Step<'_> {
             attempt: &attempt,
             resources: allocation.tasks.first()?,
         };
-        let operation = view.wire.launch_job(view.cluster, &launch);
+        let missing =
+            run.round().and_then(|it| missing_parameter(job.spec_of(&run), &it.parameters));
+        let operation = match missing {
+            Some(name) => {
+                Err(format!("The parameter '{name}' is required, and no parent has passed it on"))
+            }
+            None => view.wire.launch_job(view.cluster, &launch),
+        };
         let (task, number) = (attempt.task.clone(), run.number);
         // A second reference would make the event copy the run.
         drop(run);
@@ -103,7 +112,8 @@ impl Step<'_> {
                 .get(&attempt.agent)
                 .is_some_and(|it| it.drain.is_some()),
         };
-        let end = end_of(&job.spec, run, attempt, ending, self.scheduler.options.failure_retry_ms);
+        let end =
+            end_of(job.spec_of(run), run, attempt, ending, self.scheduler.options.failure_retry_ms);
         self.record(&Event::AttemptEnded {
             job: name,
             run: number,

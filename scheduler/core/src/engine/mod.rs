@@ -150,7 +150,7 @@ impl Scheduler {
         if view.cluster.cluster.feature_level < FeatureLevel::SCHEDULER {
             return Err(Rejection::FeatureLevel);
         }
-        let events = crate::jobs::decide(&self.state, view.now, command)?;
+        let events = crate::jobs::decide(&self.state, view, command)?;
         let mut step = Step { scheduler: self, host };
         for event in &events {
             step.record(event);
@@ -295,8 +295,12 @@ impl Step<'_> {
         let event = authored.as_ref().unwrap_or(event);
         self.scheduler.agenda.note_event(&self.scheduler.state, event);
         self.scheduler.failures.note(&self.scheduler.state, now, event);
+        let notice = crate::jobs::notice(&self.scheduler.state, now, event);
         apply(&mut self.scheduler.state, now, event);
         self.host.record(event);
+        if let Some(notice) = notice {
+            self.record(&notice);
+        }
     }
 
     fn call(

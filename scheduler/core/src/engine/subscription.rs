@@ -8,7 +8,11 @@ use statemachine::{FrameworkId, Reply, Role, Settings};
 
 use super::{SESSION, Step};
 use crate::event::Event;
+use crate::model::{Spec, State, Workload};
 use crate::services::Rejection;
+
+/// The number of one job's runs that can be new since the last step.
+const NEW_RUNS_MAX: usize = 256;
 
 impl Step<'_> {
     /// Subscribes after an election, and when a changed workload has a new role.
@@ -17,7 +21,7 @@ impl Step<'_> {
             return;
         }
         let (state, framework, view) = (&self.scheduler.state, self.framework(), self.host.view());
-        let changed = self.scheduler.agenda.workloads.iter().filter_map(|id| state.spec_of(id));
+        let changed = self.scheduler.agenda.workloads.iter().flat_map(|id| newest_specs(state, id));
         let mut changed_roles =
             changed.map(|it| &it.needs.role).filter(|it| is_allowed(view.settings, it));
         let is_current = match &framework {
@@ -54,7 +58,8 @@ impl Step<'_> {
     fn subscribe_as(&mut self, framework: Option<&Framework>) -> Result<FrameworkId, Rejection> {
         let (state, view) = (&self.scheduler.state, self.host.view());
         let versions = state.services.values().flat_map(|it| it.versions.values());
-        let specs = versions.map(|it| &it.spec).chain(state.jobs.values().map(|it| &it.spec.task));
+        let jobs = state.jobs.values().flat_map(|it| it.specs()).map(|it| &it.task);
+        let specs = versions.map(|it| &it.spec).chain(jobs);
         let roles: BTreeSet<&Role> =
             specs.map(|it| &it.needs.role).filter(|it| is_allowed(view.settings, it)).collect();
         let roles: Vec<Role> = roles.into_iter().take(ROLES_MAX).cloned().collect();
@@ -103,6 +108,14 @@ impl Step<'_> {
             self.send(Suppress { framework: own.id, roles: suppressed });
         }
     }
+}
+
+/// Returns a workload's current definition, and those of a job's latest runs. Earlier runs were checked before.
+fn newest_specs<'a>(state: &'a State, id: &Workload) -> Vec<&'a Spec> {
+    let Workload::Job(name) = id else { return Vec::from_iter(state.spec_of(id).map(|it| &**it)) };
+    let Some(job) = state.jobs.get(name) else { return Vec::new() };
+    let runs = job.active.values().rev().take(NEW_RUNS_MAX).map(|it| job.spec_of(it));
+    runs.chain([&job.spec]).map(|it| &*it.task).collect()
 }
 
 fn is_allowed(settings: &Settings, role: &Role) -> bool {

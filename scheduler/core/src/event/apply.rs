@@ -143,11 +143,14 @@ impl State {
                 self.job_mut(job)?.author.clone_from(author);
             }
             Event::JobDeleted { job } => self.delete_job(job)?,
-            Event::JobTerminated { job } => drop(self.jobs.remove(job)),
-            Event::JobMarkedSuccessful { job } => self.count_success(job, at)?,
+            Event::JobTerminated { job } => self.terminate_job(job)?,
+            Event::JobMarkedSuccessful { job, round } => {
+                self.count_success(job, at, round.as_ref())?
+            }
             Event::SlotsSkipped { job, skip, next } => self.skip_slots(job, *skip, *next)?,
-            Event::RunCreated { job, run, cause, due, arguments, next } => {
+            Event::RunCreated { job, run, cause, due, arguments, next, input } => {
                 self.create_run(job, (*run, *cause, *due), arguments.clone(), *next)?;
+                self.give_input(job, *run, input.as_ref()?)?;
             }
             Event::RunStopped { job, run, outcome } => {
                 self.run_mut(job, *run)?.stopping = Some(*outcome);

@@ -6,8 +6,8 @@ use imbl::{OrdMap, OrdSet, Vector};
 use statemachine::Time;
 
 use crate::model::{
-    Attempt, AttemptEnd, HISTORY_MAX, Job, JobName, JobSpec, Owner, RESULTS_MAX, Run, RunCause,
-    RunOutcome, Skip, State, Totals, Verdict,
+    Attempt, AttemptEnd, HISTORY_MAX, Input, Job, JobName, JobSpec, Owner, RESULTS_MAX, Round,
+    Rounds, Run, RunCause, RunOutcome, Selection, Skip, State, Totals, Trail, Verdict,
 };
 
 impl State {
@@ -41,11 +41,20 @@ impl State {
                 history: Vector::new(),
                 skips: Vector::new(),
                 totals: Totals::default(),
+                revisions: OrdMap::new(),
+                archive: OrdMap::new(),
+                rounds: Rounds::default(),
+                active_bytes: 0,
             })
         }));
+        job.retire_definition();
+        let has_other_parents = job.spec.parents() != spec.parents();
         (job.spec, job.defined_at, job.is_removed, job.next) = (spec.clone(), at, false, next);
         let kept = job.satisfied.iter().filter(|it| spec.parents().contains(it));
         job.satisfied = kept.cloned().collect();
+        if has_other_parents {
+            job.adjust_rounds();
+        }
         self.link_job(name, spec);
         self.version = self.version.max(at);
     }
@@ -70,7 +79,10 @@ impl State {
         *total += u64::from(skip.count);
         job.handled_until = next.map_or(skip.at, |it| Time(it.0.saturating_sub(1)).min(skip.at));
         job.next = next;
-        push_bounded(&mut job.skips, skip);
+        for _ in 0..skip.count {
+            job.rounds.ready.pop_front();
+        }
+        push_bounded(&mut job.skips, skip, HISTORY_MAX);
         Some(())
     }
 
@@ -84,7 +96,10 @@ impl State {
         let job = self.job_mut(name)?;
         match cause {
             RunCause::Schedule => (job.handled_until, job.next) = (due, next),
-            RunCause::Parents => job.satisfied.clear(),
+            RunCause::Parents => {
+                job.satisfied.clear();
+                job.rounds.ready.pop_front();
+            }
             RunCause::Manual => {}
         }
         job.totals.runs = number;
@@ -104,8 +119,32 @@ impl State {
             stopping: None,
             outcome: None,
             is_interrupted: false,
+            input: None,
+            revision: 0,
+            selection: None,
+            trail: Trail::default(),
+            superseded: Vector::new(),
         };
         job.active.insert(number, Arc::new(run));
+        Some(())
+    }
+
+    /// Binds a new run to its definition and, if it repeats a run, to that run's unfinished indexes.
+    pub(super) fn give_input(&mut self, name: &str, number: u64, input: &Arc<Input>) -> Option<()> {
+        let job = self.job_mut(name)?;
+        let repeated = input.repeats.and_then(|it| job.run(it));
+        let kept = repeated.as_ref().filter(|_| input.keeps_definition).map(|it| it.revision);
+        let revision = kept.or_else(|| job.current_revision()).unwrap_or(number);
+        job.revisions.entry(revision).or_default().active += 1;
+        job.active_bytes += u64::from(input.bytes);
+        let run = Arc::make_mut(job.active.get_mut(&number)?);
+        (run.input, run.revision) = (Some(input.clone()), revision);
+        if let Some(repeated) = repeated {
+            let indexes = repeated.unfinished();
+            let size = indexes.len();
+            run.selection = Some(Box::new(Selection { indexes, size, fresh: size }));
+            run.count = repeated.count;
+        }
         Some(())
     }
 
@@ -119,9 +158,15 @@ impl State {
         if attempt.index < run.next_index {
             let (key, _) = run.retries.iter().find(|((_, index), _)| *index == attempt.index)?;
             let key = *key;
-            run.retries.remove(&key);
+            if let Some(earlier) = run.retries.remove(&key).filter(|_| run.input.is_some()) {
+                push_bounded(&mut run.superseded, earlier, RESULTS_MAX);
+            }
+        } else {
+            run.take_fresh(attempt.index);
         }
-        run.next_index = run.next_index.max(attempt.index.saturating_add(1));
+        if run.input.is_some() {
+            run.trail.place(attempt.index, attempt.number, attempt.agent);
+        }
         run.started_at.get_or_insert(attempt.launched_at);
         run.running.insert(attempt.index, attempt.clone());
         self.owners
@@ -141,14 +186,7 @@ impl State {
         match end.verdict {
             Verdict::Retry(at) => drop(run.retries.insert((at, index), attempt)),
             Verdict::Displaced => drop(run.retries.insert((Time(0), index), attempt)),
-            Verdict::Succeeded => {
-                run.succeeded += 1;
-                retain_result(run, attempt);
-            }
-            Verdict::Failed => {
-                run.failed += 1;
-                retain_result(run, attempt);
-            }
+            Verdict::Succeeded | Verdict::Failed => run.conclude(attempt),
         }
         self.owners.remove(&task);
         Some(())
@@ -164,56 +202,51 @@ impl State {
         let job = self.job_mut(name)?;
         let mut run = Arc::unwrap_or_clone(job.active.remove(&number)?);
         for (_, attempt) in std::mem::take(&mut run.retries) {
-            retain_result(&mut run, attempt);
+            if run.input.is_some() {
+                run.trail.abandoned.insert(attempt.index);
+            }
+            run.retain_result(attempt);
         }
         run.outcome = Some((at, outcome));
-        push_bounded(&mut job.history, Arc::new(run));
+        let (round, is_soft_error) = (run.round().cloned(), job.spec_of(&run).is_soft_error);
+        if let Some((input, revision)) =
+            run.input.as_ref().zip(job.revisions.get_mut(&run.revision))
+        {
+            (revision.active, revision.ended) = (revision.active - 1, revision.ended + 1);
+            job.active_bytes -= u64::from(input.bytes);
+        }
+        let oldest = push_bounded(&mut job.history, Arc::new(run), HISTORY_MAX);
         match outcome {
-            RunOutcome::Succeeded => self.count_success(name, at)?,
+            RunOutcome::Succeeded => self.count_success(name, at, round.as_ref())?,
             RunOutcome::Failed => {
                 job.totals.errors += 1;
                 job.totals.errors_since_success += 1;
                 job.totals.last_error = Some(at);
-                if job.spec.is_soft_error {
-                    self.satisfy_children(name);
+                if is_soft_error {
+                    self.satisfy_children(name, round.as_ref());
                 }
             }
             RunOutcome::Cancelled | RunOutcome::Replaced => {}
         }
-        Some(())
+        self.archive_run(name, oldest?, at)
     }
 
-    pub(super) fn count_success(&mut self, name: &JobName, at: Time) -> Option<()> {
+    pub(super) fn count_success(
+        &mut self,
+        name: &JobName,
+        at: Time,
+        round: Option<&Arc<Round>>,
+    ) -> Option<()> {
         let totals = &mut self.job_mut(name)?.totals;
         totals.successes += 1;
         (totals.errors_since_success, totals.last_success) = (0, Some(at));
-        self.satisfy_children(name);
+        self.satisfy_children(name, round);
         Some(())
     }
-
-    fn satisfy_children(&mut self, parent: &JobName) {
-        let children: Vec<JobName> = self.children_of(parent).cloned().collect();
-        for child in children {
-            if let Some(child) = self.job_mut(&child).filter(|it| !it.spec.is_suspended) {
-                child.satisfied.insert(parent.clone());
-            }
-        }
-    }
 }
 
-fn retain_result(run: &mut Run, attempt: Attempt) {
-    if run.results.len() < RESULTS_MAX {
-        run.results.push_back(attempt);
-    } else if !attempt.has_succeeded()
-        && let Some(position) = run.results.iter().position(Attempt::has_succeeded)
-    {
-        run.results.set(position, attempt);
-    }
-}
-
-fn push_bounded<T: Clone>(history: &mut Vector<T>, item: T) {
+/// Appends an item, and returns the oldest if that no longer fits.
+fn push_bounded<T: Clone>(history: &mut Vector<T>, item: T, limit: usize) -> Option<T> {
     history.push_back(item);
-    if history.len() > HISTORY_MAX {
-        history.pop_front();
-    }
+    if history.len() > limit { history.pop_front() } else { None }
 }

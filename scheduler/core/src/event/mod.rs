@@ -1,10 +1,12 @@
 //! The scheduler's events. The journal stores them by name, so a variant or field is never renamed.
 
 mod apply;
+mod archive;
 mod images;
 mod jobs;
 mod lifecycle;
 mod restore;
+mod rounds;
 mod takeover;
 
 use std::sync::Arc;
@@ -15,8 +17,8 @@ use statemachine::{AgentId, FrameworkId, Principal, Role, TaskId, TaskState, Tim
 pub use self::apply::apply;
 use crate::model::{
     Action, Attempt, AttemptEnd, Backoff, Eviction, Exits, FailedUpdate, Failure, Fault, Images,
-    Instance, JobName, JobSpec, Outcome, Path, Receipt, Retained, RunCause, RunOutcome, Scale,
-    Silence, Skip, Spec, Stopping, Uuid, Workload,
+    Input, Instance, JobName, JobSpec, Outcome, Path, Receipt, Retained, Round, RunCause,
+    RunOutcome, Scale, Silence, Skip, Spec, Stopping, Uuid, Workload,
 };
 
 macro_rules! events {
@@ -156,8 +158,12 @@ events! {
     /// The last run of a deleted job has ended.
     JobTerminated { job: JobName },
     /// An operator counted a success without a run.
-    JobMarkedSuccessful { job: JobName },
-    /// Slots before `next` did not run.
+    JobMarkedSuccessful {
+        job: JobName,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        round: Option<Arc<Round>>,
+    },
+    /// Slots before `next`, or the oldest rounds of a job with parents, did not run.
     SlotsSkipped { job: JobName, skip: Skip, next: Option<Time> },
     /// A run waits for its tasks to be launched. If its cause is the schedule, it uses up the slot `due`.
     RunCreated {
@@ -168,6 +174,9 @@ events! {
         arguments: Option<Arc<str>>,
         /// The slot that follows `due`.
         next: Option<Time>,
+        /// `None` below feature level 5.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        input: Option<Arc<Input>>,
     },
     /// A run launches nothing more, and its tasks will be killed.
     RunStopped { job: JobName, run: u64, outcome: RunOutcome },
@@ -235,7 +244,7 @@ impl Event {
             Self::JobDefined { job, .. }
             | Self::JobDeleted { job }
             | Self::JobTerminated { job }
-            | Self::JobMarkedSuccessful { job }
+            | Self::JobMarkedSuccessful { job, .. }
             | Self::SlotsSkipped { job, .. }
             | Self::RunCreated { job, .. }
             | Self::RunStopped { job, .. }

@@ -12,8 +12,8 @@ impl State {
         self.restored_at = Some(at);
         for job in self.jobs.clone().values() {
             let could_launch = |run: &&Arc<Run>| {
-                let has_work = run.next_index < run.count || !run.retries.is_empty();
-                run.due < at && has_work && run.running.len() < job.spec.parallelism as usize
+                let has_room = run.running.len() < job.spec_of(run).parallelism as usize;
+                run.due < at && run.has_work() && has_room
             };
             for run in job.active.values().filter(could_launch) {
                 self.interrupt(&job.name, run.number);

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use statemachine::Time;
 
 use super::calendar::Calendar;
-use super::trigger::{ACTIVE_RUNS_MAX, stop_runs};
+use super::start::{Target, joined_round, repeat, start};
+use super::trigger::{stop_run, stop_runs};
 use crate::event::Event;
+use crate::host::View;
 use crate::model::{
-    Job, JobName, JobSpec, Missed, Recurrence, RunCause, RunOutcome, State, Trigger,
+    Job, JobName, JobSpec, Missed, Parameters, Recurrence, Round, RunOutcome, State, Trigger,
 };
 use crate::services::{CHANGE_BYTES_MAX, Rejection};
 
@@ -17,15 +19,29 @@ use crate::services::{CHANGE_BYTES_MAX, Rejection};
 pub const JOBS_MAX: usize = 100_000;
 
 /// The causes that the journal records for the commands.
-pub const CAUSES: &[&str] = &["ChangeJobs", "StartJob", "StopJob", "MarkJobSuccessful"];
+pub const CAUSES: &[&str] = &[
+    "ChangeJobs",
+    "StartJob",
+    "StopJob",
+    "MarkJobSuccessful",
+    "SubmitJob",
+    "RepeatRun",
+    "StopRun",
+];
 
 /// A request about jobs.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// Creates, replaces and deletes jobs together. Deleting a job stops its runs.
     Change { defined: Vec<(JobName, Arc<JobSpec>)>, deleted: Vec<JobName> },
-    /// Starts a run, even of a suspended job. It waits for earlier runs unless the job allows overlap.
-    Start { job: JobName, arguments: Option<Arc<str>> },
+    /// Starts a run, even of a suspended job. It waits for earlier runs beyond the job's concurrency.
+    Start { job: JobName, arguments: Option<Arc<str>>, parameters: Parameters },
+    /// Defines a job and starts a run, so that no other definition can come between the two.
+    Submit { job: JobName, spec: Arc<JobSpec>, parameters: Parameters },
+    /// Starts a run for the indexes of an ended one that did not succeed.
+    Repeat { job: JobName, run: u64, uses_latest: bool },
+    /// Cancels one run.
+    StopRun { job: JobName, run: u64 },
     /// Cancels all active runs.
     Stop(JobName),
     /// Counts a success without a run, which can start the job's children.
@@ -40,12 +56,35 @@ impl Command {
             Self::Start { .. } => 1,
             Self::Stop(_) => 2,
             Self::MarkSuccessful(_) => 3,
+            Self::Submit { .. } => 4,
+            Self::Repeat { .. } => 5,
+            Self::StopRun { .. } => 6,
         }]
+    }
+
+    /// Returns the definitions that it stores.
+    pub fn definitions(&self) -> Vec<(JobName, Arc<JobSpec>)> {
+        match self {
+            Self::Change { defined, .. } => defined.clone(),
+            Self::Submit { job, spec, .. } => vec![(job.clone(), spec.clone())],
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns the job that gets a new run.
+    pub fn started_job(&self) -> Option<&JobName> {
+        match self {
+            Self::Start { job, .. } | Self::Submit { job, .. } | Self::Repeat { job, .. } => {
+                Some(job)
+            }
+            _ => None,
+        }
     }
 }
 
 /// Decides a command without changing the state, so a dry run can use it too.
-pub fn decide(state: &State, now: Time, command: &Command) -> Result<Vec<Event>, Rejection> {
+pub fn decide(state: &State, view: View<'_>, command: &Command) -> Result<Vec<Event>, Rejection> {
+    let now = view.now;
     let find =
         |name: &str| state.job(name).ok_or_else(|| Rejection::NotFound(format!("job '{name}'")));
     match command {
@@ -72,26 +111,35 @@ pub fn decide(state: &State, now: Time, command: &Command) -> Result<Vec<Event>,
             }
             Ok(events)
         }
-        Command::Start { job, arguments } => {
-            let known = find(job)?;
-            if known.active.len() >= ACTIVE_RUNS_MAX {
-                return Err(Rejection::Conflict(format!(
-                    "job '{job}' already has {ACTIVE_RUNS_MAX} active runs"
-                )));
-            }
-            let (job, run, arguments) = (job.clone(), known.totals.runs + 1, arguments.clone());
-            Ok(vec![Event::RunCreated {
-                job,
-                run,
-                cause: RunCause::Manual,
-                due: now,
-                arguments,
-                next: None,
-            }])
+        Command::Start { job, arguments, parameters } => {
+            Ok(vec![start((state, view), Target::of(find(job)?), arguments.as_ref(), parameters)?])
+        }
+        Command::Submit { job, spec, parameters } => {
+            let change = Command::Change { defined: command.definitions(), deleted: Vec::new() };
+            let mut events = decide(state, view, &change)?;
+            let target = Target { name: job, spec, job: state.jobs.get(job).map(|it| &**it) };
+            events.push(start((state, view), target, None, parameters)?);
+            Ok(events)
+        }
+        Command::Repeat { job, run, uses_latest } => {
+            Ok(vec![repeat((state, view), find(job)?, *run, *uses_latest)?])
         }
         Command::Stop(job) => Ok(stop_runs(find(job)?, RunOutcome::Cancelled).collect()),
+        Command::StopRun { job, run } => {
+            let job = find(job)?;
+            if !(1..=job.totals.runs).contains(run) {
+                return Err(Rejection::NotFound(format!("run {run} of job '{}'", job.name)));
+            }
+            let stopped =
+                job.active.get(run).and_then(|it| stop_run(job, it, RunOutcome::Cancelled));
+            Ok(Vec::from_iter(stopped))
+        }
         Command::MarkSuccessful(job) => {
-            Ok(vec![Event::JobMarkedSuccessful { job: find(job)?.name.clone() }])
+            let target = Target::of(find(job)?);
+            let round: Option<Arc<Round>> = view
+                .has_workloads_level()
+                .then(|| joined_round(state, target, &Parameters::new(), now).into());
+            Ok(vec![Event::JobMarkedSuccessful { job: target.name.clone(), round }])
         }
     }
 }

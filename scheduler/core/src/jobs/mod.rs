@@ -2,15 +2,22 @@
 
 mod calendar;
 mod command;
+mod dialects;
 mod ending;
 mod iso8601;
+mod notices;
 mod plan;
+mod start;
 mod trigger;
 
 pub use calendar::{Calendar, count_from_latest_slot};
 pub use command::{CAUSES, Command, JOBS_MAX, decide};
+pub use dialects::{cron_warnings, normalize_cron, split_zone};
 pub(crate) use ending::{Ending, end_of};
 pub use iso8601::{java_zone, parse_duration_ms, parse_interval};
-pub use plan::demand;
+pub(crate) use notices::notice;
+pub use plan::{demand, head, launchable};
 pub(crate) use plan::{next_attempt, plan};
-pub use trigger::{ACTIVE_RUNS_MAX, COUNTED_SLOTS_MAX};
+pub(crate) use start::missing_parameter;
+pub use start::{ACTIVE_RUNS_MAX, PARAMETER_BYTES_MAX};
+pub use trigger::COUNTED_SLOTS_MAX;

@@ -7,11 +7,15 @@ use statemachine::{TaskId, TaskState, Time};
 use super::trigger::{fire, skip_until};
 use crate::event::Event;
 use crate::host::View;
-use crate::model::{Attempt, Job, Overlap, Run, RunOutcome, State, Verdict};
-use crate::placement::Demand;
+use crate::model::{Attempt, Job, JobSpec, Run, RunOutcome, State, Verdict};
+use crate::placement::{Demand, Requirement};
 
 /// The number of due retries among which a launch seeks one that failed on another agent.
 const RETRIES_SEARCHED_MAX: usize = 256;
+/// The number of a job's queued runs that wait for agents at a time. No decision visits the others.
+const QUEUE_WINDOW: usize = 256;
+/// The number of events after which a plan leaves the remaining runs to the next.
+const EVENTS_MAX: usize = 500;
 
 /// What a job needs now. After `events` it is planned again.
 #[derive(Debug, Default)]
@@ -36,16 +40,14 @@ impl Plan {
 
 pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
     let mut plan = Plan::default();
-    for run in job.active.values() {
-        let is_complete = run.retries.is_empty() && run.next_index >= run.count;
-        if run.running.is_empty() && (is_complete || run.stopping.is_some() || run.is_interrupted) {
-            let own = if run.failed > 0 { RunOutcome::Failed } else { RunOutcome::Succeeded };
-            let stopping = run.stopping.or((!is_complete).then_some(RunOutcome::Cancelled));
-            let outcome = stopping.filter(|_| run.succeeded < run.count).unwrap_or(own);
-            plan.events.push(Event::RunEnded { job: job.name.clone(), run: run.number, outcome });
+    for run in job.started() {
+        if plan.events.len() >= EVENTS_MAX {
+            break;
         }
+        plan.events.extend(conclusion(job, run));
+        let spec = job.spec_of(run);
         for attempt in run.running.values() {
-            watch(&mut plan, (state, view), (job, run), attempt);
+            watch(&mut plan, (state, view), (job, spec, run), attempt);
         }
         if let Some(((at, _), _)) = run.retries.range((view.now.after_ms(1), 0)..).next() {
             plan.reached(*at, view.now);
@@ -60,19 +62,37 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
         let restored_at =
             state.restored_at.filter(|_| !crate::planted("SlotsRepeatedAfterRestore"));
         let skipped = restored_at.and_then(|at| skip_until(job, at, view.now));
-        plan.events = skipped.map_or_else(|| fire(job, view.now), |it| vec![it]);
+        plan.events = skipped.map_or_else(|| fire(job, view), |it| vec![it]);
     }
     plan
+}
+
+/// Returns the event that ends a run without tasks and work, or that stops one with too many failures.
+fn conclusion(job: &Job, run: &Run) -> Option<Event> {
+    let (has_work, is_stopped) = (run.has_work(), run.stopping.is_some() || run.is_interrupted);
+    if run.running.is_empty() && (!has_work || is_stopped) {
+        let own = if run.failed > 0 { RunOutcome::Failed } else { RunOutcome::Succeeded };
+        let stopping = run.stopping.or(has_work.then_some(RunOutcome::Cancelled));
+        let outcome = stopping.filter(|_| run.succeeded < run.size()).unwrap_or(own);
+        return Some(Event::RunEnded { job: job.name.clone(), run: run.number, outcome });
+    }
+    let limit = job.spec_of(run).policy.max_failures?;
+    let stop = || Event::RunStopped {
+        job: job.name.clone(),
+        run: run.number,
+        outcome: RunOutcome::Failed,
+    };
+    (run.failed >= limit && run.stopping.is_none()).then(stop)
 }
 
 fn watch(
     plan: &mut Plan,
     (state, view): (&State, View<'_>),
-    (job, run): (&Job, &Run),
+    (job, spec, run): (&Job, &JobSpec, &Run),
     attempt: &Attempt,
 ) {
     let agent = view.cluster.agents.get(&attempt.agent);
-    let limit = job.spec.time_limit_ms.map(|it| attempt.launched_at.after_ms(it));
+    let limit = spec.time_limit_ms.map(|it| attempt.launched_at.after_ms(it));
     // Looking up the task is most of the cost of planning a large array.
     let is_undisturbed = agent
         .is_some_and(|it| it.is_reachable() && it.connection.is_connected() && it.drain.is_none());
@@ -93,7 +113,7 @@ fn watch(
         || limit.is_some_and(|it| plan.reached(it, view.now));
     if task.state == TaskState::Unreachable {
         let since = agent.and_then(|it| it.unreachable_since).unwrap_or_default();
-        if must_stop || plan.reached(view.timeout(since, job.spec.unreachable_ms), view.now) {
+        if must_stop || plan.reached(view.timeout(since, spec.unreachable_ms), view.now) {
             plan.abandon.push(attempt.task.clone());
         }
     } else if must_stop && task.kill.is_none() {
@@ -105,29 +125,52 @@ fn watch(
     }
 }
 
-/// Iterates over the runs that may launch tasks, with the number that each may launch now.
-fn launchable(job: &Job, now: Time) -> impl Iterator<Item = (&Arc<Run>, usize)> {
-    let runs =
-        job.active.values().take(if job.spec.overlap == Overlap::Allow { usize::MAX } else { 1 });
+/// Iterates over the first runs that may launch tasks, with the number that each may launch now.
+pub fn launchable(job: &Job, now: Time) -> impl Iterator<Item = (&Arc<Run>, usize)> {
+    let mut queued = 0;
+    let runs = job.active.values().take(job.spec.concurrency()).take_while(move |it| {
+        queued += usize::from(it.started_at.is_none());
+        queued <= QUEUE_WINDOW
+    });
     runs.filter(|it| it.stopping.is_none() && !it.is_interrupted).map(move |run| {
-        let room = (job.spec.parallelism as usize).saturating_sub(run.running.len());
-        let fresh = run.count.saturating_sub(run.next_index) as usize;
+        if !run.has_work() {
+            return (run, 0);
+        }
+        let room = (job.spec_of(run).parallelism as usize).saturating_sub(run.running.len());
+        let fresh = run.fresh_count() as usize;
         let due =
             run.retries.keys().take_while(|(at, _)| *at <= now).take(room.saturating_sub(fresh));
         (run, room.min(fresh + due.count()))
     })
 }
 
-/// Returns the tasks of a job that wait for an agent.
-pub fn demand(state: &crate::model::State, view: View<'_>, job: &Job) -> Option<Demand> {
-    let count = launchable(job, view.now).map(|(_, count)| count).sum();
-    let task = &job.spec.task;
-    let mut demand = (count > 0).then(|| Demand::new(task.needs.clone(), task.priority, count))?;
-    demand.requirements = crate::placement::Requirement::of(&task.template);
+/// Returns the run that launches next.
+pub fn head(job: &Job, now: Time) -> Option<&Arc<Run>> {
+    launchable(job, now).find(|(_, count)| *count > 0).map(|(run, _)| run)
+}
+
+/// Returns whether the tasks of two definitions can share a place in the queue.
+fn places_alike(one: &JobSpec, other: &JobSpec) -> bool {
+    let (a, b) = (&one.task, &other.task);
+    std::ptr::eq(one, other)
+        || (a.priority, &a.needs, one.time_limit_ms) == (b.priority, &b.needs, other.time_limit_ms)
+            && a.template.network == b.template.network
+            && a.template.group_volumes().eq(b.template.group_volumes())
+            && Requirement::of(&a.template) == Requirement::of(&b.template)
+}
+
+/// Returns the tasks of a job that wait for an agent: those of its [`head`], and of the following runs that are alike.
+pub fn demand(state: &State, view: View<'_>, job: &Job) -> Option<Demand> {
+    let mut runs = launchable(job, view.now).filter(|(_, count)| *count > 0).peekable();
+    let spec = job.spec_of(runs.peek()?.0);
+    let alike = runs.take_while(|(it, _)| places_alike(spec, job.spec_of(it)));
+    let (task, count) = (&spec.task, alike.map(|(_, count)| count).sum());
+    let mut demand = Demand::new(task.needs.clone(), task.priority, count);
+    demand.requirements = Requirement::of(&task.template);
     demand.require_network(state, &task.template);
     demand.site = crate::volumes::site(state, view, task);
     if !task.needs.constraints.is_empty() {
-        for attempt in job.active.values().flat_map(|it| it.running.values()) {
+        for attempt in job.started().flat_map(|it| it.running.values()) {
             demand.spread.add(view, &task.needs.constraints, attempt.agent, false);
         }
     }
@@ -141,16 +184,18 @@ pub(crate) fn next_attempt(
     agent: statemachine::AgentId,
     now: Time,
 ) -> Option<(Arc<Run>, Attempt)> {
-    let (run, _) = launchable(job, now).find(|(_, count)| *count > 0)?;
+    let run = head(job, now)?;
     let due = || run.retries.iter().take_while(|((at, _), _)| *at <= now).map(|(_, it)| it);
     let elsewhere = due().take(RETRIES_SEARCHED_MAX).find(|it| it.agent != agent);
-    let earlier = elsewhere.or_else(|| due().next().filter(|_| run.next_index >= run.count));
-    let (index, number, failures) = earlier.map_or((run.next_index, 0, 0), |it| {
-        let is_displaced = it.end.as_ref().is_some_and(|end| end.verdict == Verdict::Displaced);
-        (it.index, it.number + 1, it.failures + u32::from(!is_displaced))
-    });
-    // Chronos's ids end with the run's arguments instead, which need not be a valid file name.
-    let task = format!("ct:{}:{number}:{}:{}.{index}", run.due.0, job.name, run.number).into();
+    let earlier = elsewhere.or_else(|| due().next().filter(|_| run.fresh_count() == 0));
+    let (index, number, failures) = match earlier {
+        Some(it) => {
+            let is_displaced = it.end.as_ref().is_some_and(|end| end.verdict == Verdict::Displaced);
+            (it.index, it.number + 1, it.failures + u32::from(!is_displaced))
+        }
+        None => (run.fresh().next()?, 0, 0),
+    };
+    let task = run.task_id(&job.name, index, number);
     Some((
         run.clone(),
         Attempt {

@@ -1,34 +1,56 @@
 //! Decides when a run starts. One event both uses up a slot and creates its run, so no slot runs twice or vanishes.
 
+use std::sync::Arc;
+
 use statemachine::Time;
 
 use super::calendar::Calendar;
+use super::start::{RELEASED_RUNS_MAX, Target, fullness};
 use crate::event::Event;
-use crate::model::{Job, Missed, Overlap, RunCause, RunOutcome, Skip, Trigger};
+use crate::host::View;
+use crate::model::{
+    Job, JobName, Missed, Overlap, Round, Run, RunCause, RunOutcome, Skip, Trigger,
+};
 
-/// The maximum number of active runs of one job. Further slots are skipped.
-pub const ACTIVE_RUNS_MAX: usize = 100;
 /// The maximum count of one skip. Counting more slots would stall the leader after a long outage.
 pub const COUNTED_SLOTS_MAX: u32 = 100;
 
 /// Returns the events for the next slot that is due, or for parents that have all succeeded.
-pub(super) fn fire(job: &Job, now: Time) -> Vec<Event> {
+pub(super) fn fire(job: &Job, view: View<'_>) -> Vec<Event> {
+    let now = view.now;
     match (&job.spec.trigger, job.next) {
         _ if job.is_removed || job.spec.is_suspended => Vec::new(),
         (Trigger::Schedule(schedule), Some(slot)) if slot <= now => match Calendar::new(schedule) {
-            Ok(calendar) => handle_slot(job, &calendar, slot, now),
+            Ok(calendar) => handle_slot(job, &calendar, slot, view),
             // A later release no longer knows the time zone.
             Err(_) => {
                 vec![skipped(job, Skip { first: slot, count: 1, is_overlap: false, at: now }, None)]
             }
         },
-        // The parents' successes are kept while an earlier run is in the way.
-        (Trigger::After(parents), _)
-            if parents.iter().all(|it| job.satisfied.contains(it)) && !is_busy(job) =>
-        {
-            start(job, RunCause::Parents, now, None)
-        }
+        (Trigger::After(parents), _) => handle_round(job, parents, view),
         _ => Vec::new(),
+    }
+}
+
+/// Starts the oldest round that is ready. If the job skips overlaps, only its latest round waits for an earlier run,
+/// except that a round with parameters always runs: no other stands for it.
+fn handle_round(job: &Job, parents: &[JobName], view: View<'_>) -> Vec<Event> {
+    let run = |round| start(job, view, (RunCause::Parents, view.now), round, None);
+    let Some(round) = job.rounds.ready.front() else {
+        // Successes from before feature level 5 have no round.
+        let is_due =
+            job.rounds.arrived.is_empty() && parents.iter().all(|it| job.satisfied.contains(it));
+        let round = Round { due: view.now, ..Round::default() };
+        return if is_due && !is_busy(job) { run(round) } else { Vec::new() };
+    };
+    let waits = job.spec.overlap == Overlap::Skip && round.parameters.is_empty() && is_busy(job);
+    if waits && job.rounds.ready.len() > 1 || fullness(job, view).is_some() {
+        let skip = Skip { first: round.due, count: 1, is_overlap: true, at: view.now };
+        vec![skipped(job, skip, None)]
+    } else if waits {
+        Vec::new()
+    } else {
+        run(Round::clone(round))
     }
 }
 
@@ -45,11 +67,17 @@ pub(super) fn skip_until(job: &Job, restored_at: Time, now: Time) -> Option<Even
     Some(skipped(job, skip, calendar.after(restored_at)))
 }
 
+/// Returns whether a slot is skipped. A schedule that outpaces its runs queues fewer of them than users may.
 fn is_busy(job: &Job) -> bool {
-    job.active.len() >= if job.spec.overlap == Overlap::Skip { 1 } else { ACTIVE_RUNS_MAX }
+    let limit = match job.spec.policy.concurrent_runs {
+        _ if job.spec.overlap == Overlap::Skip => job.spec.concurrency(),
+        limit => RELEASED_RUNS_MAX + limit.unwrap_or(0) as usize,
+    };
+    job.active.len() >= limit
 }
 
-fn handle_slot(job: &Job, calendar: &Calendar, slot: Time, now: Time) -> Vec<Event> {
+fn handle_slot(job: &Job, calendar: &Calendar, slot: Time, view: View<'_>) -> Vec<Event> {
+    let now = view.now;
     let skip_to = |next: Option<Time>, is_overlap| {
         let slots =
             calendar.starting_at(Some(slot)).take_while(|it| next.is_none_or(|next| *it < next));
@@ -68,23 +96,40 @@ fn handle_slot(job: &Job, calendar: &Calendar, slot: Time, now: Time) -> Vec<Eve
         return skip_to(calendar.after(now), true);
     }
     let handled = if crate::planted("SlotDropped") { calendar.after(slot) } else { None };
-    start(job, RunCause::Schedule, slot, calendar.after(handled.unwrap_or(slot)))
+    let (round, next) = (Target::of(job).new_round(slot), calendar.after(handled.unwrap_or(slot)));
+    start(job, view, (RunCause::Schedule, slot), round, next)
 }
 
 fn skipped(job: &Job, skip: Skip, next: Option<Time>) -> Event {
     Event::SlotsSkipped { job: job.name.clone(), skip, next }
 }
 
-fn start(job: &Job, cause: RunCause, due: Time, next: Option<Time>) -> Vec<Event> {
-    let replaced =
-        stop_runs(job, RunOutcome::Replaced).filter(|_| job.spec.overlap == Overlap::Replace);
-    let (name, run) = (job.name.clone(), job.totals.runs + 1);
-    replaced
-        .chain([Event::RunCreated { job: name, run, cause, due, arguments: None, next }])
-        .collect()
+fn start(
+    job: &Job,
+    view: View<'_>,
+    (cause, due): (RunCause, Time),
+    round: Round,
+    next: Option<Time>,
+) -> Vec<Event> {
+    let (target, mut events) = (Target::of(job), Vec::new());
+    if job.spec.overlap == Overlap::Replace {
+        events.extend(stop_runs(job, RunOutcome::Replaced));
+    }
+    let input = view.has_workloads_level().then(|| Arc::new(target.input(round, None)));
+    let (job, run) = (job.name.clone(), target.next_run());
+    events.push(Event::RunCreated { job, run, cause, due, arguments: None, next, input });
+    events
 }
 
 pub(super) fn stop_runs(job: &Job, outcome: RunOutcome) -> impl Iterator<Item = Event> {
-    let runs = job.active.values().filter(|it| it.stopping.is_none());
-    runs.map(move |it| Event::RunStopped { job: job.name.clone(), run: it.number, outcome })
+    job.active.values().filter_map(move |it| stop_run(job, it, outcome))
+}
+
+/// Stops a run. A queued one ends at once, so that the started runs remain the first.
+pub(super) fn stop_run(job: &Job, run: &Run, outcome: RunOutcome) -> Option<Event> {
+    let (job, number) = (job.name.clone(), run.number);
+    if run.is_queued() {
+        return Some(Event::RunEnded { job, run: number, outcome });
+    }
+    run.stopping.is_none().then_some(Event::RunStopped { job, run: number, outcome })
 }

@@ -7,7 +7,11 @@ use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, Principal, TaskId, TaskState, Time};
 
+use super::round::Rounds;
+use super::run::{ArchivedRun, Input, Revision, RunPolicy, Selection};
 use super::spec::Spec;
+use super::trail::Trail;
+use crate::template::is_default;
 
 /// The number of ended runs, and of skips, that a job retains.
 pub const HISTORY_MAX: usize = 20;
@@ -21,7 +25,7 @@ pub type JobName = Arc<str>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
     pub name: JobName,
-    /// Runs that are under way use the latest definition for their further attempts.
+    /// The definition of new runs. [`Self::spec_of`] returns that of an existing one.
     pub spec: Arc<JobSpec>,
     pub defined_at: Time,
     /// The principal that changed the definition last.
@@ -33,15 +37,26 @@ pub struct Job {
     pub next: Option<Time>,
     /// Every slot up to this time has run or was skipped.
     pub handled_until: Time,
-    /// The parents that have succeeded since its last run.
+    /// The parents that have succeeded since its last run. From feature level 5 on, `rounds` decides instead.
     pub satisfied: OrdSet<JobName>,
-    /// The runs that have not ended, by number.
+    /// The runs that have not ended, by number. There can be many; see [`Self::started`].
     pub active: OrdMap<u64, Arc<Run>>,
     /// The ended runs, oldest first.
     pub history: Vector<Arc<Run>>,
     /// Oldest first.
     pub skips: Vector<Skip>,
     pub totals: Totals,
+    /// The definitions of its retained runs, by the first run of each.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub revisions: OrdMap<u64, Revision>,
+    /// The runs that have left the history, by number.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub archive: OrdMap<u64, Arc<ArchivedRun>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rounds: Rounds,
+    /// The size of the parameters, arguments and definitions of the active runs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub active_bytes: u64,
 }
 
 /// The definition of a job.
@@ -72,6 +87,8 @@ pub struct JobSpec {
     /// The text that the schedule was parsed from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timetable: Option<Timetable>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub policy: RunPolicy,
 }
 
 /// A schedule as a definition states it.
@@ -90,7 +107,7 @@ pub struct Timetable {
 pub enum Trigger {
     Manual,
     Schedule(Schedule),
-    /// All of these jobs have succeeded since its last run.
+    /// All of these jobs have succeeded in one round.
     After(Vec<JobName>),
 }
 
@@ -193,6 +210,20 @@ pub struct Run {
     /// Whether it launches no more tasks, because they may have run in the history that a restore lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_interrupted: bool,
+    /// `None` for a run from before feature level 5, whose following fields stay empty.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub input: Option<Arc<Input>>,
+    /// The key of its definition in [`Job::revisions`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub revision: u64,
+    /// Its indexes, unless it has all of `count`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub selection: Option<Box<Selection>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub trail: Trail,
+    /// The latest attempts whose index was launched again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub superseded: Vector<Attempt>,
 }
 
 /// Why a run started.
@@ -256,13 +287,6 @@ impl JobSpec {
     /// Returns the jobs that it runs after.
     pub fn parents(&self) -> &[JobName] {
         if let Trigger::After(parents) = &self.trigger { parents } else { &[] }
-    }
-}
-
-impl Job {
-    /// Finds an active or retained run.
-    pub fn run(&self, number: u64) -> Option<&Arc<Run>> {
-        self.active.get(&number).or_else(|| self.history.iter().find(|it| it.number == number))
     }
 }
 

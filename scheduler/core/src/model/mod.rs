@@ -9,14 +9,19 @@ mod exits;
 mod fault;
 mod id;
 mod images;
+mod indexes;
 mod job;
+mod job_task;
 mod needs;
 mod receipt;
 mod retained;
+mod round;
+mod run;
 mod service;
 mod spec;
 mod state;
 mod takeover;
+mod trail;
 
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
 pub use eviction::{EVICTIONS_MAX, Eviction, PREEMPTED, Victim, Workload};
@@ -24,14 +29,18 @@ pub use exits::{Archived, Exits};
 pub use fault::Fault;
 pub use id::{PATH_BYTES_MAX, Path, PathError, Uuid, children_prefix};
 pub use images::Images;
+pub use indexes::Indexes;
 pub use job::{
     Attempt, AttemptEnd, HISTORY_MAX, Job, JobName, JobSpec, Missed, Overlap, RESULTS_MAX,
     Recurrence, RetryPolicy, Run, RunCause, RunOutcome, Schedule, Skip, Timetable, Totals, Trigger,
     Verdict,
 };
+pub use job_task::JobTask;
 pub use needs::{Amounts, Constraint, DiskType, Field, Needs, Operator, Port, Volume};
 pub use receipt::{RECEIPT_BYTES_MAX, RECEIPTS_MAX, Receipt, Receipts, Reply};
 pub use retained::{Mismatch, Retained};
+pub use round::{ARRIVALS_MAX, Parameters, Round, Rounds};
+pub use run::{ArchivedRun, Input, Revision, RunPolicy, Selection};
 pub use service::{
     Backoff, FailedUpdate, Failure, Health, Instance, InstanceTask, Service, Silence, StopCause,
     Stopping, VERSIONS_MAX, Version,
@@ -39,3 +48,4 @@ pub use service::{
 pub use spec::{BackoffPolicy, Kind, Scale, Spec, TaskPolicy, UnreachablePolicy, UpdatePolicy};
 pub use state::{FINISHED_DEPLOYMENTS_MAX, Group, Owner, Release, State};
 pub use takeover::{Feature, ImportedAgents, Mark, Takeover};
+pub use trail::Trail;

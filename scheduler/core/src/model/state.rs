@@ -16,6 +16,7 @@ use super::exits::Archived;
 use super::fault::Fault;
 use super::id::{Path, Uuid, children_prefix};
 use super::job::{Job, JobName, JobSpec};
+use super::job_task::JobTask;
 use super::receipt::Receipts;
 use super::retained::Retained;
 use super::service::{Instance, Service};
@@ -81,6 +82,12 @@ pub struct State {
     /// Pairs of a job and one that runs after it. Derived.
     #[serde(skip)]
     pub children: OrdSet<(JobName, JobName)>,
+    /// The archived runs of all jobs, by the time of their end. Derived.
+    #[serde(skip)]
+    pub archived_runs: OrdSet<(Time, JobName, u64)>,
+    /// Their total weight. Derived.
+    #[serde(skip)]
+    pub archived_run_bytes: usize,
     /// The owner of each task. Derived.
     #[serde(skip)]
     pub owners: OrdMap<TaskId, Owner>,
@@ -178,12 +185,32 @@ impl State {
         pairs.take_while(move |(it, _)| it == parent).map(|(_, child)| child)
     }
 
-    /// Returns the current definition of a workload's tasks.
+    /// Returns the definition of the tasks that a workload launches next.
     pub fn spec_of(&self, workload: &Workload) -> Option<&Arc<Spec>> {
         match workload {
             Workload::Service(id) => Some(&self.services.get(id)?.current.spec),
-            Workload::Job(name) => Some(&self.jobs.get(name)?.spec.task),
+            Workload::Job(name) => {
+                let job = self.jobs.get(name)?;
+                let next = job.active.values().find(|it| {
+                    it.has_work() && it.running.len() < job.spec_of(it).parallelism as usize
+                });
+                Some(&next.map_or(&job.spec, |it| job.spec_of(it)).task)
+            }
         }
+    }
+
+    /// Returns the definition of an active run.
+    pub fn spec_of_run(&self, job: &str, run: u64) -> Option<&Arc<JobSpec>> {
+        let job = self.jobs.get(job)?;
+        Some(job.spec_of(job.active.get(&run)?))
+    }
+
+    /// Finds the agent and the definition of a job's task, for as long as its run is retained.
+    pub fn find_attempt(&self, task: &str) -> Option<(AgentId, &Arc<JobSpec>)> {
+        let JobTask { job, run, index, attempt, .. } = JobTask::parse(task)?;
+        let job = self.jobs.get(job)?;
+        let run = job.run(run).filter(|it| *it.task_id(&job.name, index, attempt) == *task)?;
+        Some((run.agent_of(index, attempt)?, job.spec_of(&run)))
     }
 
     /// Returns the priority of other frameworks' tasks in a role, if it or an ancestor is preemptible.
@@ -268,6 +295,10 @@ impl State {
         for job in self.jobs.clone().values() {
             if !job.is_removed {
                 self.link_job(&job.name, &job.spec);
+            }
+            for (number, run) in &job.archive {
+                self.archived_runs.insert((run.ended_at, job.name.clone(), *number));
+                self.archived_run_bytes += run.weight as usize;
             }
             for run in job.active.values() {
                 let owner = |index: &u32| Owner::Attempt(job.name.clone(), run.number, *index);

@@ -89,8 +89,8 @@ impl<'a> Candidates<'a> {
         let is_own = Some(task.key.framework) == self.state.framework;
         match self.state.owners.get(&task.key.task).filter(|_| is_own) {
             Some(owner) if owner.workload() == *self.claimant => return None,
-            Some(Owner::Attempt(job, ..)) => {
-                priority = self.state.jobs.get(job)?.spec.task.priority;
+            Some(Owner::Attempt(job, run, _)) => {
+                priority = self.state.spec_of_run(job, *run)?.task.priority;
             }
             Some(Owner::Instance(..)) => {
                 let (service, instance) = self.state.instance_of(&task.key.task)?;

@@ -39,7 +39,8 @@ pub fn explain_wait(state: &State, view: View<'_>, demand: &Demand) -> Explanati
 /// Returns the lowest priority that a preemptible task can have.
 pub(crate) fn lowest_priority(state: &State) -> Option<i32> {
     let services = state.services.values().map(|it| &it.current.spec);
-    let specs = services.chain(state.jobs.values().map(|it| &it.spec.task));
+    let runs = state.jobs.values().flat_map(|job| job.started().map(|it| &job.spec_of(it).task));
+    let specs = services.chain(runs);
     let preemptible = specs.filter(|it| state.preemptible_priority(&it.needs.role).is_some());
     state.preemptible.values().copied().chain(preemptible.map(|it| it.priority)).min()
 }

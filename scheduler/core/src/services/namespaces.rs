@@ -30,6 +30,9 @@ pub(super) fn check(state: &State, command: &platform_state::Command) -> Result<
                 own.map(|(it, _)| ("the image", &**it))
             };
             let own = own.map(|it| (it.kind, it.name)).or_else(secret).or_else(image);
+            let own = own.or_else(|| {
+                state.platform.webhooks.in_namespace(name).next().map(|it| ("the webhook", &**it))
+            });
             own.map(|(kind, name)| format!("it contains {kind} '{name}'; remove that first"))
         }
         _ => None,

@@ -42,10 +42,10 @@ pub fn retained(state: &State) -> impl Iterator<Item = (Workload, Reference<'_>)
         pinned(&version.spec, Some(&version.images))
             .map(move |it| (Workload::Service(id.clone()), it))
     });
-    let of_jobs = state
-        .jobs
-        .values()
-        .flat_map(|job| named(&job.spec.task).map(move |it| (Workload::Job(job.name.clone()), it)));
+    let jobs = state.jobs.values().flat_map(|job| job.specs().map(move |it| (&job.name, it)));
+    let of_jobs = jobs.flat_map(|(name, spec)| {
+        named(&spec.task).map(move |it| (Workload::Job(name.clone()), it))
+    });
     of_services.chain(of_jobs)
 }
 

@@ -39,9 +39,9 @@ pub fn in_use(state: &State) -> impl Iterator<Item = (Workload, &Spec)> {
         versions.map(|it| (Workload::Service(service.id.clone()), &*it.spec))
     });
     let jobs = state.jobs.values().filter(|it| !it.is_removed);
-    services
-        .chain(jobs.map(|it| (Workload::Job(it.name.clone()), &*it.spec.task)))
-        .chain(restorable(state))
+    let jobs =
+        jobs.flat_map(|job| job.specs().map(|it| (Workload::Job(job.name.clone()), &*it.task)));
+    services.chain(jobs).chain(restorable(state))
 }
 
 /// Iterates over the definitions that the rollback of a running deployment restores, also of removed services.
@@ -73,7 +73,7 @@ pub fn launched_on<'a>(
 ) -> Option<(&'a Spec, &'a Container)> {
     state.task(cluster, task).filter(|it| it.agent == agent)?;
     let (spec, index) = match state.owners.get(task)? {
-        Owner::Attempt(job, ..) => (&state.jobs.get(job)?.spec.task, 0),
+        Owner::Attempt(job, run, _) => (&state.spec_of_run(job, *run)?.task, 0),
         Owner::Instance(..) => {
             // Only the agent's own report stands behind an adopted instance.
             let (service, instance) = state.instance_of(task).filter(|(_, it)| !it.is_adopted)?;
@@ -105,8 +105,8 @@ fn unused(
         stored.get(it).is_some_and(|it| now.since_ms(it.uploaded_at) >= UPLOAD_GRACE_MS)
     });
     let versions = state.services.values().flat_map(|it| it.versions.values()).map(|it| &*it.spec);
-    let jobs = state.jobs.values().map(|it| &*it.spec.task);
     let versions = versions.chain(state.archive.values().map(|it| &*it.version.spec));
+    let jobs = state.jobs.values().flat_map(|it| it.specs()).map(|it| &*it.task);
     for spec in jobs.chain(versions).chain(restorable(state).map(|(_, it)| it)) {
         if values.is_empty() && files.is_empty() {
             break;

@@ -18,8 +18,9 @@ use statemachine::{
 pub use self::wire::PlainWire;
 use crate::jobs;
 use crate::model::{
-    Amounts, BackoffPolicy, Instance, JobSpec, Kind, Missed, Needs, Overlap, Path, RetryPolicy,
-    Scale, Spec, TaskPolicy, Trigger, UnreachablePolicy, UpdatePolicy, Uuid,
+    Amounts, BackoffPolicy, Instance, JobSpec, Kind, Missed, Needs, Overlap, Parameters, Path,
+    RetryPolicy, RunPolicy, Scale, Spec, TaskPolicy, Trigger, UnreachablePolicy, UpdatePolicy,
+    Uuid,
 };
 use crate::services::{self, Change, Definition, Rejection, Reply};
 use crate::{Entry, EntryWriter, Event, Host, Options, Record, Scheduler, State, View};
@@ -219,7 +220,8 @@ impl Harness {
     /// Defines a job and starts a run.
     pub fn start_job(&mut self, name: &str, spec: JobSpec) {
         self.define_job(name, spec);
-        self.request_jobs(&jobs::Command::Start { job: name.into(), arguments: None });
+        let (job, parameters) = (name.into(), Parameters::new());
+        self.request_jobs(&jobs::Command::Start { job, arguments: None, parameters });
     }
 
     /// Returns the tasks of a job's active runs.
@@ -377,6 +379,7 @@ pub fn job_spec() -> JobSpec {
         lateness_ms: 60_000,
         is_soft_error: false,
         timetable: None,
+        policy: RunPolicy::default(),
         definition: Bytes::new(),
     }
 }

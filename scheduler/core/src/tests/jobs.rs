@@ -11,27 +11,27 @@ use crate::model::{Job, JobSpec, Missed, Overlap, RetryPolicy, RunOutcome, Trigg
 use crate::services::Rejection;
 use crate::testing::{Harness, job_spec};
 
-fn every(harness: &Harness, period: &str) -> JobSpec {
+pub(super) fn every(harness: &Harness, period: &str) -> JobSpec {
     let schedule = parse_interval(&format!("R//{period}"), None, harness.host.world.now);
     JobSpec { trigger: Trigger::Schedule(schedule.expect("valid")), ..job_spec() }
 }
 
-fn after(parents: &[&str]) -> JobSpec {
+pub(super) fn after(parents: &[&str]) -> JobSpec {
     JobSpec {
         trigger: Trigger::After(parents.iter().map(|it| (*it).into()).collect()),
         ..job_spec()
     }
 }
 
-fn job(harness: &Harness, name: &str) -> Arc<Job> {
+pub(super) fn job(harness: &Harness, name: &str) -> Arc<Job> {
     harness.state().jobs[name].clone()
 }
 
-fn outcomes(harness: &Harness, name: &str) -> Vec<RunOutcome> {
+pub(super) fn outcomes(harness: &Harness, name: &str) -> Vec<RunOutcome> {
     job(harness, name).history.iter().filter_map(|it| Some(it.outcome?.1)).collect()
 }
 
-fn end_all(harness: &mut Harness, name: &str, state: TaskState) {
+pub(super) fn end_all(harness: &mut Harness, name: &str, state: TaskState) {
     for task in harness.job_tasks(name) {
         harness.report(&task, state, None);
     }
@@ -158,7 +158,7 @@ fn an_array_limits_its_parallelism_and_repeats_only_failed_indexes() {
     let mut launched: Vec<TaskId> = Vec::new();
     while let Some(task) = harness.job_tasks("a").first().cloned() {
         assert!(harness.job_tasks("a").len() <= 3);
-        let fails = task.ends_with(":0:a:1.4");
+        let fails = task.ends_with("~0~a~1.4");
         harness.report(&task, if fails { TaskState::Failed } else { TaskState::Finished }, None);
         launched.push(task);
     }

@@ -20,9 +20,6 @@ use crate::model::{
 use crate::placement::{Demand, Site, exceeded_limit, is_eligible, volume_name};
 use crate::template::{GroupVolume, Template};
 
-/// The number of a job's active runs that are searched for running tasks. Runs start in order.
-const RUNS_SEARCHED_MAX: usize = 256;
-
 /// Returns the group whose volumes a template mounts.
 pub(crate) fn group_of(template: &Template) -> Option<Path> {
     template.group_volumes().next()?.group.parse().ok()
@@ -66,7 +63,16 @@ pub(crate) fn users<'a>(state: &'a State, group: &Path) -> Vec<(Workload, &'a Sp
         (Workload::Service(it.id.clone()), &*it.current.spec, count)
     });
     let jobs = jobs(state, group).filter(|it| !it.is_removed);
-    let all = services.chain(jobs.map(|it| (Workload::Job(it.name.clone()), &*it.spec.task, 1)));
+    // Active runs keep their definitions. Those that mount the same volumes count once.
+    let jobs = jobs.flat_map(|job| {
+        let mut seen = BTreeSet::<Vec<&String>>::new();
+        let specs = job.specs().map(|it| &*it.task);
+        let distinct = specs.filter(move |&it| {
+            seen.insert(it.template.group_volumes().map(|it| &it.name).collect())
+        });
+        distinct.map(|it| (Workload::Job(job.name.clone()), it, 1))
+    });
+    let all = services.chain(jobs);
     all.filter(|(_, spec, _)| group_of(&spec.template).as_ref() == Some(group)).collect()
 }
 
@@ -89,9 +95,8 @@ pub(crate) fn writers(state: &State, volume: &Retained) -> Vec<(Workload, bool)>
         there.any(|it| !it.is_stopped() && mounts(&service.version_of(it).spec, volume))
     });
     let jobs = jobs(state, &volume.service).filter(|job| {
-        let runs = job.active.values().take(RUNS_SEARCHED_MAX);
-        mounts(&job.spec.task, volume)
-            && runs.flat_map(|it| it.running.values()).any(|it| it.agent == agent)
+        let runs = job.started().filter(|it| mounts(&job.spec_of(it).task, volume));
+        runs.flat_map(|it| it.running.values()).any(|it| it.agent == agent)
     });
     let services = services.map(|it| (Workload::Service(it.id.clone()), it.is_removed));
     services.chain(jobs.map(|it| (Workload::Job(it.name.clone()), it.is_removed))).collect()

@@ -91,7 +91,7 @@ pub fn stray_tasks<'a>(state: &State, view: View<'a>) -> Vec<Stray<'a>> {
     let unowned = tasks.filter(|it| !state.owners.contains_key(&it.key.task));
     let stray = |task: &'a Task| {
         let id = &task.key.task;
-        let job = id.strip_prefix("ct:").and_then(|it| it.split(':').nth(2));
+        let job = crate::model::JobTask::parse(id).map(|it| it.job);
         let service = || instance_of_task(id).map(|it| Workload::Service(it.0));
         Stray { task, workload: job.map(|it| Workload::Job(it.into())).or_else(service) }
     };

@@ -46,7 +46,7 @@ use super::unsupported::reject_unsupported;
 use super::{Containerizer, ContainerizerCounters, nested};
 use crate::container::base_spec::specify;
 use crate::container::user::SwitchUser;
-use crate::container::{CheckContext, Container, LaunchError, secrets};
+use crate::container::{CheckContext, Container, LaunchError, login, secrets};
 use crate::fetcher::Fetcher;
 use crate::images::{ImageError, Images};
 use crate::isolators::Isolator;
@@ -416,6 +416,7 @@ impl Components {
         self.isolation.isolators.iter().for_each(|isolator| isolator.register(&container));
         self.make_sandbox(&container, user.as_ref())?;
         let mut spec = Spec { user, ..specify(&container).map_err(reject)? };
+        login::add_variables(&container, &mut spec);
         self.for_each_isolator(|isolator| isolator.prepare(&container, &mut spec))?;
         self.catch_up(&container);
         Ok((container, spec))

@@ -1,0 +1,127 @@
+//! Decides the commands about webhooks.
+
+use std::sync::Arc;
+
+use statemachine::Time;
+
+use super::events::Event;
+use super::model::{Kind, Notification, State, Subscription};
+use crate::Rejection;
+use crate::namespaces::prefix_of_job;
+
+/// The maximum number of webhooks in the cluster, and in one namespace.
+const WEBHOOKS_MAX: usize = 1000;
+const WEBHOOKS_PER_NAMESPACE_MAX: usize = 10;
+const NAME_BYTES_MAX: usize = 128;
+/// The maximum number of workloads that a webhook names, and the size of each name.
+const WORKLOADS_MAX: usize = 100;
+const WORKLOAD_BYTES_MAX: usize = 129;
+const CAUSE_CHARS_MAX: usize = 500;
+
+named! {
+    /// A request that changes the [`State`].
+    #[derive(Clone, Debug)]
+    pub enum Command {
+        /// Adds and removes hosts that webhooks may call.
+        ChangeWebhookHosts { allowed: Vec<String>, revoked: Vec<String> },
+        /// Creates or changes a webhook.
+        SetWebhook { webhook: Arc<str>, subscription: Subscription },
+        /// Removes a webhook with its queue.
+        RemoveWebhook { webhook: Arc<str> },
+        /// Queues a notification of the kind `test`.
+        TestWebhook { webhook: Arc<str> },
+        /// Records that the receiver has accepted notifications.
+        ConfirmDelivery { webhook: Arc<str>, numbers: Vec<u64> },
+        /// Records why a delivery failed.
+        FailDelivery { webhook: Arc<str>, cause: String },
+    }
+}
+
+pub(crate) fn decide(
+    state: &crate::State,
+    now: Time,
+    command: &Command,
+) -> Result<Vec<Event>, Rejection> {
+    let state = &state.webhooks;
+    let find = |name: &Arc<str>| {
+        state.webhooks.get(name).ok_or_else(|| Rejection::NotFound(format!("webhook '{name}'")))
+    };
+    let event = match command {
+        Command::ChangeWebhookHosts { allowed, revoked } => {
+            let hosts = state.hosts.changed(allowed, revoked).map_err(Rejection::Invalid)?;
+            (hosts != state.hosts).then_some(Event::WebhookHostsSet { hosts })
+        }
+        Command::SetWebhook { webhook, subscription } => {
+            check(state, webhook, subscription)?;
+            let is_changed = !find(webhook).is_ok_and(|it| it.subscription == *subscription);
+            let (webhook, subscription) = (webhook.clone(), subscription.clone());
+            is_changed.then_some(Event::WebhookSet { webhook, subscription })
+        }
+        Command::RemoveWebhook { webhook } => {
+            find(webhook)?;
+            Some(Event::WebhookRemoved { webhook: webhook.clone() })
+        }
+        Command::TestWebhook { webhook } => {
+            find(webhook)?;
+            let summary = format!("This is a test of the webhook {webhook}.").into();
+            let notification = Notification { kind: Kind::Test, summary, ..Default::default() };
+            Some(state.queue(now, vec![webhook.clone()], notification))
+        }
+        Command::ConfirmDelivery { webhook, numbers } => {
+            let pending = &find(webhook)?.pending;
+            let numbers: Vec<u64> =
+                numbers.iter().copied().filter(|it| pending.contains_key(it)).collect();
+            let webhook = webhook.clone();
+            (!numbers.is_empty()).then_some(Event::NotificationsDelivered { webhook, numbers })
+        }
+        Command::FailDelivery { webhook, cause } => {
+            let cause: Arc<str> = cause.chars().take(CAUSE_CHARS_MAX).collect::<String>().into();
+            let known = find(webhook)?;
+            let is_new = !known.pending.is_empty() && known.failure.as_ref() != Some(&cause);
+            is_new.then(|| Event::DeliveryFailed { webhook: webhook.clone(), cause })
+        }
+    };
+    Ok(Vec::from_iter(event))
+}
+
+impl State {
+    /// Returns the event that queues a notification, with the next number.
+    pub fn queue(&self, now: Time, webhooks: Vec<Arc<str>>, notification: Notification) -> Event {
+        let notification = Notification { number: self.latest + 1, at: now, ..notification };
+        Event::NotificationQueued { webhooks, notification: Arc::new(notification) }
+    }
+}
+
+fn check(state: &State, name: &str, subscription: &Subscription) -> Result<(), Rejection> {
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "_.-".contains(it);
+    if !name.starts_with(|it: char| it.is_ascii_alphanumeric())
+        || name.len() > NAME_BYTES_MAX
+        || !name.chars().all(is_allowed)
+    {
+        return Err(Rejection::Invalid(format!(
+            "the name of a webhook must be up to {NAME_BYTES_MAX} letters, digits and _.-, \
+             and start with a letter or digit"
+        )));
+    }
+    let is_invalid = |it: &Arc<str>| {
+        let start = it.strip_suffix('*').unwrap_or(it);
+        it.is_empty() || it.len() > WORKLOAD_BYTES_MAX || start.contains('*')
+    };
+    if subscription.workloads.len() > WORKLOADS_MAX || subscription.workloads.iter().any(is_invalid)
+    {
+        return Err(Rejection::Invalid(format!(
+            "a webhook can name at most {WORKLOADS_MAX} jobs and services, with a * only at the end"
+        )));
+    }
+    state.hosts.check_url(&subscription.url).map_err(Rejection::Invalid)?;
+    let in_namespace = prefix_of_job(name).map_or(0, |it| state.in_namespace(it).count());
+    let is_full =
+        state.webhooks.len() >= WEBHOOKS_MAX || in_namespace >= WEBHOOKS_PER_NAMESPACE_MAX;
+    if is_full && !state.webhooks.contains_key(name) {
+        return Err(Rejection::Conflict(format!(
+            "there can be at most {WEBHOOKS_MAX} webhooks, and {WEBHOOKS_PER_NAMESPACE_MAX} in a \
+             namespace; remove one"
+        )));
+    }
+    Ok(())
+}

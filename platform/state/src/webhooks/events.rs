@@ -1,0 +1,113 @@
+//! The events of webhooks, and how they change the state.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use statemachine::Time;
+
+use super::hosts::{Hosts, origin_of};
+use super::model::{Notification, PENDING_MAX, State, Subscription, Webhook};
+use crate::Facts;
+
+named! {
+    /// A committed change of the [`State`].
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum Event {
+        /// An administrator changed the hosts that webhooks may call.
+        WebhookHostsSet { hosts: Hosts },
+        /// A webhook was created or changed. It keeps its queue.
+        WebhookSet { webhook: Arc<str>, subscription: Subscription },
+        /// A webhook was removed with its queue.
+        WebhookRemoved { webhook: Arc<str> },
+        /// A notification waits for its delivery to these webhooks.
+        NotificationQueued { webhooks: Vec<Arc<str>>, notification: Arc<Notification> },
+        /// A webhook's receiver has accepted notifications.
+        NotificationsDelivered { webhook: Arc<str>, numbers: Vec<u64> },
+        /// A delivery failed for a new cause. It is retried.
+        DeliveryFailed { webhook: Arc<str>, cause: Arc<str> },
+    }
+}
+
+impl State {
+    pub(crate) fn apply(&mut self, _: Time, event: &Event) {
+        match event {
+            Event::WebhookHostsSet { hosts } => self.hosts = hosts.clone(),
+            Event::WebhookSet { webhook, subscription } => {
+                let new = || Webhook {
+                    subscription: Subscription::default(),
+                    pending: OrdMap::new(),
+                    delivered: 0,
+                    dropped: 0,
+                    failure: None,
+                };
+                let webhook = self.webhooks.entry(webhook.clone()).or_insert_with(|| new().into());
+                let webhook = Arc::make_mut(webhook);
+                (webhook.subscription, webhook.failure) = (subscription.clone(), None);
+            }
+            Event::WebhookRemoved { webhook } => drop(self.webhooks.remove(webhook)),
+            Event::NotificationQueued { webhooks, notification } => {
+                self.latest = notification.number;
+                for name in webhooks {
+                    self.change(name, |it| it.enqueue(notification));
+                }
+            }
+            Event::NotificationsDelivered { webhook, numbers } => self.change(webhook, |it| {
+                for number in numbers {
+                    it.delivered += u64::from(it.pending.remove(number).is_some());
+                }
+                if it.pending.is_empty() {
+                    it.failure = None;
+                }
+            }),
+            Event::DeliveryFailed { webhook, cause } => {
+                self.change(webhook, |it| it.failure = Some(cause.clone()));
+            }
+        }
+    }
+
+    fn change(&mut self, name: &str, change: impl FnOnce(&mut Webhook)) {
+        if let Some(webhook) = self.webhooks.get_mut(name) {
+            change(Arc::make_mut(webhook));
+        }
+    }
+}
+
+impl Webhook {
+    fn enqueue(&mut self, notification: &Arc<Notification>) {
+        self.pending.insert(notification.number, notification.clone());
+        if self.pending.len() > PENDING_MAX
+            && let Some(oldest) = self.pending.get_min().map(|(number, _)| *number)
+        {
+            self.pending.remove(&oldest);
+            self.dropped += 1;
+        }
+    }
+}
+
+impl Event {
+    /// The path of a URL is left out, because it is often the receiver's secret.
+    pub(crate) fn facts(&self) -> Facts {
+        match self {
+            Self::WebhookHostsSet { hosts } => {
+                vec![("hosts", hosts.iter().collect::<Vec<_>>().join(","))]
+            }
+            Self::WebhookSet { webhook, subscription } => {
+                vec![("webhook", webhook.to_string()), ("address", origin_of(&subscription.url))]
+            }
+            Self::WebhookRemoved { webhook } => vec![("webhook", webhook.to_string())],
+            Self::NotificationQueued { webhooks, notification } => vec![
+                ("webhooks", webhooks.join(",")),
+                ("notifications", notification.number.to_string()),
+                ("message", notification.summary.to_string()),
+            ],
+            Self::NotificationsDelivered { webhook, numbers } => {
+                let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
+                vec![("webhook", webhook.to_string()), ("notifications", numbers.join(","))]
+            }
+            Self::DeliveryFailed { webhook, cause } => {
+                vec![("webhook", webhook.to_string()), ("message", cause.to_string())]
+            }
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The stored webhooks and their queues.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use statemachine::Time;
+
+use super::hosts::Hosts;
+use crate::namespaces::{prefix_of, prefix_of_job};
+
+/// The number of undelivered notifications that a webhook retains. The oldest are dropped and counted.
+pub const PENDING_MAX: usize = 10_000;
+
+/// All webhooks, and the hosts that they may call.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct State {
+    pub hosts: Hosts,
+    pub webhooks: OrdMap<Arc<str>, Arc<Webhook>>,
+    /// The number of the latest notification.
+    pub latest: u64,
+}
+
+/// A URL with its queue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Webhook {
+    pub subscription: Subscription,
+    /// By number.
+    pub pending: OrdMap<u64, Arc<Notification>>,
+    pub delivered: u64,
+    pub dropped: u64,
+    /// Why the latest delivery failed, until the queue is empty.
+    pub failure: Option<Arc<str>>,
+}
+
+/// Where a webhook sends notifications, and which.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscription {
+    pub url: Arc<str>,
+    /// Empty for all kinds.
+    pub kinds: BTreeSet<Kind>,
+    /// Names of jobs and ids of services, each of which may end with `*`. Empty for all.
+    pub workloads: Vec<Arc<str>>,
+}
+
+/// What a notification reports.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Kind {
+    /// A run failed, or was cut short by a later run or by a restore.
+    RunFailed,
+    /// No master was leading when a slot was due.
+    RunMissed,
+    /// A slot or round did not run because of earlier runs.
+    RunSkipped,
+    DeploymentFailed,
+    /// A user requested it.
+    #[default]
+    Test,
+}
+
+/// One message to webhooks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Notification {
+    pub number: u64,
+    pub at: Time,
+    pub kind: Kind,
+    /// The name of a job, or the id of a service. Empty for a test.
+    pub workload: Arc<str>,
+    /// One sentence, without any text that a task has written.
+    pub summary: Arc<str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub run: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub due: Option<Time>,
+    /// The first failed indexes, such as `3,7-9`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed_indexes: Option<Arc<str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<Arc<str>>,
+    /// The cause that an agent or the scheduler reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<Arc<str>>,
+}
+
+impl Kind {
+    /// The kinds that a webhook can select.
+    pub const SELECTABLE: [Self; 4] =
+        [Self::RunFailed, Self::RunMissed, Self::RunSkipped, Self::DeploymentFailed];
+
+    /// Returns its name in requests and notifications.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::RunFailed => "run-failed",
+            Self::RunMissed => "run-missed",
+            Self::RunSkipped => "run-skipped",
+            Self::DeploymentFailed => "deployment-failed",
+            Self::Test => "test",
+        }
+    }
+}
+
+impl State {
+    /// Lists the webhooks that receive a notification. One named `NAMESPACE.NAME` receives only that namespace's.
+    pub fn recipients(&self, kind: Kind, workload: &str) -> Vec<Arc<str>> {
+        let namespace = match workload.strip_prefix('/') {
+            Some(path) => path.contains('/').then(|| prefix_of(path)),
+            None => prefix_of_job(workload),
+        };
+        let matches = |pattern: &Arc<str>| match pattern.strip_suffix('*') {
+            Some(start) => workload.starts_with(start),
+            None => **pattern == *workload,
+        };
+        let receives = |(name, webhook): &(&Arc<str>, &Arc<Webhook>)| {
+            let Subscription { kinds, workloads, .. } = &webhook.subscription;
+            prefix_of_job(name).is_none_or(|it| namespace == Some(it))
+                && (kinds.is_empty() || kinds.contains(&kind))
+                && (workloads.is_empty() || workloads.iter().any(matches))
+        };
+        self.webhooks.iter().filter(receives).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Iterates over the names of a namespace's webhooks.
+    pub fn in_namespace<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a Arc<str>> {
+        self.webhooks.keys().filter(move |it| prefix_of_job(it) == Some(namespace))
+    }
+}

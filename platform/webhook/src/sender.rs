@@ -1,0 +1,101 @@
+//! Posts a body. Every host is checked before the connection, which goes only to the addresses that were checked.
+
+use std::error::Error;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform_state::webhooks::Hosts;
+use reqwest::header::{CONTENT_TYPE, LOCATION};
+use reqwest::{Client, Response, redirect};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use url::Url;
+
+/// The time for one delivery, including name resolution and redirects.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const REDIRECTS_MAX: usize = 3;
+
+/// An HTTP client that trusts the public CAs and those of the host.
+#[derive(Debug)]
+pub struct Sender {
+    tls: ClientConfig,
+}
+
+impl Sender {
+    /// Loads the CAs, which reads files.
+    pub fn new() -> Result<Self, String> {
+        let mut roots = RootCertStore::empty();
+        roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        let builder =
+            ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
+        let builder = builder.with_safe_default_protocol_versions().map_err(|it| it.to_string())?;
+        Ok(Self { tls: builder.with_root_certificates(roots).with_no_client_auth() })
+    }
+
+    /// Posts JSON, and succeeds on a status of 2xx. The error has neither the URL's path nor the response's body.
+    pub async fn send(&self, hosts: &Hosts, url: &str, body: &str) -> Result<(), String> {
+        let sent = tokio::time::timeout(TIMEOUT, Box::pin(self.follow(hosts, url, body))).await;
+        sent.unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs())))
+    }
+
+    async fn follow(&self, hosts: &Hosts, url: &str, body: &str) -> Result<(), String> {
+        let mut url = hosts.check_url(url)?;
+        for _ in 0..=REDIRECTS_MAX {
+            let response = self.post(hosts, &url, body).await?;
+            let status = response.status();
+            // With 303, the receiver has accepted the request and points to a result.
+            if status.is_success() || status.as_u16() == 303 {
+                return Ok(());
+            }
+            let location = response.headers().get(LOCATION).filter(|_| status.is_redirection());
+            let next = location.and_then(|it| url.join(it.to_str().ok()?).ok());
+            let next = next.ok_or_else(|| format!("the receiver returned {status}"))?;
+            if url.scheme() == "https" && next.scheme() != "https" {
+                return Err("cannot follow a redirect: it leaves HTTPS".into());
+            }
+            url = hosts
+                .check_url(next.as_str())
+                .map_err(|it| format!("cannot follow a redirect: {it}"))?;
+        }
+        Err(format!("the receiver redirects more than {REDIRECTS_MAX} times"))
+    }
+
+    async fn post(&self, hosts: &Hosts, url: &Url, body: &str) -> Result<Response, String> {
+        let mut builder = Client::builder()
+            .tls_backend_preconfigured(self.tls.clone())
+            .no_proxy()
+            .redirect(redirect::Policy::none())
+            .user_agent(concat!("mesolith/", env!("CARGO_PKG_VERSION")));
+        if let Some((name, port)) = url.domain().zip(url.port_or_known_default()) {
+            builder = builder.resolve_to_addrs(name, &resolve(hosts, name, port).await?);
+        }
+        let client = builder.build().map_err(describe)?;
+        let request = client.post(url.clone()).header(CONTENT_TYPE, "application/json");
+        request.body(body.to_owned()).send().await.map_err(describe)
+    }
+}
+
+/// Returns the addresses of a name that may be called.
+async fn resolve(hosts: &Hosts, name: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+    let found = tokio::net::lookup_host((name, port)).await;
+    let found = found.map_err(|error| format!("cannot resolve {name}: {error}"))?;
+    let (admitted, rejected): (Vec<_>, Vec<_>) = found.partition(|it| hosts.admits(*it));
+    match rejected.iter().min() {
+        Some(address) if admitted.is_empty() => Err(format!(
+            "{name} resolves to the private address {}; an administrator can run `mesolith webhook allow {address}`",
+            address.ip()
+        )),
+        _ => Ok(admitted),
+    }
+}
+
+/// Returns the innermost cause, because the outer ones name the URL.
+fn describe(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let mut cause: &dyn Error = &error;
+    while let Some(inner) = cause.source() {
+        cause = inner;
+    }
+    format!("cannot send the request: {cause}")
+}

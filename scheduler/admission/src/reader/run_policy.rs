@@ -1,0 +1,55 @@
+//! Checks the parameters of a job, and the limits of its runs.
+
+use scheduler_core::jobs::PARAMETER_BYTES_MAX;
+use scheduler_core::model::RunPolicy;
+
+use crate::definition::JobDefinition;
+use crate::rules::Errors;
+
+const PARAMETERS_MAX: usize = 100;
+const NAME_BYTES_MAX: usize = 64;
+/// Half of a job's active runs, so that at least as many can wait.
+const CONCURRENT_RUNS_MAX: u32 = 10_000;
+
+pub(super) fn read(given: &JobDefinition, error: Errors<'_>) -> RunPolicy {
+    let JobDefinition { parameters, concurrent_runs, max_failures, no_retry_exit_codes, .. } =
+        given;
+    let sizes = parameters.iter().map(|(name, it)| name.len() + it.as_ref().map_or(0, String::len));
+    if parameters.len() > PARAMETERS_MAX || sizes.sum::<usize>() > PARAMETER_BYTES_MAX {
+        let cause =
+            format!("must be at most {PARAMETERS_MAX}, of {PARAMETER_BYTES_MAX} bytes in all");
+        error("parameters", &cause);
+        return RunPolicy::default();
+    }
+    for (name, default) in parameters {
+        let is_name = (1..=NAME_BYTES_MAX).contains(&name.len())
+            && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
+        let field = format!("parameters/{name}");
+        if !is_name {
+            error(
+                &field,
+                &format!("the name must be up to {NAME_BYTES_MAX} letters, digits and _"),
+            );
+        } else if default.is_none() && given.schedule.is_some() {
+            error(&field, "needs a default, because a schedule sets no parameters");
+        }
+    }
+    if concurrent_runs.is_some_and(|it| !(1..=CONCURRENT_RUNS_MAX).contains(&it)) {
+        error("concurrentRuns", &format!("must be an integer from 1 to {CONCURRENT_RUNS_MAX}"));
+    }
+    if *max_failures == Some(0) {
+        error("maxFailures", "must be at least 1");
+    }
+    if no_retry_exit_codes.contains(&0) {
+        error("noRetryExitCodes", "must be from 1 to 255");
+    }
+    let parameters = parameters.iter();
+    RunPolicy {
+        parameters: parameters
+            .map(|(name, it)| (name.as_str().into(), it.as_deref().map(Into::into)))
+            .collect(),
+        concurrent_runs: *concurrent_runs,
+        max_failures: *max_failures,
+        fatal_exit_codes: no_retry_exit_codes.clone(),
+    }
+}

@@ -1,0 +1,46 @@
+//! Webhooks, and the hosts that they may call.
+
+/// Where a webhook sends notifications, and which.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetWebhook {
+    pub url: String,
+    /// Among `run-failed`, `run-missed`, `run-skipped` and `deployment-failed`; all by default.
+    #[serde(default)]
+    pub kinds: Vec<String>,
+    /// Names of jobs and ids of services, each of which may end with `*`; all by default.
+    #[serde(default)]
+    pub workloads: Vec<String>,
+}
+
+/// Names, `*.DOMAIN`, addresses and networks. All but networks may have a port.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ChangeWebhookHosts {
+    pub allow: Vec<String>,
+    pub revoke: Vec<String>,
+}
+
+body! {
+    pub struct Webhooks {
+        pub webhooks: Vec<Webhook>,
+        /// The hosts that webhooks may call. Only administrators see them.
+        pub hosts: Option<Vec<String>>,
+    }
+
+    pub struct Webhook {
+        pub name: String,
+        /// The URL without its path and credentials, which may be secret.
+        pub origin: String,
+        pub kinds: Vec<String>,
+        pub workloads: Vec<String>,
+        /// The number of notifications that are not delivered yet.
+        pub pending: usize,
+        pub pending_since: Option<String>,
+        pub delivered: u64,
+        /// The number of notifications that a full queue has dropped.
+        pub dropped: u64,
+        /// Why the latest delivery failed.
+        pub failure: Option<String>,
+    }
+}

@@ -1,0 +1,88 @@
+//! Decides which events cause a notification, and what it reports.
+
+use std::sync::Arc;
+
+use platform_state::webhooks::{Kind, Notification};
+use statemachine::Time;
+
+use crate::event::Event;
+use crate::model::{Job, Outcome, Run, RunCause, RunOutcome, Skip, State, Verdict};
+
+/// The number of ranges of failed indexes that a notification lists.
+const RANGES_MAX: usize = 50;
+const MESSAGE_CHARS_MAX: usize = 1000;
+
+/// Returns the event that queues the notification of `event`, which is about to be applied to `state`. Both commit in
+/// one entry, so no failover can separate them.
+pub(crate) fn notice(state: &State, now: Time, event: &Event) -> Option<Event> {
+    let webhooks = &state.platform.webhooks;
+    if webhooks.webhooks.is_empty() || crate::planted("NotificationNotQueued") {
+        return None;
+    }
+    let notification = match event {
+        Event::RunEnded { job, run, outcome } => {
+            let job = state.jobs.get(job)?;
+            of_run(job, job.active.get(run)?, *outcome)?
+        }
+        Event::SlotsSkipped { job, skip, .. } => of_skip(job, skip),
+        Event::DeploymentEnded {
+            deployment,
+            outcome: Outcome::Failed { service, cause, rollback },
+        } => {
+            let then = if rollback.is_some() { ", and is rolled back" } else { "" };
+            Notification {
+                kind: Kind::DeploymentFailed,
+                workload: service.as_str().into(),
+                summary: format!("The deployment of service {service} failed{then}.").into(),
+                deployment: Some(deployment.to_string().into()),
+                message: Some(cause.chars().take(MESSAGE_CHARS_MAX).collect::<String>().into()),
+                ..Notification::default()
+            }
+        }
+        _ => return None,
+    };
+    let recipients = webhooks.recipients(notification.kind, &notification.workload);
+    (!recipients.is_empty())
+        .then(|| Event::Platform(webhooks.queue(now, recipients, notification).into()))
+}
+
+fn of_run(job: &Job, run: &Run, outcome: RunOutcome) -> Option<Notification> {
+    let what = match outcome {
+        RunOutcome::Failed if run.size() > 1 => {
+            format!("failed: {} of {} indexes failed", run.failed, run.size())
+        }
+        RunOutcome::Failed => "failed".into(),
+        // One slot can replace a whole queue.
+        RunOutcome::Replaced if run.started_at.is_none() && run.cause == RunCause::Manual => {
+            return None;
+        }
+        RunOutcome::Replaced => "was replaced by a later run before it had finished".into(),
+        RunOutcome::Cancelled if run.stopping.is_none() && run.is_interrupted => {
+            "was interrupted by a restore from a backup".into()
+        }
+        RunOutcome::Cancelled | RunOutcome::Succeeded => return None,
+    };
+    let mut ends = run.results.iter().filter_map(|it| it.end.as_ref());
+    let failed = Some(run.failed_indexes()).filter(|it| !it.is_empty());
+    Some(Notification {
+        kind: Kind::RunFailed,
+        workload: job.name.clone(),
+        summary: format!("Run {} of job {} {what}.", run.number, job.name).into(),
+        run: Some(run.number),
+        due: Some(run.due),
+        failed_indexes: failed.map(|it| it.abbreviate(RANGES_MAX).into()),
+        message: ends.find(|it| it.verdict == Verdict::Failed).map(|it| it.message.clone()),
+        ..Notification::default()
+    })
+}
+
+fn of_skip(job: &Arc<str>, skip: &Skip) -> Notification {
+    let runs = if skip.count == 1 { "a run".into() } else { format!("{} runs", skip.count) };
+    let (kind, summary) = if skip.is_overlap {
+        (Kind::RunSkipped, format!("Job {job} skipped {runs}, because earlier runs were active."))
+    } else {
+        (Kind::RunMissed, format!("Job {job} missed {runs}."))
+    };
+    let (workload, due) = (job.clone(), Some(skip.first));
+    Notification { kind, workload, summary: summary.into(), due, ..Notification::default() }
+}

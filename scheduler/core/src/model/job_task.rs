@@ -1,0 +1,41 @@
+//! The ids of the tasks of jobs.
+
+use statemachine::{TaskId, Time};
+
+/// Separates the parts of an id. It occurs in no name, and unlike Chronos's colon it does not split `PATH`.
+pub(super) const SEPARATOR: char = '~';
+/// The separator of Chronos, and of runs from before feature level 5.
+pub(super) const CHRONOS_SEPARATOR: char = ':';
+
+/// The parts of a task id, such as `ct~1800000000000~0~backup~7.0`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JobTask<'a> {
+    pub due: Time,
+    pub attempt: u32,
+    pub job: &'a str,
+    pub run: u64,
+    pub index: u32,
+}
+
+impl<'a> JobTask<'a> {
+    /// Parses an id with either separator.
+    pub fn parse(id: &'a str) -> Option<Self> {
+        let mut parts = id.split([SEPARATOR, CHRONOS_SEPARATOR]);
+        parts.next().filter(|it| *it == "ct")?;
+        let (due, attempt) = (Time(parts.next()?.parse().ok()?), parts.next()?.parse().ok()?);
+        let (job, (run, index)) = (parts.next()?, parts.next()?.split_once('.')?);
+        let task = Self { due, attempt, job, run: run.parse().ok()?, index: index.parse().ok()? };
+        parts.next().is_none().then_some(task)
+    }
+
+    /// Returns the id in Chronos's form.
+    pub fn chronos_id(self) -> TaskId {
+        self.id(CHRONOS_SEPARATOR)
+    }
+
+    /// Chronos's ids end with the run's arguments instead, which need not be a valid file name.
+    pub(super) fn id(self, s: char) -> TaskId {
+        let Self { due: Time(due), attempt, job, run, index } = self;
+        format!("ct{s}{due}{s}{attempt}{s}{job}{s}{run}.{index}").into()
+    }
+}

@@ -1,0 +1,70 @@
+//! Failures and skips are queued for webhooks in the entry that records them.
+
+use platform_state::webhooks::{Command, Subscription};
+use statemachine::TaskState;
+
+use super::AGENT;
+use super::jobs::{end_all, every};
+use crate::model::{JobSpec, Missed, Overlap, Scale};
+use crate::testing::{Harness, job_spec, spec};
+use crate::{jobs, services};
+
+fn with_webhook() -> Harness {
+    let mut harness = Harness::new(&[AGENT]);
+    let subscription = Subscription { url: "https://a.test".into(), ..Subscription::default() };
+    for command in [
+        Command::ChangeWebhookHosts { allowed: vec!["a.test".into()], revoked: Vec::new() },
+        Command::SetWebhook { webhook: "ops".into(), subscription },
+    ] {
+        harness.request(&services::Command::Platform(command.into())).expect("accepted");
+    }
+    harness
+}
+
+fn pending(harness: &Harness) -> Vec<String> {
+    let pending = harness.state().platform.webhooks.webhooks["ops"].pending.values();
+    pending.map(|it| format!("{}: {}", it.kind.as_str(), it.summary)).collect()
+}
+
+#[test]
+fn only_a_failed_run_is_reported() {
+    let mut harness = with_webhook();
+    for state in [TaskState::Finished, TaskState::Failed] {
+        harness.start_job("a", JobSpec { count: 2, parallelism: 2, ..job_spec() });
+        end_all(&mut harness, "a", state);
+    }
+    harness.start_job("a", job_spec());
+    harness.request_jobs(&jobs::Command::Stop("a".into()));
+    harness.run(2, |_| ());
+    harness.restart_scheduler();
+    assert_eq!(pending(&harness), ["run-failed: Run 2 of job a failed: 2 of 2 indexes failed."]);
+}
+
+#[test]
+fn slots_that_do_not_run_to_their_end_are_reported() {
+    for (overlap, late_ms, expected) in [
+        (Overlap::Replace, 0, "run-failed: Run 1 of job a was replaced"),
+        (Overlap::Skip, 0, "run-skipped: Job a skipped a run"),
+        (Overlap::Allow, 120_000, "run-missed: Job a missed a run."),
+    ] {
+        let mut harness = with_webhook();
+        let spec = JobSpec { overlap, missed: Missed::Skip, ..every(&harness, "PT1H") };
+        harness.define_job("a", spec);
+        harness.pass_ms(3_600_000 + late_ms);
+        harness.run(2, |_| ());
+        assert!(
+            matches!(&pending(&harness)[..], [it] if it.starts_with(expected)),
+            "{:?}",
+            pending(&harness)
+        );
+    }
+}
+
+#[test]
+fn a_failed_deployment_is_reported() {
+    let (mut harness, mut stuck) = (with_webhook(), spec(0));
+    stuck.update.deadline_ms = Some(2000);
+    harness.deploy("web", stuck, Scale::Count(9));
+    harness.run(8, |_| ());
+    assert_eq!(pending(&harness), ["deployment-failed: The deployment of service /web failed."]);
+}

@@ -1,0 +1,111 @@
+//! A job with parents runs once for each round in which all of them have succeeded.
+
+use statemachine::EventNumber;
+use statemachine::TaskState::{Failed, Finished};
+use statemachine::cluster::{FeatureLevel, RaiseFeatureLevel};
+
+use super::AGENT;
+use super::jobs::{after, end_all, job};
+use super::runs::{repeat, start};
+use crate::Event;
+use crate::model::{JobSpec, Overlap, RunPolicy};
+use crate::testing::{Harness, job_spec};
+
+fn diamond(level: FeatureLevel) -> Harness {
+    let mut harness = Harness::at_level(level, &[AGENT]);
+    harness.define_job("root", job_spec());
+    for name in ["slow", "fast"] {
+        harness.define_job(name, JobSpec { overlap: Overlap::Queue, ..after(&["root"]) });
+    }
+    harness.define_job("merge", JobSpec { overlap: Overlap::Queue, ..after(&["slow", "fast"]) });
+    harness
+}
+
+fn succeed(harness: &mut Harness, name: &str, parameters: &[(&str, &str)]) {
+    harness.request_jobs(&start(name, parameters));
+    end_all(harness, name, Finished);
+}
+
+/// Describes the round of each run of a job.
+fn rounds(harness: &Harness, name: &str) -> Vec<String> {
+    let round = |event: &Event| match event {
+        Event::RunCreated { job, input: Some(it), .. } if **job == *name => {
+            let values = it.round.parameters.values().map(|it| format!(" {it}"));
+            Some(it.round.label() + &values.collect::<Vec<_>>().concat())
+        }
+        _ => None,
+    };
+    harness.host.events.iter().filter_map(round).collect()
+}
+
+#[test]
+fn a_failure_does_not_mix_rounds_and_its_repeat_completes_the_round() {
+    let mut harness = diamond(FeatureLevel::LATEST);
+    for (fast, before, then) in [(Failed, 0, 0), (Finished, 0, 1), (Finished, 1, 2)] {
+        succeed(&mut harness, "root", &[]);
+        end_all(&mut harness, "fast", fast);
+        harness.restart_scheduler();
+        assert_eq!(rounds(&harness, "merge").len(), before);
+        end_all(&mut harness, "slow", Finished);
+        assert_eq!(rounds(&harness, "merge").len(), then);
+    }
+    harness.request_jobs(&repeat("fast", 1));
+    end_all(&mut harness, "fast", Finished);
+    assert_eq!(rounds(&harness, "merge"), ["root:2", "root:3", "root:1"]);
+}
+
+#[test]
+fn a_manual_run_joins_the_latest_round_and_no_later_one() {
+    let mut harness = diamond(FeatureLevel::LATEST);
+    succeed(&mut harness, "fast", &[]);
+    succeed(&mut harness, "root", &[]);
+    end_all(&mut harness, "slow", Finished);
+    end_all(&mut harness, "fast", Failed);
+    assert_eq!(rounds(&harness, "merge"), [""; 0]);
+    succeed(&mut harness, "fast", &[]);
+    assert_eq!(rounds(&harness, "merge"), ["root:1"]);
+}
+
+#[test]
+fn the_latest_result_of_an_independent_parent_stands_for_all() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.define_job("a", job_spec());
+    harness.define_job("b", job_spec());
+    harness.define_job("c", JobSpec { overlap: Overlap::Allow, ..after(&["a", "b"]) });
+    for name in ["a", "a", "b", "b", "a"] {
+        succeed(&mut harness, name, &[]);
+    }
+    assert_eq!(rounds(&harness, "c"), ["a:2,b:1", "a:3,b:2"]);
+}
+
+#[test]
+fn a_busy_child_records_its_skips_but_skips_no_parameters() {
+    for (default, expected, skips) in
+        [(None, &["a:1", "a:4"][..], 2), (Some("x"), &["a:1 x", "a:2 x", "a:3 x", "a:4 x"][..], 0)]
+    {
+        let mut harness = Harness::new(&[AGENT]);
+        let parameters = default.map(|it| ("DAY".into(), Some(it.into()))).into_iter().collect();
+        let policy = RunPolicy { parameters, ..RunPolicy::default() };
+        harness.define_job("a", JobSpec { policy, ..job_spec() });
+        harness.define_job("b", after(&["a"]));
+        for _ in 0..4 {
+            succeed(&mut harness, "a", &[]);
+        }
+        end_all(&mut harness, "b", Finished);
+        assert_eq!(rounds(&harness, "b"), expected);
+        assert_eq!(job(&harness, "b").totals.overlaps, skips);
+    }
+}
+
+#[test]
+fn a_round_that_spans_the_upgrade_is_completed() {
+    let mut harness = diamond(FeatureLevel::SCHEDULER);
+    succeed(&mut harness, "root", &[]);
+    end_all(&mut harness, "slow", Finished);
+    harness.call(RaiseFeatureLevel { level: FeatureLevel::LATEST, term_start: EventNumber(0) });
+    end_all(&mut harness, "fast", Finished);
+    succeed(&mut harness, "root", &[]);
+    end_all(&mut harness, "fast", Finished);
+    end_all(&mut harness, "slow", Finished);
+    assert_eq!(rounds(&harness, "merge"), ["", "root:2"]);
+}
