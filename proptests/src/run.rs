@@ -8,7 +8,7 @@ use statemachine::task::Task;
 use statemachine::{AgentId, State};
 
 use crate::bug::Bug;
-use crate::client::{definition, job_owner};
+use crate::client::{administrator, definition, job_owner};
 use crate::plan::{Plan, Shape};
 use crate::trace::Trace;
 use crate::world::World;
@@ -163,6 +163,7 @@ fn unfinished_workload(world: &World) -> Option<String> {
         .map(|it| format!("agent {} is not registered", it.number))
         .or_else(|| world.deployer.unfinished(&world.env.oracle))
         .or_else(|| job_owner::unfinished(scheduler, cluster))
+        .or_else(|| administrator::undelivered(scheduler))
 }
 
 fn is_of_service(resource: &Resource) -> bool {

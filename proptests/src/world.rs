@@ -159,6 +159,7 @@ impl World {
         env.oracle.workloads.outages.sample(leader.is_some(), env.now);
         env.oracle.discover(settled_since, env.now);
         self.quorum_operator.tick(&mut self.quorum, env);
+        administrator::deliver(&self.quorum, env);
         if env.healed {
             let is_leaving = self.schedulers.iter().all(|it| it.leaving);
             crate::client::repeat_teardowns(&self.schedulers, leader_id, env);

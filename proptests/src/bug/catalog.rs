@@ -197,6 +197,12 @@ bugs! {
     RouteShared: "a route has one service";
     /// A repeated request with the same key is applied again.
     ReceiptForgotten: "one request starts one run";
+    /// A run executes the latest definition of its job.
+    RunFollowsDefinition: "a run executes the definition";
+    /// A job combines the results of its parents whatever their rounds.
+    RoundsMixed: "rounds never mix";
+    /// Failures and skips are not queued for webhooks.
+    NotificationNotQueued: "every notification is delivered";
     /// Waiting work evicts tasks regardless of their priority.
     HigherPriorityEvicted: "only lower priorities" | "evictions do not loop";
 }

@@ -12,6 +12,8 @@ const SETTLE_MS: u64 = 4_000;
 const SCHEDULED: u8 = 0;
 const ARRAY: u8 = 3;
 const URGENT: u8 = 4;
+const PUNCTUAL: u8 = 1;
+const PIPELINE: u8 = 7;
 
 type Steps = Vec<(u64, Action)>;
 
@@ -119,6 +121,15 @@ fn job_steps(bug: Bug) -> Option<Steps> {
                 wait(22_000),
             ]
         }
+        Bug::RunFollowsDefinition => {
+            vec![run(SETTLE_MS, ARRAY), run(600, ARRAY), run(600, ARRAY), wait(1_000)]
+        }
+        Bug::RoundsMixed => vec![run(SETTLE_MS, PIPELINE), run(2_000, PIPELINE), wait(2_000)],
+        Bug::NotificationNotQueued => vec![
+            run(SETTLE_MS, PUNCTUAL),
+            (1_000, Action::CrashMasters { down_ms: 8_000 }),
+            wait(12_000),
+        ],
         Bug::ReceiptForgotten => vec![run(1_000, SCHEDULED); 15],
         Bug::HigherPriorityEvicted => [run(SETTLE_MS, ARRAY), run(1_000, URGENT)].repeat(2),
         // The slow disk delays an acknowledgement until the partition.

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use statemachine::State;
 
-use super::Program;
+use super::{Program, administrator, pipeline};
 use crate::cluster::Quorum;
 use crate::environment::Environment;
 use crate::plan::{JobChange, Release};
@@ -19,7 +19,13 @@ pub const RETRY_DELAY_MS: u64 = 1_000;
 
 /// Sends one change to the leader.
 pub fn change(pick: u8, change: JobChange, quorum: &Quorum, env: &mut Environment) {
-    let job = definition(pick);
+    if change == JobChange::Run {
+        administrator::set_webhook(quorum, env);
+        if pick % pipeline::PICKS == pipeline::PICK {
+            return pipeline::run(quorum, env);
+        }
+    }
+    let job = definition(pick, env.now);
     let name = job["name"].as_str().unwrap_or_default().to_owned();
     let route = format!("/mesolith/jobs/{name}");
     let post =
@@ -66,8 +72,8 @@ pub fn unfinished(scheduler: &scheduler_core::State, cluster: &State) -> Option<
         .or(claim)
 }
 
-fn definition(pick: u8) -> Value {
-    let mut job = match pick % 6 {
+fn definition(pick: u8, now: u64) -> Value {
+    let job = match pick % 6 {
         0 => {
             json!({"name": "every", "schedule": "R//PT5S", "mesolith": {"missed": "all", "overlap": "allow"}})
         }
@@ -77,9 +83,14 @@ fn definition(pick: u8) -> Value {
         4 => json!({"name": "urgent", "cpus": 1, "mesolith": {"count": 3, "priority": 5}}),
         _ => json!({"name": "picky", "retries": 8, "mesolith": {"count": 2}}),
     };
+    complete(job, now)
+}
+
+/// Adds the command, which differs with the time, and the settings that all jobs share.
+pub(super) fn complete(mut job: Value, now: u64) -> Value {
     let workload = job["name"].as_str().unwrap_or_default().to_owned();
     let release = if workload == "picky" { Release::FailsOn(0) } else { Release::Good };
-    let command = Program { workload, written_at: 0, release, request: None }.to_string();
+    let command = Program { workload, written_at: now, release, request: None }.to_string();
     (job["command"], job["mem"], job["disk"]) = (command.into(), 16.into(), 0.into());
     let extensions = &mut job["mesolith"];
     (extensions["role"], extensions["retryDelaySeconds"], extensions["unreachableSeconds"]) =

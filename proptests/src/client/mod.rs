@@ -8,6 +8,7 @@ pub mod definition;
 mod deployer;
 pub mod job_owner;
 mod operator;
+mod pipeline;
 mod program;
 mod quorum_operator;
 pub mod remedies;

@@ -13,6 +13,7 @@ mod forward;
 mod jobs;
 pub mod launches;
 mod limits;
+mod lineage;
 mod operator_settings;
 pub mod platform;
 pub mod reads;

@@ -8,6 +8,7 @@ use scheduler_core::{Event, State};
 use statemachine::{TaskState, Time};
 
 use super::evictions::Evictions;
+use super::lineage::Lineage;
 use super::{Violation, require};
 
 /// The scheduler's committed states.
@@ -17,6 +18,7 @@ pub struct Services {
     /// The state after each entry that changed it.
     history: BTreeMap<u64, State>,
     evictions: Evictions,
+    lineage: Lineage,
 }
 
 /// The cluster's states before and after an entry.
@@ -26,6 +28,11 @@ impl Services {
     /// Returns the newest committed state.
     pub fn state(&self) -> &State {
         &self.state
+    }
+
+    /// Records that the webhook's receiver has accepted a notification.
+    pub fn notified(&mut self, at: Time, number: u64) {
+        self.lineage.received.insert((at, number));
     }
 
     /// Checks a replica's state after an entry.
@@ -58,6 +65,7 @@ impl Services {
             _ => super::jobs::event(&self.state, clusters[1], at, event),
         };
         let finding = finding.and(self.evictions.event(&self.state, event));
+        let finding = finding.and(self.lineage.event(&self.state, clusters[1], event));
         scheduler_core::apply(&mut self.state, at, event);
         self.history.insert(index, self.state.clone());
         finding

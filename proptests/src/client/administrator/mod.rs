@@ -6,12 +6,14 @@
 mod identities;
 mod images;
 mod resources;
+mod webhooks;
 
 use platform_state::Sealed;
 use scheduler_api::Api;
 use scheduler_core::services::Command;
 use serde_json::json;
 
+pub use self::webhooks::{deliver, set_webhook, undelivered};
 use super::definition::{ROLE, SECRET};
 use crate::cluster::Quorum;
 use crate::environment::Environment;
