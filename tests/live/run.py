@@ -12,6 +12,7 @@ from scenarios import (
     access,
     agent_health,
     availability,
+    batch_queue,
     clocks,
     commands,
     compose,
@@ -176,6 +177,7 @@ SCENARIOS = {
     "job-runs": job_runs.run,
     "webhooks": webhooks.run,
     "preemption": jobs.run_preemption,
+    "queue": batch_queue.run,
     "sessions": sessions.run,
     "drain": drain.run,
     "past": past.run,
@@ -211,6 +213,7 @@ SCENARIOS = {
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
 ON_REQUEST |= {"other-builders": compose_build.run_others}
+ON_REQUEST |= {"mpi": batch_queue.run_mpi}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec}

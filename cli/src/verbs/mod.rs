@@ -37,6 +37,7 @@ mod node;
 mod outcome;
 mod people;
 mod preemption;
+mod queue;
 mod quorum;
 mod reference;
 mod replay;
@@ -122,6 +123,7 @@ pub(crate) enum Verb {
     Secret(secret::Secret),
     Image(image::Image),
     Ingress(ingress::Ingress),
+    Queue(queue::Queue),
     Preemption(preemption::Preemption),
     Webhook(webhook::Webhook),
     Namespace(namespace::Namespace),
@@ -250,6 +252,7 @@ impl Verb {
             Self::Network(verb) => verb.run(),
             Self::Secret(verb) => verb.run(),
             Self::Image(verb) => verb.run(),
+            Self::Queue(verb) => verb.run(),
             Self::Preemption(verb) => verb.run(),
             Self::Webhook(verb) => verb.run(),
             Self::Ingress(verb) => verb.run(),

@@ -1,5 +1,6 @@
 //! The keys and values of the feed that describe the network, and the reports of agents.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::Ipv4Addr;
 
@@ -97,6 +98,9 @@ pub struct Workload {
     /// Its containers that have an address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub instances: Vec<Instance>,
+    /// The addresses of its gangs' tasks, by the names that only its own containers resolve.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub peers: BTreeMap<String, Ipv4Addr>,
 }
 
 /// One container, or one pod.

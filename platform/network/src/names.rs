@@ -84,6 +84,9 @@ fn by_full_name<'a>(directory: &'a Directory, name: &str) -> Option<&'a Workload
 
 /// Resolves a lowercase name for the container of `client` that has the address `own`.
 pub fn resolve(directory: &Directory, client: &Workload, own: Ipv4Addr, name: &str) -> Lookup {
+    if let Some(peer) = client.peers.get(relative_to(name, SEARCH_DOMAIN).unwrap_or(name)) {
+        return Lookup::Found(vec![*peer]);
+    }
     let Some((service, selection)) =
         find(directory, client, name, &|it| policy::check(client, it).is_ok())
     else {

@@ -205,6 +205,15 @@ bugs! {
     NotificationNotQueued: "every notification is delivered";
     /// Waiting work evicts tasks regardless of their priority.
     HigherPriorityEvicted: "only lower priorities" | "evictions do not loop";
+    // the built-in scheduler: the queue
+    /// No capacity is held for work that does not fit.
+    CapacityNotHeld: "no satisfiable work starves";
+    /// Any task with a time limit may use held capacity.
+    BackfillIgnoresLimit: "backfill delays nothing";
+    /// The tasks of a gang are launched one by one, as they fit.
+    GangLaunchedInPart: "no gang runs in part";
+    /// The other tasks of a gang continue after one has failed.
+    GangOutlivesFailure: "no gang runs in part";
 }
 
 impl std::str::FromStr for Bug {

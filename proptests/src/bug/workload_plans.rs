@@ -1,6 +1,7 @@
 //! The plan in which each planted bug of the built-in scheduler is searched for.
 
 use super::Bug;
+use crate::client::job_owner::QUEUE_PICKS;
 use crate::plan::{
     Action, Definition, JobChange, Kind, Plan, Release, ServiceChange, Shape, Step, Subject,
 };
@@ -14,6 +15,9 @@ const ARRAY: u8 = 3;
 const URGENT: u8 = 4;
 const PUNCTUAL: u8 = 1;
 const PIPELINE: u8 = 7;
+const LARGE: u8 = QUEUE_PICKS;
+const GANG: u8 = QUEUE_PICKS + 1;
+const LIMITED: u8 = QUEUE_PICKS + 2;
 
 type Steps = Vec<(u64, Action)>;
 
@@ -21,7 +25,13 @@ type Steps = Vec<(u64, Action)>;
 pub(super) fn plan(seed: u64, bug: Bug) -> Option<Plan> {
     let steps = service_steps(bug).or_else(|| data_steps(bug)).or_else(|| job_steps(bug))?;
     let steps = steps.into_iter().map(|(after_ms, action)| Step { after_ms, action }).collect();
-    let agents = if bug == Bug::HigherPriorityEvicted { 1 } else { SHAPE.agents };
+    let crowded = [
+        Bug::HigherPriorityEvicted,
+        Bug::CapacityNotHeld,
+        Bug::BackfillIgnoresLimit,
+        Bug::GangLaunchedInPart,
+    ];
+    let agents = if crowded.contains(&bug) { 1 } else { SHAPE.agents };
     Some(Plan { seed, shape: Shape { agents, ..SHAPE }, steps })
 }
 
@@ -132,6 +142,10 @@ fn job_steps(bug: Bug) -> Option<Steps> {
         ],
         Bug::ReceiptForgotten => vec![run(1_000, SCHEDULED); 15],
         Bug::HigherPriorityEvicted => [run(SETTLE_MS, ARRAY), run(1_000, URGENT)].repeat(2),
+        Bug::CapacityNotHeld => vec![run(SETTLE_MS, ARRAY), run(500, LARGE), wait(20_000)],
+        Bug::BackfillIgnoresLimit => vec![run(SETTLE_MS, LIMITED), run(500, LARGE), wait(10_000)],
+        Bug::GangLaunchedInPart => vec![run(SETTLE_MS, ARRAY), run(500, GANG), wait(10_000)],
+        Bug::GangOutlivesFailure => vec![run(SETTLE_MS, GANG); 6],
         // The slow disk delays an acknowledgement until the partition.
         Bug::UntrackedUpdateIgnored => vec![
             (0, Action::SlowFsync { pick: 0, sync_ms: 250 }),

@@ -6,12 +6,17 @@ use statemachine::State;
 use super::{Program, administrator, pipeline};
 use crate::cluster::Quorum;
 use crate::environment::Environment;
+use crate::invariants::queue::is_satisfiable;
 use crate::plan::{JobChange, Release};
 use crate::sim_event::SimEvent;
 use crate::sim_event::UserRequest;
 
 /// The roles whose tasks are evicted: that of the jobs, and one of the simulated frameworks'.
 const PREEMPTIBLE: [&str; 2] = ["jobs", "eng"];
+/// The first of the picks that select a large job, a gang, and arrays with a long and a short time limit.
+pub const QUEUE_PICKS: u8 = 140;
+/// The name of the gang.
+pub const GANG: &str = "gang";
 /// How far the next slot may be behind the journal's time.
 const LATE_MS: u64 = 2_000;
 /// The delay before a failed task is retried.
@@ -64,8 +69,11 @@ pub fn unfinished(scheduler: &scheduler_core::State, cluster: &State) -> Option<
         let is_manual = |it: &std::sync::Arc<scheduler_core::model::Run>| {
             it.cause == scheduler_core::model::RunCause::Manual
         };
+        // Services and reservations can leave no agent for the large ones.
+        let may_fit =
+            !["large", GANG].contains(&&*job.name) || is_satisfiable(scheduler, cluster, &job.spec);
         job.next.is_some_and(|it| it.after_ms(LATE_MS) < cluster.cluster.now)
-            || has_agents && job.active.values().any(is_manual)
+            || has_agents && job.active.values().any(is_manual) && may_fit
     });
     let claim = scheduler.claims.values().next().map(|it| format!("{it:?} is not settled"));
     job.map(|it| format!("job {} is due at {:?} and has {:?}", it.name, it.next, it.active))
@@ -73,7 +81,7 @@ pub fn unfinished(scheduler: &scheduler_core::State, cluster: &State) -> Option<
 }
 
 fn definition(pick: u8, now: u64) -> Value {
-    let job = match pick % 6 {
+    let job = match if pick >= QUEUE_PICKS { 6 + pick % 4 } else { pick % 6 } {
         0 => {
             json!({"name": "every", "schedule": "R//PT5S", "mesolith": {"missed": "all", "overlap": "allow"}})
         }
@@ -81,7 +89,15 @@ fn definition(pick: u8, now: u64) -> Value {
         2 => json!({"name": "child", "parents": ["every"], "mesolith": {"overlap": "replace"}}),
         3 => json!({"name": "array", "cpus": 1, "mesolith": {"count": 20}}),
         4 => json!({"name": "urgent", "cpus": 1, "mesolith": {"count": 3, "priority": 5}}),
-        _ => json!({"name": "picky", "retries": 8, "mesolith": {"count": 2}}),
+        5 => json!({"name": "picky", "retries": 8, "mesolith": {"count": 2}}),
+        6 => json!({"name": "large", "cpus": 2.5, "mesolith": {"count": 2}}),
+        7 => json!({"name": GANG, "cpus": 1, "mesolith": {"count": 3, "gang": true}}),
+        8 => {
+            json!({"name": "limited", "cpus": 1, "maxCompletionTime": 10, "mesolith": {"count": 16}})
+        }
+        _ => {
+            json!({"name": "short", "cpus": 0.5, "maxCompletionTime": 1, "mesolith": {"count": 4}})
+        }
     };
     complete(job, now)
 }

@@ -16,6 +16,7 @@ mod limits;
 mod lineage;
 mod operator_settings;
 pub mod platform;
+pub mod queue;
 pub mod reads;
 mod removals;
 pub mod services;
@@ -241,6 +242,10 @@ impl Oracle {
             self.newest.push(event.name());
             let finding = self.services.event((entry.index, batch.at), event, [&initial, &after]);
             self.record(finding.and(workloads::secrets::set(self.services.state(), event)));
+        }
+        if !decoded.scheduler.is_empty() {
+            let finding = self.services.entry(&after);
+            self.record(finding);
         }
         if !decoded.scheduler.is_empty() && !self.services.state().platform.is_empty() {
             self.record(platform::consistent(self.services.state()));

@@ -9,6 +9,7 @@ use statemachine::{TaskState, Time};
 
 use super::evictions::Evictions;
 use super::lineage::Lineage;
+use super::queue::Queue;
 use super::{Violation, require};
 
 /// The scheduler's committed states.
@@ -19,6 +20,7 @@ pub struct Services {
     history: BTreeMap<u64, State>,
     evictions: Evictions,
     lineage: Lineage,
+    queue: Queue,
 }
 
 /// The cluster's states before and after an entry.
@@ -66,9 +68,15 @@ impl Services {
         };
         let finding = finding.and(self.evictions.event(&self.state, event));
         let finding = finding.and(self.lineage.event(&self.state, clusters[1], event));
+        let finding = finding.and(self.queue.event(&self.state, clusters, at, event));
         scheduler_core::apply(&mut self.state, at, event);
         self.history.insert(index, self.state.clone());
         finding
+    }
+
+    /// Checks the states after all events of an entry.
+    pub(super) fn entry(&mut self, cluster: &statemachine::State) -> Result<(), Violation> {
+        self.queue.entry(&self.state, cluster)
     }
 
     fn launched(&self, service: &Service, clusters: Clusters<'_>) -> Result<(), Violation> {

@@ -155,6 +155,17 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .maybe("priority", *priority),
         Event::TasksPreempted { eviction } => with_eviction(it, eviction, names),
         Event::ClaimReleased { agent } => it.text("agent_id", names.agent(*agent)),
+        Event::CapacityHeld { workload, hold } => it
+            .text("claimant", workload)
+            .list("agent_ids", hold.agents.keys().map(|it| names.agent(*it)))
+            .maybe("until", hold.start.map(moment::text)),
+        Event::CapacityReleased { workload } => it.text("claimant", workload),
+        Event::GangTaskEnded { run, index, task, end, .. } => it
+            .number("run", *run)
+            .number("array_index", *index)
+            .text("task_id", task)
+            .text("state", state(end.state))
+            .text("message", &end.message),
         Event::AgentHealthChanged { agent, fault } => it
             .text("agent_id", names.agent(*agent))
             .text("healthy", fault.is_none())

@@ -137,6 +137,9 @@ pub struct JobDefinition {
     /// A run stops once this many indexes have failed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub max_failures: Option<u32>,
+    /// Starts all tasks of a run together, and repeats all if one fails.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub gang: bool,
     /// A task that exits with one of these is not retried.
     #[serde(default, skip_serializing_if = "is_default")]
     pub no_retry_exit_codes: BTreeSet<u8>,

@@ -98,6 +98,7 @@ impl JobDefinition {
                 .map(|(name, it)| (name.to_string(), it.as_deref().map(Into::into)))
                 .collect(),
             concurrent_runs: spec.policy.concurrent_runs,
+            gang: spec.policy.is_gang,
             max_failures: spec.policy.max_failures,
             no_retry_exit_codes: spec.policy.fatal_exit_codes.clone(),
         }

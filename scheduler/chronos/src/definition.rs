@@ -31,6 +31,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("schedule/expression", "schedule"),
     ("count", "mesolith/count"),
     ("parallelism", "mesolith/parallelism"),
+    ("gang", "mesolith/gang"),
     ("parameters", "mesolith/parameters"),
 ];
 
@@ -206,6 +207,7 @@ fn definition(job: &Value, error: &mut dyn FnMut(&str, String)) -> JobDefinition
         soft_error: job["softError"].flag(),
         parameters: parameters(extensions),
         concurrent_runs: count("concurrentRuns"),
+        gang: extensions["gang"].flag(),
         max_failures: count("maxFailures"),
         no_retry_exit_codes: codes.map(|it| it.number() as u8).collect(),
     }

@@ -16,6 +16,9 @@ use statemachine::{
 use crate::event::Event;
 use crate::model::{Attempt, Instance, Job, JobSpec, Path, Run, Spec, Uuid, Version};
 
+/// The cause of the records of [`Host::rescind`].
+pub const RESCIND_CAUSE: &str = "PreemptOffers";
+
 /// The cluster at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
@@ -66,6 +69,9 @@ pub trait Host {
 
     /// Runs the allocator on some agents in this entry, unless an allocator module runs the cycles.
     fn allocate(&mut self, agents: Vec<AgentId>);
+
+    /// Rescinds offers of other frameworks in this entry. The scheduler observes the returned events itself.
+    fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<statemachine::Event>;
 
     /// Requests an allocation of all agents before the allocation interval ends.
     fn request_allocation(&mut self);
@@ -134,6 +140,8 @@ pub struct JobLaunch<'a> {
     pub run: &'a Run,
     pub attempt: &'a Attempt,
     pub resources: &'a Resources,
+    /// The agents of a gang's tasks, by rank. Empty for other runs.
+    pub peers: &'a [AgentId],
 }
 
 impl<'a> JobLaunch<'a> {

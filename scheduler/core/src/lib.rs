@@ -15,6 +15,7 @@
 //! - [`volumes`]: the data of stateful instances.
 //! - [`preemption`]: the choice of tasks to evict.
 //! - [`services`], [`jobs`]: commands, and the level-triggered plan for one service or job.
+//! - [`queue`]: the capacity that is held for waiting work, and its expected start.
 //! - [`drain`]: what a drain does to both.
 //! - [`ingress`]: what the proxies serve.
 //! - `engine`: the leader's [`Scheduler`], which tracks what changed and executes the plans.
@@ -32,6 +33,7 @@ mod mutation;
 pub mod pattern;
 pub mod placement;
 pub mod preemption;
+pub mod queue;
 pub mod services;
 pub mod template;
 #[cfg(any(test, feature = "testing"))]
@@ -43,7 +45,7 @@ pub mod volumes;
 pub use codec::{Entry, EntryWriter, Record};
 pub use engine::{HEALTH_CAUSE, Options, SESSION, Scheduler, Switch};
 pub use event::{Event, apply};
-pub use host::{Host, JobLaunch, Launch, View, Wire};
+pub use host::{Host, JobLaunch, Launch, RESCIND_CAUSE, View, Wire};
 pub use model::State;
 #[cfg(feature = "simulation")]
 pub use mutation::PLANTED;

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
+use scheduler_core::jobs::peer_name;
 use scheduler_core::model::JobTask;
 use scheduler_core::template::{Amount, Container, Network, Resources};
 use scheduler_core::{JobLaunch, Launch};
-use statemachine::Time;
+use statemachine::{AgentId, Time};
 
 use crate::container::Shared;
 
@@ -134,6 +135,29 @@ pub(crate) fn add_job(variables: &mut Variables, launch: &JobLaunch<'_>, contain
     let parameters = round.parameters.iter();
     variables
         .extend(parameters.map(|(name, it)| (format!("MESOLITH_PARAM_{name}"), it.to_string())));
+}
+
+/// Adds the addresses of a gang's tasks, by rank.
+pub(crate) fn add_peers(
+    variables: &mut Variables,
+    cluster: &statemachine::State,
+    launch: &JobLaunch<'_>,
+) {
+    let address = |(agent, rank): (&AgentId, u32)| {
+        if launch.spec().task.template.network.cluster().is_some() {
+            return peer_name(launch.run.number, rank);
+        }
+        let address = cluster.agents.get(agent).map(|it| &*it.description.address);
+        address
+            .and_then(protocol::address::split)
+            .map(|(host, _)| host.to_owned())
+            .unwrap_or_default()
+    };
+    let peers: Vec<String> = launch.peers.iter().zip(0..).map(address).collect();
+    if let Some(first) = peers.first() {
+        variables.insert("MESOLITH_GANG_LEADER".into(), first.clone());
+        variables.insert("MESOLITH_GANG_PEERS".into(), peers.join(","));
+    }
 }
 
 /// Formats an amount with at least one decimal place, as the JVM does.

@@ -96,6 +96,7 @@ pub fn attempt(
     let tasks = template.containers.iter().map(|container| {
         let mut generated = environment::common(hostname(cluster, attempt.agent), &attempt.task);
         environment::add_job(&mut generated, launch, container);
+        environment::add_peers(&mut generated, cluster, launch);
         let container = with_arguments(container, launch.run.arguments.as_deref());
         let name = format!("ChronosTask:{}", launch.job.name);
         v1::TaskInfo {

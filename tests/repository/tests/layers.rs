@@ -22,7 +22,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "scheduler/core",
         "mutation pattern template model event codec host placement volumes preemption services jobs \
-         drain ingress engine",
+         queue drain ingress engine",
     ),
     ("scheduler/chronos", "schema template definition describe views statistics api"),
     ("scheduler/marathon", "schema definition views api events"),

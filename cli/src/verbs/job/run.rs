@@ -24,6 +24,7 @@ use crate::verbs::definitions::{
 /// With --schedule, --after or --no-start, it prints the next run times and returns. Otherwise the job runs once, now: the command
 /// waits for it, and exits with 0 if it succeeds.
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct Define {
     /// Job name
     #[arg(value_name = "JOB")]
@@ -72,6 +73,11 @@ pub(super) struct Define {
     /// Do not retry a task that exits with this code; repeatable
     #[arg(long, value_name = "CODE", value_delimiter = ',')]
     no_retry_exit_code: Vec<u8>,
+
+    /// Start all tasks of a run together, and repeat all if one fails; they get their peers in
+    /// `MESOLITH_GANG_PEERS`
+    #[arg(long, conflicts_with = "parallelism")]
+    gang: bool,
 
     /// Stop a run once this many indexes have failed
     #[arg(long, value_name = "NUMBER")]
@@ -212,6 +218,7 @@ impl Define {
             missed: word(self.missed.as_deref())?,
             parameters: self.param.iter().map(|it| parameter(it)).collect(),
             concurrent_runs: self.concurrent_runs,
+            gang: self.gang,
             max_failures: self.max_failures,
             no_retry_exit_codes: self.no_retry_exit_code.iter().copied().collect(),
             ..JobDefinition::default()

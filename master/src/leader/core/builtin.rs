@@ -6,8 +6,11 @@ use std::fmt;
 use scheduler_core::services::{
     Command as ServiceCommand, Rejection as ServiceRejection, Reply as ServiceReply, STEP_CAUSE,
 };
-use scheduler_core::{Event as SchedulerEvent, Host, Record, SESSION, Scheduler, View};
+use scheduler_core::{
+    Event as SchedulerEvent, Host, RESCIND_CAUSE, Record, SESSION, Scheduler, View,
+};
 use statemachine::allocator::Allocate;
+use statemachine::offer::OffersRescinded;
 use statemachine::task::Update;
 use statemachine::{
     AgentId, Command, Directive, Effect, Event, FrameworkMessage, Rejection, Reply, Session, State,
@@ -228,6 +231,19 @@ impl<T> Host for IterationHost<'_, T> {
         if self.core.delegation.is_none() {
             self.core.decide(self.turn, &Allocate::of(agents).into(), Caller::default(), None);
         }
+    }
+
+    // `Command` is a released enum, so it cannot gain a variant for this.
+    fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<Event> {
+        let (event, mut effects) = (Event::from(OffersRescinded { offers }), Vec::new());
+        statemachine::apply(&mut self.core.state, self.turn.now, &event, &mut effects);
+        let (cause, events) = (RESCIND_CAUSE.to_owned(), vec![event.clone()]);
+        let record = statemachine::Record { cause, principal: None, origin: None, events };
+        if self.core.append(self.turn, record).is_err() {
+            return Vec::new();
+        }
+        self.turn.decided.push(Decided { ticket: None, outcome: Ok(Reply::Done), effects });
+        vec![event]
     }
 
     fn request_allocation(&mut self) {

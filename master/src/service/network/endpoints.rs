@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use network::model::{self, HostPort, Published, Workload};
 use protocol::v1::TaskStatus;
 use scheduler_core::State;
+use scheduler_core::jobs::peer_name;
 use scheduler_core::model::{Job, Run, Scale, Service};
 use scheduler_core::template::{ClusterNetwork, PublishedPort, Transport};
 use statemachine::{AgentId, TaskId, TaskKey};
@@ -86,9 +87,12 @@ impl States<'_> {
             Workload { namespace: namespace.map(ToString::to_string), ..workload(path, settings) };
         let mut is_incomplete = false;
         let runs = job.started().filter(|it| network(it).is_some());
-        for attempt in runs.flat_map(|it| it.running.values()) {
+        for (run, attempt) in runs.flat_map(|run| run.running.values().map(move |it| (run, it))) {
             let address = self.address(attempt.agent, &attempt.task);
             is_incomplete |= address.is_none();
+            if job.spec_of(run).policy.is_gang {
+                workload.peers.extend(address.map(|it| (peer_name(run.number, attempt.index), it)));
+            }
             let instance = |address| model::Instance { address, is_ready: false, index: None };
             workload.instances.extend(address.map(instance));
         }

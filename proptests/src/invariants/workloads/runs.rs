@@ -6,6 +6,7 @@ use scheduler_core::model::JobTask;
 use statemachine::{State, TaskState};
 
 use super::process::{End, Process};
+use crate::client::job_owner::GANG;
 use crate::invariants::{Violation, require};
 
 /// The runs that hosts have seen.
@@ -52,7 +53,8 @@ impl Runs {
         let framework = cluster.framework_by_wire_id(&process.start.framework);
         let mut completed = framework.into_iter().flat_map(|it| &it.completed);
         if completed.any(|it| *it.key.task == *process.task && it.state == TaskState::Finished) {
-            self.finished.insert(index);
+            // A rank that has finished runs again if a peer fails.
+            self.finished.extend((process.start.program.workload != GANG).then_some(index));
             return;
         }
         let host = process.start.host;

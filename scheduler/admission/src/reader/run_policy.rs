@@ -1,7 +1,8 @@
 //! Checks the parameters of a job, and the limits of its runs.
 
-use scheduler_core::jobs::PARAMETER_BYTES_MAX;
+use scheduler_core::jobs::{GANG_BYTES_MAX, GANG_TASKS_MAX, PARAMETER_BYTES_MAX};
 use scheduler_core::model::RunPolicy;
+use scheduler_core::template::Network;
 
 use crate::definition::JobDefinition;
 use crate::rules::Errors;
@@ -43,6 +44,9 @@ pub(super) fn read(given: &JobDefinition, error: Errors<'_>) -> RunPolicy {
     if no_retry_exit_codes.contains(&0) {
         error("noRetryExitCodes", "must be from 1 to 255");
     }
+    if given.gang {
+        check_gang(given, error);
+    }
     let parameters = parameters.iter();
     RunPolicy {
         parameters: parameters
@@ -51,5 +55,28 @@ pub(super) fn read(given: &JobDefinition, error: Errors<'_>) -> RunPolicy {
         concurrent_runs: *concurrent_runs,
         max_failures: *max_failures,
         fatal_exit_codes: no_retry_exit_codes.clone(),
+        is_gang: given.gang,
+    }
+}
+
+fn check_gang(given: &JobDefinition, error: Errors<'_>) {
+    let count = given.count.unwrap_or(1);
+    if count > GANG_TASKS_MAX {
+        error("count", &format!("a gang can have at most {GANG_TASKS_MAX} tasks"));
+    } else if count as usize * given.template.encode().len() > GANG_BYTES_MAX {
+        let limit = GANG_BYTES_MAX >> 20;
+        error(
+            "count",
+            &format!("the tasks of a gang can have at most {limit} MiB of definitions in all"),
+        );
+    }
+    if given.parallelism.is_some_and(|it| it < count) {
+        error("parallelism", "must not be below the count, because a gang's tasks run together");
+    }
+    if !matches!(given.template.network, Network::Host | Network::Cluster(_)) {
+        error(
+            "gang",
+            "needs the host network or the cluster network, where its tasks know their peers",
+        );
     }
 }

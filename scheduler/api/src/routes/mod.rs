@@ -7,6 +7,7 @@ mod groups;
 mod jobs;
 mod namespaces;
 mod preemption;
+mod queue;
 mod route;
 mod runs;
 pub(crate) mod secrets;
@@ -33,6 +34,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         webhooks::routes,
         namespaces::routes,
         preemption::routes,
+        queue::routes,
         adoption::routes,
     ];
     all.into_iter().flat_map(|routes| routes()).collect()

@@ -156,12 +156,18 @@ pub(crate) fn of_jobs(
 
 fn predict(context: Context<'_>, name: &JobName, spec: &JobSpec, change: &mut JobChange) {
     let (state, view) = (context.state, context.view);
-    let count = (spec.parallelism.min(spec.count) as usize).min(FORECASTS_MAX);
+    let (is_gang, count) = (spec.policy.is_gang, spec.parallelism.min(spec.count) as usize);
+    let count = if is_gang { count } else { count.min(FORECASTS_MAX) };
     let mut demand = Demand::new(spec.task.needs.clone(), spec.task.priority, count);
     demand.requirements = scheduler_core::placement::Requirement::of(&spec.task.template);
     demand.site = site(state, view, &spec.task);
     let is_withheld = is_withheld(state, view, &demand);
-    let fitting = if is_withheld { 0 } else { simulate(view, &mut demand, &mut BTreeMap::new()) };
+    let gang = Demand { is_gang, ..demand.clone() };
+    let mut fitting =
+        if is_withheld { 0 } else { simulate(view, &mut demand, &mut BTreeMap::new()) };
+    if is_gang && fitting < count {
+        (demand, fitting) = (gang, 0);
+    }
     let evictions = select(state, view, &Workload::Job(name.clone()), &demand, demand.count);
     (change.launches, change.fitting) = (Some(count), Some(fitting));
     change.evicts = Some(victims(context, &evictions));

@@ -46,7 +46,7 @@ pub(crate) fn brief(run: &Run) -> types::Run {
         ended_at: run.outcome.map(|(at, _)| timestamp(at)),
         count: run.count,
         size: run.size(),
-        running: run.running.len(),
+        running: run.running.len() - run.gang_ends.len(),
         succeeded: run.succeeded,
         failed: run.failed,
         repeats: run.input.as_ref().and_then(|it| it.repeats),
@@ -180,11 +180,14 @@ fn located(
 }
 
 fn attempt(context: Context<'_>, of: (&Job, &Run), attempt: &Attempt) -> types::Attempt {
-    let (cluster, end) = (context.view.cluster, attempt.end.as_ref());
+    let (cluster, end) =
+        (context.view.cluster, attempt.end.as_ref().or(of.1.gang_end(attempt.index)));
     let state =
         end.map(|it| it.state).or_else(|| Some(context.state.task(cluster, &attempt.task)?.state));
-    let retry_at =
-        end.and_then(|it| if let Verdict::Retry(at) = it.verdict { Some(at) } else { None });
+    let retry_at = attempt
+        .end
+        .as_ref()
+        .and_then(|it| if let Verdict::Retry(at) = it.verdict { Some(at) } else { None });
     types::Attempt {
         state: state.map(|it| state_name(it).into()),
         message: end.map(|it| it.message.to_string()),

@@ -6,16 +6,23 @@ use std::sync::Arc;
 use platform_state::network::Event as Network;
 use statemachine::{AgentId, Event as ClusterEvent, TaskId, Time};
 
+use super::gangs::Formation;
+use super::queue::{Class, ClassId, Queue, Waiting};
 use super::unsurveyed::Survey;
+use super::vacancies::Vacancies;
 use crate::event::Event;
-use crate::model::{Owner, Path, State, Uuid, Version, Workload};
+use crate::model::{JobName, Owner, Path, Spec, State, Uuid, Version, Workload};
 use crate::placement::Demand;
 
-/// The interval at which all waiting instances search again, to notice changes that have no event.
+/// The interval at which all waiting instances search again, to notice changes that have no event. Each class
+/// adds a millisecond.
 const SEARCH_INTERVAL_MS: u64 = 10_000;
+/// The number of blocked classes, and of others, that search again when a hold ends.
+const RELEASE_SEARCHES_MAX: usize = 16;
 
 /// The pending work of the scheduler.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is independent pending work")]
 pub(super) struct Agenda {
     /// Whether the framework may have to subscribe.
     pub(super) subscription: bool,
@@ -25,9 +32,24 @@ pub(super) struct Agenda {
     pub(super) workloads: BTreeSet<Workload>,
     /// The agents that may have more resources available.
     pub(super) agents: BTreeSet<AgentId>,
-    pub(super) waiting: BTreeMap<Workload, Waiting>,
-    /// The keys of `waiting` that must search all agents.
-    pub(super) searches: BTreeSet<Workload>,
+    pub(super) waiting: Queue,
+    /// Whether `waiting` is still in the order in which a new leader has planned the workloads.
+    pub(super) is_unordered: bool,
+    pub(super) vacancies: Vacancies,
+    /// Whether more blocked classes fit on the changed agents than have searched.
+    pub(super) has_overlooked_classes: bool,
+    /// The blocked classes for which no capacity can be held, until the next periodic search.
+    pub(super) unholdable: BTreeSet<ClassId>,
+    /// Whether holds are compared with other agents.
+    pub(super) is_review_due: bool,
+    /// The gangs that have received an offer, and take the rest once no other framework has it.
+    pub(super) gangs: BTreeSet<ClassId>,
+    /// Whether an offer has ended since `gangs` were checked.
+    pub(super) has_free_offers: bool,
+    /// The gangs whose offers are being accepted.
+    pub(super) formations: BTreeMap<JobName, Formation>,
+    /// At most the lowest priority of a preemptible task. It is computed on first use.
+    pub(super) lowest_priority: Option<i32>,
     /// The services that depend on the set of agents.
     pub(super) per_agent: BTreeSet<Path>,
     /// Whether the roles that need offers may have changed.
@@ -36,21 +58,6 @@ pub(super) struct Agenda {
     timers: BTreeSet<(Time, Workload)>,
     timer_of: BTreeMap<Workload, Time>,
     searched_at: Time,
-}
-
-/// The waiting instances of one service, or tasks of one job.
-#[derive(Debug)]
-pub(super) struct Waiting {
-    /// `None` for a job.
-    pub(super) version: Option<Arc<Version>>,
-    pub(super) demand: Demand,
-    pub(super) since: Time,
-    /// Whether the last search found no agent.
-    pub(super) is_blocked: bool,
-    /// Whether offers that were declined earlier may suit it.
-    pub(super) needs_revive: bool,
-    /// The earliest time at which it evicts tasks.
-    pub(super) preempts_at: Time,
 }
 
 impl Agenda {
@@ -75,6 +82,7 @@ impl Agenda {
                 .chain(state.retained.values().map(|it| it.instance.agent))
                 .collect(),
             survey: Survey::everything(state),
+            is_unordered: true,
             ..Self::default()
         }
     }
@@ -87,7 +95,8 @@ impl Agenda {
             || !self.deployments.is_empty()
             || !self.workloads.is_empty()
             || !self.agents.is_empty()
-            || !self.searches.is_empty()
+            || self.waiting.has_searches()
+            || self.has_free_offers
             || self.next_timer().is_some_and(|at| at <= now)
             || self.is_search_due(now)
     }
@@ -97,7 +106,8 @@ impl Agenda {
     }
 
     fn is_search_due(&self, now: Time) -> bool {
-        !self.waiting.is_empty() && now.0.abs_diff(self.searched_at.0) >= SEARCH_INTERVAL_MS
+        let interval_ms = SEARCH_INTERVAL_MS + self.waiting.class_count() as u64;
+        !self.waiting.is_empty() && now.0.abs_diff(self.searched_at.0) >= interval_ms
     }
 
     pub(super) fn fire_timers(&mut self, now: Time) {
@@ -128,34 +138,89 @@ impl Agenda {
         launch: Option<(Option<Arc<Version>>, Demand)>,
         now: Time,
     ) {
-        let earlier = self.waiting.remove(workload);
         let Some((version, demand)) = launch else {
-            self.searches.remove(workload);
-            self.roles |= earlier.is_some();
+            self.roles |= self.waiting.remove(workload);
             return;
         };
-        let is_changed = earlier.as_ref().is_none_or(|it| it.demand != demand);
-        if is_changed {
-            self.searches.insert(workload.clone());
+        if self.waiting.is_empty() {
+            self.searched_at = now;
+            self.unholdable.clear();
+            self.vacancies.clear();
         }
-        let waiting = Waiting {
-            version,
-            demand,
-            since: earlier.as_ref().map_or(now, |it| it.since),
-            is_blocked: earlier.as_ref().is_some_and(|it| it.is_blocked),
-            preempts_at: earlier.as_ref().map_or(Time(0), |it| it.preempts_at),
-            needs_revive: is_changed || earlier.is_some_and(|it| it.needs_revive),
-        };
-        self.waiting.insert(workload.clone(), waiting);
+        self.waiting.set(workload, version, demand);
     }
 
-    fn search_all(&mut self) {
-        self.searches.extend(self.waiting.keys().cloned());
+    pub(super) fn search_all(&mut self) {
+        self.waiting.search_all();
+        self.vacancies.clear();
+        self.unholdable.clear();
+        self.is_review_due = true;
+    }
+
+    fn plan_waiting_services(&mut self, filter: impl Fn(&Waiting) -> bool) {
+        let services = self.waiting.services().filter(|(_, it)| filter(it));
+        self.workloads.extend(services.map(|(id, _)| id.clone()));
+    }
+
+    fn note_priority(&mut self, state: &State, spec: &Spec) {
+        if state.preemptible_priority(&spec.needs.role).is_some() {
+            self.lowest_priority = self.lowest_priority.min(Some(spec.priority));
+        }
+    }
+
+    /// Lets the work that a hold kept back search again.
+    fn note_release(&mut self, state: &State, workload: &Workload) {
+        let Some(hold) = state.holds.get(workload) else { return };
+        self.agents.extend(hold.agents.keys());
+        if hold.agents.is_empty() {
+            self.unholdable.clear();
+        }
+        let blocked = self.waiting.blocked().take(RELEASE_SEARCHES_MAX);
+        let first: Vec<_> =
+            blocked.chain(self.waiting.ready(None).take(RELEASE_SEARCHES_MAX)).collect();
+        for position in first {
+            self.waiting.refresh(position.class);
+        }
+    }
+
+    /// Notes a launch, which can delay the start that a hold promises.
+    fn note_launch(&mut self, state: &State, agent: AgentId) {
+        if state.holds.values().any(|it| it.agents.contains_key(&agent)) {
+            self.agents.insert(agent);
+        }
+    }
+
+    /// Notes what a scheduler event changes for the waiting work.
+    fn note_queue_event(&mut self, state: &State, event: &Event) {
+        match event {
+            Event::ServiceDefined { spec: Some(spec), .. } => self.note_priority(state, spec),
+            Event::JobDefined { spec, .. } => self.note_priority(state, &spec.task),
+            Event::CapacityHeld { workload, hold } => {
+                let earlier = state.holds.get(workload).into_iter().flat_map(|it| it.agents.keys());
+                self.agents.extend(earlier.filter(|it| !hold.agents.contains_key(it)));
+            }
+            Event::CapacityReleased { workload } => self.note_release(state, workload),
+            Event::PreemptibilitySet { .. } => {
+                self.lowest_priority = None;
+                self.waiting.resume_preemption();
+                self.search_all();
+            }
+            Event::Platform(platform_state::Event::Network(
+                Network::SubnetAssigned { .. }
+                | Network::SubnetReleased { .. }
+                | Network::NetworkConfigured { .. },
+            )) => {
+                let classes = self.waiting.classes().filter(|it| it.shape.network.is_some());
+                self.workloads.extend(classes.flat_map(Class::members).cloned());
+            }
+            _ => {}
+        }
     }
 
     /// Notes a scheduler event that is about to be applied to `state`.
     pub(super) fn note_event(&mut self, state: &State, event: &Event) {
         self.workloads.extend(event.workload());
+        self.note_queue_event(state, event);
         let services_of =
             |id: &Uuid| state.deployments.get(id).into_iter().flat_map(|it| it.steps.iter());
         if let Event::ServiceDefined { service, spec, .. } = event
@@ -165,23 +230,19 @@ impl Agenda {
                 .is_some_and(|it| it.is_exclusive)
         {
             // The service may now have the first claim to an exclusive volume that another waits for.
-            let waiting =
-                self.waiting.iter().filter_map(|(id, it)| Some((id, it.version.as_ref()?)));
-            self.workloads
-                .extend(waiting.filter(|(_, it)| it.spec.is_exclusive).map(|(id, _)| id.clone()));
+            self.plan_waiting_services(|it| {
+                it.version.as_ref().is_some_and(|it| it.spec.is_exclusive)
+            });
         }
         match event {
             Event::ServiceDefined { .. } | Event::JobDefined { .. } => self.subscription = true,
             // The scheduler may have dropped the role of an earlier definition.
             Event::RunCreated { input: Some(it), .. } if it.keeps_definition => {
-                self.subscription = true
+                self.subscription = true;
+                self.lowest_priority = None;
             }
             Event::RunEnded { job, .. } | Event::JobMarkedSuccessful { job, .. } => {
                 self.workloads.extend(state.children_of(job).cloned().map(Workload::Job));
-            }
-            Event::PreemptibilitySet { .. } => {
-                self.waiting.values_mut().for_each(|it| it.preempts_at = Time(0));
-                self.search_all();
             }
             Event::SchedulerRegistered { .. } => self.survey.repeat(),
             Event::VolumesRetained { retained } => self.agents.extend([retained.instance.agent]),
@@ -194,11 +255,6 @@ impl Agenda {
                 self.workloads.extend(self.per_agent.iter().cloned().map(Workload::Service));
                 self.search_all();
             }
-            Event::Platform(platform_state::Event::Network(
-                Network::SubnetAssigned { .. }
-                | Network::SubnetReleased { .. }
-                | Network::NetworkConfigured { .. },
-            )) => self.workloads.extend(self.waiting.keys().cloned()),
             Event::ClaimReleased { agent } => self.agents.extend([*agent]),
             Event::DeploymentStarted { deployment, .. }
             | Event::RolloutFinished { deployment, .. } => {
@@ -238,6 +294,7 @@ impl Agenda {
         agent: AgentId,
     ) {
         self.agents.insert(agent);
+        self.unholdable.clear();
         self.workloads.extend(self.per_agent.iter().cloned().map(Workload::Service));
         let tasks = cluster.agents.get(&agent).into_iter().flat_map(|it| &it.tasks);
         for task in tasks.filter(|it| Some(it.framework) == state.framework) {
@@ -256,8 +313,7 @@ impl Agenda {
         match event {
             ClusterEvent::AgentRegistered(it) => {
                 agent_changed(it.id);
-                let stateful = self.waiting.iter().filter(|(_, it)| !it.demand.pinned.is_empty());
-                self.workloads.extend(stateful.map(|(id, _)| id.clone()));
+                self.plan_waiting_services(|it| !it.demand.pinned.is_empty());
             }
             ClusterEvent::AgentReregistered(it) => agent_changed(it.id),
             ClusterEvent::AgentAdopted(it) => agent_changed(it.id),
@@ -270,7 +326,7 @@ impl Agenda {
             ClusterEvent::AgentDraining(it) => agent_changed(it.id),
             ClusterEvent::AgentGone(it) => {
                 agent_changed(it.id);
-                self.workloads.extend(self.waiting.keys().cloned());
+                self.plan_waiting_services(|_| true);
             }
             ClusterEvent::TaskUpdated(it) => {
                 if Some(it.key.framework) == state.framework {
@@ -279,6 +335,9 @@ impl Agenda {
                 if it.latest.is_terminal() {
                     let agent = cluster.tasks.get(&it.key).map(|task| task.agent);
                     self.agents.extend(agent);
+                    if agent.is_none() {
+                        self.vacancies.clear();
+                    }
                     // Per-agent instances leave a draining agent last.
                     if agent
                         .and_then(|it| cluster.agents.get(&it))
@@ -289,6 +348,11 @@ impl Agenda {
                     }
                 }
             }
+            ClusterEvent::TaskLaunched(it) => self.note_launch(state, it.agent),
+            ClusterEvent::GroupLaunched(it) => self.note_launch(state, it.agent),
+            ClusterEvent::OffersAccepted(_)
+            | ClusterEvent::OffersDeclined(_)
+            | ClusterEvent::OffersRescinded(_) => self.has_free_offers |= !self.gangs.is_empty(),
             ClusterEvent::ExecutorEnded(it) => self.agents.extend([it.key.agent]),
             ClusterEvent::FrameworkStopped(it) => self.agents.extend([it.agent]),
             ClusterEvent::ResourcesConverted(it) => self.agents.extend([it.agent]),

@@ -2,23 +2,25 @@
 //!
 //! An eviction claims its agent. The allocator offers a claimed agent to no framework until the claim is released.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use statemachine::allocator::{Allocate, OfferProposal, ProposeOffers, Recipient};
-use statemachine::framework::Revive;
-use statemachine::quota::Amounts;
 use statemachine::task::{Kill, Update};
-use statemachine::{Command, Status, TaskKey, TaskState};
+use statemachine::{AgentId, Command, OfferId, Status, TaskKey, TaskState};
 
-use super::launch::Placement;
+use super::matcher::Matcher;
+use super::queue::{ClassId, Waiting};
+use super::search::Gate;
 use super::{Scheduler, Step};
 use crate::event::Event;
-use crate::model::{EVICTIONS_MAX, Eviction, PREEMPTED, StopCause, Workload};
-use crate::preemption::{lowest_priority, select};
+use crate::model::{EVICTIONS_MAX, Eviction, Owner, PREEMPTED, StopCause, Workload};
+use crate::placement::binding_holds;
+use crate::preemption::{lowest_priority, preemptible_offers, rescissions, select};
 use crate::services::withdrawal;
 
+/// The number of entries of one class that evict tasks at a time.
+const CLAIMANTS_MAX: usize = 64;
 /// The maximum number of claims. It is below the number of retained evictions, which identify the victims.
 const CLAIMS_MAX: usize = EVICTIONS_MAX / 2;
 /// The maximum number of instances that one search makes room for.
@@ -57,145 +59,206 @@ impl Scheduler {
 }
 
 impl Step<'_> {
-    /// Evicts tasks for blocked workloads, in this order. Those beyond the budget wait for the next round.
-    pub(super) fn preempt_all(&mut self, blocked: Vec<Workload>) {
-        let Some(lowest) = blocked.first().and_then(|_| lowest_priority(&self.scheduler.state))
-        else {
+    /// Rescinds the offers of preemptible roles that keep a class from agents on which it fits, and takes them over.
+    pub(super) fn reclaim_offers(&mut self, class: ClassId, agents: &[AgentId]) {
+        let (state, queue) = (&self.scheduler.state, &self.scheduler.agenda.waiting);
+        let Some((_, waiting)) = queue.head(class).filter(|_| !state.preemptible.is_empty()) else {
             return;
         };
-        let mut visits = 0;
-        for id in blocked {
-            let (view, agenda) = (self.host.view(), &mut self.scheduler.agenda);
-            let Some(waiting) = agenda.waiting.get(&id).filter(|it| it.preempts_at <= view.now)
-            else {
-                continue;
-            };
-            let has_quota =
-                view.cluster.quotas.keys().any(|it| waiting.demand.needs.role.is_within(it));
-            let is_lowest =
-                waiting.demand.priority <= lowest && !crate::planted("HigherPriorityEvicted");
-            if is_lowest && !has_quota || !self.scheduler.failures.may_evict(&id, view.now) {
-                continue;
-            }
-            if visits >= TASK_VISITS_MAX {
-                agenda.searches.insert(id);
-                continue;
-            }
-            visits += view.cluster.tasks.len();
-            self.preempt(&id);
+        let count = queue.class(class).map_or(0, |it| it.instances);
+        let agents: BTreeSet<AgentId> = agents.iter().copied().collect();
+        let agents: Vec<AgentId> =
+            agents.into_iter().filter(|it| !state.is_excluded(*it)).collect();
+        let rescinded = rescissions((state, self.host.view()), &waiting.demand, &agents, count);
+        if !rescinded.is_empty() {
+            let role = waiting.demand.needs.role.clone();
+            let (agents, offers) = rescinded.into_iter().unzip();
+            self.rescind(offers);
+            self.take_offers(&role, agents);
         }
     }
 
-    /// Evicts tasks for the instances of a blocked workload that have no claim yet.
-    fn preempt(&mut self, id: &Workload) {
+    fn rescind(&mut self, offers: Vec<OfferId>) {
+        if !offers.is_empty() {
+            let events = self.host.rescind(offers);
+            self.scheduler.observe(self.host.view().cluster, &events);
+        }
+    }
+
+    /// Evicts tasks for blocked classes, in this order. Those beyond the budget wait for the next round.
+    pub(super) fn preempt_all(&mut self, blocked: &[ClassId]) {
+        let Scheduler { state, agenda, .. } = &mut *self.scheduler;
+        if blocked.is_empty() || state.preemptible.is_empty() {
+            return;
+        }
+        let lowest =
+            *agenda.lowest_priority.get_or_insert_with(|| lowest_priority(state).unwrap_or(0));
+        let mut visits = 0;
+        for id in blocked {
+            let (view, queue) = (self.host.view(), &mut self.scheduler.agenda.waiting);
+            let Some(class) = queue.class(*id).filter(|it| it.preempts_at <= view.now) else {
+                continue;
+            };
+            let has_quota =
+                view.cluster.quotas.keys().any(|it| class.shape.needs.role.is_within(it));
+            if class.shape.priority <= lowest
+                && !has_quota
+                && !crate::planted("HigherPriorityEvicted")
+            {
+                continue;
+            }
+            if visits >= TASK_VISITS_MAX {
+                queue.search(*id);
+                continue;
+            }
+            let members: Vec<Workload> = class.members().take(CLAIMANTS_MAX).cloned().collect();
+            let (tasks, now) = (view.cluster.tasks.len(), view.now);
+            let pause_ms = (queue.class_count() * tasks / VISITS_PER_PAUSE_MS) as u64;
+            visits += tasks;
+            if !members.iter().all(|it| self.preempt(it)) {
+                let until = now.after_ms(SEARCH_PAUSE_MS.max(pause_ms));
+                self.scheduler.agenda.waiting.change(*id, |it| it.preempts_at = until);
+            }
+        }
+    }
+
+    /// Evicts tasks for the instances of a blocked workload that have no claim yet. Returns false if it finds no
+    /// victim, so that others of its class would find none either.
+    fn preempt(&mut self, id: &Workload) -> bool {
         let (state, view) = (&self.scheduler.state, self.host.view());
-        let visits = self.scheduler.agenda.waiting.len() * view.cluster.tasks.len();
-        let Some(waiting) = self.scheduler.agenda.waiting.get_mut(id) else { return };
+        let waiting = self.scheduler.agenda.waiting.get(id);
+        let Some(Waiting { demand, .. }) = waiting.filter(|it| {
+            it.preempts_at <= view.now && self.scheduler.failures.may_evict(id, view.now)
+        }) else {
+            return true;
+        };
         let claimed: usize =
             state.claims.values().filter(|it| it.claimant == *id).map(|it| it.instances).sum();
         let room = CLAIMS_MAX.saturating_sub(state.claims.len()).min(INSTANCES_PER_SEARCH_MAX);
-        let count = waiting.demand.count.saturating_sub(claimed).min(room);
-        let evictions = select(state, view, id, &waiting.demand, count);
-        if evictions.is_empty() && claimed == 0 && count > 0 {
-            waiting.preempts_at =
-                view.now.after_ms(SEARCH_PAUSE_MS.max((visits / VISITS_PER_PAUSE_MS) as u64));
+        let count = demand.count.saturating_sub(claimed).min(room);
+        if count < demand.together() {
+            return true;
         }
+        // Evictions cannot free the part of a quota that is held.
+        let is_bound = binding_holds(state, view.now, demand)
+            .any(|(_, it)| it.shares_quota(&demand.needs.role));
+        if is_bound && self.is_limited(demand) {
+            return false;
+        }
+        let evictions = select(state, view, id, demand, count);
+        let has_found = !evictions.is_empty();
         for eviction in evictions.into_iter().map(Arc::new) {
+            let (state, view) = (&self.scheduler.state, self.host.view());
+            let agent = view.cluster.agents.get(&eviction.agent).into_iter();
+            let offers = agent.flat_map(|it| preemptible_offers(state, view, it));
+            let offers = offers.map(|it| it.id).collect();
+            self.rescind(offers);
             self.record(&Event::TasksPreempted { eviction: eviction.clone() });
             for victim in &eviction.victims {
                 self.evict(&victim.task);
             }
         }
+        has_found
     }
 
     fn evict(&mut self, key: &TaskKey) {
         let state = &self.scheduler.state;
-        match state.instance_of(&key.task).filter(|_| state.framework == Some(key.framework)) {
+        let is_own = state.framework == Some(key.framework);
+        match state.instance_of(&key.task).filter(|_| is_own) {
             Some((_, instance)) if instance.stopping.is_some() => {}
             Some((service, instance)) => {
                 let event = withdrawal(service, instance, StopCause::Preempted, self.now());
                 self.record(&event);
             }
             None => {
+                // The plan of a gang stops its other tasks.
+                let job = state.owners.get(&key.task).filter(|_| is_own).map(Owner::workload);
+                self.scheduler.agenda.workloads.extend(job);
                 let (framework, task) = (key.framework, key.task.clone());
                 self.send(Kill { framework, task, agent: None, policy: Bytes::new() });
             }
         }
     }
 
-    /// Launches on the claimed agents that have room now, and releases the claims that are no longer useful.
+    /// Launches on the claimed agents that have room now, and releases the claims that are no longer useful. The
+    /// claims of a gang are settled together.
     pub(super) fn settle_claims(&mut self) {
-        let claims: Vec<Arc<Eviction>> = self.scheduler.state.claims.values().cloned().collect();
-        let mut served = BTreeSet::new();
-        for claim in claims {
-            let (view, agenda) = (self.host.view(), &self.scheduler.agenda);
-            let is_alive = |it: &TaskKey| {
-                view.cluster
-                    .tasks
-                    .get(it)
-                    .is_some_and(|it| !it.state.is_terminal() && it.launched_at <= claim.at)
-            };
-            let is_wanted =
-                agenda.waiting.get(&claim.claimant).is_some_and(|it| it.demand.count > 0);
-            // After an election, agents are disconnected for a moment.
-            let agent = view
-                .cluster
-                .agents
-                .get(&claim.agent)
-                .filter(|it| it.is_reachable() && !it.deactivated)
-                .filter(|it| !self.scheduler.state.faults.contains_key(&it.id));
-            let is_expired = view.now > view.timeout(claim.at, CLAIM_MS)
-                || claim.at.since_ms(view.now) > CLAIM_MS;
-            if let Some(agent) = agent.filter(|_| is_wanted && !is_expired) {
-                if !agent.connection.is_connected()
-                    || claim.victims.iter().any(|it| is_alive(&it.task))
-                {
-                    continue;
-                }
-                if self.host.is_full() {
-                    self.scheduler.agenda.agents.insert(claim.agent);
-                    continue;
-                }
-                if self.use_claim(&claim).is_none()
-                    && let Some(waiting) = self.scheduler.agenda.waiting.get_mut(&claim.claimant)
-                {
-                    waiting.preempts_at = self.host.view().now.after_ms(FAILURE_PAUSE_MS);
-                }
-            }
-            self.record(&Event::ClaimReleased { agent: claim.agent });
-            served.insert(claim.claimant.clone());
+        let mut groups: BTreeMap<(Workload, Option<AgentId>), Vec<Arc<Eviction>>> = BTreeMap::new();
+        for claim in self.scheduler.state.claims.values() {
+            let waiting = self.scheduler.agenda.waiting.get(&claim.claimant);
+            let agent = waiting.is_none_or(|it| !it.demand.is_gang).then_some(claim.agent);
+            groups.entry((claim.claimant.clone(), agent)).or_default().push(claim.clone());
         }
-        let agenda = &mut self.scheduler.agenda;
-        agenda.roles |= !served.is_empty();
-        agenda.searches.extend(served);
+        for ((claimant, _), claims) in groups {
+            let progress = claims.iter().map(|it| self.progress(it)).min();
+            let agents: Vec<AgentId> = claims.iter().map(|it| it.agent).collect();
+            match progress {
+                Some(Progress::Pending) => continue,
+                Some(Progress::Complete) if self.host.is_full() => {
+                    self.scheduler.agenda.agents.extend(agents);
+                    continue;
+                }
+                Some(Progress::Complete) => {
+                    let instances = claims.iter().map(|it| it.instances).sum();
+                    if !self.use_claims(&claimant, &agents, instances) {
+                        let until = self.now().after_ms(FAILURE_PAUSE_MS);
+                        self.scheduler.agenda.waiting.pause_preemption(&claimant, until);
+                    }
+                }
+                Some(Progress::Void) | None => {}
+            }
+            for agent in agents {
+                self.record(&Event::ClaimReleased { agent });
+            }
+            self.scheduler.agenda.roles = true;
+            self.scheduler.agenda.waiting.search_for(&claimant);
+        }
     }
 
-    /// Takes an offer of the claimed agent, which quotas still limit, and launches the claimant on it.
-    fn use_claim(&mut self, claim: &Eviction) -> Option<()> {
-        let (framework, agents) = (self.scheduler.state.framework?, vec![claim.agent]);
-        let role = self.scheduler.agenda.waiting.get(&claim.claimant)?.demand.needs.role.clone();
-        self.send(Revive { framework, roles: vec![role.clone()] });
-        let recipients = vec![Recipient { framework, role: role.clone(), at_most: Amounts::new() }];
-        let cycle = Allocate::of(agents.clone());
-        self.send(ProposeOffers { cycle, proposals: vec![OfferProposal { agents, recipients }] });
-        let (seed, view) = (self.host.random(), self.host.view());
-        let agent = view.cluster.agents.get(&claim.agent)?;
-        let waiting = self.scheduler.agenda.waiting.get_mut(&claim.claimant)?;
-        let offers = agent.offers.iter().filter_map(|it| view.cluster.offers.get(it));
-        let offer = offers
-            .filter(|it| it.framework == framework && it.role == role)
-            .find(|it| waiting.demand.fit(view, agent, &it.resources, seed).is_ok())?
-            .clone();
-        let (mut pool, mut placements) = (offer.resources.clone(), Vec::new());
-        while placements.len() < claim.instances
-            && let Ok((allocation, rest, pinned)) = waiting.demand.fit(view, agent, &pool, seed)
-        {
-            waiting.demand.place(view, claim.agent, pinned);
-            let (workload, version) = (claim.claimant.clone(), waiting.version.clone());
-            placements.push(Placement { workload, version, allocation, pinned });
-            pool = rest;
+    fn progress(&self, claim: &Eviction) -> Progress {
+        let (view, Scheduler { state, agenda, .. }) = (self.host.view(), &*self.scheduler);
+        let is_alive = |it: &TaskKey| {
+            let task = view.cluster.tasks.get(it);
+            task.is_some_and(|it| !it.state.is_terminal() && it.launched_at <= claim.at)
+        };
+        let is_wanted = agenda.waiting.get(&claim.claimant).is_some_and(|it| it.demand.count > 0);
+        let is_expired =
+            view.now > view.timeout(claim.at, CLAIM_MS) || claim.at.since_ms(view.now) > CLAIM_MS;
+        let agent = view.cluster.agents.get(&claim.agent);
+        let agent = agent.filter(|it| it.is_active() && !state.faults.contains_key(&it.id));
+        match agent.filter(|_| is_wanted && !is_expired) {
+            None => Progress::Void,
+            // After an election, agents are disconnected for a moment.
+            Some(agent) if !agent.connection.is_connected() => Progress::Pending,
+            Some(_) if claim.victims.iter().any(|it| is_alive(&it.task)) => Progress::Pending,
+            Some(_) => Progress::Complete,
         }
-        self.accept(&offer, placements);
-        Some(())
     }
+
+    /// Takes offers of claimed agents, which quotas still limit, and launches the claimant on them. Returns whether it
+    /// fits.
+    fn use_claims(&mut self, claimant: &Workload, agents: &[AgentId], instances: usize) -> bool {
+        let Some(waiting) = self.scheduler.agenda.waiting.get(claimant) else { return false };
+        let (role, launches) = (waiting.demand.needs.role.clone(), waiting.demand.together());
+        self.take_offers(&role, agents.to_vec());
+        let offers = self.own_offers().into_iter().filter(|it| agents.contains(&it.agent));
+        let (seed, view) = (self.host.random(), self.host.view());
+        let Scheduler { state, agenda, contacts, .. } = &mut *self.scheduler;
+        let mut matcher = Matcher::new(Gate { state, view, contacts }, offers, seed);
+        let attempts = 0..instances.div_ceil(launches.max(1));
+        let placed = attempts.take_while(|_| matcher.place(&mut agenda.waiting, claimant)).count();
+        let matches = matcher.finish().matches;
+        self.launch_matches(matches);
+        placed > 0
+    }
+}
+
+/// How far a claim is. The claims of a gang are as far as the least advanced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    /// Its claimant or its agent can no longer use it.
+    Void,
+    Pending,
+    /// Its victims have terminated.
+    Complete,
 }

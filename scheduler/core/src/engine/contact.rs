@@ -23,7 +23,7 @@ impl Scheduler {
         for agent in agents.filter(|it| earlier.get(it) != silent.get(it)) {
             self.agenda.note_agent(&self.state, cluster, *agent);
         }
-        self.agenda.workloads.extend(self.agenda.waiting.keys().cloned());
+        self.agenda.search_all();
     }
 
     /// Lists the tasks of a registering agent whose latest update a restore may have lost. Agents report only changes,
@@ -65,13 +65,7 @@ impl Step<'_> {
 
     /// Adds the agents that a workload avoids to its demand.
     pub(super) fn steer(&self, workload: &Workload, demand: &mut Demand) {
-        let (view, Scheduler { contacts, failures, .. }) = (self.host.view(), &*self.scheduler);
-        let avoidance = failures.avoidance(workload, view.now);
+        let avoidance = self.scheduler.failures.avoidance(workload, self.now());
         (demand.avoidance.failed, demand.avoidance.latest) = (avoidance.failed, avoidance.latest);
-        let silent = contacts.silent.keys().filter_map(|it| view.cluster.agents.get(it));
-        demand
-            .avoidance
-            .excluded
-            .extend(silent.filter(|it| contacts.is_silent(it)).map(|it| it.id));
     }
 }

@@ -122,8 +122,12 @@ impl Failures {
                 self.0.get_mut(&event.workload()?)?.latest = None;
             }
             Event::AttemptEnded { job, run, index, end, .. } => {
-                let attempt = state.jobs.get(job)?.active.get(run)?.running.get(index)?;
-                self.end_attempt(&Workload::Job(job.clone()), attempt, end);
+                let run = state.jobs.get(job)?.active.get(run)?;
+                // Only the first task of a gang that fails says anything about its agent.
+                let cause = run.gang_ends.iter().find(|(_, it)| it.verdict != Verdict::Succeeded);
+                if cause.is_none_or(|(rank, _)| rank == index) {
+                    self.end_attempt(&Workload::Job(job.clone()), run.running.get(index)?, end);
+                }
             }
             // The failures of one definition say nothing about the next.
             Event::ServiceDefined { spec: Some(_), .. }

@@ -7,8 +7,10 @@ use super::Step;
 use super::updates::truncated;
 use crate::event::Event;
 use crate::host::JobLaunch;
-use crate::jobs::{Ending, demand, end_of, head, missing_parameter, next_attempt, plan};
-use crate::model::{JobName, Owner, Workload};
+use crate::jobs::{
+    Ending, demand, end_of, gang_attempt, head, is_displaced, missing_parameter, next_attempt, plan,
+};
+use crate::model::{JobName, Owner, Verdict, Workload};
 use crate::placement::Allocation;
 
 impl Step<'_> {
@@ -65,7 +67,15 @@ impl Step<'_> {
         allocation: &Allocation,
     ) -> Option<(TaskId, Result<Operation, String>)> {
         let (job, view) = (self.scheduler.state.jobs.get(name)?, self.host.view());
-        let (run, attempt) = next_attempt(job, offer.agent, view.now)?;
+        let (run, attempt, peers) = match self.scheduler.agenda.formations.get_mut(name) {
+            Some(gang) => {
+                let run = job.active.get(&gang.run)?;
+                let attempt = gang_attempt(job, run, (gang.launched, offer.agent), view.now);
+                gang.launched += 1;
+                (run.clone(), attempt, &gang.peers[..])
+            }
+            None => next_attempt(job, offer.agent, view.now).map(|(run, it)| (run, it, &[][..]))?,
+        };
         let launch = JobLaunch {
             framework: offer.framework,
             substitute_user: view.substitute_user(Some(offer.framework)),
@@ -73,6 +83,7 @@ impl Step<'_> {
             run: &run,
             attempt: &attempt,
             resources: allocation.tasks.first()?,
+            peers,
         };
         let missing =
             run.round().and_then(|it| missing_parameter(job.spec_of(&run), &it.parameters));
@@ -97,7 +108,7 @@ impl Step<'_> {
         };
         let job = state.jobs.get(&name)?;
         let run = job.active.get(&number)?;
-        let attempt = run.running.get(&index)?;
+        let attempt = run.running.get(&index).filter(|_| run.gang_end(index).is_none())?;
         // The agent's time tells whether the history that a restore lost may have seen this end.
         let is_earlier =
             state.restored_at.is_some_and(|it| attempt.launched_at.max(status.at) < it);
@@ -112,15 +123,16 @@ impl Step<'_> {
                 .get(&attempt.agent)
                 .is_some_and(|it| it.drain.is_some()),
         };
-        let end =
-            end_of(job.spec_of(run), run, attempt, ending, self.scheduler.options.failure_retry_ms);
-        self.record(&Event::AttemptEnded {
-            job: name,
-            run: number,
-            index,
-            task: task.clone(),
-            end,
-        });
+        let (spec, task) = (job.spec_of(run), task.clone());
+        let mut end = end_of(spec, run, attempt, ending, self.scheduler.options.failure_retry_ms);
+        if !spec.policy.is_gang {
+            self.record(&Event::AttemptEnded { job: name, run: number, index, task, end });
+            return Some(());
+        }
+        if end.verdict != Verdict::Succeeded && run.stopping.is_none() && is_displaced(state, run) {
+            end.verdict = Verdict::Displaced;
+        }
+        self.record(&Event::GangTaskEnded { job: name, run: number, index, task, end });
         Some(())
     }
 }

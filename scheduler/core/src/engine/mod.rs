@@ -6,13 +6,17 @@ mod agenda;
 mod claims;
 mod contact;
 mod failures;
+mod gangs;
 mod group_volumes;
 mod health;
+mod holds;
 mod images;
 mod jobs;
 mod launch;
 mod lifecycle;
+mod matcher;
 mod offers;
+mod queue;
 mod reservations;
 mod search;
 mod subscription;
@@ -21,6 +25,7 @@ mod survey;
 mod takeover;
 mod unsurveyed;
 mod updates;
+mod vacancies;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -271,7 +276,9 @@ impl Step<'_> {
             } else {
                 let agents = std::mem::take(&mut agenda.agents);
                 self.release_reservations(&agents);
+                self.restore_order();
                 self.settle_claims();
+                self.review_holds(&agents);
                 self.request_offers(&agents);
                 self.use_offers();
                 return;

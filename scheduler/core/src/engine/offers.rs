@@ -1,82 +1,116 @@
-//! Matches offers with waiting instances. Every offer is accepted or declined in the entry that made it, if it fits.
+//! Answers the scheduler's offers. Every offer is accepted or declined in the entry that made it, if it fits.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use statemachine::allocator::{Allocate, OfferProposal, ProposeOffers, Recipient};
+use statemachine::framework::Revive;
 use statemachine::maintenance::AnswerInverseOffers;
 use statemachine::offer::{Decline, Offer};
 use statemachine::quota::Amounts;
-use statemachine::resources::{Quantities, Resources};
-use statemachine::{OfferId, Role};
+use statemachine::{AgentId, OfferId, Role};
 
-use super::Step;
-use super::agenda::Waiting;
-use super::launch::Placement;
-use crate::host::View;
-use crate::model::Workload;
+use super::matcher::{End, Match, Matched, Matcher};
+use super::search::Gate;
+use super::{Scheduler, Step};
+use crate::model::{Urgency, Workload};
 use crate::placement::Demand;
 
-/// The maximum number of instances that one round places.
-const LAUNCHES_MAX: usize = 2000;
-/// The maximum number of instances in one ACCEPT, which must fit into a journal record.
-const LAUNCHES_PER_OFFER_MAX: usize = 64;
 /// The duration of the filter on an offer that suits nothing. New demand clears it.
 const DECLINE_SECONDS: f64 = 120.0;
+/// The duration while a gang waits for other frameworks' offers, and may need this one later.
+const GANG_DECLINE_SECONDS: f64 = 5.0;
 /// The scheduler reads the maintenance schedule itself, so it needs no further inverse offer.
 const INVERSE_FILTER_SECONDS: f64 = 86_400.0;
-
-/// An offer, and what is left of it.
-struct Match {
-    offer: Arc<Offer>,
-    pool: Resources,
-    quantities: Quantities,
-    placements: Vec<Placement>,
-}
+/// The number of classes for which one round seeks agents to hold.
+const HOLD_SEARCHES_MAX: usize = 4;
 
 impl Step<'_> {
     pub(super) fn use_offers(&mut self) {
         self.accept_inverse_offers();
         self.hand_over();
-        let Some(own) = self.framework().filter(|it| !it.offers.is_empty()) else { return };
-        let (framework, seed, view) = (own.id, self.host.random(), self.host.view());
-        let offers = own.offers.iter().filter_map(|id| view.cluster.offers.get(id));
-        let new_match = |offer: &Arc<Offer>| Match {
-            offer: offer.clone(),
-            pool: offer.resources.clone(),
-            quantities: Quantities::of(&offer.resources),
-            placements: Vec::new(),
+        self.gather_for_gangs();
+        let Some(framework) = self.framework().filter(|it| !it.offers.is_empty()).map(|it| it.id)
+        else {
+            return;
         };
-        let mut matcher =
-            Matcher { view, matches: offers.map(new_match).collect(), seed, next: 0, placed: 0 };
-        drop(own);
+        let mut hold_searches = 0;
+        let (end, matched) = loop {
+            match self.match_offers(hold_searches < HOLD_SEARCHES_MAX) {
+                (End::Overtaking(class), matched) if matched.placed == 0 => self.hold_for(class),
+                done => break done,
+            }
+            hold_searches += 1;
+        };
+        let Matched { matches, placed, unplaced } = matched;
         let agenda = &mut self.scheduler.agenda;
-        let mut queue: Vec<_> =
-            agenda.waiting.iter_mut().filter(|(_, it)| !it.is_blocked).collect();
-        queue.sort_by_key(|(_, it)| (Reverse(it.demand.priority), it.since));
-        for (id, waiting) in queue {
-            let before = matcher.placed;
-            matcher.place(id, waiting);
-            if matcher.placed > before {
-                waiting.needs_revive = true;
-                agenda.workloads.insert(id.clone());
-                agenda.searches.insert(id.clone());
-            }
+        if placed > 0 || hold_searches > 0 {
+            unplaced.iter().for_each(|it| agenda.waiting.search(*it));
         }
-        let Matcher { matches, placed, .. } = matcher;
-        let mut unused: Vec<OfferId> = Vec::new();
-        for it in matches {
-            if it.placements.is_empty() {
-                unused.push(it.offer.id);
-            } else if !self.host.is_full() {
-                self.accept(&it.offer, it.placements);
-            }
+        if std::mem::take(&mut agenda.has_overlooked_classes) && placed > 0 {
+            agenda.agents.extend(matches.iter().map(|it| it.offer.agent));
         }
-        if !unused.is_empty() && placed < LAUNCHES_MAX {
-            let refuse_seconds = Some(if placed == 0 { DECLINE_SECONDS } else { 0.0 });
+        let has_gang =
+            unplaced.iter().filter_map(|it| agenda.waiting.class(*it)).any(|it| it.shape.is_gang);
+        let unused = self.launch_matches(matches);
+        if !unused.is_empty() && end == End::Complete {
+            let idle = if has_gang { GANG_DECLINE_SECONDS } else { DECLINE_SECONDS };
+            let refuse_seconds = Some(if placed == 0 { idle } else { 0.0 });
             self.send(Decline { framework, offers: unused, refuse_seconds });
         }
+    }
+
+    pub(super) fn own_offers(&self) -> Vec<Arc<Offer>> {
+        let (own, cluster) = (self.framework(), self.host.view().cluster);
+        let offers = own.iter().flat_map(|it| &it.offers);
+        offers.filter_map(|it| cluster.offers.get(it).cloned()).collect()
+    }
+
+    fn match_offers(&mut self, may_hold: bool) -> (End, Matched) {
+        let protected = self.protected_urgency();
+        let frontier = self.frontier(protected).filter(|_| may_hold);
+        let (offers, seed, view) = (self.own_offers(), self.host.random(), self.host.view());
+        let Scheduler { state, agenda, contacts, .. } = &mut *self.scheduler;
+        let mut matcher = Matcher::new(Gate { state, view, contacts }, offers.into_iter(), seed);
+        let end = matcher.run(&mut agenda.waiting, frontier, protected);
+        (end, matcher.finish())
+    }
+
+    /// Accepts the offers that have placements, and returns the others. The offers of a gang are accepted together,
+    /// even if that overfills the entry.
+    pub(super) fn launch_matches(&mut self, matches: Vec<Match>) -> Vec<OfferId> {
+        let (used, unused): (Vec<_>, Vec<_>) =
+            matches.into_iter().partition(|it| !it.placements.is_empty());
+        let placements = used.iter().flat_map(|it| &it.placements);
+        let workloads: BTreeSet<Workload> = placements.map(|it| it.workload.clone()).collect();
+        let has_gang = self.form_gangs(&used);
+        if !has_gang || !self.host.is_full() {
+            workloads.iter().for_each(|it| self.release_hold(it));
+            for it in used {
+                if has_gang || !self.host.is_full() {
+                    self.accept(&it.offer, it.placements);
+                }
+            }
+        }
+        let agenda = &mut self.scheduler.agenda;
+        agenda.formations.clear();
+        agenda.roles |= !workloads.is_empty();
+        agenda.workloads.extend(workloads);
+        unused.into_iter().map(|it| it.offer.id).collect()
+    }
+
+    /// Takes the free resources of agents for a role, as far as quotas allow, before any other framework.
+    pub(super) fn take_offers(&mut self, role: &Role, agents: Vec<AgentId>) {
+        let Some(framework) = self.scheduler.state.framework else { return };
+        let own = self.own_offers().into_iter().filter(|it| agents.contains(&it.agent));
+        let offers: Vec<OfferId> = own.map(|it| it.id).collect();
+        if !offers.is_empty() {
+            self.send(Decline { framework, offers, refuse_seconds: Some(0.0) });
+        }
+        self.send(Revive { framework, roles: vec![role.clone()] });
+        let recipients = vec![Recipient { framework, role: role.clone(), at_most: Amounts::new() }];
+        let cycle = Allocate::of(agents.clone());
+        self.send(ProposeOffers { cycle, proposals: vec![OfferProposal { agents, recipients }] });
     }
 
     /// Moves offers to another of the scheduler's roles if more urgent work there fits. What that role's quota
@@ -88,27 +122,24 @@ impl Step<'_> {
             return;
         };
         let (framework, view) = (own.id, self.host.view());
-        let mut most_urgent: BTreeMap<&Role, &Demand> = BTreeMap::new();
-        for Waiting { demand, .. } in
-            self.scheduler.agenda.waiting.values().filter(|it| !it.is_blocked)
-        {
-            let known = most_urgent.entry(&demand.needs.role).or_insert(demand);
-            if demand.priority > known.priority {
-                *known = demand;
-            }
-        }
+        let (state, queue) = (&self.scheduler.state, &self.scheduler.agenda.waiting);
+        let first = |role: &Role| {
+            let (id, waiting) = queue.head(queue.first_ready(role)?.class)?;
+            Some(((waiting.demand.urgency(), state.holds.contains_key(id)), &waiting.demand))
+        };
+        let firsts: Vec<((Urgency, bool), &Demand)> =
+            own.description.roles.iter().filter_map(first).collect();
         let (mut offers, mut proposals) = (Vec::new(), Vec::new());
         for offer in own.offers.iter().filter_map(|id| view.cluster.offers.get(id)) {
-            let Some((first, agent)) =
-                most_urgent.get(&offer.role).zip(view.cluster.agents.get(&offer.agent))
+            let Some(((rank, _), agent)) =
+                first(&offer.role).zip(view.cluster.agents.get(&offer.agent))
             else {
                 continue;
             };
-            let outranks = |it: &&&Demand| {
-                it.priority > first.priority && it.fit(view, agent, &offer.resources, 0).is_ok()
+            let outranks = |(other, it): &&((Urgency, bool), &Demand)| {
+                *other > rank && it.fit(view, agent, &offer.resources, 0).is_ok()
             };
-            let Some(urgent) = most_urgent.values().filter(outranks).max_by_key(|it| it.priority)
-            else {
+            let Some((_, urgent)) = firsts.iter().filter(outranks).max_by_key(|(it, _)| *it) else {
                 continue;
             };
             let recipient =
@@ -134,60 +165,5 @@ impl Step<'_> {
             let refuse_seconds = Some(INVERSE_FILTER_SECONDS);
             self.send(AnswerInverseOffers { framework, offers, accepts: true, refuse_seconds });
         }
-    }
-}
-
-struct Matcher<'a> {
-    view: View<'a>,
-    matches: Vec<Match>,
-    seed: u64,
-    /// The round-robin position in `matches`.
-    next: usize,
-    placed: usize,
-}
-
-impl Matcher<'_> {
-    /// Places a workload's instances, each on an offer with the lowest penalty that suits it.
-    fn place(&mut self, id: &Workload, waiting: &mut Waiting) {
-        let mut level = Some(0);
-        while let Some(allowed) = level {
-            let (before, mut higher) = (self.placed, None::<u32>);
-            for _ in 0..self.matches.len() {
-                if waiting.demand.is_empty() || self.placed >= LAUNCHES_MAX {
-                    return;
-                }
-                self.next = (self.next + 1) % self.matches.len();
-                if let Some(penalty) = self.try_next(id, waiting, allowed) {
-                    higher = Some(higher.map_or(penalty, |it| it.min(penalty)));
-                }
-            }
-            if self.placed == before {
-                level = higher;
-            }
-        }
-    }
-
-    /// Places one instance on the next offer if it fits. Returns the offer's penalty if that exceeds `allowed`.
-    fn try_next(&mut self, id: &Workload, waiting: &mut Waiting, allowed: u32) -> Option<u32> {
-        let (it, demand) = (&mut self.matches[self.next], &mut waiting.demand);
-        if it.offer.role != demand.needs.role
-            || it.placements.len() >= LAUNCHES_PER_OFFER_MAX
-            || !demand.may_fit(&it.quantities)
-        {
-            return None;
-        }
-        let agent = self.view.cluster.agents.get(&it.offer.agent)?;
-        let penalty = demand.penalty(agent);
-        if penalty > allowed {
-            return Some(penalty);
-        }
-        let seed = self.seed.wrapping_add((self.placed as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let (allocation, rest, pinned) = demand.fit(self.view, agent, &it.pool, seed).ok()?;
-        demand.place(self.view, agent.id, pinned);
-        (it.quantities, it.pool) = (Quantities::of(&rest), rest);
-        let (workload, version) = (id.clone(), waiting.version.clone());
-        it.placements.push(Placement { workload, version, allocation, pinned });
-        self.placed += 1;
-        None
     }
 }

@@ -2,126 +2,204 @@
 //!
 //! The allocator still decides which framework receives them. The search only avoids offers that would be declined.
 
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
 use statemachine::agent::Agent;
 use statemachine::resources::Quantities;
 use statemachine::{AgentId, Role};
 
-use super::Step;
+use super::matcher::LAUNCHES_MAX;
+use super::queue::ClassId;
+use super::vacancies::Vacancies;
+use super::{Scheduler, Step};
 use crate::host::View;
-use crate::model::State;
-use crate::placement::{Demand, available, available_quantities, exceeded_limit};
+use crate::model::{Amounts, State, Workload};
+use crate::placement::{
+    Demand, allowance, assign, available, available_quantities, consumption, quota_allowance,
+};
 use crate::preemption::is_withheld;
+use crate::services::Contacts;
 
 /// The number of agents that the searches of one round visit before the rest is deferred.
-const VISITS_MAX: usize = 200_000;
+const VISITS_MAX: usize = 20_000;
+/// The number of classes, beyond one per changed agent, that one round unblocks.
+const UNBLOCKED_MAX: usize = 16;
+
+/// What decides whether work may use an agent, besides its demand.
+#[derive(Clone, Copy)]
+pub(super) struct Gate<'a> {
+    pub(super) state: &'a State,
+    pub(super) view: View<'a>,
+    pub(super) contacts: &'a Contacts,
+}
+
+impl Gate<'_> {
+    /// Counts the instances that may go to an agent besides `taken`, whatever it has available.
+    pub(super) fn allowance(self, demand: &Demand, agent: &Agent, taken: Amounts) -> usize {
+        if self.contacts.is_silent(agent) {
+            return 0;
+        }
+        allowance((self.state, self.view), demand, agent, taken)
+    }
+
+    /// Counts the instances, up to a whole gang, that fit into the available resources of an agent.
+    fn copies(self, demand: &Demand, agent: &Agent) -> usize {
+        if !demand.concerns(agent.id) || self.state.is_excluded(agent.id) {
+            return 0;
+        }
+        match demand.copies(self.view, agent, &available(agent)) {
+            0 => 0,
+            copies => copies.min(self.allowance(demand, agent, Amounts::default())),
+        }
+    }
+
+    fn is_within_quota(self, consumption: &BTreeMap<&str, Quantities>, demand: &Demand) -> bool {
+        quota_allowance((self.state, self.view), consumption, demand, Amounts::default())
+            >= demand.together()
+    }
+}
 
 impl Step<'_> {
     /// Searches for the waiting instances that changed, and for the blocked ones that fit on `changed` agents.
     pub(super) fn request_offers(&mut self, changed: &BTreeSet<AgentId>) {
         self.unblock(changed);
         let (mut candidates, mut refreshed) = (BTreeSet::new(), BTreeSet::<Role>::new());
-        let (mut visits, mut has_searched) = (0, false);
-        let mut blocked = Vec::new();
+        let (mut visits, mut blocked, mut ready) = (0, Vec::new(), Vec::new());
         while visits < VISITS_MAX
-            && let Some(id) = self.scheduler.agenda.searches.pop_first()
+            && let Some(id) = self.scheduler.agenda.waiting.next_search()
         {
-            let (seed, view) = (self.host.random(), self.host.view());
-            let (state, agenda) = (&self.scheduler.state, &mut self.scheduler.agenda);
-            let Some(waiting) = agenda.waiting.get_mut(&id) else { continue };
-            let found = search((state, view), &waiting.demand, seed, &mut visits);
-            has_searched = true;
-            if waiting.is_blocked != found.is_empty() {
-                waiting.is_blocked = found.is_empty();
-                waiting.needs_revive = true;
-                agenda.workloads.insert(id.clone());
+            visits += 1;
+            let found = self.search(id, &mut visits);
+            let queue = &mut self.scheduler.agenda.waiting;
+            if found.is_empty() {
+                blocked.push(id);
+                continue;
             }
-            if found.is_empty() && !state.preemptible.is_empty() {
-                blocked.push((Reverse(waiting.demand.priority), waiting.since, id));
-            }
-            if !found.is_empty() && std::mem::take(&mut waiting.needs_revive) {
-                refreshed.insert(waiting.demand.needs.role.clone());
-                candidates.extend(found);
-            }
+            queue.change(id, |class| {
+                if std::mem::take(&mut class.needs_revive) {
+                    refreshed.insert(class.shape.needs.role.clone());
+                    candidates.extend(&found);
+                }
+            });
+            ready.push((id, found));
         }
-        blocked.sort();
-        self.preempt_all(blocked.into_iter().map(|(.., id)| id).collect());
-        if std::mem::take(&mut self.scheduler.agenda.roles) || has_searched {
+        self.preempt_all(&blocked);
+        if std::mem::take(&mut self.scheduler.agenda.roles) || visits > 0 {
             self.update_suppression(&refreshed);
         }
         candidates.retain(|it| !self.scheduler.state.is_excluded(*it));
-        if candidates.is_empty() {
-            return;
+        let has_candidates = !candidates.is_empty();
+        if has_candidates {
+            self.host.allocate(candidates.into_iter().collect());
         }
-        self.host.allocate(candidates.into_iter().collect());
-        if self.framework().is_some_and(|own| own.offers.is_empty()) {
+        for (id, found) in &ready {
+            self.reclaim_offers(*id, found);
+        }
+        if has_candidates && self.framework().is_some_and(|own| own.offers.is_empty()) {
             self.host.request_allocation();
         }
     }
 
+    /// Finds agents for the first entry of a class, and records whether the class is blocked.
+    fn search(&mut self, id: ClassId, visits: &mut usize) -> Vec<AgentId> {
+        let queue = &self.scheduler.agenda.waiting;
+        let Some(class) = queue.class(id).filter(|it| it.is_stale || !it.is_blocked) else {
+            return Vec::new();
+        };
+        let (was_blocked, wanted) = (class.is_blocked, class.instances.min(LAUNCHES_MAX));
+        let (seed, view) = (self.host.random(), self.host.view());
+        let Scheduler { state, agenda, contacts, .. } = &mut *self.scheduler;
+        let Some((workload, waiting)) = agenda.waiting.head(id) else { return Vec::new() };
+        let gate = Gate { state, view, contacts };
+        let found = find(gate, &mut agenda.vacancies, (&waiting.demand, wanted), seed, visits);
+        let is_flipped = was_blocked != found.is_empty();
+        // Only the plan of a service depends on the result, and a service is alone in its class.
+        if is_flipped && matches!(workload, Workload::Service(_)) {
+            agenda.workloads.insert(workload.clone());
+        }
+        agenda.waiting.change(id, |class| {
+            (class.is_blocked, class.is_stale) = (found.is_empty(), false);
+            class.needs_revive |= is_flipped;
+        });
+        found
+    }
+
+    /// Requests searches for the first blocked classes that fit on a changed agent.
     fn unblock(&mut self, changed: &BTreeSet<AgentId>) {
-        let (view, agenda) = (self.host.view(), &mut self.scheduler.agenda);
-        if changed.is_empty() || agenda.waiting.is_empty() {
+        let Scheduler { state, agenda, contacts, .. } = &mut *self.scheduler;
+        if agenda.waiting.is_empty() {
+            return agenda.vacancies.clear();
+        }
+        for agent in changed {
+            agenda.vacancies.forget(*agent);
+        }
+        if changed.is_empty() || agenda.waiting.blocked().next().is_none() {
             return;
         }
+        let view = self.host.view();
+        let (gate, consumption) = (Gate { state, view, contacts }, consumption(state, view));
         let agents = changed.iter().filter_map(|id| view.cluster.agents.get(id));
         let agents: Vec<_> = agents.map(|it| (it, available_quantities(it))).collect();
-        for (id, waiting) in agenda.waiting.iter().filter(|(_, it)| it.is_blocked) {
-            if agents
-                .iter()
-                .any(|(agent, quantities)| suits(view, &waiting.demand, agent, quantities))
-            {
-                agenda.searches.insert(id.clone());
-            }
+        let fits = |id: &ClassId| {
+            let Some((_, waiting)) = agenda.waiting.head(*id) else { return false };
+            let demand = &waiting.demand;
+            let mut vacant = agents.iter().filter(|(_, it)| demand.may_fit(it)).peekable();
+            vacant.peek().is_some()
+                && (!demand.pinned.is_empty() || gate.is_within_quota(&consumption, demand))
+                && vacant.any(|(agent, _)| gate.copies(demand, agent) > 0)
+        };
+        let most = UNBLOCKED_MAX + changed.len();
+        let classes = agenda.waiting.blocked().map(|it| it.class);
+        let fitting: Vec<ClassId> = classes.filter(fits).take(most).collect();
+        agenda.has_overlooked_classes |= fitting.len() == most;
+        for id in fitting {
+            agenda.waiting.search(id);
         }
     }
 }
 
-fn suits(view: View<'_>, demand: &Demand, agent: &Agent, quantities: &Quantities) -> bool {
-    demand.may_fit(quantities)
-        && demand.concerns(agent.id)
-        && demand.fit(view, agent, &available(agent), 0).is_ok()
-}
-
-/// Finds a few more suitable agents than instances wait, from a random position, and the best ones first.
-fn search(
-    (state, view): (&State, View<'_>),
-    demand: &Demand,
+/// Finds a few more suitable agents than `wanted`, the best ones first. A gang gets none unless all of it fits.
+fn find(
+    gate: Gate<'_>,
+    vacancies: &mut Vacancies,
+    (demand, wanted): (&Demand, usize),
     seed: u64,
     visits: &mut usize,
 ) -> Vec<AgentId> {
-    let agents = &view.cluster.agents;
-    let mut found: Vec<(u32, AgentId)> = Vec::new();
-    let is_suitable = |agent: &Agent| {
-        suits(view, demand, agent, &available_quantities(agent)) && !state.is_excluded(agent.id)
-    };
-    let pinned = demand.pinned.iter().filter_map(|it| agents.get(&it.agent));
-    found.extend(pinned.filter(|it| is_suitable(it)).map(|it| (0, it.id)));
-    *visits += demand.pinned.len() + 1;
-    if !state.preemptible.is_empty() && !view.cluster.quotas.is_empty() {
-        *visits += agents.len();
-    }
-    if demand.count > 0
-        && exceeded_limit(view, demand, 1).is_none()
-        && !is_withheld(state, view, demand)
-    {
-        let last = agents.get_max().map_or(0, |(id, _)| id.0);
-        let start = AgentId((seed % (u64::from(last) + 1)) as u32);
-        let mut missing = demand.count + 2;
-        for (id, agent) in agents.range(start..).chain(agents.range(..start)) {
-            *visits += 1;
-            if is_suitable(agent) {
+    let Gate { state, view, .. } = gate;
+    let pinned = demand.pinned.iter().filter_map(|it| view.cluster.agents.get(&it.agent));
+    let pinned = pinned.filter(|it| gate.copies(demand, it) > 0);
+    let mut found: Vec<(u32, &Agent, usize)> = pinned.map(|it| (0, &**it, 1)).collect();
+    let returning = found.len();
+    *visits += demand.pinned.len();
+    if demand.count > 0 && gate.is_within_quota(&consumption(state, view), demand) {
+        // The first agents may not satisfy the constraints of a gang together.
+        let is_exhaustive = demand.is_gang && !demand.needs.constraints.is_empty();
+        let mut missing = if is_exhaustive { usize::MAX } else { wanted + 2 };
+        *visits += vacancies.search(view.cluster, (demand.needs.total(), seed), |agent| {
+            let copies = gate.copies(demand, agent);
+            if copies > 0 {
                 let penalty = demand.penalty(agent);
-                found.push((penalty, *id));
+                found.push((penalty, agent, copies));
                 missing -= usize::from(penalty == 0);
-                if missing == 0 {
-                    break;
-                }
             }
+            if missing == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+    }
+    if found.len() > returning && !state.preemptible.is_empty() && !view.cluster.quotas.is_empty() {
+        *visits += view.cluster.agents.len();
+        if is_withheld(state, view, demand) {
+            found.truncate(returning);
         }
     }
-    found.sort_by_key(|(penalty, _)| *penalty);
-    found.into_iter().take(demand.len() + 2).map(|(_, id)| id).collect()
+    found.sort_by_key(|(penalty, ..)| *penalty);
+    let mut agents: Vec<AgentId> = Vec::new();
+    if demand.is_gang {
+        let places: Vec<_> = found.iter().map(|(_, agent, copies)| (*agent, *copies)).collect();
+        let Some(chosen) = assign(view, demand, &places) else { return agents };
+        agents.extend(chosen.into_iter().map(|it| places[it].0.id));
+    }
+    agents.extend(found.into_iter().take(wanted + 2).map(|(_, it, _)| it.id));
+    agents
 }

@@ -89,11 +89,10 @@ impl Step<'_> {
     /// `refreshed`.
     pub(super) fn update_suppression(&mut self, refreshed: &BTreeSet<Role>) {
         let Some(own) = self.framework() else { return };
-        let placeable = self.scheduler.agenda.waiting.values().filter(|it| !it.is_blocked);
-        let wanted: BTreeSet<&Role> = placeable.map(|it| &it.demand.needs.role).collect();
+        let queue = &self.scheduler.agenda.waiting;
         let (mut revived, mut suppressed) = (Vec::new(), Vec::new());
         for role in own.description.roles.iter() {
-            match (wanted.contains(role), own.suppressed.contains(role)) {
+            match (queue.first_ready(role).is_some(), own.suppressed.contains(role)) {
                 (true, is_suppressed) if is_suppressed || refreshed.contains(role) => {
                     revived.push(role.clone());
                 }

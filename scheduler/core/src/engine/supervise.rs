@@ -53,7 +53,7 @@ impl Step<'_> {
         } else {
             agenda.per_agent.remove(id);
         }
-        let is_blocked = agenda.waiting.get(key).is_some_and(|it| it.is_blocked);
+        let is_blocked = agenda.waiting.is_blocked(key);
         let mut plan = plan(state, self.host.view(), &service, is_blocked);
         let launch = plan.launch.take().and_then(|(version, mut demand)| {
             self.steer(key, &mut demand);

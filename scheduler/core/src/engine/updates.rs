@@ -205,6 +205,7 @@ impl Step<'_> {
                 instance,
                 instance.launched_at == now && status.update.is_none(),
             );
+            self.hold_for_restart(service, instance);
         }
     }
 

@@ -172,6 +172,13 @@ impl State {
             }
             Event::TasksPreempted { eviction } => self.claim(eviction)?,
             Event::ClaimReleased { agent } => drop(self.claims.remove(agent)),
+            Event::CapacityHeld { workload, hold } => {
+                self.holds.insert(workload.clone(), hold.clone());
+            }
+            Event::CapacityReleased { workload } => drop(self.holds.remove(workload)),
+            Event::GangTaskEnded { job, run, index, end, .. } => {
+                self.run_mut(job, *run)?.gang_ends.push_back((*index, end.clone()));
+            }
             Event::AgentHealthChanged { agent, fault } => {
                 self.faults.remove(agent);
                 self.faults.insert(*agent, fault.clone()?);

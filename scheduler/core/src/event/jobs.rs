@@ -124,6 +124,7 @@ impl State {
             selection: None,
             trail: Trail::default(),
             superseded: Vector::new(),
+            gang_ends: Vector::new(),
         };
         job.active.insert(number, Arc::new(run));
         Some(())
@@ -183,6 +184,9 @@ impl State {
         let run = self.run_mut(name, number)?;
         let attempt = Attempt { end: Some(end.clone()), ..run.running.remove(&index)? };
         let task = attempt.task.clone();
+        if run.running.is_empty() && !run.gang_ends.is_empty() {
+            run.gang_ends.clear();
+        }
         match end.verdict {
             Verdict::Retry(at) => drop(run.retries.insert((at, index), attempt)),
             Verdict::Displaced => drop(run.retries.insert((Time(0), index), attempt)),

@@ -194,6 +194,12 @@ events! {
     TasksPreempted { eviction: Arc<Eviction> },
     /// A claimed agent can be offered again.
     ClaimReleased { agent: AgentId },
+    /// Capacity is held for a service or job, or its hold has changed.
+    CapacityHeld { workload: Workload, hold: Arc<crate::model::CapacityHold> },
+    /// The hold of a service or job has ended.
+    CapacityReleased { workload: Workload },
+    /// A task of a gang terminated. Its attempt ends together with the others.
+    GangTaskEnded { job: JobName, run: u64, index: u32, task: TaskId, end: AttemptEnd },
     /// An agent reported that it cannot run tasks. With `None`, it has recovered or was removed.
     AgentHealthChanged { agent: AgentId, fault: Option<Arc<Fault>> },
     /// An operator switched the cluster from the masters of Apache Mesos to these.
@@ -251,6 +257,7 @@ impl Event {
             | Self::RunEnded { job, .. }
             | Self::AttemptLaunched { job, .. }
             | Self::AttemptEvacuated { job, .. }
+            | Self::GangTaskEnded { job, .. }
             | Self::AttemptEnded { job, .. } => Some(job),
             _ => None,
         }

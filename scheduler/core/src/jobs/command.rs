@@ -6,6 +6,7 @@ use std::sync::Arc;
 use statemachine::Time;
 
 use super::calendar::Calendar;
+use super::gang;
 use super::start::{Target, joined_round, repeat, start};
 use super::trigger::{stop_run, stop_runs};
 use crate::event::Event;
@@ -99,6 +100,12 @@ pub fn decide(state: &State, view: View<'_>, command: &Command) -> Result<Vec<Ev
             for (name, spec) in defined {
                 let earlier = state.jobs.get(name).map(|it| &**it);
                 if earlier.is_none_or(|it| it.is_removed || it.spec != *spec) {
+                    // Suspending a gang must work while agents are missing.
+                    let placed =
+                        |it: &JobSpec| (it.policy.is_gang, it.count, it.task.needs.clone());
+                    if earlier.is_none_or(|it| placed(&it.spec) != placed(spec)) {
+                        gang::check(view, spec).map_err(|it| invalid(name, "gang", it))?;
+                    }
                     let next = first_slot(earlier, spec, now)
                         .map_err(|it| invalid(name, "schedule", it))?;
                     events.push(Event::JobDefined {

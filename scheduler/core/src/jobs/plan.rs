@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use statemachine::{TaskId, TaskState, Time};
 
+use super::gang;
 use super::trigger::{fire, skip_until};
 use crate::event::Event;
 use crate::host::View;
-use crate::model::{Attempt, Job, JobSpec, Run, RunOutcome, State, Verdict};
+use crate::model::{Attempt, Job, JobSpec, Run, RunOutcome, State, Verdict, Workload};
 use crate::placement::{Demand, Requirement};
 
 /// The number of due retries among which a launch seeks one that failed on another agent.
@@ -46,9 +47,14 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
         }
         plan.events.extend(conclusion(job, run));
         let spec = job.spec_of(run);
-        for attempt in run.running.values() {
-            watch(&mut plan, (state, view), (job, spec, run), attempt);
+        let is_gang = spec.policy.is_gang;
+        let is_stopping = run.stopping.is_some() || is_gang && gang::is_broken(state, run);
+        for attempt in
+            run.running.values().filter(|it| !is_gang || run.gang_end(it.index).is_none())
+        {
+            watch(&mut plan, (state, view), (job, spec, run), attempt, is_stopping);
         }
+        plan.events.extend(gang::ends(job, run, view.now));
         if let Some(((at, _), _)) = run.retries.range((view.now.after_ms(1), 0)..).next() {
             plan.reached(*at, view.now);
         }
@@ -90,16 +96,14 @@ fn watch(
     (state, view): (&State, View<'_>),
     (job, spec, run): (&Job, &JobSpec, &Run),
     attempt: &Attempt,
+    is_stopping: bool,
 ) {
     let agent = view.cluster.agents.get(&attempt.agent);
     let limit = spec.time_limit_ms.map(|it| attempt.launched_at.after_ms(it));
     // Looking up the task is most of the cost of planning a large array.
     let is_undisturbed = agent
         .is_some_and(|it| it.is_reachable() && it.connection.is_connected() && it.drain.is_none());
-    if is_undisturbed
-        && run.stopping.is_none()
-        && limit.is_none_or(|it| !plan.reached(it, view.now))
-    {
+    if is_undisturbed && !is_stopping && limit.is_none_or(|it| !plan.reached(it, view.now)) {
         return;
     }
     let Some(task) = state.task(view.cluster, &attempt.task) else { return };
@@ -108,9 +112,8 @@ fn watch(
     let drain =
         drain.and_then(|it| Some(view.timeout(it.started_at, it.max_grace_ns? / 1_000_000)));
     let is_evacuated = drain.is_some_and(|it| plan.reached(it, view.now));
-    let must_stop = is_evacuated
-        || run.stopping.is_some()
-        || limit.is_some_and(|it| plan.reached(it, view.now));
+    let must_stop =
+        is_evacuated || is_stopping || limit.is_some_and(|it| plan.reached(it, view.now));
     if task.state == TaskState::Unreachable {
         let since = agent.and_then(|it| it.unreachable_since).unwrap_or_default();
         if must_stop || plan.reached(view.timeout(since, spec.unreachable_ms), view.now) {
@@ -153,7 +156,8 @@ pub fn head(job: &Job, now: Time) -> Option<&Arc<Run>> {
 fn places_alike(one: &JobSpec, other: &JobSpec) -> bool {
     let (a, b) = (&one.task, &other.task);
     std::ptr::eq(one, other)
-        || (a.priority, &a.needs, one.time_limit_ms) == (b.priority, &b.needs, other.time_limit_ms)
+        || (a.priority, &a.needs, one.duration_ms()) == (b.priority, &b.needs, other.duration_ms())
+            && one.policy.is_gang == other.policy.is_gang
             && a.template.network == b.template.network
             && a.template.group_volumes().eq(b.template.group_volumes())
             && Requirement::of(&a.template) == Requirement::of(&b.template)
@@ -161,11 +165,27 @@ fn places_alike(one: &JobSpec, other: &JobSpec) -> bool {
 
 /// Returns the tasks of a job that wait for an agent: those of its [`head`], and of the following runs that are alike.
 pub fn demand(state: &State, view: View<'_>, job: &Job) -> Option<Demand> {
-    let mut runs = launchable(job, view.now).filter(|(_, count)| *count > 0).peekable();
-    let spec = job.spec_of(runs.peek()?.0);
-    let alike = runs.take_while(|(it, _)| places_alike(spec, job.spec_of(it)));
-    let (task, count) = (&spec.task, alike.map(|(_, count)| count).sum());
+    let mut runs = launchable(job, view.now).filter(|(_, count)| *count > 0);
+    let (run, count) = runs.next()?;
+    let spec = job.spec_of(run);
+    let alike =
+        runs.take_while(|(it, _)| !spec.policy.is_gang && places_alike(spec, job.spec_of(it)));
+    Some(demand_of(state, view, job, run, count + alike.map(|(_, count)| count).sum::<usize>()))
+}
+
+/// Returns the demand for `count` tasks like those of a run.
+pub(crate) fn demand_of(
+    state: &State,
+    view: View<'_>,
+    job: &Job,
+    run: &Run,
+    count: usize,
+) -> Demand {
+    let spec = job.spec_of(run);
+    let task = &spec.task;
     let mut demand = Demand::new(task.needs.clone(), task.priority, count);
+    demand.workload = Some(Workload::Job(job.name.clone()));
+    (demand.is_gang, demand.duration_ms) = (spec.policy.is_gang, spec.duration_ms());
     demand.requirements = Requirement::of(&task.template);
     demand.require_network(state, &task.template);
     demand.site = crate::volumes::site(state, view, task);
@@ -174,7 +194,7 @@ pub fn demand(state: &State, view: View<'_>, job: &Job) -> Option<Demand> {
             demand.spread.add(view, &task.needs.constraints, attempt.agent, false);
         }
     }
-    Some(demand)
+    demand
 }
 
 /// Returns the run and the attempt to launch next on an agent. Retries go first, except on the agent where they

@@ -66,6 +66,11 @@ impl<'a> Target<'a> {
         if let Some(name) = missing_parameter(self.spec, &input.round.parameters) {
             return Err(self.invalid(format!("the parameter '{name}' is required")));
         }
+        super::gang::check(view, self.spec).map_err(|cause| Rejection::InvalidJob {
+            job: self.name.clone(),
+            field: "gang",
+            cause,
+        })?;
         if let Some(cause) = self.job.and_then(|it| fullness(it, view)) {
             return Err(Rejection::Conflict(format!(
                 "the queue of job '{}' is full: {cause}; wait for its runs, or stop them",

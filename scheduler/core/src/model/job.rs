@@ -224,6 +224,9 @@ pub struct Run {
     /// The latest attempts whose index was launched again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub superseded: Vector<Attempt>,
+    /// The ends of a gang's tasks, in their order. The attempts stay in `running` until all have one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub gang_ends: Vector<(u32, AttemptEnd)>,
 }
 
 /// Why a run started.

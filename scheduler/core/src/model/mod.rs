@@ -3,10 +3,12 @@
 //! Every type here is a stored format. A new field needs `#[serde(default)]`, and a new feature level once the current
 //! one is released.
 
+mod amounts;
 mod deployment;
 mod eviction;
 mod exits;
 mod fault;
+mod hold;
 mod id;
 mod images;
 mod indexes;
@@ -27,6 +29,7 @@ pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
 pub use eviction::{EVICTIONS_MAX, Eviction, PREEMPTED, Victim, Workload};
 pub use exits::{Archived, Exits};
 pub use fault::Fault;
+pub use hold::{CapacityHold, Urgency};
 pub use id::{PATH_BYTES_MAX, Path, PathError, Uuid, children_prefix};
 pub use images::Images;
 pub use indexes::Indexes;

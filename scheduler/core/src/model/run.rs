@@ -8,10 +8,15 @@ use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, Principal, TaskId, Time};
 
 use super::indexes::Indexes;
-use super::job::{Attempt, HISTORY_MAX, Job, JobSpec, Overlap, RESULTS_MAX, Run, Verdict};
+use super::job::{
+    Attempt, AttemptEnd, HISTORY_MAX, Job, JobSpec, Overlap, RESULTS_MAX, Run, Verdict,
+};
 use super::job_task::{CHRONOS_SEPARATOR, JobTask, SEPARATOR};
 use super::round::Round;
 use crate::template::is_default;
+
+/// The grace period that agents give a task without a kill policy.
+const KILL_GRACE_MS: u64 = 3000;
 
 /// The settings of a job that release 0.2.0 lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +34,9 @@ pub struct RunPolicy {
     /// A task that exits with one of these is not retried.
     #[serde(skip_serializing_if = "is_default")]
     pub fatal_exit_codes: BTreeSet<u8>,
+    /// Whether the tasks of a run start, fail and run again together.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_gang: bool,
 }
 
 /// What a run was created with, from feature level 5 on.
@@ -88,6 +96,12 @@ impl ArchivedRun {
 }
 
 impl JobSpec {
+    /// Returns how long a task has its resources at most: its time limit, and the grace period of the kill.
+    pub fn duration_ms(&self) -> Option<u64> {
+        let grace = self.task.template.containers.first().and_then(|it| it.kill_grace_period);
+        Some(self.time_limit_ms?.saturating_add(grace.map_or(KILL_GRACE_MS, |it| it.ms)))
+    }
+
     /// Returns the maximum number of runs that execute at a time.
     pub fn concurrency(&self) -> usize {
         let usual = if self.overlap == Overlap::Allow { usize::MAX } else { 1 };
@@ -206,6 +220,11 @@ impl Run {
         {
             self.results.set(position, attempt);
         }
+    }
+
+    /// Returns the end of a gang's task that has terminated before its peers.
+    pub fn gang_end(&self, index: u32) -> Option<&AttemptEnd> {
+        self.gang_ends.iter().find(|(it, _)| *it == index).map(|(_, end)| end)
     }
 
     /// Returns whether an index is still to be launched.

@@ -14,6 +14,7 @@ use super::deployment::{Deployment, Outcome};
 use super::eviction::{Eviction, Workload};
 use super::exits::Archived;
 use super::fault::Fault;
+use super::hold::CapacityHold;
 use super::id::{Path, Uuid, children_prefix};
 use super::job::{Job, JobName, JobSpec};
 use super::job_task::JobTask;
@@ -51,6 +52,9 @@ pub struct State {
     pub preemptible: OrdMap<Role, i32>,
     /// The evictions whose freed resources are not used yet.
     pub claims: OrdMap<AgentId, Arc<Eviction>>,
+    /// The capacity that is held for work which cannot start yet.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub holds: OrdMap<Workload, Arc<CapacityHold>>,
     /// The latest evictions, oldest first.
     pub evictions: Vector<Arc<Eviction>>,
     #[serde(skip_serializing_if = "Receipts::is_empty")]

@@ -17,7 +17,7 @@ use super::requirement::Requirement;
 use super::site::Site;
 use super::spread::Spread;
 use crate::host::View;
-use crate::model::{Constraint, Field, Needs, State, Uuid, Workload};
+use crate::model::{Constraint, Field, Needs, State, Urgency, Uuid, Workload};
 use crate::template::Template;
 
 /// Instances leave an agent this long before its maintenance window starts.
@@ -29,6 +29,14 @@ pub struct Demand {
     pub needs: Arc<Needs>,
     pub requirements: Vec<Requirement>,
     pub priority: i32,
+    /// The service or job, unless the demand is hypothetical.
+    pub workload: Option<Workload>,
+    /// Whether a service gets back instances that it had.
+    pub is_replacement: bool,
+    /// Whether all instances must start together.
+    pub is_gang: bool,
+    /// How long an instance has its resources at most.
+    pub duration_ms: Option<u64>,
     /// The number of new instances.
     pub count: usize,
     /// If set, each new instance goes to a different one of these agents.
@@ -63,6 +71,8 @@ pub enum Obstacle {
     Unhealthy(Arc<str>),
     /// An eviction holds it for this workload.
     Claimed(Workload),
+    /// Its unused resources are held for work that is ahead in the queue.
+    Held,
     Maintenance,
     /// It is in another region than the masters, and no constraint names `@region`.
     RemoteRegion,
@@ -84,6 +94,10 @@ impl Demand {
             needs,
             requirements: Vec::new(),
             priority,
+            workload: None,
+            is_replacement: false,
+            is_gang: false,
+            duration_ms: None,
             count,
             agents: None,
             pinned: Vec::new(),
@@ -107,6 +121,34 @@ impl Demand {
     /// Returns whether no instance waits.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Returns what orders it in the queue.
+    pub fn urgency(&self) -> Urgency {
+        Urgency { priority: self.priority, is_replacement: self.is_replacement }
+    }
+
+    /// Returns the number of instances that must start together.
+    pub fn together(&self) -> usize {
+        if self.is_gang { self.count } else { 1 }
+    }
+
+    /// Returns the part that decides on which agents the next instance fits. It is never equal for two services.
+    pub(crate) fn shape(&self) -> Self {
+        let mut shape = Self { count: self.count.min(self.together()), ..self.clone() };
+        shape.workload.take_if(|it| matches!(it, Workload::Job(_)));
+        shape.avoidance.failed.clear();
+        shape.avoidance.latest = None;
+        shape
+    }
+
+    /// Counts the instances, up to [`Self::together`], that fit into `pool`. It checks the constraints only for one.
+    pub(crate) fn copies(&self, view: View<'_>, agent: &Agent, pool: &Resources) -> usize {
+        match self.fit(view, agent, pool, 0) {
+            Err(_) => 0,
+            Ok(_) if !self.is_gang => 1,
+            Ok(_) => Source::Common(view.wire).copies(&self.needs, pool).min(self.count),
+        }
     }
 
     /// Returns whether any waiting instance may go to an agent, whatever its properties.

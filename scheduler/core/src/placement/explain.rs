@@ -7,10 +7,12 @@ use statemachine::agent::Agent;
 use statemachine::resources::{Name, Quantities, Resources, Scalar};
 use statemachine::{AgentId, Role};
 
+use super::assign::assign;
+use super::backfill::{allowance, consumption, quota_allowance};
 use super::demand::{Demand, Obstacle, available};
 use super::fit::Shortage;
 use crate::host::View;
-use crate::model::State;
+use crate::model::{Amounts, State};
 
 /// Why the instances of a [`Demand`] are not placed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +29,10 @@ pub struct Explanation {
     pub limit: Option<Limit>,
     /// Another role, for whose unmet quota guarantee the unused resources are held back.
     pub guarantee: Option<Role>,
+    /// Whether the rest of a quota limit is held for work that is ahead in the queue.
+    pub is_limit_held: bool,
+    /// For a gang, whether all its tasks fit on the suitable agents.
+    pub gang_fits: Option<bool>,
 }
 
 /// Agents with the same obstacle. A shortage has the largest amount that any of them has available.
@@ -50,13 +56,25 @@ pub struct Limit {
 
 /// Evaluates every agent for the next instance of a demand. [`crate::preemption::explain_wait`] adds the guarantees.
 pub fn explain(state: &State, view: View<'_>, demand: &Demand) -> Explanation {
-    let mut explanation =
-        Explanation { limit: exceeded_limit(view, demand, 1), ..Explanation::default() };
+    let (together, mut places) = (demand.together(), Vec::new());
+    let allowed =
+        quota_allowance((state, view), &consumption(state, view), demand, Amounts::default());
+    let mut explanation = Explanation {
+        limit: exceeded_limit(view, demand, together),
+        is_limit_held: demand.count > 0 && allowed < together,
+        ..Explanation::default()
+    };
     for agent in view.cluster.agents.values().filter(|agent| demand.concerns(agent.id)) {
         explanation.agents += 1;
-        let fit = demand.fit(view, agent, &available(agent), 0).map(drop);
-        match with_exclusion(state, agent.id, fit) {
+        match check((state, view), demand, agent) {
             Ok(()) => {
+                if demand.is_gang {
+                    let allowed = allowance((state, view), demand, agent, Amounts::default());
+                    places.push((
+                        &**agent,
+                        demand.copies(view, agent, &available(agent)).min(allowed),
+                    ));
+                }
                 explanation.suitable += 1;
                 explanation.offered_elsewhere +=
                     usize::from(demand.fit(view, agent, &agent.free(), 0).is_err());
@@ -68,21 +86,26 @@ pub fn explain(state: &State, view: View<'_>, demand: &Demand) -> Explanation {
         explanation.agents += 1;
         explanation.reject(Obstacle::Disconnected, &view.cluster.agent_text(pinned.agent));
     }
+    explanation.gang_fits = demand.is_gang.then(|| assign(view, demand, &places).is_some());
     explanation.rejected.sort_by_key(|it| std::cmp::Reverse(it.agents));
     explanation
 }
 
-/// Puts an agent's fault or claim before its other obstacles. A claim is short, so it precedes only a shortage.
-fn with_exclusion(
-    state: &State,
-    agent: AgentId,
-    fit: Result<(), Obstacle>,
+/// Returns an agent's first obstacle. A fault precedes the others. A claim is short, so it precedes only a shortage.
+fn check(
+    (state, view): (&State, View<'_>),
+    demand: &Demand,
+    agent: &Agent,
 ) -> Result<(), Obstacle> {
-    match (&fit, state.faults.get(&agent), state.claims.get(&agent)) {
+    let fit = demand.fit(view, agent, &available(agent), 0).map(drop);
+    match (&fit, state.faults.get(&agent.id), state.claims.get(&agent.id)) {
         (Err(Obstacle::Disconnected), ..) => fit,
         (_, Some(fault), _) => Err(Obstacle::Unhealthy(fault.cause.clone())),
         (Ok(()) | Err(Obstacle::Shortage(_)), _, Some(claim)) => {
             Err(Obstacle::Claimed(claim.claimant.clone()))
+        }
+        (Ok(()), ..) if allowance((state, view), demand, agent, Amounts::default()) == 0 => {
+            Err(Obstacle::Held)
         }
         _ => fit,
     }
@@ -95,10 +118,7 @@ pub fn obstacles<'a>(
     demand: &'a Demand,
 ) -> impl Iterator<Item = (&'a Agent, Option<Obstacle>)> {
     let agents = view.cluster.agents.values().filter(|agent| demand.concerns(agent.id));
-    agents.map(move |agent| {
-        let fit = demand.fit(view, agent, &available(agent), 0).map(drop);
-        (&**agent, with_exclusion(state, agent.id, fit).err())
-    })
+    agents.map(move |agent| (&**agent, check((state, view), demand, agent).err()))
 }
 
 impl Explanation {
@@ -137,6 +157,7 @@ pub(crate) fn exceeded_limit(view: View<'_>, demand: &Demand, count: usize) -> O
         demand.needs.total().named().find_map(|(name, needed)| {
             let (limit, consumed) = (*limits.get(&name)?, consumed.get(&name));
             let total = consumed.0.saturating_add(needed.0.saturating_mul(count as i64));
+            let needed = if demand.is_gang { Scalar(total - consumed.0) } else { needed };
             (total > limit.0).then(|| Limit { role: role.clone(), name, limit, consumed, needed })
         })
     })
@@ -176,9 +197,13 @@ impl fmt::Display for Explanation {
         if let Some(Limit { role, name, limit, consumed, needed }) = &self.limit {
             return write!(
                 f,
-                "the quota of role '{role}' limits {name} to {limit}; {consumed} is used, and an \
-                 instance needs {needed}"
+                "the quota of role '{role}' limits {name} to {limit}; {consumed} is used, and {} \
+                 needs {needed}",
+                if self.gang_fits.is_some() { "the gang" } else { "an instance" }
             );
+        }
+        if self.is_limit_held {
+            return f.write_str("the rest of its role's quota is held for work ahead in the queue");
         }
         if let Some(role) = self.guarantee.as_ref().filter(|_| self.suitable > 0) {
             return write!(
@@ -189,6 +214,9 @@ impl fmt::Display for Explanation {
         match (self.agents, self.suitable) {
             (0, _) => return f.write_str("no agent is registered"),
             (agents, 0) => write!(f, "none of {agents} agents is suitable")?,
+            (agents, suitable) if self.gang_fits == Some(false) => {
+                write!(f, "its gang does not fit on the {suitable} suitable of {agents} agents")?;
+            }
             (agents, suitable) => {
                 return write!(
                     f,
@@ -213,6 +241,7 @@ impl fmt::Display for Obstacle {
             Self::Inactive => f.write_str("deactivated or draining"),
             Self::Unhealthy(cause) => write!(f, "unhealthy with {cause}"),
             Self::Claimed(claimant) => write!(f, "claimed by a preemption for {claimant}"),
+            Self::Held => f.write_str("held for work ahead in the queue"),
             Self::Maintenance => f.write_str("scheduled for maintenance"),
             Self::RemoteRegion => f.write_str("in a remote region"),
             Self::OffNetwork => {

@@ -116,6 +116,12 @@ impl Source<'_> {
         Ok(())
     }
 
+    /// Counts the instances whose scalar resources fit into `pool`.
+    pub(crate) fn copies(self, needs: &Needs, pool: &Resources) -> usize {
+        let usable = pool.iter().filter(|it| it.disk.is_none() && self.includes(needs, it));
+        Amounts::of(&statemachine::resources::Quantities::of(usable)).copies(needs.total())
+    }
+
     /// Takes the space for a new volume from `pool`.
     pub(crate) fn take_disk(
         self,

@@ -1,6 +1,8 @@
 //! Finds agents for instances: constraints, resource matching, and the reasons when there is none.
 
+mod assign;
 mod avoidance;
+mod backfill;
 mod demand;
 mod explain;
 mod fit;
@@ -8,7 +10,11 @@ mod requirement;
 mod site;
 mod spread;
 
+pub(crate) use assign::{assign, fits_when_empty};
 pub use avoidance::Avoidance;
+pub(crate) use backfill::{
+    Departure, allowance, binding_holds, consumption, departures, quota_allowance, usable,
+};
 pub use demand::{Demand, MAINTENANCE_LEAD_MS, Obstacle, Pinned};
 pub(crate) use demand::{available, available_quantities, maintenance_period};
 pub(crate) use explain::exceeded_limit;

@@ -21,9 +21,16 @@ pub(super) struct Candidate<'a> {
     pub(super) resources: Resources,
     /// The service, if this instance counts towards its minimum.
     serving: Option<&'a Service>,
+    /// The number of further tasks that stop with it, because it is in a gang.
+    peers: usize,
 }
 
 impl Candidate<'_> {
+    /// Returns the number of instances and attempts that its eviction stops.
+    pub(super) fn cost(&self) -> usize {
+        1 + self.peers
+    }
+
     pub(super) fn victims(&self) -> impl Iterator<Item = Victim> {
         self.tasks.iter().map(|it| Victim {
             task: it.key.clone(),
@@ -46,7 +53,8 @@ impl<'a> Candidates<'a> {
         Self { state, view, claimant, spare: RefCell::default() }
     }
 
-    /// Returns an agent's candidates in the order of eviction: lowest priority, then largest, then youngest.
+    /// Returns an agent's candidates in the order of eviction: lowest priority, then smallest gang, then largest, then
+    /// youngest.
     pub(super) fn on(
         &self,
         agent: &Agent,
@@ -70,7 +78,7 @@ impl<'a> Candidates<'a> {
         let total = Quantities::of(&agent.total);
         found.sort_by_cached_key(|it| {
             let millionths = (Quantities::of(&it.resources).share_of(&total) * 1e6) as u64;
-            (it.priority, Reverse(millionths), Reverse(it.tasks[0].launched))
+            (it.priority, it.peers, Reverse(millionths), Reverse(it.tasks[0].launched))
         });
         found
     }
@@ -85,12 +93,14 @@ impl<'a> Candidates<'a> {
         {
             return None;
         }
-        let mut serving = None;
+        let (mut serving, mut peers) = (None, 0);
         let is_own = Some(task.key.framework) == self.state.framework;
         match self.state.owners.get(&task.key.task).filter(|_| is_own) {
             Some(owner) if owner.workload() == *self.claimant => return None,
             Some(Owner::Attempt(job, run, _)) => {
-                priority = self.state.spec_of_run(job, *run)?.task.priority;
+                let spec = self.state.spec_of_run(job, *run)?;
+                priority = spec.task.priority;
+                peers = if spec.policy.is_gang { spec.count.saturating_sub(1) as usize } else { 0 };
             }
             Some(Owner::Instance(..)) => {
                 let (service, instance) = self.state.instance_of(&task.key.task)?;
@@ -111,6 +121,7 @@ impl<'a> Candidates<'a> {
             priority,
             resources: Resources::default(),
             serving,
+            peers,
         })
     }
 

@@ -5,15 +5,16 @@ mod quota;
 
 use std::collections::BTreeMap;
 
-use statemachine::AgentId;
 use statemachine::agent::Agent;
+use statemachine::offer::Offer;
 use statemachine::resources::Resources;
+use statemachine::{AgentId, OfferId};
 
 use self::candidates::{Candidate, Candidates};
 use self::quota::Quotas;
 use crate::host::View;
 use crate::model::{Eviction, State, Victim, Workload};
-use crate::placement::{Demand, Explanation, explain};
+use crate::placement::{Demand, Explanation, binding_holds, explain};
 
 /// The number of agents with a solution, beyond those needed, after which the search takes the best so far.
 const ALTERNATIVES_MAX: usize = 32;
@@ -39,14 +40,76 @@ pub fn explain_wait(state: &State, view: View<'_>, demand: &Demand) -> Explanati
 /// Returns the lowest priority that a preemptible task can have.
 pub(crate) fn lowest_priority(state: &State) -> Option<i32> {
     let services = state.services.values().map(|it| &it.current.spec);
-    let runs = state.jobs.values().flat_map(|job| job.started().map(|it| &job.spec_of(it).task));
+    let runs = state.jobs.values().flat_map(|job| job.specs().map(|it| &it.task));
     let specs = services.chain(runs);
     let preemptible = specs.filter(|it| state.preemptible_priority(&it.needs.role).is_some());
     state.preemptible.values().copied().chain(preemptible.map(|it| it.priority)).min()
 }
 
+/// Iterates over the offers of an agent that other frameworks have in preemptible roles.
+pub(crate) fn preemptible_offers<'a>(
+    state: &'a State,
+    view: View<'a>,
+    agent: &'a Agent,
+) -> impl Iterator<Item = &'a Offer> {
+    let offers = agent.offers.iter().filter_map(move |it| view.cluster.offers.get(it));
+    offers.map(|it| &**it).filter(move |it| {
+        Some(it.framework) != state.framework && state.preemptible_priority(&it.role).is_some()
+    })
+}
+
+/// Returns the offers to rescind so that up to `count` instances fit on `agents` without any eviction, with their
+/// agents. An offer yields to the same work as a task would.
+pub(crate) fn rescissions(
+    (state, view): (&State, View<'_>),
+    demand: &Demand,
+    agents: &[AgentId],
+    count: usize,
+) -> Vec<(AgentId, OfferId)> {
+    let agents: Vec<&Agent> =
+        agents.iter().filter_map(|it| view.cluster.agents.get(it)).map(|it| &**it).collect();
+    if agents.iter().all(|it| preemptible_offers(state, view, it).next().is_none()) {
+        return Vec::new();
+    }
+    let (quotas, mut rescinded) = (Quotas::new(state, view, &demand.needs), Vec::new());
+    let (mut missing, mut held) = (count, Vec::new());
+    for agent in agents {
+        let mut pool = own_pool(state, view, agent);
+        let (short, fitting) = (quotas.shortages(&pool), demand.copies(view, agent, &pool));
+        let offers = preemptible_offers(state, view, agent).filter(|it| {
+            state.preemptible_priority(&it.role) < Some(demand.priority)
+                || quotas.may_reclaim(&it.role, &short)
+        });
+        let offers: Vec<&Offer> = offers.collect();
+        for offer in &offers {
+            pool.add_all(&offer.resources);
+        }
+        missing = missing.saturating_sub(fitting);
+        held.push((offers, demand.copies(view, agent, &pool).saturating_sub(fitting)));
+    }
+    for (offers, gained) in held {
+        if missing > 0 && gained > 0 {
+            missing = missing.saturating_sub(gained);
+            rescinded.extend(offers.iter().map(|it| (it.agent, it.id)));
+        }
+    }
+    rescinded
+}
+
+/// Returns the resources of an agent that are free, or on offer to the scheduler.
+pub(crate) fn own_pool(state: &State, view: View<'_>, agent: &Agent) -> Resources {
+    let mut pool = agent.free();
+    let offers = agent.offers.iter().filter_map(|it| view.cluster.offers.get(it));
+    offers
+        .filter(|it| Some(it.framework) == state.framework)
+        .for_each(|it| pool.add_all(&it.resources));
+    pool
+}
+
 /// Returns evictions on different agents that together make room for up to `count` waiting instances. Agents where the
 /// victims have the lowest priority come first, and then those with the fewest victims.
+///
+/// A gang gets room for all its tasks or for none. Its evictions also claim the agents that need no victim.
 pub fn select(
     state: &State,
     view: View<'_>,
@@ -58,65 +121,92 @@ pub fn select(
         return Vec::new();
     }
     let mut search = Search {
+        state,
         view,
         demand: demand.clone(),
         quotas: Quotas::new(state, view, &demand.needs),
         candidates: Candidates::new(state, view, claimant),
+        pools: BTreeMap::new(),
     };
     for claim in state.claims.values().filter(|it| it.claimant == *claimant) {
         (0..claim.instances).for_each(|_| search.demand.place(view, claim.agent, None));
     }
+    let is_open = |it: &&Agent| {
+        !state.is_excluded(it.id)
+            && binding_holds(state, view.now, demand)
+                .all(|(_, hold)| !hold.agents.contains_key(&it.id))
+    };
+    let agents = || view.cluster.agents.values().map(|it| &**it).filter(is_open);
+    let mut evictions: Vec<Eviction> = Vec::new();
+    let mut claim = |agent: AgentId, (victims, instances): (Vec<Victim>, usize)| {
+        if let Some(earlier) = evictions.iter_mut().find(|it| it.agent == agent) {
+            (earlier.victims, earlier.instances) = (victims, earlier.instances + instances);
+        } else if instances > 0 {
+            let (claimant, role, priority) =
+                (claimant.clone(), demand.needs.role.clone(), demand.priority);
+            let at = view.now;
+            evictions.push(Eviction { at, agent, claimant, role, priority, instances, victims });
+        }
+        instances
+    };
+    if demand.is_gang {
+        for agent in agents() {
+            count -= claim(agent.id, search.fill(agent, None, count));
+        }
+    }
     let mut ranked: BTreeMap<(i32, usize, AgentId), &Agent> = BTreeMap::new();
-    for agent in view.cluster.agents.values().filter(|it| !state.is_excluded(it.id)) {
+    for agent in agents() {
         if let Some(victims) = search.victims_on(agent, None, |_| true) {
             let highest = victims.iter().map(|it| it.priority).max().unwrap_or_default();
-            ranked.insert((highest, victims.len(), agent.id), agent);
+            ranked.insert((highest, victims.iter().map(Candidate::cost).sum(), agent.id), agent);
             if ranked.len() >= count + ALTERNATIVES_MAX {
                 break;
             }
         }
     }
-    let mut evictions = Vec::new();
     for ((highest, ..), agent) in ranked {
-        let (victims, instances) = search.fill(agent, highest, count.min(INSTANCES_MAX));
-        if instances > 0 {
-            let (claimant, role, priority) =
-                (claimant.clone(), demand.needs.role.clone(), demand.priority);
-            evictions.push(Eviction {
-                at: view.now,
-                agent: agent.id,
-                claimant,
-                role,
-                priority,
-                instances,
-                victims,
-            });
-            count -= instances;
-        }
+        let (highest, most) =
+            if demand.is_gang { (i32::MAX, count) } else { (highest, count.min(INSTANCES_MAX)) };
+        count -= claim(agent.id, search.fill(agent, Some(highest), most));
     }
-    evictions
+    let is_useless =
+        demand.is_gang && (count > 0 || evictions.iter().all(|it| it.victims.is_empty()));
+    if is_useless { Vec::new() } else { evictions }
 }
 
 struct Search<'a> {
+    state: &'a State,
     view: View<'a>,
     demand: Demand,
     quotas: Quotas<'a>,
     candidates: Candidates<'a>,
+    /// What is left of the agents on which instances are placed.
+    pools: BTreeMap<AgentId, Resources>,
 }
 
 impl<'a> Search<'a> {
+    /// Returns what an agent has without an eviction. Offers in other roles do not count, because their frameworks
+    /// may use them.
+    fn pool(&self, agent: &Agent) -> Resources {
+        self.pools.get(&agent.id).cloned().unwrap_or_else(|| {
+            let mut pool = own_pool(self.state, self.view, agent);
+            let offers = preemptible_offers(self.state, self.view, agent);
+            offers.for_each(|it| pool.add_all(&it.resources));
+            pool
+        })
+    }
+
     /// Makes room for up to `count` instances on one agent, with victims up to a priority. Returns the victims and the
     /// number of instances.
-    fn fill(&mut self, agent: &Agent, highest: i32, count: usize) -> (Vec<Victim>, usize) {
-        let (mut victims, mut pool) = (Vec::<Victim>::new(), agent.free());
-        for placed in 0..count {
-            if placed == 0 || !self.makes_room(agent, &pool, &[]) {
+    fn fill(&mut self, agent: &Agent, highest: Option<i32>, count: usize) -> (Vec<Victim>, usize) {
+        let (mut victims, mut pool, mut placed) = (Vec::<Victim>::new(), self.pool(agent), 0);
+        while placed < count {
+            if placed == 0 && highest.is_some() || !self.makes_room(agent, &pool, &[]) {
                 let is_left = |it: &Candidate<'_>| {
-                    it.priority <= highest && it.victims().all(|it| !victims.contains(&it))
+                    Some(it.priority) <= highest && it.victims().all(|it| !victims.contains(&it))
                 };
-                let Some(chosen) = self.victims_on(agent, Some(&pool), is_left) else {
-                    return (victims, placed);
-                };
+                let chosen = highest.and_then(|_| self.victims_on(agent, Some(&pool), is_left));
+                let Some(chosen) = chosen else { break };
                 self.quotas.release_all(&chosen);
                 self.candidates.commit(&chosen);
                 for it in &chosen {
@@ -129,35 +219,39 @@ impl<'a> Search<'a> {
             }
             self.demand.place(self.view, agent.id, None);
             self.quotas.charge(&self.demand.needs);
+            placed += 1;
         }
-        (victims, count)
+        if placed > 0 {
+            self.pools.insert(agent.id, pool);
+        }
+        (victims, placed)
     }
 
-    /// Returns a minimal set of candidates whose resources make one instance fit, with `pool` or else the agent's free
-    /// resources. Those on offer do not count, because their framework may use them.
+    /// Returns a minimal set of candidates whose resources make one instance fit, with `pool` or else the agent's own.
     fn victims_on(
         &self,
         agent: &Agent,
         pool: Option<&Resources>,
         filter: impl Fn(&Candidate<'_>) -> bool,
     ) -> Option<Vec<Candidate<'a>>> {
-        if !self.demand.takes_new(agent.id) {
+        if !self.demand.takes_new(agent.id) || agent.tasks.is_empty() {
             return None;
         }
+        let free = pool.cloned().unwrap_or_else(|| self.pool(agent));
+        let short = self.quotas.shortages(&free);
         let is_outranked = |it: &Candidate<'_>| {
             it.priority < self.demand.priority
-                || self.quotas.may_reclaim(it.role)
+                || self.quotas.may_reclaim(it.role, &short)
                 || crate::planted("HigherPriorityEvicted")
         };
         let candidates = self.candidates.on(agent, |it| is_outranked(it) && filter(it));
         if candidates.is_empty() || self.demand.admits(self.view, agent).is_err() {
             return None;
         }
-        let free = pool.cloned().unwrap_or_else(|| agent.free());
         let mut chosen: Vec<Candidate<'a>> = Vec::new();
         for candidate in candidates {
             chosen.push(candidate);
-            if !self.candidates.can_spare(&chosen) || !self.quotas.can_spare(&chosen) {
+            if !self.candidates.can_spare(&chosen) || !self.quotas.can_spare(&chosen, &short) {
                 chosen.pop();
             } else if self.makes_room(agent, &free, &chosen) {
                 return Some(self.minimize(agent, &free, chosen));

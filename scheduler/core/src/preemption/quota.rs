@@ -1,16 +1,17 @@
 //! Keeps evictions consistent with quota guarantees and limits.
 //!
-//! No eviction takes a role below its guarantee, and a role reclaims only up to its own. So two roles cannot evict each
-//! other in turn.
+//! Guarantees are compared for the resources that are short. No eviction takes a role below its guarantee of those, and
+//! a role reclaims them only up to its own. So two roles cannot evict each other in turn.
 
 use std::collections::BTreeMap;
 
 use statemachine::Role;
-use statemachine::resources::{Name, Quantities, Resource};
+use statemachine::resources::{Name, Quantities, Resource, Resources};
 
 use super::candidates::Candidate;
 use crate::host::View;
 use crate::model::{Needs, State};
+use crate::placement::{consumption, usable};
 
 pub(super) struct Quotas<'a> {
     view: View<'a>,
@@ -28,11 +29,21 @@ impl<'a> Quotas<'a> {
         if view.cluster.quotas.is_empty() {
             return quotas;
         }
-        let consumption = view.cluster.consumption();
+        let consumption = consumption(state, view);
         for (role, quota) in &view.cluster.quotas {
             for name in quota.guarantees.keys().chain(quota.limits.keys()) {
                 let amount = consumption.get(&**role).map_or(0, |it| it.get(name).0);
                 quotas.consumed.insert((role, name), amount);
+            }
+        }
+        // An offer protects no guarantee, because it can be rescinded.
+        let foreign =
+            view.cluster.offers.values().filter(|it| Some(it.framework) != state.framework);
+        for offer in foreign {
+            let amounts = Quantities::of(offer.resources.iter().filter(|it| it.role().is_none()));
+            let is_other = |role: &Role| offer.role.is_within(role) && !needs.role.is_within(role);
+            for (key, consumed) in quotas.consumed.iter_mut().filter(|(key, _)| is_other(key.0)) {
+                *consumed -= amounts.get(key.1).0;
             }
         }
         let mut unused =
@@ -63,30 +74,46 @@ impl<'a> Quotas<'a> {
     }
 
     fn needed(&self, name: &Name) -> i64 {
-        self.needs.total().named().find(|(it, _)| it == name).map_or(0, |(_, amount)| amount.0)
+        self.needs.total().get(name).0
     }
 
-    /// Returns whether the claimant's role, or an ancestor that the victim is outside of, stays within its guarantee
-    /// with one more instance.
-    pub(super) fn may_reclaim(&self, victim: &Role) -> bool {
+    /// Lists the resources that one more instance lacks: in `pool`, or because of a guarantee or limit.
+    pub(super) fn shortages(&self, pool: &Resources) -> Vec<Name> {
+        if self.consumed.is_empty() {
+            return Vec::new();
+        }
+        let unused = usable(&self.needs.role, pool.iter());
+        let short = self.needs.total().named().filter(|(name, needed)| {
+            unused.get(name) < *needed
+                || self.withholding(name, &[]).is_some()
+                || !self.is_within_limit(name, &[])
+        });
+        short.map(|(name, _)| name).collect()
+    }
+
+    /// Returns whether the claimant's role, or an ancestor that the victim is outside of, is guaranteed each short
+    /// resource, and stays within those guarantees with one more instance.
+    pub(super) fn may_reclaim(&self, victim: &Role, short: &[Name]) -> bool {
         let is_own = |role: &Role| self.needs.role.is_within(role) && !victim.is_within(role);
-        let own = || {
-            self.consumed.iter().filter(|((role, name), _)| {
-                is_own(role) && self.needed(name) > 0 && self.guarantee((role, name)) > 0
-            })
+        let is_guaranteed = |name: &Name| {
+            let own = self.consumed.iter().filter(|(key, _)| key.1 == name && is_own(key.0));
+            let mut own = own.filter(|(key, _)| self.guarantee(**key) > 0).peekable();
+            own.peek().is_some()
+                && own.all(|(key, consumed)| consumed + self.needed(name) <= self.guarantee(*key))
         };
-        own().next().is_some()
-            && own().all(|(key, consumed)| consumed + self.needed(key.1) <= self.guarantee(*key))
+        !short.is_empty() && short.iter().all(is_guaranteed)
     }
 
-    /// Returns whether every role that loses resources to another keeps its guarantee.
-    pub(super) fn can_spare(&self, victims: &[Candidate<'_>]) -> bool {
-        self.consumed.iter().filter(|((role, _), _)| !self.needs.role.is_within(role)).all(
-            |(key, consumed)| {
-                let lost = freed(victims.iter().filter(|it| it.role.is_within(key.0)), key.1);
-                lost == 0 || consumed - lost >= self.guarantee(*key)
-            },
-        )
+    /// Returns whether every role that loses resources to another keeps its guarantee of the short ones. If only ports
+    /// or volumes are short, it must keep all its guarantees.
+    pub(super) fn can_spare(&self, victims: &[Candidate<'_>], short: &[Name]) -> bool {
+        let mut others = self.consumed.iter().filter(|(key, _)| {
+            !self.needs.role.is_within(key.0) && (short.is_empty() || short.contains(key.1))
+        });
+        others.all(|(key, consumed)| {
+            let lost = freed(victims.iter().filter(|it| it.role.is_within(key.0)), key.1);
+            lost == 0 || consumed - lost >= self.guarantee(*key)
+        })
     }
 
     /// Returns whether the allocator would offer the freed resources, instead of keeping them for unmet guarantees.
@@ -96,34 +123,40 @@ impl<'a> Quotas<'a> {
 
     /// Returns a role for whose unmet guarantee the allocator would keep the unused and the freed resources.
     pub(super) fn withholding_role(&self, victims: &[Candidate<'_>]) -> Option<&'a Role> {
-        self.needs.total().named().find_map(|(name, needed)| {
-            let top = self
-                .consumed
-                .iter()
-                .filter(|(key, _)| *key.1 == name && key.0.ancestors().next().is_none());
-            let (mut own, mut others, mut role) = (0, 0, None);
-            for (key, consumed) in top {
-                let unmet = (self.guarantee(*key) - consumed).max(0);
-                if self.needs.role.is_within(key.0) {
-                    own += unmet;
-                } else if unmet > 0 {
-                    (others, role) = (others + unmet, role.or(Some(key.0)));
-                }
+        self.needs.total().named().find_map(|(name, _)| self.withholding(&name, victims))
+    }
+
+    fn withholding(&self, name: &Name, victims: &[Candidate<'_>]) -> Option<&'a Role> {
+        let top = self
+            .consumed
+            .iter()
+            .filter(|(key, _)| key.1 == name && key.0.ancestors().next().is_none());
+        let (mut own, mut others, mut role) = (0, 0, None);
+        for (key, consumed) in top {
+            let unmet = (self.guarantee(*key) - consumed).max(0);
+            if self.needs.role.is_within(key.0) {
+                own += unmet;
+            } else if unmet > 0 {
+                (others, role) = (others + unmet, role.or(Some(key.0)));
             }
-            let free = self.free.get(&name).unwrap_or(&0) + freed(victims.iter(), &name);
-            role.filter(|_| needed.0 > own && free - needed.0 < others)
-        })
+        }
+        let (needed, free) = (self.needed(name), self.free.get(name).unwrap_or(&0));
+        role.filter(|_| needed > own && free + freed(victims.iter(), name) - needed < others)
     }
 
     /// Returns whether one more instance stays within the limits of its role, once the victims are gone.
     pub(super) fn is_within_limits(&self, victims: &[Candidate<'_>]) -> bool {
+        self.needs.total().named().all(|(name, _)| self.is_within_limit(&name, victims))
+    }
+
+    fn is_within_limit(&self, name: &Name, victims: &[Candidate<'_>]) -> bool {
         let mut own = self
             .consumed
             .iter()
-            .filter(|((role, name), _)| self.needs.role.is_within(role) && self.needed(name) > 0);
-        own.all(|((role, name), consumed)| {
+            .filter(|(key, _)| key.1 == name && self.needs.role.is_within(key.0));
+        own.all(|((role, _), consumed)| {
             let lost = freed(victims.iter().filter(|it| it.role.is_within(role)), name);
-            let limit = self.view.cluster.quotas.get(*role).and_then(|it| it.limits.get(*name));
+            let limit = self.view.cluster.quotas.get(*role).and_then(|it| it.limits.get(name));
             limit.is_none_or(|limit| consumed - lost + self.needed(name) <= limit.0)
         })
     }

@@ -15,9 +15,9 @@ use super::surplus::sort_for_stopping;
 use super::survey::{
     Condition, Member, Standing, Timer, is_replaced_in_place, rollback_pace, survey,
 };
-use super::versions::{is_rescaled, launched_version, was_deployed};
+use super::versions::{is_replacing, is_rescaled, launched_version, was_deployed};
 use crate::host::View;
-use crate::model::{Scale, Service, State, StopCause, Uuid, Version};
+use crate::model::{Scale, Service, State, StopCause, Uuid, Version, Workload};
 use crate::placement::{Demand, Site, is_eligible};
 use crate::volumes::site;
 
@@ -441,6 +441,8 @@ impl<'a> Planner<'a> {
         let needs = &version.spec.needs;
         let mut demand = Demand::new(needs.clone(), version.spec.priority, launches.fresh);
         (demand.pinned, demand.agents) = (launches.pinned, agents);
+        demand.workload = Some(Workload::Service(self.service.id.clone()));
+        demand.is_replacement = is_replacing(self.service, version);
         demand.requirements = crate::placement::Requirement::of(&version.spec.template);
         demand.require_network(self.state, &version.spec.template);
         demand.site = site(self.state, self.view, &version.spec);

@@ -45,6 +45,13 @@ pub(super) fn was_deployed(
     })
 }
 
+/// Returns whether new instances of a version restore or update a service, instead of creating or enlarging it.
+pub(super) fn is_replacing(service: &Service, version: &Version) -> bool {
+    let count = |it: &Version| if let Scale::Count(count) = it.scale { count } else { u32::MAX };
+    let stable = service.stable.and_then(|it| service.versions.get(&it));
+    service.rollout.is_none() || stable.is_some_and(|it| count(it) >= count(version))
+}
+
 /// Returns whether the service was scaled after the change that `version` deploys, such as beside its canaries.
 pub(super) fn is_rescaled(version: &Version) -> bool {
     version.scaled_at > version.changed_at

@@ -70,6 +70,15 @@ impl Host for TestHost {
         self.world.must(statemachine::allocator::Allocate::of(agents));
     }
 
+    fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<statemachine::Event> {
+        let event = statemachine::Event::from(statemachine::offer::OffersRescinded { offers });
+        let World { state, replica, now, effects, events, .. } = &mut self.world;
+        statemachine::apply(state, *now, &event, effects);
+        statemachine::apply(replica, *now, &event, &mut Vec::new());
+        events.push(event.clone());
+        vec![event]
+    }
+
     fn request_allocation(&mut self) {}
 
     fn is_full(&self) -> bool {

@@ -187,3 +187,50 @@ fn priority_orders_waiting_work_across_roles() {
         assert_eq!((harness.job_tasks("high").len(), harness.job_tasks("low").len()), (1, 0));
     }
 }
+
+#[test]
+fn a_kept_offer_is_rescinded_before_a_task_is_evicted() {
+    for (priority, cpus, expected) in [(0, 1, (0, 0)), (5, 2, (1, 0)), (5, 3, (1, 1))] {
+        let mut harness = Harness::new(&[AGENT]);
+        let framework = harness.host.world.framework(&["batch"]);
+        for task in ["a", "b"] {
+            harness.host.world.launch(framework, task, "cpus:1;mem:100");
+        }
+        allow(&mut harness, "batch");
+        harness.pass_ms(1000);
+        harness.deploy("web", urgent(priority, cpus), Scale::Count(1));
+        let chosen = victims(&harness);
+        for task in &chosen {
+            harness.report_task(task, TaskState::Killed, None);
+        }
+        assert_eq!((harness.instances("web").len(), chosen.len()), expected);
+    }
+}
+
+#[test]
+fn guarantees_are_compared_for_the_resources_that_are_short() {
+    let both = [(Name::Cpus, Scalar(2000)), (Name::Mem, Scalar(2_048_000))];
+    let set = |harness: &mut Harness, role: &str, guarantees: &[(Name, Scalar)]| {
+        let quota = Quota { guarantees: guarantees.iter().cloned().collect(), ..Quota::default() };
+        harness.call(SetQuotas {
+            quotas: vec![(role.into(), quota)],
+            force: true,
+            before: Before::Any,
+        });
+    };
+    let mut harness = Harness::new(&[AGENT]);
+    fill(&mut harness);
+    set(&mut harness, "batch", &both);
+    set(&mut harness, "svc", &both);
+    allow(&mut harness, "batch");
+    harness.deploy("web", urgent(0, 2), Scale::Count(1));
+    assert_eq!(victims(&harness).len(), 1, "unused memory does not protect borrowed CPUs");
+
+    let mut harness = Harness::new(&[AGENT]);
+    let framework = harness.host.world.framework(&["batch"]);
+    harness.host.world.launch(framework, "large", "cpus:1;mem:4096");
+    set(&mut harness, "svc", &both[..1]);
+    allow(&mut harness, "batch");
+    harness.deploy("web", urgent(-5, 1), Scale::Count(1));
+    assert_eq!(victims(&harness).len(), 0, "a guarantee of CPUs reclaims no memory");
+}

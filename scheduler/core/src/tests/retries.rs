@@ -1,5 +1,6 @@
 //! The delay and the placement of retries, and evictions by workloads that fail.
 
+use statemachine::cluster::FeatureLevel;
 use statemachine::resources::Scalar;
 use statemachine::{AgentId, TaskId, TaskState};
 
@@ -116,9 +117,20 @@ fn a_job_that_fails_everywhere_uses_its_retries_on_alternating_agents() {
     );
 }
 
+/// Without holds, the evicted job returns during each launch delay.
 #[test]
 fn a_failing_service_evicts_ever_more_rarely() {
-    let mut harness = Harness::new(&["cpus:4;mem:4096"]);
+    check_evictions(FeatureLevel::SCHEDULER, &[(55, 2), (60, 3), (180, 3), (60, 4)]);
+}
+
+#[test]
+fn a_failing_service_evicts_once_while_it_keeps_its_capacity() {
+    check_evictions(FeatureLevel::LATEST, &[(55, 1), (60, 1)]);
+}
+
+/// Lets a service fail for some periods of seconds, and checks the number of evictions after each.
+fn check_evictions(level: FeatureLevel, periods: &[(u32, usize)]) {
+    let mut harness = Harness::at_level(level, &["cpus:4;mem:4096"]);
     let command = Command::SetPreemptible { role: "svc".into(), priority: Some(0) };
     harness.request(&command).expect("accepted");
     let large = |priority, fingerprint| {
@@ -126,7 +138,7 @@ fn a_failing_service_evicts_ever_more_rarely() {
     };
     harness.start_job("work", JobSpec { task: large(0, 0).into(), ..job_spec() });
     harness.deploy("bad", large(10, 1), Scale::Count(1));
-    for (seconds, evictions) in [(55, 2), (60, 3), (180, 3), (60, 4)] {
+    for &(seconds, evictions) in periods {
         for _ in 0..seconds {
             harness.run(1, |_| ());
             for instance in harness.instances("bad") {

@@ -12,6 +12,7 @@ mod masters;
 mod mesos;
 mod population;
 mod processes;
+mod queue;
 mod recovery;
 mod scale;
 mod scheduler;
@@ -53,6 +54,8 @@ pub(crate) enum Benchmark {
     Array(array::Array),
     /// Start time of an urgent service on a full cluster
     Preemption(jobs::Preemption),
+    /// The same with a long queue
+    Queue(queue::Queue),
     /// One member of the journal benchmark
     #[command(hide = true)]
     JournalMember(appends::JournalMember),
@@ -89,6 +92,7 @@ async fn dispatch(benchmark: Benchmark) {
         Benchmark::Schedules(schedules) => schedules.run().await,
         Benchmark::Array(array) => array.run().await,
         Benchmark::Preemption(preemption) => preemption.run().await,
+        Benchmark::Queue(queue) => queue.run().await,
         Benchmark::Master(config) => masters::serve(*config).await,
     }
 }

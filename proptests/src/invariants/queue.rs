@@ -1,0 +1,222 @@
+//! No satisfiable work starves, backfill delays nothing, and no gang runs in part.
+//!
+//! The checks count CPUs themselves, and do not use the scheduler's placement code.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use scheduler_core::jobs::head;
+use scheduler_core::model::{
+    Attempt, CapacityHold, Job, JobName, JobSpec, Owner, Verdict, Workload,
+};
+use scheduler_core::{Event, State};
+use statemachine::agent::Agent;
+use statemachine::cluster::FeatureLevel;
+use statemachine::resources::{Name, Resources, amount_of};
+use statemachine::{AgentId, Time};
+
+use super::{Violation, require};
+
+/// Each other job takes a turn, and a hold can move, but waiting work is not overtaken this often on every agent.
+const OVERTAKINGS_MAX: usize = 10;
+const BACKFILL: &str = "backfill delays nothing";
+const GANG: &str = "no gang runs in part";
+
+/// The cluster's states before and after an entry.
+type Clusters<'a> = [&'a statemachine::State; 2];
+
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    /// How often each waiting job was overtaken on each agent that could take it.
+    overtaken: BTreeMap<JobName, BTreeMap<AgentId, usize>>,
+    /// The workloads whose hold has ended in this entry. A later hold does not bind them.
+    released: BTreeSet<Workload>,
+}
+
+impl Queue {
+    /// Checks an event against the scheduler's state before it.
+    pub(super) fn event(
+        &mut self,
+        state: &State,
+        clusters: Clusters<'_>,
+        at: Time,
+        event: &Event,
+    ) -> Result<(), Violation> {
+        match event {
+            Event::CapacityReleased { workload } => self.released.extend([workload.clone()]),
+            Event::CapacityHeld { workload, hold } => {
+                let earlier = state.holds.get(workload);
+                let earlier = earlier.filter(|it| !hold.is_restart && !it.agents.is_empty());
+                let promised = earlier.and_then(|it| it.start).map(|it| it.max(at));
+                let is_kept = promised.is_none_or(|it| hold.start.is_some_and(|start| start <= it));
+                return require(is_kept, BACKFILL, || format!("{hold:?} follows {earlier:?}"));
+            }
+            Event::AttemptLaunched { job, run, attempt } => {
+                let Some(spec) = state.spec_of_run(job, *run) else { return Ok(()) };
+                self.overtaken.remove(job);
+                if !self.released.contains(&Workload::Job(job.clone())) {
+                    backfilled((state, clusters), at, (job, spec), attempt)?;
+                }
+                return self.overtook((state, clusters), at, (job, spec), attempt.agent);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Checks the states after an entry.
+    pub(super) fn entry(
+        &mut self,
+        state: &State,
+        cluster: &statemachine::State,
+    ) -> Result<(), Violation> {
+        self.released.clear();
+        let now = cluster.cluster.now;
+        self.overtaken.retain(|it, _| state.jobs.get(it).is_some_and(|it| head(it, now).is_some()));
+        state.jobs.values().try_for_each(|job| gangs(state, cluster, job))
+    }
+
+    fn overtook(
+        &mut self,
+        (state, clusters): (&State, Clusters<'_>),
+        at: Time,
+        (name, launched): (&JobName, &JobSpec),
+        agent: AgentId,
+    ) -> Result<(), Violation> {
+        let cluster = clusters[1];
+        // Backfill and the small tasks that fit beside a hold delay nothing. The allocator enforces guarantees.
+        if launched.time_limit_ms.is_some()
+            || cpus_of(launched) < 1000
+            || !cluster.quotas.is_empty()
+            || clusters[0].cluster.feature_level < FeatureLevel::WORKLOADS
+        {
+            return Ok(());
+        }
+        for job in state.jobs.values().filter(|it| it.name != *name) {
+            // A retry can avoid the agents where it failed.
+            let Some(run) = head(job, at).filter(|it| it.retries.is_empty()) else { continue };
+            let spec = job.spec_of(run);
+            let places = places(state, clusters, spec);
+            let is_satisfiable = places.values().sum::<i64>() >= together(spec);
+            if spec.task.priority < launched.task.priority
+                || !places.contains_key(&agent)
+                || !is_satisfiable
+            {
+                continue;
+            }
+            let counts = self.overtaken.entry(job.name.clone()).or_default();
+            *counts.entry(agent).or_default() += 1;
+            let is_spared = |it: &AgentId| counts.get(it).is_none_or(|it| *it < OVERTAKINGS_MAX);
+            require(places.keys().any(is_spared), "no satisfiable work starves", || {
+                format!(
+                    "job {} was overtaken on each agent that could take it: {counts:?}",
+                    job.name
+                )
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a run would fit once the tasks of all jobs have ended.
+pub fn is_satisfiable(state: &State, cluster: &statemachine::State, spec: &JobSpec) -> bool {
+    places(state, [cluster, cluster], spec).values().sum::<i64>() >= together(spec)
+}
+
+fn together(spec: &JobSpec) -> i64 {
+    if spec.policy.is_gang { spec.count.into() } else { 1 }
+}
+
+fn cpus_of(spec: &JobSpec) -> i64 {
+    spec.task.needs.total().cpus.0
+}
+
+fn unreserved_cpus(resources: &Resources) -> i64 {
+    amount_of(resources.iter().filter(|it| !it.revocable && it.role().is_none()), &Name::Cpus).0
+}
+
+/// Counts the tasks of a definition that fit on each usable agent beside everything but the tasks of jobs.
+fn places(state: &State, clusters: Clusters<'_>, spec: &JobSpec) -> BTreeMap<AgentId, i64> {
+    let copies = |cluster: &statemachine::State, id: &AgentId| {
+        let agent = cluster.agents.get(id).filter(|it| {
+            it.is_active()
+                && it.connection.is_connected()
+                && !state.faults.contains_key(id)
+                && cluster.unavailability(*id).is_none()
+        })?;
+        let tasks = agent.tasks.iter().filter_map(|it| cluster.tasks.get(it));
+        let jobs = tasks.filter(|it| !it.state.is_terminal() && *it.role == *spec.task.needs.role);
+        let freed: i64 = jobs.map(|it| unreserved_cpus(&it.resources)).sum();
+        Some(
+            (unreserved_cpus(&agent.total) - unreserved_cpus(&agent.used) + freed)
+                / cpus_of(spec).max(1),
+        )
+    };
+    let both = |id: &AgentId| Some((*id, copies(clusters[0], id)?.min(copies(clusters[1], id)?)));
+    clusters[1].agents.keys().filter_map(both).filter(|(_, it)| *it > 0).collect()
+}
+
+/// Checks that a task on a held agent ends before the holder starts, or leaves it enough CPUs.
+fn backfilled(
+    (state, clusters): (&State, Clusters<'_>),
+    at: Time,
+    (name, spec): (&JobName, &JobSpec),
+    attempt: &Attempt,
+) -> Result<(), Violation> {
+    let Some(agent) = clusters[1].agents.get(&attempt.agent) else { return Ok(()) };
+    for (holder, hold) in &state.holds {
+        let Some(tasks) = hold.agents.get(&agent.id) else { continue };
+        if *holder == Workload::Job(name.clone())
+            || spec.task.priority > hold.urgency.priority
+            || ends_in_time(spec, at, hold)
+        {
+            continue;
+        }
+        let left =
+            unreserved_cpus(&agent.total) - staying((state, clusters), agent, hold) - cpus_of(spec);
+        require(left >= hold.amounts.cpus.0 * i64::from(*tasks), BACKFILL, || {
+            format!(
+                "{} leaves {left} thousandths of a CPU for {holder}, with {hold:?}",
+                attempt.task
+            )
+        })?;
+    }
+    Ok(())
+}
+
+fn ends_in_time(spec: &JobSpec, launched_at: Time, hold: &CapacityHold) -> bool {
+    spec.time_limit_ms
+        .zip(hold.start)
+        .is_some_and(|(limit, start)| launched_at.after_ms(limit) <= start)
+}
+
+/// Sums the CPUs of an agent's tasks that may still run at the start of a hold.
+fn staying((state, clusters): (&State, Clusters<'_>), agent: &Agent, hold: &CapacityHold) -> i64 {
+    let tasks = agent.tasks.iter().filter_map(|it| clusters[1].tasks.get(it));
+    let staying = tasks.filter(|task| !task.state.is_terminal()).filter(|task| {
+        let is_own = Some(task.key.framework) == state.framework;
+        match state.owners.get(&task.key.task).filter(|_| is_own) {
+            Some(Owner::Attempt(job, run, _)) => state
+                .spec_of_run(job, *run)
+                .is_some_and(|it| !ends_in_time(it, task.launched_at, hold)),
+            // Others that this entry has launched may have come later.
+            _ => clusters[0].tasks.contains_key(&task.key),
+        }
+    });
+    staying.map(|it| unreserved_cpus(&it.resources)).sum()
+}
+
+/// Checks that all tasks of a gang were launched together, and that all are killed once one has failed.
+fn gangs(state: &State, cluster: &statemachine::State, job: &Job) -> Result<(), Violation> {
+    for run in job.started().filter(|it| job.spec_of(it).policy.is_gang && !it.running.is_empty()) {
+        let launches: BTreeSet<_> =
+            run.running.values().map(|it| (it.launched_at, it.number)).collect();
+        require(run.running.len() == run.count as usize && launches.len() == 1, GANG, || {
+            format!("job {} has {:?}", job.name, run.running)
+        })?;
+        let has_failed = run.gang_ends.iter().any(|(_, it)| it.verdict != Verdict::Succeeded);
+        let mut tasks = run.running.values().filter_map(|it| state.task(cluster, &it.task));
+        let survivor = tasks.find(|it| has_failed && !it.state.is_terminal() && it.kill.is_none());
+        require(survivor.is_none(), GANG, || format!("{survivor:?} outlives {:?}", run.gang_ends))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,234 @@
+//! Matches offers with the queue, one task or one gang at a time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use statemachine::offer::Offer;
+use statemachine::resources::{Quantities, Resources};
+use statemachine::{AgentId, Role};
+
+use super::launch::Placement;
+use super::queue::{ClassId, DEPTH_MAX, Position, Queue, Waiting};
+use super::search::Gate;
+use crate::model::{Amounts, Urgency, Uuid, Workload};
+use crate::placement::{Demand, assign, consumption, quota_allowance};
+
+/// The maximum number of instances that one round places.
+pub(super) const LAUNCHES_MAX: usize = 2000;
+/// The maximum number of instances in one ACCEPT, which must fit into a journal record. A gang has its own limit.
+const LAUNCHES_PER_OFFER_MAX: usize = 64;
+
+/// An offer, and what is left of it.
+pub(super) struct Match {
+    pub(super) offer: Arc<Offer>,
+    pool: Resources,
+    quantities: Quantities,
+    pub(super) placements: Vec<Placement>,
+}
+
+/// Why a pass over the queue ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    /// Nothing else fits.
+    Complete,
+    /// More may fit once the placements are launched.
+    Interrupted,
+    /// The next work would overtake this class, for which no capacity is held.
+    Overtaking(ClassId),
+}
+
+/// The result of a pass.
+pub(super) struct Matched {
+    pub(super) matches: Vec<Match>,
+    pub(super) placed: usize,
+    /// The classes that are not blocked, but fit on no offer.
+    pub(super) unplaced: Vec<ClassId>,
+}
+
+pub(super) struct Matcher<'a> {
+    gate: Gate<'a>,
+    seed: u64,
+    result: Matched,
+    /// The round-robin position in the matches.
+    next: usize,
+    /// The lowest penalty at which each workload may still find an offer.
+    levels: BTreeMap<Workload, u32>,
+    /// What the placements use of each agent, and in each role. Both are kept only while capacity is held.
+    taken: BTreeMap<AgentId, Amounts>,
+    charged: BTreeMap<Role, Amounts>,
+    consumption: BTreeMap<&'a str, Quantities>,
+}
+
+impl<'a> Matcher<'a> {
+    pub(super) fn new(gate: Gate<'a>, offers: impl Iterator<Item = Arc<Offer>>, seed: u64) -> Self {
+        let new_match = |offer: Arc<Offer>| Match {
+            pool: offer.resources.clone(),
+            quantities: Quantities::of(&offer.resources),
+            placements: Vec::new(),
+            offer,
+        };
+        let matches = offers.map(new_match).collect();
+        let has_holds = !gate.state.holds.is_empty();
+        Self {
+            gate,
+            seed,
+            result: Matched { matches, placed: 0, unplaced: Vec::new() },
+            next: 0,
+            levels: BTreeMap::new(),
+            taken: BTreeMap::new(),
+            charged: BTreeMap::new(),
+            consumption: if has_holds {
+                consumption(gate.state, gate.view)
+            } else {
+                BTreeMap::new()
+            },
+        }
+    }
+
+    pub(super) fn finish(self) -> Matched {
+        self.result
+    }
+
+    /// Places work in the order of the queue, up to `frontier`. Work that is more urgent than `protected` gets a hold
+    /// before it is overtaken.
+    pub(super) fn run(
+        &mut self,
+        queue: &mut Queue,
+        frontier: Option<Position>,
+        protected: Option<Urgency>,
+    ) -> End {
+        let (mut cursor, mut may_be_blocked) = (None, false);
+        loop {
+            let Some(position) = queue.ready(cursor).next() else { return End::Complete };
+            if let Some(frontier) = frontier.filter(|it| *it < position) {
+                return End::Overtaking(frontier.class);
+            }
+            if may_be_blocked || self.result.placed >= LAUNCHES_MAX {
+                return End::Interrupted;
+            }
+            cursor = Some(position);
+            let Some(id) = queue.head(position.class).map(|(it, _)| it.clone()) else { continue };
+            if self.place(queue, &id) {
+                // Its hold no longer binds the others, and the next work may need one.
+                if self.gate.state.holds.contains_key(&id) {
+                    return End::Interrupted;
+                }
+                continue;
+            }
+            self.result.unplaced.push(position.class);
+            if self.result.unplaced.len() >= DEPTH_MAX {
+                return End::Complete;
+            }
+            may_be_blocked = self.result.placed > 0 && Some(position.urgency.0) > protected;
+        }
+    }
+
+    /// Places the next instance of a workload, or its whole gang. Returns whether that fits.
+    pub(super) fn place(&mut self, queue: &mut Queue, id: &Workload) -> bool {
+        let Some(waiting) = queue.get(id) else { return false };
+        let demand = &waiting.demand;
+        if demand.pinned.is_empty() && self.quota_allowance(demand) < demand.together() {
+            return false;
+        }
+        let is_gang = demand.is_gang && !crate::planted("GangLaunchedInPart");
+        let chosen =
+            if is_gang { self.place_gang(id, waiting) } else { self.place_one(id, waiting) };
+        let Some(chosen) = chosen else { return false };
+        let view = self.gate.view;
+        queue.launch(id, |demand| {
+            for (agent, pinned) in chosen {
+                demand.place(view, agent, pinned);
+            }
+        });
+        true
+    }
+
+    fn quota_allowance(&self, demand: &Demand) -> usize {
+        if self.consumption.is_empty() {
+            return usize::MAX;
+        }
+        let root = demand.needs.role.split('/').next();
+        let related = self.charged.iter().filter(|(it, _)| it.split('/').next() == root);
+        let taken = related.fold(Amounts::default(), |sum, (_, it)| sum.plus(1, *it));
+        quota_allowance((self.gate.state, self.gate.view), &self.consumption, demand, taken)
+    }
+
+    fn taken(&self, agent: AgentId) -> Amounts {
+        self.taken.get(&agent).copied().unwrap_or_default()
+    }
+
+    /// Places one instance on an offer with the lowest penalty that suits it.
+    fn place_one(&mut self, id: &Workload, waiting: &Waiting) -> Option<Vec<Chosen>> {
+        let (demand, count) = (&waiting.demand, self.result.matches.len());
+        let mut allowed = self.levels.get(id).copied().unwrap_or(0);
+        loop {
+            let mut higher = None::<u32>;
+            for _ in 0..count {
+                self.next = (self.next + 1) % count;
+                let it = &self.result.matches[self.next];
+                let is_open = it.offer.role == demand.needs.role
+                    && it.placements.len() < LAUNCHES_PER_OFFER_MAX
+                    && demand.may_fit(&it.quantities);
+                let agents = &self.gate.view.cluster.agents;
+                let Some(agent) = is_open.then(|| agents.get(&it.offer.agent)).flatten() else {
+                    continue;
+                };
+                let penalty = demand.penalty(agent);
+                if penalty > allowed {
+                    higher = Some(higher.map_or(penalty, |it| it.min(penalty)));
+                } else if self.gate.allowance(demand, agent, self.taken(agent.id)) > 0
+                    && let Some(chosen) = self.take(self.next, id, waiting)
+                {
+                    return Some(vec![chosen]);
+                }
+            }
+            allowed = higher?;
+            self.levels.insert(id.clone(), allowed);
+        }
+    }
+
+    /// Places all tasks of a gang, on as few agents as the order of the offers allows.
+    fn place_gang(&mut self, id: &Workload, waiting: &Waiting) -> Option<Vec<Chosen>> {
+        let (gate, demand) = (self.gate, &waiting.demand);
+        let (mut places, mut allowances) = (Vec::new(), BTreeMap::new());
+        for (position, it) in self.result.matches.iter().enumerate() {
+            let is_open = it.offer.role == demand.needs.role && demand.may_fit(&it.quantities);
+            let agent = gate.view.cluster.agents.get(&it.offer.agent).filter(|_| is_open);
+            let Some(agent) = agent else { continue };
+            let allowed: &mut usize = allowances
+                .entry(agent.id)
+                .or_insert_with(|| gate.allowance(demand, agent, self.taken(agent.id)));
+            let copies = demand.copies(gate.view, agent, &it.pool).min(*allowed);
+            *allowed -= copies;
+            places.push((position, (&**agent, copies)));
+        }
+        places.sort_by_key(|(_, (agent, _))| demand.penalty(agent));
+        let (positions, places): (Vec<usize>, Vec<_>) = places.into_iter().unzip();
+        let chosen = assign(gate.view, demand, &places)?;
+        Some(chosen.into_iter().filter_map(|it| self.take(positions[it], id, waiting)).collect())
+    }
+
+    /// Takes the resources of one instance from an offer.
+    fn take(&mut self, position: usize, id: &Workload, waiting: &Waiting) -> Option<Chosen> {
+        let (view, demand) = (self.gate.view, &waiting.demand);
+        let offset = (self.result.placed as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let it = &mut self.result.matches[position];
+        let agent = view.cluster.agents.get(&it.offer.agent)?;
+        let seed = self.seed.wrapping_add(offset);
+        let (allocation, rest, pinned) = demand.fit(view, agent, &it.pool, seed).ok()?;
+        (it.quantities, it.pool) = (Quantities::of(&rest), rest);
+        let (workload, version) = (id.clone(), waiting.version.clone());
+        it.placements.push(Placement { workload, version, allocation, pinned });
+        self.result.placed += 1;
+        if !self.gate.state.holds.is_empty() {
+            let role = self.charged.entry(demand.needs.role.clone()).or_default();
+            for sum in [self.taken.entry(agent.id).or_default(), role] {
+                *sum = sum.plus(1, demand.needs.total());
+            }
+        }
+        Some((agent.id, pinned))
+    }
+}
+
+/// The agent of an instance, and the instance itself if it is a stateful one that returns.
+type Chosen = (AgentId, Option<Uuid>);

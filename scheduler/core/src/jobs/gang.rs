@@ -1,0 +1,128 @@
+//! Runs whose tasks start, fail and run again together.
+//!
+//! The attempts of a gang stay in [`Run::running`] until all have terminated. They then get one verdict.
+
+use std::sync::Arc;
+
+use statemachine::resources::Scalar;
+use statemachine::{AgentId, TaskKey, Time};
+
+use crate::event::Event;
+use crate::host::View;
+use crate::model::{Attempt, AttemptEnd, Job, JobSpec, Run, State, Verdict};
+use crate::placement::{Demand, fits_when_empty};
+
+/// The maximum number of tasks in a gang.
+pub const GANG_TASKS_MAX: u32 = 256;
+/// The maximum of a gang's tasks times the size of its definition. One journal entry launches them all.
+pub const GANG_BYTES_MAX: usize = 4 << 20;
+
+/// Returns the name by which the tasks of a gang on the cluster network resolve a peer.
+pub fn peer_name(run: u64, rank: u32) -> String {
+    format!("rank-{rank}-run-{run}")
+}
+
+/// Returns why a gang could not start even if nothing else ran.
+pub(super) fn check(view: View<'_>, spec: &JobSpec) -> Result<(), String> {
+    if !spec.policy.is_gang {
+        return Ok(());
+    }
+    let (needs, count) = (&spec.task.needs, spec.count);
+    let own = &needs.role;
+    for role in own.ancestors().chain([own.clone()]) {
+        for (name, amount) in needs.total().named() {
+            let needed = Scalar(amount.0.saturating_mul(count.into()));
+            let limit = view.cluster.quotas.get(&role).and_then(|it| it.limits.get(&name));
+            if let Some(limit) = limit.filter(|it| **it < needed) {
+                return Err(format!(
+                    "its {count} tasks can never start together: they need {needed} of {name}, and the \
+                     quota of role '{role}' allows {limit}"
+                ));
+            }
+        }
+    }
+    let gang =
+        |count: u32| Demand { is_gang: true, ..Demand::new(needs.clone(), 0, count as usize) };
+    if fits_when_empty(view, &gang(count)) {
+        return Ok(());
+    }
+    let counts: Vec<u32> = (1..count).collect();
+    let fitting = counts.partition_point(|it| fits_when_empty(view, &gang(*it)));
+    Err(format!(
+        "its {count} tasks can never start together: the {} agents have the resources and satisfy the \
+         constraints for {fitting}; lower the count or the resources, or add agents",
+        view.cluster.agents.len()
+    ))
+}
+
+/// Returns the attempt of one rank. All ranks have the same number and the same retries left.
+pub(crate) fn gang_attempt(
+    job: &Job,
+    run: &Run,
+    (rank, agent): (u32, AgentId),
+    now: Time,
+) -> Attempt {
+    let earlier = run.retries.values().find(|it| it.index == rank);
+    let (number, failures) = earlier.map_or((0, 0), |it| {
+        let is_displaced = it.end.as_ref().is_some_and(|end| end.verdict == Verdict::Displaced);
+        (it.number + 1, it.failures + u32::from(!is_displaced))
+    });
+    Attempt {
+        index: rank,
+        number,
+        failures,
+        task: run.task_id(&job.name, rank, number),
+        agent,
+        launched_at: now,
+        end: None,
+        is_evacuated: false,
+    }
+}
+
+/// Returns whether a task of a gang is evicted or drained. Its peers may fail before it has terminated.
+pub(crate) fn is_displaced(state: &State, run: &Run) -> bool {
+    run.running.values().any(|it| {
+        let key = state.framework.map(|framework| TaskKey { framework, task: it.task.clone() });
+        it.is_evacuated || key.is_some_and(|it| state.victims.contains_key(&it))
+    })
+}
+
+/// Returns whether the tasks of a gang must stop, because one of them does not succeed.
+pub(super) fn is_broken(state: &State, run: &Run) -> bool {
+    !crate::planted("GangOutlivesFailure") && (cause(run).is_some() || is_displaced(state, run))
+}
+
+fn cause(run: &Run) -> Option<&(u32, AttemptEnd)> {
+    run.gang_ends.iter().find(|(_, it)| it.verdict != Verdict::Succeeded)
+}
+
+/// Ends all attempts of a gang whose tasks have terminated, with the verdict of the first that did not succeed.
+pub(super) fn ends(job: &Job, run: &Run, now: Time) -> Vec<Event> {
+    if run.gang_ends.is_empty() || run.gang_ends.len() < run.running.len() {
+        return Vec::new();
+    }
+    let cause = cause(run);
+    let ended = |(index, own): &(u32, AttemptEnd)| {
+        let mut end = own.clone();
+        if let Some((rank, first)) = cause {
+            end.verdict = match first.verdict {
+                // The delay starts when the last task has terminated.
+                Verdict::Retry(at) => Verdict::Retry(now.after_ms(at.since_ms(first.at))),
+                other => other,
+            };
+            if rank != index {
+                end.message =
+                    Arc::from(format!("Rank {rank} of its gang ended first: {}", first.message));
+            }
+        }
+        let task = run.running.get(index)?.task.clone();
+        Some(Event::AttemptEnded {
+            job: job.name.clone(),
+            run: run.number,
+            index: *index,
+            task,
+            end,
+        })
+    };
+    run.gang_ends.iter().filter_map(ended).collect()
+}

@@ -1,0 +1,47 @@
+//! Arithmetic on scalar resources.
+
+use statemachine::resources::{Name, Quantities, Scalar};
+
+use super::needs::Amounts;
+
+impl Amounts {
+    /// Takes the resources that workloads can request.
+    pub fn of(quantities: &Quantities) -> Self {
+        let [cpus, mem, disk, gpus] =
+            [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus].map(|it| quantities.get(&it));
+        Self { cpus, mem, disk, gpus }
+    }
+
+    /// Returns the CPUs, memory, disk and GPUs, in thousandths.
+    pub fn thousandths(self) -> [i64; 4] {
+        [self.cpus.0, self.mem.0, self.disk.0, self.gpus.0]
+    }
+
+    /// Returns the amount of one resource.
+    pub(crate) fn get(self, name: &Name) -> Scalar {
+        self.named().find(|(it, _)| it == name).map_or(Scalar(0), |(_, amount)| amount)
+    }
+
+    /// Combines two values resource by resource.
+    pub(crate) fn merge(self, other: Self, combine: impl Fn(i64, i64) -> i64) -> Self {
+        let pair = |first: Scalar, second: Scalar| Scalar(combine(first.0, second.0));
+        Self {
+            cpus: pair(self.cpus, other.cpus),
+            mem: pair(self.mem, other.mem),
+            disk: pair(self.disk, other.disk),
+            gpus: pair(self.gpus, other.gpus),
+        }
+    }
+
+    /// Adds `other` this many times. A negative number subtracts it.
+    pub(crate) fn plus(self, times: i64, other: Self) -> Self {
+        self.merge(other, |own, other| own.saturating_add(other.saturating_mul(times)))
+    }
+
+    /// Counts how often `needed` fits. Resources that it does not need may be overdrawn.
+    pub(crate) fn copies(self, needed: Self) -> usize {
+        let pairs = self.thousandths().into_iter().zip(needed.thousandths());
+        let counts = pairs.filter(|(_, it)| *it > 0).map(|(own, it)| (own.max(0) / it) as usize);
+        counts.min().unwrap_or(usize::MAX)
+    }
+}

@@ -1,0 +1,147 @@
+//! Decides whether work may use capacity that is held for other work.
+
+use std::collections::BTreeMap;
+
+use statemachine::agent::Agent;
+use statemachine::resources::{Quantities, Resource};
+use statemachine::task::Task;
+use statemachine::{Role, Time};
+
+use super::demand::{Demand, available};
+use crate::host::View;
+use crate::model::{Amounts, CapacityHold, Owner, State, Workload};
+
+/// A job's task, whose resources will be freed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Departure<'a> {
+    pub(crate) task: &'a Task,
+    /// Its latest end, if it has a time limit. It can be in the past.
+    pub(crate) at: Option<Time>,
+}
+
+impl<'a> Departure<'a> {
+    /// Returns `None` unless a task belongs to a job and still has its resources.
+    pub(crate) fn of(state: &State, task: &'a Task) -> Option<Self> {
+        if Some(task.key.framework) != state.framework || task.state.is_terminal() {
+            return None;
+        }
+        let Owner::Attempt(name, number, index) = state.owners.get(&task.key.task)? else {
+            return None;
+        };
+        let job = state.jobs.get(name)?;
+        let run = job.active.get(number)?;
+        let launched_at = run.running.get(index)?.launched_at;
+        Some(Self { task, at: job.spec_of(run).duration_ms().map(|it| launched_at.after_ms(it)) })
+    }
+}
+
+/// Iterates over the tasks of jobs on an agent. Services and other frameworks are assumed to stay.
+pub(crate) fn departures<'a>(
+    state: &'a State,
+    view: View<'a>,
+    agent: &'a Agent,
+) -> impl Iterator<Item = Departure<'a>> {
+    agent.tasks.iter().filter_map(move |it| Departure::of(state, view.cluster.tasks.get(it)?))
+}
+
+/// Sums the resources that new tasks of a role can use.
+pub(crate) fn usable<'a>(role: &Role, all: impl IntoIterator<Item = &'a Resource>) -> Amounts {
+    let is_open = |it: &&Resource| {
+        let reservation = it.reservations.last();
+        !it.revocable
+            && it.disk.is_none()
+            && reservation.is_none_or(|it| it.labels.is_empty() && role.is_within(&it.role))
+    };
+    Amounts::of(&Quantities::of(all.into_iter().filter(is_open)))
+}
+
+/// Iterates over the holds that a demand must respect: those of other work that is at least as urgent, unless its time
+/// limit ends before that work starts.
+pub(crate) fn binding_holds<'a>(
+    state: &'a State,
+    now: Time,
+    demand: &'a Demand,
+) -> impl Iterator<Item = (&'a Workload, &'a CapacityHold)> {
+    let end = demand.duration_ms.map(|it| now.after_ms(it));
+    let end = end.map(|it| if crate::planted("BackfillIgnoresLimit") { now } else { it });
+    // Of two holders, only the later one yields, so they cannot wait for each other.
+    let own = demand.workload.as_ref().and_then(|it| Some((state.holds.get(it)?.since, it)));
+    let binds = move |(holder, hold): &(&Workload, &CapacityHold)| {
+        let is_earlier = hold.is_restart || own.is_none_or(|own| (hold.since, *holder) < own);
+        demand.workload.as_ref() != Some(*holder)
+            && (demand.urgency() < hold.urgency || demand.urgency() == hold.urgency && is_earlier)
+            && end.zip(hold.start).is_none_or(|(end, start)| end > start)
+    };
+    state.holds.iter().map(|(holder, hold)| (holder, &**hold)).filter(binds)
+}
+
+/// Counts the instances of a demand that leave enough of an agent for its holds, once `taken` is in use too.
+pub(crate) fn allowance(
+    (state, view): (&State, View<'_>),
+    demand: &Demand,
+    agent: &Agent,
+    taken: Amounts,
+) -> usize {
+    // A stateful instance returns to its own reservation.
+    if state.holds.is_empty() || demand.pinned.iter().any(|it| it.agent == agent.id) {
+        return usize::MAX;
+    }
+    let holds = || {
+        let all = binding_holds(state, view.now, demand);
+        all.filter_map(|(_, it)| Some((it, *it.agents.get(&agent.id)?)))
+    };
+    let held = holds().fold(taken, |sum, (it, tasks)| sum.plus(tasks.into(), it.amounts));
+    let spare = |(hold, _): (&CapacityHold, u32)| {
+        let is_gone = |it: &Departure<'_>| it.at.is_some() && it.at <= hold.start;
+        let freed = departures(state, view, agent).filter(is_gone);
+        let unused = available(agent);
+        let resources = unused.iter().chain(freed.flat_map(|it| it.task.resources.iter()));
+        usable(&hold.role, resources).plus(-1, held).copies(demand.needs.total())
+    };
+    holds().map(spare).min().unwrap_or(usize::MAX)
+}
+
+/// Returns the consumption of each role with a quota, without the scheduler's own offers.
+pub(crate) fn consumption<'a>(state: &State, view: View<'a>) -> BTreeMap<&'a str, Quantities> {
+    let mut consumption = view.cluster.consumption();
+    let own = state.framework.and_then(|it| view.cluster.frameworks.get(&it));
+    let offers = own.filter(|_| !consumption.is_empty()).into_iter().flat_map(|it| &it.offers);
+    for offer in offers.filter_map(|it| view.cluster.offers.get(it)) {
+        let counted = offer.resources.iter().filter(|it| it.role().is_none() && !it.revocable);
+        let counted = Quantities::of(counted);
+        for role in offer.role.ancestors().chain([offer.role.clone()]) {
+            if let Some(sum) = consumption.get_mut(&*role) {
+                sum.remove_all(&counted);
+            }
+        }
+    }
+    consumption
+}
+
+/// Counts the instances of a demand that the quota limits of its role admit, once `taken` is in use too. Holds count as
+/// consumption.
+pub(crate) fn quota_allowance(
+    (state, view): (&State, View<'_>),
+    consumption: &BTreeMap<&str, Quantities>,
+    demand: &Demand,
+    taken: Amounts,
+) -> usize {
+    if consumption.is_empty() {
+        return usize::MAX;
+    }
+    let (own, mut allowed) = (&demand.needs.role, usize::MAX);
+    for role in own.ancestors().chain([own.clone()]) {
+        let Some((quota, consumed)) = view.cluster.quotas.get(&role).zip(consumption.get(&*role))
+        else {
+            continue;
+        };
+        let holds = binding_holds(state, view.now, demand).filter(|it| it.1.role.is_within(&role));
+        let held = holds.fold(taken, |sum, (_, it)| sum.plus(it.tasks.into(), it.amounts));
+        for (name, needed) in demand.needs.total().named() {
+            let Some(limit) = quota.limits.get(&name) else { continue };
+            let left = limit.0.saturating_sub(consumed.get(&name).0 + held.get(&name).0);
+            allowed = allowed.min((left.max(0) / needed.0) as usize);
+        }
+    }
+    allowed
+}

@@ -1,0 +1,12 @@
+//! The queue of services and jobs: where capacity is held, and what each entry waits for.
+//!
+//! The engine keeps the order in the leader's memory. The functions here depend only on the two states.
+
+mod forecast;
+mod hold;
+mod listing;
+mod order;
+
+pub(crate) use hold::{Proposal, Wait, eventual_copies, limit_hold, propose};
+pub use listing::{Cause, Entry, Listing, list};
+pub(crate) use order::waiting_since;
