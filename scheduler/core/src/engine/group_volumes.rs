@@ -13,6 +13,7 @@ use crate::model::{DiskType, Instance, Needs, Path, Retained, Spec, Uuid, Volume
 use crate::placement::{
     Allocation, Demand, Site, Source, available, available_quantities, is_eligible,
 };
+use crate::queue::eventual_copies;
 use crate::services::volume_owner;
 use crate::volumes::group::{agent_of, companions, group_of, missing, users};
 use crate::volumes::{group_volume_id, group_volume_on, site};
@@ -77,7 +78,7 @@ impl Step<'_> {
                 spec.template.group_volumes().filter(|it| lacking.contains_key(&*it.name));
             !state.faults.contains_key(&agent.id)
                 && !agent.description.is_apache_mesos()
-                && demand.fit(view, agent, &available(agent), 0).is_ok()
+                && eventual_copies((state, view), demand, agent) > 0
                 && new.all(|it| group_volume_on(agent, it).is_none())
         };
         let rank = |agent: &&Arc<Agent>| {
@@ -92,7 +93,9 @@ impl Step<'_> {
                 });
                 free.get(name) >= Scalar(amounts.fold(0, i64::saturating_add))
             });
-            (eligible.count(), has_room, homes.contains(&agent.id), memory)
+            // On a cluster that jobs fill, the workload needs its volumes to join the queue.
+            let fits_now = demand.fit(view, agent, &available(agent), 0).is_ok();
+            (fits_now, eligible.count(), has_room, homes.contains(&agent.id), memory)
         };
         view.cluster.agents.values().filter(suits).max_by_key(rank).map(|it| it.id)
     }
