@@ -57,6 +57,10 @@ pub struct Options {
     )]
     pub visible_sandboxes: Option<VisibleSandboxes>,
 
+    /// Run consecutive short indexes of an array job in one container's cgroups. Default: false
+    #[arg(long, env = "MESOLITH_TASK_SLOTS", value_name = "BOOL", help_heading = "Isolation")]
+    pub task_slots: Option<bool>,
+
     /// Let root tasks mount the agent's directories as host paths, as log shippers do. They can then read all sandboxes,
     /// volumes and secrets
     #[arg(

@@ -11,6 +11,9 @@ pub struct Exit {
     pub killed: Option<KillReason>,
     /// Why it could not be run or how it was lost. With a `status`, a likely cause of its failure.
     pub failure: Option<String>,
+    /// For a task slot: the position of the index that the other fields are about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<u32>,
     /// The exceeded limit, which the agent determines. The shim does not know it.
     #[serde(skip)]
     pub limitation: Option<Limitation>,

@@ -33,6 +33,8 @@ pub struct ContainerLaunch {
     pub max_completion: Option<Duration>,
     /// Grace period of a kill that the agent did not order, such as at host shutdown.
     pub grace: Duration,
+    /// Whether the scheduler allows it to run further indexes of its array.
+    pub may_be_slot: bool,
 }
 
 impl ContainerLaunch {

@@ -21,13 +21,14 @@ use nix::unistd::{Gid, geteuid, getgroups, setgroups, setsid};
 use crate::channel::{self, Report};
 use crate::container::process_tree;
 use crate::container::program::join_new_keyring;
+use crate::inherited::{self, Inherited};
 use crate::runtime_directory::RuntimeDirectory;
 use crate::supervisor::Supervisor;
 use crate::{exec_in_container, fork_server, memory_directory};
 
-/// How many containers one shim runs. Each leaks the memory that its first process allocated before `exec`.
+/// How many containers one shim runs. Each leaks a little memory that its first process allocated before `exec`.
 const CONTAINERS_MAX: u32 = 32;
-/// A shim is not reused after this much CPU time, in ticks of 10 ms: `posix/cpu` attributes it to the next container.
+/// A shim is not reused after this much CPU time, in ticks of 10 ms. Reuse only matters for shorter containers.
 const CPU_TICKS_MAX: u64 = 5;
 
 /// Exit status of a shim whose container was already claimed.
@@ -65,8 +66,10 @@ enum Finished {
 fn shim(mut directory: RuntimeDirectory) -> i32 {
     let (own_process, groups) = (Process::find(std::process::id() as i32), getgroups());
     let has_keyring = join_new_keyring();
+    let attributes = || (Inherited::read(), inherited::cgroups());
+    let (original, mut ticks) = (attributes(), None);
     for remaining in (0..CONTAINERS_MAX).rev() {
-        let record = match run(&directory, own_process, remaining > 0) {
+        let record = match run(&directory, (own_process, ticks), remaining > 0) {
             Ok(Finished::Exit(status)) => return status,
             Ok(Finished::Reusable(record)) => record,
             Err(error) => return fail(&directory, &error),
@@ -76,11 +79,13 @@ fn shim(mut directory: RuntimeDirectory) -> i32 {
             channel::report(&Report::Idle);
             channel::next_container()
         });
-        let Some(next) = next else {
+        // The agent forks a new shim for a container that stays unclaimed.
+        let Some(next) = next.filter(|_| attributes() == original) else {
             // The agent may have died before it checkpointed the exit status.
             return record.sync_all().map_or(SHIM_FAILED, |()| 0);
         };
         directory = next;
+        ticks = stat(std::process::id() as i32).map(|it| (it.user_ticks, it.system_ticks));
     }
     0
 }
@@ -109,7 +114,7 @@ fn fail(directory: &RuntimeDirectory, error: &io::Error) -> i32 {
 
 fn run(
     directory: &RuntimeDirectory,
-    own_process: Option<Process>,
+    (own_process, earlier_ticks): (Option<Process>, Option<(u64, u64)>),
     may_continue: bool,
 ) -> io::Result<Finished> {
     // A new session shields the shim from the terminal's Ctrl-C, and from signals that a container makes another shim's
@@ -127,7 +132,7 @@ fn run(
         .open(directory.control())?;
     let own_process =
         own_process.ok_or_else(|| io::Error::other("cannot find this process in /proc"))?;
-    if !directory.claim(&own_process, false)? {
+    if !directory.claim_to_run(own_process, earlier_ticks)? {
         return Ok(Finished::Exit(ALREADY_CLAIMED));
     }
     let may_continue = may_continue && spec.leaves_shim_reusable();
@@ -142,11 +147,12 @@ fn run(
     };
     directory.record_started(&running.process())?;
     channel::report(&Report::Updated);
-    let exit = running.supervise()?;
+    let exit = running.supervise(directory)?;
     // The agent may be stopped. If this fails, it repeats the removal with the runtime directory.
     let _ = memory_directory::remove(&directory.0);
+    let is_single = exit.position.is_none_or(|it| it == 0);
     // Only this process knows the status, so it waits for disk space.
-    if may_continue && exit.killed.is_none() && is_nearly_new(own_process) {
+    if may_continue && is_single && exit.killed.is_none() && is_nearly_new(own_process) {
         let record = retry_while_disk_is_full(DISK_FULL_RETRY_DELAY, || directory.add_exit(&exit));
         return record.map(Finished::Reusable);
     }

@@ -9,8 +9,11 @@ pub mod exec_in_container;
 pub mod executable;
 pub mod fork_server;
 pub mod huge_pages;
+mod inherited;
 pub mod memory_directory;
+pub mod progress_file;
 pub mod runtime_directory;
+mod slot;
 mod supervisor;
 pub mod switchboard;
 #[cfg(test)]

@@ -8,6 +8,7 @@
 //! | `claim` | shim | the shim's [`Process`]; the first writer runs the container |
 //! | | | at byte 128 the container's first [`Process`]; at byte 256 its [`Exit`] |
 //! | `started` | older shims | the same two records, at bytes 0 and 128 |
+//! | `slot` | shim | the [progress](crate::progress_file) of a task slot |
 //! | `streams` | shim | the switchboard socket, if the container has one |
 //! | `limitation` | agent | the exceeded limit for which the container is killed |
 //! | `exit` | shim | the [`Exit`] of a container that never started |
@@ -38,6 +39,9 @@ struct Claim {
     /// Whether it is an agent, in which case the container never runs.
     #[serde(default)]
     gives_up: bool,
+    /// The user and system CPU time of a reused shim and its earlier containers, in clock ticks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ticks: Option<(u64, u64)>,
 }
 
 /// The last record of the claim file.
@@ -73,7 +77,25 @@ impl RuntimeDirectory {
     /// Claims the container, for a shim that runs it or an agent that abandons it. Returns false if it is already
     /// claimed.
     pub fn claim(&self, claimant: &Process, gives_up: bool) -> io::Result<bool> {
-        let claim = record(&Claim { process: *claimant, gives_up })?;
+        self.write_claim(&Claim { process: *claimant, gives_up, ticks: None })
+    }
+
+    /// Claims the container for a shim that has already used `ticks` of CPU time, if it has run others.
+    pub(crate) fn claim_to_run(
+        &self,
+        shim: Process,
+        ticks: Option<(u64, u64)>,
+    ) -> io::Result<bool> {
+        self.write_claim(&Claim { process: shim, gives_up: false, ticks })
+    }
+
+    /// Returns the user and system CPU time, in clock ticks, that the shim had used before this container.
+    pub fn earlier_ticks(&self) -> (u64, u64) {
+        self.read_claim().ok().flatten().and_then(|claim| claim.ticks).unwrap_or_default()
+    }
+
+    fn write_claim(&self, claim: &Claim) -> io::Result<bool> {
+        let claim = record(claim)?;
         let file = self.open_claim()?;
         file.lock()?;
         let found = file.metadata()?;

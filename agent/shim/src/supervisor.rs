@@ -14,6 +14,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, SigmaskHow, Signal, sigprocmask};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::Pid;
+use task_slots::Step;
 
 use crate::container::log::{Log, Rotations};
 use crate::container::log_driver::{ERROR, Forwarder, INFO};
@@ -21,7 +22,9 @@ use crate::container::process_tree;
 use crate::container::program::{self, Started};
 use crate::container::spec::{ShimCommand, Spec};
 use crate::container::streams::{self, ChildStreams};
+use crate::progress_file::monotonic_now;
 use crate::runtime_directory::RuntimeDirectory;
+use crate::slot::Slot;
 use crate::switchboard::Switchboard;
 
 /// Maximum length of a command. A longer line is invalid and dropped.
@@ -39,7 +42,11 @@ pub(crate) struct Supervisor {
 /// A shim that supervises its running container.
 pub(crate) struct Running {
     supervisor: Supervisor,
+    /// The init process of the container's own program.
     process: Process,
+    /// The current init process, which differs in a slot that has started further indexes.
+    pid: Pid,
+    slot: Option<Slot>,
     /// The pipe on which a separate init process reports the program's exit status.
     status: Option<File>,
     completion_deadline: Option<Instant>,
@@ -97,18 +104,19 @@ impl Supervisor {
             parent.map(|process| process.open().map(|pidfd| Parent { process, pidfd })).transpose();
         let parent = parent.map_err(|_| io::Error::other("the parent container has terminated"))?;
         let (ends, switchboard) = self.connect(directory)?;
+        // A nested container's spec is derived from its parent's.
+        let slot = (self.spec.is_slot && parent.is_none()).then(|| Slot::new(directory));
         let Started { pid, status } =
             program::start(&self.spec, parent.as_ref().map(|it| it.process), ends)?;
-        let pid = pid.as_raw();
         // A program that has already exited is still an unreaped child, so `/proc` lists it.
-        let process = Process::find(pid)
+        let process = Process::find(pid.as_raw())
             .ok_or_else(|| io::Error::other("cannot find the container's process in /proc"))?;
-        let limit = self.spec.max_completion_ms.map(Duration::from_millis);
-        // A limit that overflows the clock is unlimited.
-        let completion_deadline = limit.and_then(|limit| Instant::now().checked_add(limit));
+        let completion_deadline = self.completion_deadline();
         Ok(Running {
             supervisor: self,
             process,
+            pid,
+            slot,
             status,
             completion_deadline,
             killing: None,
@@ -116,6 +124,11 @@ impl Supervisor {
             switchboard,
             parent,
         })
+    }
+
+    /// Returns when a program that starts now is killed. A limit that overflows the clock is unlimited.
+    fn completion_deadline(&self) -> Option<Instant> {
+        Instant::now().checked_add(Duration::from_millis(self.spec.max_completion_ms?))
     }
 
     /// Creates the program's standard streams.
@@ -157,16 +170,24 @@ impl Running {
     }
 
     /// Waits for the container's init process to exit, kills the remaining processes and returns the exit.
-    pub(crate) fn supervise(&mut self) -> io::Result<Exit> {
-        let main = Pid::from_raw(self.process.pid);
+    pub(crate) fn supervise(&mut self, directory: &RuntimeDirectory) -> io::Result<Exit> {
         loop {
-            if let Some(status) = process_tree::reap(Some(main)).status {
-                process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
+            let reaped = process_tree::reap(Some(self.pid));
+            if let Some(status) = reaped.status {
+                if !reaped.is_empty_tree {
+                    process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
+                }
                 let status = self.status.take().map_or(status, |pipe| program_status(pipe, status));
                 let killed = self.killing.map(|killing| killing.reason);
-                return Ok(Exit { status: Some(status), killed, ..Exit::default() });
+                if status == 0 && killed.is_none() && self.start_next_index()? {
+                    continue;
+                }
+                process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
+                let position = self.slot.as_ref().map(|slot| slot.queue.position());
+                return Ok(Exit { status: Some(status), killed, position, ..Exit::default() });
             }
             self.enforce_deadlines();
+            self.settle_closed_slot(directory);
             self.wait()?;
             self.read_signals()?;
             self.read_commands()?;
@@ -174,6 +195,52 @@ impl Running {
             if has_lost_owner || self.parent.take_if(|parent| parent.has_exited()).is_some() {
                 self.kill(KillReason::Ordered, Duration::ZERO);
             }
+        }
+    }
+
+    /// Waits for a slot's next index after a success, and returns whether it has started. One that cannot start goes back
+    /// to the scheduler, and its own task reports the cause.
+    fn start_next_index(&mut self) -> io::Result<bool> {
+        let Some(slot) = self.slot.as_mut().filter(|_| process_tree::reap(None).is_empty_tree)
+        else {
+            return Ok(false);
+        };
+        slot.succeeded(&self.supervisor.spec);
+        self.completion_deadline = None;
+        loop {
+            self.read_signals()?;
+            self.read_commands()?;
+            let Some(slot) = self.slot.as_mut().filter(|_| self.killing.is_none()) else {
+                return Ok(false);
+            };
+            match slot.step() {
+                Step::Exit => return Ok(false),
+                Step::Wait => slot.publish(),
+                Step::Start(index) => {
+                    let Ok(started) = slot.start(&mut self.supervisor.spec, index) else {
+                        return Ok(false);
+                    };
+                    (self.pid, self.status) = (started.pid, started.status);
+                    self.completion_deadline = self.supervisor.completion_deadline();
+                    return Ok(true);
+                }
+            }
+            self.wait()?;
+        }
+    }
+
+    /// Makes the running index of a slot that has closed the container's own program, which clients can then enter.
+    fn settle_closed_slot(&mut self, directory: &RuntimeDirectory) {
+        let Some(slot) = &mut self.slot else { return };
+        slot.queue.expire(monotonic_now());
+        if slot.queue.is_closed()
+            && self.process.pid != self.pid.as_raw()
+            && let Some(process) = Process::find(self.pid.as_raw())
+        {
+            self.process = process;
+            // The file has the block for it. Without the record, only nested containers fail.
+            let _ = directory.record_started(&process);
+            slot.publish();
         }
     }
 
@@ -185,7 +252,8 @@ impl Running {
     fn wait(&self) -> io::Result<()> {
         let polled = self.parent.as_ref().filter(|parent| parent.pidfd.is_none());
         let next_poll = polled.map(|_| Instant::now() + PARENT_POLL_INTERVAL);
-        let timeout = match self.next_deadline().into_iter().chain(next_poll).min() {
+        let closing = self.slot.as_ref().and_then(Slot::time_left).map(|it| Instant::now() + it);
+        let timeout = match [self.next_deadline(), next_poll, closing].into_iter().flatten().min() {
             None => PollTimeout::NONE,
             Some(deadline) => {
                 // Rounded up, or the last millisecond would be spent polling.
@@ -282,13 +350,22 @@ impl Running {
                     self.kill(KillReason::Ordered, Duration::from_millis(grace_ms));
                 }
                 Ok(ShimCommand::Signal { number }) => self.signal_program(number),
+                Ok(ShimCommand::Assign(assignment)) => {
+                    if let Some(slot) = &mut self.slot {
+                        slot.queue.assign(&assignment);
+                    }
+                }
                 Err(_) => {}
             }
         }
     }
 
     fn signal_program(&self, number: i32) {
-        let first = self.process.pid;
+        // Between two indexes, the PID may be another process's.
+        if self.slot.as_ref().is_some_and(Slot::is_idle) {
+            return;
+        }
+        let first = self.pid.as_raw();
         // The program may run below the shim's init process, which ignores signals.
         let below = self.status.as_ref().and_then(|_| process::descendants(first).first().copied());
         let program = Pid::from_raw(below.unwrap_or(first));

@@ -43,7 +43,7 @@ fn records_of_old_shims_are_read() {
     assert_eq!(directory().claimant().expect("read"), process(8, 9));
     assert_eq!(directory().started().expect("read"), process(10, 11));
     let (killed, failure) = (Some(KillReason::MaxCompletionTime), Some("f".to_owned()));
-    let exit = Exit { status: Some(256), killed, failure, limitation: None };
+    let exit = Exit { status: Some(256), killed, failure, ..Exit::default() };
     assert_eq!(directory().exit().expect("read"), Some(exit));
     for (text, killed) in [("Ordered", KillReason::Ordered), ("Reboot", KillReason::Reboot)] {
         assert_eq!(serde_json::from_value::<KillReason>(json!(text)).expect("read"), killed);

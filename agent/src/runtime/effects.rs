@@ -21,11 +21,13 @@ use futures::channel::oneshot;
 use futures::future::BoxFuture;
 use protocol::agents::{FromAgent, from_agent};
 use protocol::v1::executor;
+use task_slots::{Assignment, Next};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until};
 
 use super::confirmations::Confirmations;
 use super::health::Health;
+use super::slots::Slots;
 
 /// Maximum number of concurrent container removals. More threads would only contend, but some wait for network plugins.
 const REMOVALS: usize = 32;
@@ -50,6 +52,7 @@ pub(crate) struct Effects {
     volumes: Arc<VolumeDirectories>,
     confirmations: Confirmations,
     health: Arc<Health>,
+    slots: Slots,
     /// The stream to the leader.
     outbound: Option<Arc<dyn Outlet<FromAgent>>>,
     /// Set once the agent must stop.
@@ -75,6 +78,7 @@ impl Effects {
             volumes,
             confirmations: Confirmations::default(),
             health,
+            slots: Slots::default(),
             outbound: None,
             stopped: None,
         }
@@ -133,6 +137,10 @@ impl Effects {
                 self.containerizer.signal(&container_id, number);
             }
             Effect::Await(executor, container_id) => self.wait(executor, container_id),
+            Effect::WatchSlot(executor, container_id) => self.watch_slot(executor, container_id),
+            Effect::AssignSlot { container_id, assignment } => {
+                self.assign(&container_id, assignment)
+            }
             Effect::Kill { container_id, grace } => self.containerizer.kill(&container_id, grace),
             Effect::Update { container_id: id, share } => self.containerizer.update(&id, &share),
             Effect::Share { container_id, share } => {
@@ -302,8 +310,24 @@ impl Effects {
     }
 
     fn wait(&self, executor: ExecutorKey, container_id: String) {
-        let ended = self.containerizer.wait(&container_id);
-        self.submit(ended.map(|exit| Input::Exited { executor, container_id, exit }));
+        let (ended, slots) = (self.containerizer.wait(&container_id), self.slots.clone());
+        self.submit(ended.map(move |exit| {
+            slots.remove(&container_id);
+            Input::Exited { executor, container_id, exit }
+        }));
+    }
+
+    fn watch_slot(&self, executor: ExecutorKey, container_id: String) {
+        let directory = self.containerizer.directory(&container_id);
+        self.slots.watch((executor, container_id), directory, &self.inputs);
+    }
+
+    fn assign(&self, container_id: &str, assignment: Assignment) {
+        if assignment.next == Next::Closed {
+            self.slots.remove(container_id);
+        } else {
+            self.containerizer.assign(container_id, assignment);
+        }
     }
 }
 

@@ -17,3 +17,4 @@ pub(crate) mod modules;
 pub(crate) mod oversubscribe;
 pub(crate) mod recovery_fence;
 pub(crate) mod session;
+mod slots;

@@ -319,6 +319,25 @@ pub fn set_resource_limit(resource: u32, soft: u64, hard: u64) -> io::Result<()>
     Ok(())
 }
 
+/// Returns the soft and the hard value of a resource limit, by its Linux number.
+pub fn resource_limit(resource: u32) -> io::Result<(u64, u64)> {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: the kernel only writes the structure, which outlives the call. An unknown resource is an error.
+    if unsafe { libc::getrlimit(resource, &raw mut limit) } != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok((limit.rlim_cur, limit.rlim_max))
+}
+
+/// Returns this process's CPU scheduling policy and its I/O priority. Either is -1 if it is unknown.
+pub fn scheduling_policies() -> (i32, i64) {
+    const IOPRIO_WHO_PROCESS: libc::c_int = 1;
+    // SAFETY: both calls take only integers.
+    unsafe {
+        (libc::sched_getscheduler(0), libc::syscall(libc::SYS_ioprio_get, IOPRIO_WHO_PROCESS, 0))
+    }
+}
+
 /// `struct fsxattr` of `linux/fs.h`.
 #[repr(C)]
 #[derive(Debug, Default)]

@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "agent/shim",
         "allocator huge_pages cgroups container executable memory_directory runtime_directory channel \
-         switchboard exec_in_container fork_server supervisor entry",
+         progress_file inherited slot switchboard exec_in_container fork_server supervisor entry",
     ),
     ("statemachine", "types model allocator events commands codec invariants api"),
     (

@@ -66,6 +66,8 @@ pub struct Container {
     pub max_completion: Option<Duration>,
     /// Grace period of a kill that the agent did not request, as at host shutdown.
     pub grace: Duration,
+    /// Whether the scheduler allows it to run further indexes of its array.
+    pub may_be_slot: bool,
 }
 
 impl Container {
@@ -210,6 +212,7 @@ impl From<ContainerLaunch> for Container {
             environment: launch.environment,
             max_completion: launch.max_completion,
             grace: launch.grace,
+            may_be_slot: launch.may_be_slot,
             ..Self::default()
         }
     }

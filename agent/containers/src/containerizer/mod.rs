@@ -15,6 +15,7 @@ use std::time::Duration;
 use agent_model::allocation::Allocation;
 use agent_model::exit::Exit;
 use agent_model::launch::{NestedLaunch, Process, VolumeOutcome};
+use agent_shim::runtime_directory::RuntimeDirectory;
 use futures::future::BoxFuture;
 use protocol::v1;
 
@@ -53,6 +54,10 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
     fn kill(&self, container_id: &str, grace: Duration);
     /// Sends a signal to the program of a running container.
     fn signal(&self, container_id: &str, number: i32);
+    /// Queues further indexes in a task slot, or closes it.
+    fn assign(&self, container_id: &str, assignment: task_slots::Assignment);
+    /// Returns a container's runtime directory.
+    fn directory(&self, container_id: &str) -> RuntimeDirectory;
     /// Returns the context for running checks in a container, or `None` if it has terminated.
     fn context(&self, container: &Container) -> Option<CheckContext>;
     /// Sets the resources of an emulated executor, before its tasks' containers are launched.

@@ -105,6 +105,10 @@ impl Isolator for ExternalIsolator {
         "program"
     }
 
+    fn allows_slots(&self) -> bool {
+        false
+    }
+
     fn recover(&self, known: &BTreeSet<String>) {
         if let Err(error) = self.ask("recover", &json!({ "containers": known })) {
             tracing::warn!(%error, "external isolator failed to recover");

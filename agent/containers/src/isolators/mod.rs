@@ -38,6 +38,11 @@ pub trait Isolator: fmt::Debug + Send + Sync {
     /// Returns its name for logs and errors.
     fn name(&self) -> &'static str;
 
+    /// Returns whether a container may run further indexes, each in a new sandbox, without any call of these methods.
+    fn allows_slots(&self) -> bool {
+        true
+    }
+
     /// Removes the state of containers that are not `known`, at agent startup.
     fn recover(&self, _known: &BTreeSet<String>) {}
 

@@ -58,7 +58,7 @@ use crate::storage::volume_directories::VolumeDirectories;
 const ISOLATORS: &[Entry] = &[
     Entry::Always(|it| Box::new(ResourceLimits::new(it.limit))),
     Entry::Always(|_| Box::new(Hostname)),
-    Entry::Always(|_| Box::new(ProcessUsage::new())),
+    Entry::Always(|it| Box::new(ProcessUsage::new(it.config.runtime_dir()))),
     Entry::IfNeeded(|it| {
         let rotations = it.config.logs.rotations();
         rotations.are_any().then(|| Box::new(LogRotation(rotations)) as _)
@@ -170,6 +170,8 @@ pub struct Isolation {
     pub(crate) docker: Option<DockerSupport>,
     /// Why containers cannot have mount namespaces, although the flags imply them.
     pub(crate) mounts_error: Option<String>,
+    /// Whether the flags allow a container to run further indexes of its array.
+    pub(crate) allows_slots: bool,
 }
 
 /// The settings that the containerizer needs to provision DOCKER containers and Docker volumes.
@@ -270,11 +272,10 @@ impl Isolation {
         }
         let names: Vec<&str> = isolators.iter().map(|isolator| isolator.name()).collect();
         tracing::info!(isolators = names.join(","), "isolators enabled");
-        let docker = context
-            .enabled
-            .contains(&IsolatorKind::FileSystem)
-            .then(|| DockerSupport::new(config, context.volumes.clone()));
-        Ok(Self { isolators, optional: context.enabled, hidden, network, docker, mounts_error })
+        let has_mounts = context.enabled.contains(&IsolatorKind::FileSystem);
+        let docker = has_mounts.then(|| DockerSupport::new(config, context.volumes.clone()));
+        let (optional, allows_slots) = (context.enabled, config.options.task_slots == Some(true));
+        Ok(Self { isolators, optional, hidden, network, docker, mounts_error, allows_slots })
     }
 
     pub(crate) fn has(&self, kind: IsolatorKind) -> bool {

@@ -174,9 +174,9 @@ impl Launcher for ShimLauncher {
     fn order(&self, container_id: &str, order: ShimCommand) {
         let directory = self.directory(container_id);
         self.recycler.exclude(&directory);
-        match send(&directory, order) {
+        match send(&directory, &order) {
             Err(error) if is_shortage(&error) => {
-                tokio::spawn(async move { retry_on_shortage(|| send(&directory, order)).await });
+                tokio::spawn(async move { retry_on_shortage(|| send(&directory, &order)).await });
             }
             // No reader: the shim has exited, which is about to be reported.
             Err(error) => tracing::debug!(container_id, %error, "cannot send command to shim"),
@@ -344,9 +344,9 @@ fn open_control(directory: &RuntimeDirectory) -> io::Result<File> {
     directory.0.metadata().map(|_| control)
 }
 
-fn send(directory: &RuntimeDirectory, order: ShimCommand) -> io::Result<()> {
+fn send(directory: &RuntimeDirectory, order: &ShimCommand) -> io::Result<()> {
     let mut control = open_control(directory)?;
-    let mut line = serde_json::to_vec(&order)?;
+    let mut line = serde_json::to_vec(order)?;
     line.push(b'\n');
     control.write_all(&line)
 }

@@ -92,6 +92,9 @@ impl Transition<'_> {
     /// Forwards a framework message, or drops it if the executor is not subscribed.
     pub(super) fn framework_message(&mut self, message: FrameworkMessage) {
         let FrameworkMessage { framework_id, executor_id, data } = message;
+        if executor_id == task_slots::EXECUTOR {
+            return self.assign_slots(&framework_id, &data);
+        }
         let key = ExecutorKey { framework_id, executor_id };
         let Some(stream) = self.live.executors.get(&key).and_then(|live| live.stream.clone())
         else {

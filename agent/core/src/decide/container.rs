@@ -114,6 +114,7 @@ impl Transition<'_> {
             environment,
             max_completion: limit.copied().map(duration),
             grace: task.map_or(DEFAULT_KILL_GRACE, |it| kill_grace(it, self.settings)),
+            may_be_slot: self.may_be_slot(key),
         })
     }
 
@@ -199,6 +200,7 @@ impl Transition<'_> {
             self.live.timers.set(self.now + self.settings.registration_timeout, timer);
             self.change_volumes(key);
         }
+        self.watch_slot(key, container_id);
         self.effect(Effect::Await(key.clone(), container_id.to_owned()));
         let kill = kill.or(is_shut_down.then_some(Duration::ZERO));
         if let Some(grace) = kill {
@@ -288,14 +290,16 @@ impl Transition<'_> {
         }
         if let Some(task) = self.state.task_in(key, container_id) {
             self.report_running(&task);
-            if let Some(termination) = limit_exceeded.or(preemption) {
-                self.end_task(key, &task, &termination);
-            } else if self.state.tasks.get(&task).is_some_and(|known| !known.is_terminal()) {
-                let mut update = command_ended(exit);
-                let cause = self.state.tasks.get(&task).and_then(kill_cause);
-                if let Some(cause) = cause.filter(|_| update.state == v1::TaskState::TaskKilled) {
+            if let Some(known) = self.state.tasks.get(&task).filter(|known| !known.is_terminal()) {
+                let termination = limit_exceeded.or(preemption);
+                let mut update = termination
+                    .as_ref()
+                    .map_or_else(|| command_ended(exit), StatusReport::of_termination);
+                let is_killed = termination.is_none() && update.state == v1::TaskState::TaskKilled;
+                if let Some(cause) = kill_cause(known).filter(|_| is_killed) {
                     update.message = update.message.map(|message| format!("{cause}; {message}"));
                 }
+                update.position = exit.position;
                 self.report(&task, Some(&key.executor_id), update);
             }
         } else {
@@ -345,10 +349,7 @@ impl Transition<'_> {
         termination: &Termination,
     ) {
         if self.state.tasks.get(task).is_some_and(|known| !known.is_terminal()) {
-            let mut update =
-                StatusReport::of_agent(termination.state, termination.reason, &termination.message);
-            update.limitation.clone_from(&termination.limitation);
-            self.report(task, Some(&key.executor_id), update);
+            self.report(task, Some(&key.executor_id), StatusReport::of_termination(termination));
         }
     }
 

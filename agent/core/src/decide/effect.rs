@@ -79,6 +79,13 @@ pub enum Effect {
     AwaitStart(ExecutorKey, String),
     /// Wait for a running container to terminate.
     Await(ExecutorKey, String),
+    /// Report the progress of a running container that may be a task slot, until the scheduler knows that it is closed.
+    WatchSlot(ExecutorKey, String),
+    /// Queue further indexes in a task slot, or close it.
+    AssignSlot {
+        container_id: String,
+        assignment: task_slots::Assignment,
+    },
     Kill {
         container_id: String,
         grace: Duration,

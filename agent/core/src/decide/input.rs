@@ -90,6 +90,8 @@ pub enum Input {
         container_id: String,
         exit: Exit,
     },
+    /// The current progress of some task slots.
+    SlotsProgressed(Vec<(ExecutorKey, task_slots::Progress)>),
     /// A container's removal is complete.
     Discarded {
         container_id: String,

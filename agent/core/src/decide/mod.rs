@@ -27,6 +27,7 @@ mod recover;
 mod resources;
 mod session;
 mod shutdown;
+mod slots;
 mod status;
 mod subscribe;
 mod termination;
@@ -162,6 +163,7 @@ impl<'a> Transition<'a> {
             Input::ClientExited { container_id, exit } => {
                 self.client_container_exited(&container_id, &exit);
             }
+            Input::SlotsProgressed(slots) => self.report_slots(slots),
             Input::Discarded { container_id } => self.discarded(&container_id),
             Input::Unsubscribed { executor, stream } => self.unsubscribed(&executor, stream),
             Input::Estimated(estimate) => self.estimated(estimate),

@@ -106,6 +106,7 @@ impl Transition<'_> {
         if let Some(task) = task.as_ref().filter(|_| has_started) {
             self.begin_checks(key, task, container_id);
             self.report_running(task);
+            self.watch_slot(key, container_id);
         }
         let to_wait = if has_started { Effect::Await } else { Effect::AwaitStart };
         self.effect(to_wait(key.clone(), container_id.to_owned()));

@@ -8,7 +8,7 @@ use protocol::v1;
 use protocol::v1::network_info::Protocol;
 use protocol::v1::task_status::{Reason, Source};
 
-use super::live::UPDATE_RETRY_FIRST;
+use super::live::{Termination, UPDATE_RETRY_FIRST};
 use super::{Timer, Transition};
 use crate::state::event::Event;
 use crate::state::wire::Wire;
@@ -23,17 +23,31 @@ pub(super) struct StatusReport {
     pub(super) message: Option<String>,
     /// The exceeded limit.
     pub(super) limitation: Option<v1::TaskResourceLimitation>,
+    /// For a task slot: the position of the index that the update is about.
+    pub(super) position: Option<u32>,
 }
 
 impl StatusReport {
     /// Creates an update on behalf of an emulated executor.
     pub(super) fn of_command(state: v1::TaskState) -> Self {
-        Self { state, source: Source::Executor, reason: None, message: None, limitation: None }
+        Self {
+            state,
+            source: Source::Executor,
+            reason: None,
+            message: None,
+            limitation: None,
+            position: None,
+        }
     }
 
     pub(super) fn of_agent(state: v1::TaskState, reason: Reason, message: &str) -> Self {
         let (reason, message) = (Some(reason), Some(message.to_owned()));
-        Self { state, source: Source::Agent, reason, message, limitation: None }
+        Self { state, source: Source::Agent, reason, message, limitation: None, position: None }
+    }
+
+    pub(super) fn of_termination(termination: &Termination) -> Self {
+        let Termination { state, reason, message, limitation } = termination;
+        Self { limitation: limitation.clone(), ..Self::of_agent(*state, *reason, message) }
     }
 }
 
@@ -83,6 +97,10 @@ impl Transition<'_> {
             }
             // A terminal task must not look healthy to load balancers.
             status.healthy.take_if(|is_healthy| *is_healthy && update.state.is_terminal());
+        }
+        if let Some(position) = update.position {
+            let (key, value) = (task_slots::LABEL.to_owned(), Some(position.to_string()));
+            status.labels.get_or_insert_default().labels.push(v1::Label { key, value });
         }
         self.store(&task.framework_id, status);
     }

@@ -72,7 +72,8 @@ pub(super) fn command_ended(exit: &Exit) -> StatusReport {
     };
     // Without an exit status, the source is the agent.
     let source = if exit.status.is_some() { Source::Executor } else { Source::Agent };
-    StatusReport { state, source, reason, message: Some(describe_exit(exit)), limitation: None }
+    let message = Some(describe_exit(exit));
+    StatusReport { source, reason, message, ..StatusReport::of_command(state) }
 }
 
 pub(super) fn executor_ended(exit: &Exit) -> Termination {

@@ -11,6 +11,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::{Pid, chdir, setsid};
 use rustix::process::WaitOptions;
 
+use super::invocation::Invocation;
 use super::namespaces;
 use super::process_tree::wait_any;
 use super::program::{
@@ -31,7 +32,7 @@ pub(crate) fn run(spec: &Spec, ends: &ChildStreams, failures: OwnedFd, status: O
     let kept = [failures.as_raw_fd(), status.as_raw_fd()].into_iter();
     let kept: Vec<_> = kept.chain(ends.descriptors()).collect();
     let prepared = prepare(spec, ends).and_then(|()| drop_inherited_state(&kept, ends));
-    match prepared.and_then(|()| spawn(|| become_program(spec, ends))) {
+    match prepared.and_then(|()| spawn(|| become_program(spec, ends, &Invocation::of(spec)?))) {
         Err(failure) => report_and_exit(&failures, &failure),
         Ok(program) => {
             // From here on, only the program holds the pipe.

@@ -24,6 +24,7 @@ use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{Pid, pipe2, read, setsid};
 
 use super::init;
+use super::invocation::Invocation;
 use super::namespaces;
 use super::program::spawn;
 use super::program::{
@@ -110,7 +111,7 @@ fn exec_as_session_leader(spec: &Spec, ends: &ChildStreams) -> Result<Infallible
 fn exec_with_death_signal(spec: &Spec) -> Result<Infallible, String> {
     set_pdeathsig(Signal::SIGKILL)
         .map_err(context("cannot set the program's parent-death signal"))?;
-    execute(spec)
+    execute(spec, &Invocation::of(spec)?)
 }
 
 /// Runs `enter` in a helper process with only the `kept` descriptors open, and `become_program` in its fork. Returns

@@ -4,6 +4,7 @@ pub mod docker;
 pub mod filesystem;
 pub mod image_root;
 mod init;
+mod invocation;
 pub(crate) mod join;
 pub mod log;
 pub mod log_driver;

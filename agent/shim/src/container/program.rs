@@ -1,13 +1,14 @@
 //! The steps between fork and exec: session, descriptors, limits and user.
 
 use std::convert::Infallible;
-use std::ffi::{CStr, CString};
+use std::ffi::{CStr, CString, OsStr};
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::fd::{OwnedFd, RawFd};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use agent_model::launch::Process;
@@ -26,13 +27,12 @@ use nix::time::ClockId;
 use nix::unistd::{Gid, Pid, Uid, execve, fchdir, pipe2, setgid, setgroups, setsid, setuid, write};
 
 use super::filesystem::FileSystem;
+use super::invocation::{Invocation, text};
 use super::spec::Spec;
 use super::streams::ChildStreams;
 use super::{init, join, namespaces};
 use crate::cgroups::leaf;
 
-/// The search path if the environment has no `PATH`.
-const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// Timeout for the `exec`, which other processes of the same user can delay.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum length of a startup error from the child.
@@ -68,10 +68,11 @@ pub(crate) fn start(
             if spec.has_own_pids {
                 init::unshare_pid_namespace()?;
             }
+            let invocation = Invocation::of(spec).map_err(io::Error::other)?;
             spawn(|| {
                 enter_cgroups(spec)?;
                 namespaces::enter(spec, &ends, None)?;
-                become_program(spec, &ends)
+                become_program(spec, &ends, &invocation)
             })
         }
     };
@@ -142,7 +143,11 @@ pub(crate) fn set_oom_score(spec: &Spec) -> Result<(), String> {
         .map_err(context("cannot set oom_score_adj"))
 }
 
-pub(crate) fn become_program(spec: &Spec, ends: &ChildStreams) -> Result<Infallible, String> {
+pub(super) fn become_program(
+    spec: &Spec,
+    ends: &ChildStreams,
+    invocation: &Invocation<'_>,
+) -> Result<Infallible, String> {
     setsid().map_err(context("cannot create a session"))?;
     reset_signals()?;
     ends.set_controlling_terminal()?;
@@ -152,7 +157,7 @@ pub(crate) fn become_program(spec: &Spec, ends: &ChildStreams) -> Result<Infalli
     // After the user switch, which clears it. A killed shim must not leave its container running.
     set_pdeathsig(Signal::SIGKILL)
         .map_err(context("cannot set the program's parent-death signal"))?;
-    execute(spec)
+    execute(spec, invocation)
 }
 
 pub(crate) fn enter_directory(spec: &Spec) -> Result<(), String> {
@@ -170,8 +175,8 @@ pub(crate) fn enter_directory(spec: &Spec) -> Result<(), String> {
         let found = find()?;
         // An image's working directory is entered even if the user lacks permission. One in a volume must be
         // accessible.
-        let root = Root::open(Path::new("/")).and_then(mount_of).ok();
-        let is_in_image = is_image && root.is_some() && mount_of(&found).ok() == root;
+        let root = is_image.then(|| Root::open(Path::new("/")).and_then(mount_of).ok()).flatten();
+        let is_in_image = root.is_some() && mount_of(&found).ok() == root;
         if is_in_image || spec.is_sandbox(&found) {
             return Ok(fchdir(found)?);
         }
@@ -275,49 +280,41 @@ fn switch_to(user: &Credentials) -> nix::Result<()> {
 const SHELL: &CStr = c"/bin/sh";
 
 /// Installs the seccomp filters and executes the program.
-pub(crate) fn execute(spec: &Spec) -> Result<Infallible, String> {
-    let home = home(spec);
+pub(super) fn execute(spec: &Spec, invocation: &Invocation<'_>) -> Result<Infallible, String> {
+    let Invocation { name, candidates, arguments, environment } = invocation;
+    let home = home(spec).map(|home| text(&["HOME=", &home])).transpose()?;
+    let with_home = home.map(|home| [&environment[..], &[home]].concat());
+    let environment = with_home.as_ref().unwrap_or(environment);
     for filter in spec.seccomp.iter().filter(|_| !filters_early(spec)) {
         filter.apply().map_err(context("cannot install the seccomp filter"))?;
     }
-    let name = spec.program.as_ref().or(spec.arguments.first()).ok_or("no program to run")?;
-    let text = |text: &str| {
-        CString::new(text).map_err(|_| format!("'{}' contains a NUL byte", text.escape_default()))
+    let (mut last, mut denied) = (None, None);
+    let describe = |(file, error): (&Path, nix::Error)| {
+        format!("cannot run '{}': {}", file.display(), error.desc())
     };
-    let arguments: Vec<CString> =
-        spec.arguments.iter().map(|argument| text(argument)).collect::<Result<_, _>>()?;
-    let environment: Vec<CString> = spec
-        .environment
-        .iter()
-        .chain(&home)
-        .map(|(name, value)| text(&format!("{name}={value}")))
-        .collect::<Result<_, _>>()?;
-    let (mut last, mut denied) = (format!("cannot run '{name}': no such program in PATH"), None);
     // Searches like execvp(3), which Mesos calls.
-    for candidate in candidates(name, &spec.environment) {
-        let path = text(&candidate.to_string_lossy())?;
-        let Err(error) = execve(&path, &arguments, &environment);
-        last = format!("cannot run '{}': {}", candidate.display(), error.desc());
+    for path in candidates {
+        let Err(error) = execve(path, arguments, environment);
+        let candidate = Path::new(OsStr::from_bytes(path.to_bytes()));
+        last = Some((candidate, error));
         match error {
-            nix::Error::EACCES if candidate.exists() => denied = Some(last.clone()),
+            nix::Error::EACCES if candidate.exists() => denied = last.map(describe),
             nix::Error::ENOENT if candidate.is_file() => {
-                denied = Some(format!(
-                    "cannot run '{}': {}",
-                    candidate.display(),
-                    missing_interpreter(&candidate)
-                ));
+                let cause = missing_interpreter(candidate);
+                denied = Some(format!("cannot run '{}': {cause}", candidate.display()));
             }
             nix::Error::ENOENT | nix::Error::ENOTDIR | nix::Error::EACCES => {}
-            nix::Error::ENOEXEC if is_text(&candidate) => {
+            nix::Error::ENOEXEC if is_text(candidate) => {
                 let own = arguments.iter().skip(1).map(CString::as_c_str);
-                let words: Vec<_> = [SHELL, &path].into_iter().chain(own).collect();
-                let _ = execve(SHELL, &words, &environment);
-                return Err(last);
+                let words: Vec<_> = [SHELL, path.as_c_str()].into_iter().chain(own).collect();
+                let _ = execve(SHELL, &words, environment);
+                return Err(describe((candidate, error)));
             }
-            _ => return Err(last),
+            _ => return Err(describe((candidate, error))),
         }
     }
-    Err(denied.unwrap_or(last))
+    let failure = denied.or_else(|| last.map(describe));
+    Err(failure.unwrap_or_else(|| format!("cannot run '{name}': no such program in PATH")))
 }
 
 /// Returns whether a file could be a script. For a binary of another architecture, the shell's error would be
@@ -350,50 +347,18 @@ fn first_bytes(file: &Path, count: u64) -> io::Result<Vec<u8>> {
 
 /// Returns the default `HOME`, which programs in images expect, unless it is set. The process is already in the image,
 /// as its user.
-fn home(spec: &Spec) -> Option<(String, String)> {
+fn home(spec: &Spec) -> Option<String> {
     const HOME: &str = "HOME";
     let is_image = spec.file_system.as_ref().is_some_and(FileSystem::is_image);
     if !is_image || spec.environment.iter().any(|(name, _)| name == HOME) {
         return None;
     }
     let root = Root::open(Path::new("/")).ok()?;
-    Some((HOME.to_owned(), passwd::home(Uid::current().as_raw(), &root)))
-}
-
-/// Returns the paths that a shell would try for a program name.
-fn candidates(name: &str, environment: &[(String, String)]) -> Vec<PathBuf> {
-    if name.contains('/') {
-        return vec![PathBuf::from(name)];
-    }
-    let path = environment.iter().rev().find(|(key, _)| key == "PATH");
-    let path = path.map_or(DEFAULT_PATH, |(_, value)| value.as_str());
-    path.split(':').map(|directory| Path::new(directory).join(name)).collect()
+    Some(passwd::home(Uid::current().as_raw(), &root))
 }
 
 /// Joins a new session keyring, so that a container cannot read the keys of the agent or of other containers. Returns
 /// whether it succeeded: if the agent's own container forbids this, it forbids keyring access for tasks too.
 pub(crate) fn join_new_keyring() -> bool {
     kernel::join_new_keyring().is_ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn check(name: &str, path: Option<&str>, expected: &[&str]) {
-        let environment: Vec<_> =
-            path.map(|path| ("PATH".to_owned(), path.to_owned())).into_iter().collect();
-        let expected: Vec<PathBuf> = expected.iter().map(PathBuf::from).collect();
-        assert_eq!(candidates(name, &environment), expected);
-    }
-
-    #[test]
-    fn programs_are_found_as_a_shell_finds_them() {
-        check("/bin/true", Some("/a:/b"), &["/bin/true"]);
-        check("./run", Some("/a:/b"), &["./run"]);
-        check("run", Some("/a:/b"), &["/a/run", "/b/run"]);
-        let default: Vec<String> =
-            DEFAULT_PATH.split(':').map(|directory| format!("{directory}/run")).collect();
-        check("run", None, &default.iter().map(String::as_str).collect::<Vec<_>>());
-    }
 }

@@ -125,6 +125,9 @@ pub struct Spec {
     /// Present for DOCKER containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub docker: Option<DockerSpec>,
+    /// Whether it may run further indexes of its array: see [`task_slots`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_slot: bool,
 }
 
 impl Spec {
@@ -246,13 +249,15 @@ pub struct WindowSize {
 }
 
 /// A command from the agent to a running shim.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ShimCommand {
     /// Sends SIGTERM to every process, and SIGKILL after the grace period. A repeated command never extends the grace
     /// period; a shorter one counts from the first command.
     Kill { grace_ms: u64 },
     /// Sends this signal to the program only.
     Signal { number: i32 },
+    /// Queues further indexes in a task slot, or closes it.
+    Assign(task_slots::Assignment),
 }
 
 /// Gives a nested container a child of its parent's cgroup, if that has one, so that it can be killed separately.

@@ -75,6 +75,14 @@ impl ChildStreams {
     /// arbitrary symlinks.
     pub(crate) fn to_files(spec: &Spec) -> Result<Self, String> {
         let [stdout, stderr] = log::open_both(&spec.directory, spec.user.as_ref())?.map(Into::into);
+        Self::to_open_files(spec, stdout, stderr)
+    }
+
+    pub(crate) fn to_open_files(
+        spec: &Spec,
+        stdout: OwnedFd,
+        stderr: OwnedFd,
+    ) -> Result<Self, String> {
         Ok(Self { stdin: open_null(spec)?, stdout, stderr, is_terminal: false, terminals: None })
     }
 }

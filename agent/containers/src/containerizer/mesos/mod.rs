@@ -15,6 +15,7 @@ mod group_volumes;
 mod launch;
 mod provision;
 mod resize;
+mod slot;
 mod volumes;
 mod wait;
 
@@ -32,6 +33,7 @@ use agent_model::exit::Exit;
 use agent_model::launch::{IsolateError, NestedLaunch, Process, VolumeOutcome};
 use agent_model::{container_id, sandbox_layout};
 use agent_shim::container::spec::{ShimCommand, Spec};
+use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::impersonate::Credentials;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
@@ -237,6 +239,14 @@ impl Containerizer for MesosContainerizer {
 
     fn signal(&self, container_id: &str, number: i32) {
         self.parts.launcher.order(container_id, ShimCommand::Signal { number });
+    }
+
+    fn assign(&self, container_id: &str, assignment: task_slots::Assignment) {
+        self.parts.launcher.order(container_id, ShimCommand::Assign(assignment));
+    }
+
+    fn directory(&self, container_id: &str) -> RuntimeDirectory {
+        self.parts.launcher.directory(container_id)
     }
 
     fn context(&self, container: &Container) -> Option<CheckContext> {
@@ -464,6 +474,7 @@ impl Components {
         for isolator in &self.isolation.isolators {
             isolator.usage(container_id, &processes, &mut statistics);
         }
+        self.exclude_earlier_indexes(container_id, &mut statistics);
         statistics
     }
 }

@@ -16,6 +16,10 @@ impl Isolator for ContainerHooks {
         "hooks"
     }
 
+    fn allows_slots(&self) -> bool {
+        false
+    }
+
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let method = Hook::AGENT_LAUNCH_CONTAINER;
         for module in self.0.implementing(method) {

@@ -71,6 +71,10 @@ impl Isolator for ModuleIsolator {
         "module"
     }
 
+    fn allows_slots(&self) -> bool {
+        false
+    }
+
     fn recover(&self, known: &BTreeSet<String>) {
         lock(&self.containers).clone_from(known);
         // Retried before the next launch.

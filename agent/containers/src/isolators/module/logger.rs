@@ -82,6 +82,10 @@ impl Isolator for ModuleLogger {
         "logger"
     }
 
+    fn allows_slots(&self) -> bool {
+        false
+    }
+
     fn recover(&self, known: &BTreeSet<String>) {
         for container_id in known {
             self.follow(container_id);

@@ -1,5 +1,8 @@
 //! Isolators `posix/cpu` and `posix/mem`: report CPU time and memory from `/proc` without limiting them.
 
+use std::path::PathBuf;
+
+use agent_shim::runtime_directory::RuntimeDirectory;
 use agent_sys::process;
 use protocol::v1;
 
@@ -10,15 +13,17 @@ use crate::isolators::Isolator;
 pub(crate) struct ProcessUsage {
     ticks_per_second: f64,
     page_bytes: u64,
+    runtime_dir: PathBuf,
 }
 
 impl ProcessUsage {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(runtime_dir: PathBuf) -> Self {
         use nix::unistd::{SysconfVar, sysconf};
         let read = |variable, default| sysconf(variable).ok().flatten().unwrap_or(default);
         Self {
             ticks_per_second: read(SysconfVar::CLK_TCK, 100) as f64,
             page_bytes: read(SysconfVar::PAGE_SIZE, 4096) as u64,
+            runtime_dir,
         }
     }
 }
@@ -28,12 +33,13 @@ impl Isolator for ProcessUsage {
         "posix/cpu,posix/mem"
     }
 
-    /// The first process is the shim. The CPU time of its reaped children counts, but not its own memory.
-    fn usage(&self, _id: &str, processes: &[i32], statistics: &mut v1::ResourceStatistics) {
+    /// The first process is the shim. The CPU time of its reaped children counts, but not its own memory, nor the CPU time
+    /// of the containers that it ran before.
+    fn usage(&self, id: &str, processes: &[i32], statistics: &mut v1::ResourceStatistics) {
         if processes.is_empty() {
             return;
         }
-        let (mut user, mut system, mut pages, mut threads, mut count) = (0, 0, 0, 0, 0);
+        let (mut user, mut system, mut pages, mut threads, mut count) = (0_u64, 0_u64, 0, 0, 0);
         for (index, stat) in processes.iter().filter_map(|pid| process::stat(*pid)).enumerate() {
             user += stat.user_ticks;
             system += stat.system_ticks;
@@ -43,6 +49,8 @@ impl Isolator for ProcessUsage {
                 count += 1;
             }
         }
+        let earlier = RuntimeDirectory(self.runtime_dir.join(id)).earlier_ticks();
+        let (user, system) = (user.saturating_sub(earlier.0), system.saturating_sub(earlier.1));
         statistics.processes = Some(count);
         statistics.threads = Some(threads);
         statistics.cpus_user_time_secs = Some(user as f64 / self.ticks_per_second);
@@ -61,7 +69,7 @@ mod tests {
     fn a_running_process_uses_memory() {
         let mut statistics = v1::ResourceStatistics::default();
         let own_pid = std::process::id() as i32;
-        ProcessUsage::new().usage("c", &[1, own_pid], &mut statistics);
+        ProcessUsage::new(PathBuf::new()).usage("c", &[1, own_pid], &mut statistics);
         assert_eq!(statistics.processes, Some(1));
         assert!(statistics.threads.is_some_and(|threads| threads > 0));
         assert!(statistics.mem_rss_bytes.is_some_and(|bytes| bytes > 0));

@@ -296,6 +296,10 @@ impl Isolator for Disk {
         "disk/du"
     }
 
+    fn allows_slots(&self) -> bool {
+        false
+    }
+
     /// Registers the container early: a sandbox without a known container counts as left by a terminated task.
     fn register(&self, container: &Container) {
         let is_client = container.parent.as_ref().is_some_and(|it| it.task_id.is_none());

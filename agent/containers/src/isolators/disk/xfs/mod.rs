@@ -206,6 +206,10 @@ impl Isolator for Xfs {
         "disk/xfs"
     }
 
+    fn allows_slots(&self) -> bool {
+        false
+    }
+
     fn recover(&self, _known: &BTreeSet<String>) {
         match self.projects.clear(&self.work_dir) {
             Ok(0) => {}

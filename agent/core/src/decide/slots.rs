@@ -1,0 +1,52 @@
+//! Relays the reports and assignments of [task slots](task_slots). Their shims hold the state, so nothing is checkpointed.
+
+use std::collections::BTreeMap;
+
+use agent_model::keys::{ExecutorKey, TaskKey};
+use protocol::agents::{ExecutorMessage, from_agent};
+use task_slots::{Assignment, EXECUTOR, MARKER, Progress, Report};
+
+use super::{Effect, Transition};
+
+impl Transition<'_> {
+    /// Returns whether an executor is a command task that may run further indexes.
+    pub(super) fn may_be_slot(&self, key: &ExecutorKey) -> bool {
+        let (framework_id, task_id) = (key.framework_id.clone(), key.executor_id.clone());
+        let task = self.state.tasks.get(&TaskKey { framework_id, task_id });
+        let info = task.filter(|it| it.is_command).and_then(|it| it.info.as_deref());
+        info.is_some_and(|it| it.data.as_deref() == Some(MARKER))
+    }
+
+    /// Follows the progress of a container that has started, if it may be a slot.
+    pub(super) fn watch_slot(&mut self, key: &ExecutorKey, container_id: &str) {
+        if self.may_be_slot(key) {
+            self.effect(Effect::WatchSlot(key.clone(), container_id.to_owned()));
+        }
+    }
+
+    /// Sends each framework the progress of its slots in one message.
+    pub(super) fn report_slots(&mut self, slots: Vec<(ExecutorKey, Progress)>) {
+        let mut reports = BTreeMap::<String, Vec<Report>>::new();
+        for (ExecutorKey { framework_id, executor_id: task }, progress) in slots {
+            reports.entry(framework_id).or_default().push(Report { task, progress });
+        }
+        for (framework_id, reports) in reports {
+            let (executor_id, data) = (EXECUTOR.to_owned(), task_slots::encode(&reports).into());
+            let message = ExecutorMessage { framework_id, executor_id, data };
+            self.send(from_agent::Message::ExecutorMessage(message));
+        }
+    }
+
+    /// Passes a framework's assignments to its own slots.
+    pub(super) fn assign_slots(&mut self, framework_id: &str, data: &[u8]) {
+        for assignment in task_slots::decode::<Assignment>(data) {
+            let executor_id = assignment.task.clone();
+            let key = ExecutorKey { framework_id: framework_id.to_owned(), executor_id };
+            let executor = self.state.executors.get(&key);
+            if let Some(executor) = executor.filter(|it| it.is_command && !it.has_ended) {
+                let container_id = executor.container_id.clone();
+                self.effect(Effect::AssignSlot { container_id, assignment });
+            }
+        }
+    }
+}

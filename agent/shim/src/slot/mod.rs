@@ -1,0 +1,125 @@
+//! Runs further indexes of an array in a container whose own index has succeeded: a [task slot](task_slots).
+//!
+//! They reuse its cgroups and its network namespace. Each gets a new sandbox, session keyring and other namespaces.
+
+mod residue;
+mod sandbox;
+
+use std::fs::File;
+use std::io;
+use std::time::Duration;
+
+use nix::sched::{CloneFlags, setns};
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
+use task_slots::{Queue, Step};
+
+use self::residue::Residue;
+use self::sandbox::Sandboxes;
+use crate::container::program::{self, Started};
+use crate::container::spec::Spec;
+use crate::inherited::Inherited;
+use crate::progress_file::{ProgressFile, Record, monotonic_now};
+use crate::runtime_directory::RuntimeDirectory;
+
+/// A container that may run further indexes.
+pub(crate) struct Slot {
+    pub(crate) queue: Queue,
+    directory: RuntimeDirectory,
+    inherited: Inherited,
+    /// The CPU time of the shim's earlier containers.
+    cpu_before: [Duration; 2],
+    /// Exists once the container's own index has succeeded.
+    open: Option<Open>,
+}
+
+struct Open {
+    progress: ProgressFile,
+    sandboxes: Sandboxes,
+    residue: Residue,
+    earlier_cpu: [Duration; 2],
+}
+
+impl Slot {
+    /// Call it just before the container's own index starts.
+    pub(crate) fn new(directory: &RuntimeDirectory) -> Self {
+        Self {
+            queue: Queue::new(monotonic_now()),
+            directory: directory.clone(),
+            inherited: Inherited::read(),
+            cpu_before: cpu_of_children(),
+            open: None,
+        }
+    }
+
+    /// Records that an index has succeeded and left no process. Closes the slot if it has left anything else that would
+    /// affect the next index.
+    pub(crate) fn succeeded(&mut self, spec: &Spec) {
+        self.queue.succeeded(monotonic_now());
+        if self.open.is_none() && !self.queue.is_closed() {
+            self.open = Open::new(spec, &self.directory).ok();
+        }
+        let is_clean = self.open.as_ref().is_some_and(|it| it.residue.is_empty());
+        if !is_clean || Inherited::read() != self.inherited {
+            self.queue.close();
+        }
+    }
+
+    pub(crate) fn step(&mut self) -> Step {
+        self.queue.step(monotonic_now())
+    }
+
+    /// Starts the first queued index, and changes `spec` to describe it. After an error, its program has not run.
+    pub(crate) fn start(&mut self, spec: &mut Spec, index: u32) -> io::Result<Started> {
+        let began = monotonic_now();
+        let open = self.open.as_mut().ok_or(io::ErrorKind::NotFound)?;
+        let ends = open.sandboxes.create(spec, index)?;
+        if spec.has_own_pids {
+            // The previous namespace ended with its init process.
+            setns(File::open("/proc/self/ns/pid")?, CloneFlags::CLONE_NEWPID)?;
+        }
+        program::join_new_keyring();
+        let ([user, system], [user_before, system_before]) = (cpu_of_children(), self.cpu_before);
+        open.earlier_cpu = [user.saturating_sub(user_before), system.saturating_sub(system_before)];
+        let started = program::start(spec, None, ends)?;
+        self.queue.started(began);
+        self.publish();
+        Ok(started)
+    }
+
+    /// Shows the current state to the agent. If that fails, the slot receives no further index.
+    pub(crate) fn publish(&self) {
+        let now = monotonic_now();
+        if let (Some(open), Some(progress)) = (&self.open, self.queue.progress(now)) {
+            let _ = open.progress.write(&Record { progress, earlier_cpu: open.earlier_cpu }, now);
+        }
+    }
+
+    /// Returns whether its latest index has exited.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.queue.progress(Duration::ZERO).is_some_and(|it| it.is_idle)
+    }
+
+    /// Returns the time until the slot closes unless something happens.
+    pub(crate) fn time_left(&self) -> Option<Duration> {
+        Some(self.queue.deadline()?.saturating_sub(monotonic_now()))
+    }
+}
+
+impl Open {
+    fn new(spec: &Spec, directory: &RuntimeDirectory) -> io::Result<Self> {
+        Ok(Self {
+            sandboxes: Sandboxes::beside(spec)?,
+            residue: Residue::of(spec),
+            progress: ProgressFile::create(directory)?,
+            earlier_cpu: Default::default(),
+        })
+    }
+}
+
+/// Returns the user and system CPU time of all processes that this one has reaped.
+fn cpu_of_children() -> [Duration; 2] {
+    let Ok(usage) = getrusage(UsageWho::RUSAGE_CHILDREN) else { return Default::default() };
+    let times = [usage.user_time(), usage.system_time()];
+    times.map(|it| Duration::from_micros(it.num_microseconds() as u64))
+}

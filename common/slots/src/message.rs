@@ -1,0 +1,87 @@
+//! The messages between the scheduler and an agent. Each is a JSON list with one item per slot, and can grow by fields.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The state of a slot. Every index before `position` has succeeded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The position of the index that started last.
+    pub position: u32,
+    /// The time since that start.
+    pub elapsed_ms: u64,
+    /// The number of indexes that the slot has received and not started.
+    pub queued: u32,
+    /// The number of queued indexes that would keep it busy until further ones arrive.
+    pub wanted: u32,
+    /// Whether it has no index to run.
+    pub is_idle: bool,
+    /// Whether it will never start another index.
+    pub is_closed: bool,
+}
+
+/// The progress of one slot, from its agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// The id of the slot's task.
+    pub task: String,
+    /// The slot's state.
+    pub progress: Progress,
+}
+
+/// The scheduler's response to a [`Report`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Assignment {
+    /// The id of the slot's task.
+    pub task: String,
+    /// The position of the first of `indexes`.
+    pub position: u32,
+    /// Committed indexes. The slot may have received some of them before.
+    pub indexes: Vec<u32>,
+    /// What follows them.
+    pub next: Next,
+}
+
+/// What a slot does after an [`Assignment`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Next {
+    /// It waits for further indexes once its queue is empty.
+    Wait,
+    /// It exits once its queue is empty.
+    Exit,
+    /// It starts no further index, not even a queued one.
+    Close,
+    /// The scheduler has recorded that the slot is closed, and needs no further report.
+    Closed,
+}
+
+/// Encodes the body of a framework message.
+pub fn encode<T: Serialize>(items: &[T]) -> Vec<u8> {
+    serde_json::to_vec(items).unwrap_or_default()
+}
+
+/// Decodes the body of a framework message. An invalid one has no items, like one that was lost.
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Vec<T> {
+    serde_json::from_slice(bytes).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Masters, agents and shims are upgraded separately.
+    #[test]
+    fn messages_keep_their_encoding() {
+        let text = br#"[{"task":"t.0","position":2,"indexes":[7,9],"next":"Wait"}]"#;
+        let assignment =
+            Assignment { task: "t.0".into(), position: 2, indexes: vec![7, 9], next: Next::Wait };
+        assert_eq!(encode(&[assignment]), text);
+        let text = br#"[{"task":"t.0","later":1,"progress":{"position":1,"elapsed_ms":2,
+            "queued":3,"wanted":4,"is_idle":false,"is_closed":true}}]"#;
+        let (position, elapsed_ms, queued, wanted) = (1, 2, 3, 4);
+        let progress =
+            Progress { position, elapsed_ms, queued, wanted, is_idle: false, is_closed: true };
+        assert_eq!(decode::<Report>(text), [Report { task: "t.0".into(), progress }]);
+        assert_eq!(decode::<Report>(b"[{"), []);
+    }
+}
