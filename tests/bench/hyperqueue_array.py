@@ -1,4 +1,4 @@
-"""Runs an array of `true` on a local HyperQueue server with one worker, and prints the seconds that it took."""
+"""Runs an array of a command on a local HyperQueue server with one worker, and prints the seconds that it took."""
 
 import argparse
 import time
@@ -8,11 +8,11 @@ from hyperqueue import Job, LocalCluster
 from hyperqueue.cluster import WorkerConfig
 
 
-def run(cluster: LocalCluster, count: int, directory: Path) -> float:
+def run(cluster: LocalCluster, count: int, command: list[str], directory: Path) -> float:
     """Returns the time from submitting the tasks to the end of the last. Each keeps its output, as in a sandbox."""
     job = Job(default_workdir=directory)
     for index in range(count):
-        job.program(["true"], stdout=directory / f"{index}.stdout", stderr=directory / f"{index}.stderr")
+        job.program(command, stdout=directory / f"{index}.stdout", stderr=directory / f"{index}.stderr")
     client = cluster.client()
     began = time.monotonic()
     client.wait_for_jobs([client.submit(job)])
@@ -24,12 +24,13 @@ def main() -> None:
     parser.add_argument("count", type=int)
     parser.add_argument("slots", type=int)
     parser.add_argument("directory", type=Path, help="a new directory for the output files")
+    parser.add_argument("command", nargs="*", default=["true"])
     arguments = parser.parse_args()
     arguments.directory.mkdir()
     with LocalCluster() as cluster:
         cluster.start_worker(WorkerConfig(cores=arguments.slots))
-        run(cluster, arguments.slots, arguments.directory)
-        print(run(cluster, arguments.count, arguments.directory))
+        run(cluster, arguments.slots, ["true"], arguments.directory)
+        print(run(cluster, arguments.count, arguments.command, arguments.directory))
 
 
 if __name__ == "__main__":
