@@ -168,11 +168,11 @@ def main() -> None:
     parser.add_argument("mesolith", type=Path, help="the binary")
     parser.add_argument("--python", help="a Python with the `hyperqueue` package; without it, that peer is left out")
     parser.add_argument("--count", type=int, default=10_000, help="the size of the array of `true`; 0 skips it")
-    parser.add_argument("--rounds", type=int, default=2, help="alternating rounds of that array")
+    parser.add_argument("--rounds", type=int, default=1, help="alternating rounds of that array")
     parser.add_argument("--sleeps", type=int, default=3200, help="the size of the array of 100 ms tasks; 0 skips it")
     parser.add_argument("--submissions", type=int, default=1000, help="the number of separate jobs; 0 skips them")
     parser.add_argument("--slurm-parameters", default="batch_sched_delay=3", help="SchedulerParameters; the default is Slurm's")
-    parser.add_argument("--slurm-seconds", type=float, default=45, help="when to stop Slurm and compare rates")
+    parser.add_argument("--slurm-seconds", type=float, default=35, help="when to stop Slurm and compare rates")
     arguments = parser.parse_args()
     # Nothing is deleted until the end: some filesystems create files slowly after mass deletions.
     with user_of(str(arguments.mesolith.resolve()), 3, 1) as user:

@@ -107,6 +107,10 @@ impl Wire for BuiltinWire {
         scheduler_render::image_digest(status)
     }
 
+    fn slot_position(&self, status: &statemachine::Status) -> Option<u32> {
+        scheduler_render::slot_position(status)
+    }
+
     fn is_ready(&self, spec: &Spec, task: &Task) -> bool {
         scheduler_render::is_ready(spec, task)
     }

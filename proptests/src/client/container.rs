@@ -7,6 +7,7 @@ use agent_model::keys::ExecutorKey;
 use protocol::v1;
 use protocol::v1::executor::call::Subscribe;
 
+use super::agent::task_slots::{Slot, SlotEvent};
 use crate::sim_event::Generation;
 
 /// Ends the name of a task that runs until it is killed.
@@ -34,6 +35,8 @@ pub enum ContainerEvent {
     Exit(Exit),
     /// The agent process with this generation runs the health check.
     Probe(Generation),
+    /// Something happens in a task slot.
+    Slot(SlotEvent),
     /// The custom executor connects to the agent.
     Subscribe,
     /// A task of the custom executor terminates.
@@ -60,6 +63,7 @@ pub struct Container {
     /// The digest that the tag of its image resolved to.
     pub(super) image_digest: Option<String>,
     pub(super) awaited: Option<Awaited>,
+    pub(super) slot: Option<Slot>,
     /// Thousandths of non-revocable CPUs, by running task.
     pub(super) cpus: BTreeMap<String, i64>,
     /// The tasks and updates that a custom executor resends when it subscribes.

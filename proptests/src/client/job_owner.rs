@@ -19,6 +19,8 @@ pub const QUEUE_PICKS: u8 = 140;
 pub const GANG: &str = "gang";
 /// How far the next slot may be behind the journal's time.
 const LATE_MS: u64 = 2_000;
+/// The job whose indexes are short enough for task slots.
+pub const SHORT_ARRAY: &str = "short";
 /// The delay before a failed task is retried.
 pub const RETRY_DELAY_MS: u64 = 1_000;
 
@@ -87,6 +89,7 @@ fn definition(pick: u8, now: u64) -> Value {
         }
         1 => json!({"name": "punctual", "schedule": "R//PT3S", "epsilon": "PT1S", "mesolith": {}}),
         2 => json!({"name": "child", "parents": ["every"], "mesolith": {"overlap": "replace"}}),
+        3 if pick >= 64 => json!({"name": SHORT_ARRAY, "cpus": 1, "mesolith": {"count": 150}}),
         3 => json!({"name": "array", "cpus": 1, "mesolith": {"count": 20}}),
         4 => json!({"name": "urgent", "cpus": 1, "mesolith": {"count": 3, "priority": 5}}),
         5 => json!({"name": "picky", "retries": 8, "mesolith": {"count": 2}}),

@@ -50,7 +50,8 @@ impl Queue {
                 let is_kept = promised.is_none_or(|it| hold.start.is_some_and(|start| start <= it));
                 return require(is_kept, BACKFILL, || format!("{hold:?} follows {earlier:?}"));
             }
-            Event::AttemptLaunched { job, run, attempt } => {
+            // The indexes of a lost task slot are recorded with its earlier start, and take no capacity.
+            Event::AttemptLaunched { job, run, attempt } if attempt.launched_at == at => {
                 let Some(spec) = state.spec_of_run(job, *run) else { return Ok(()) };
                 self.overtaken.remove(job);
                 if !self.released.contains(&Workload::Job(job.clone())) {

@@ -109,6 +109,13 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::UpdateFailureChanged { failure, .. } => it
             .maybe("version", failure.as_ref().map(|it| moment::text(it.version)))
             .maybe("message", failure.as_ref().map(|it| &it.cause)),
+        Event::TaskSlotAdvanced { run, advance, .. } => it
+            .number("run", *run)
+            .text("task_id", &advance.task)
+            .text("agent_id", names.agent(advance.agent))
+            .list("succeeded", advance.succeeded())
+            .list("queued", advance.queued.iter())
+            .text("closed", advance.is_closed),
         Event::AttemptEvacuated { run, index, task, .. } => {
             it.number("run", *run).number("array_index", *index).text("task_id", task)
         }

@@ -126,6 +126,9 @@ pub trait Wire: Debug + Sync {
     /// Returns the digest that the tag of a task's image resolved to, if the update reports it.
     fn image_digest(&self, status: &Status) -> Option<Arc<str>>;
 
+    /// Returns the position of the index that a task slot's terminal update is about.
+    fn slot_position(&self, status: &Status) -> Option<u32>;
+
     /// Returns the consecutive failures of each of a task's health checks, if its agent reports them separately.
     fn health_failures(&self, task: &Task) -> Option<Vec<u32>>;
 }
@@ -139,6 +142,8 @@ pub struct JobLaunch<'a> {
     pub job: &'a Job,
     pub run: &'a Run,
     pub attempt: &'a Attempt,
+    /// Whether the task may run further indexes of the run.
+    pub may_be_slot: bool,
     pub resources: &'a Resources,
     /// The agents of a gang's tasks, by rank. Empty for other runs.
     pub peers: &'a [AgentId],

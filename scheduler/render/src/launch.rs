@@ -103,6 +103,7 @@ pub fn attempt(
             task_id: (*attempt.task).into(),
             agent_id: cluster.agent_text(attempt.agent).into(),
             resources: write(launch.resources),
+            data: launch.may_be_slot.then(|| task_slots::MARKER.into()),
             ..task::render(&shared, &container, &name, generated)
         }
     });

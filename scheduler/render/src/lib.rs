@@ -26,4 +26,4 @@ pub use id::{
 pub use launch::{attempt, instance};
 pub use ports::{BoundPort, bind};
 pub use recover::{Recovered, recover};
-pub use status::{agent_status, check_report, image_digest, is_ready};
+pub use status::{agent_status, check_report, image_digest, is_ready, slot_position};

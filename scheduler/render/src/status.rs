@@ -38,3 +38,9 @@ pub fn image_digest(status: &statemachine::Status) -> Option<std::sync::Arc<str>
     let status = v1::TaskStatus::decode(&*status.payload).ok()?;
     task_checks::image_digest(&status).map(Into::into)
 }
+
+/// Returns the position of the index that a task slot's terminal update is about.
+pub fn slot_position(status: &statemachine::Status) -> Option<u32> {
+    let labels = v1::TaskStatus::decode(&*status.payload).ok()?.labels?.labels;
+    labels.iter().find(|it| it.key == task_slots::LABEL)?.value().parse().ok()
+}

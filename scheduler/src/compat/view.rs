@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use scheduler_core as live;
-use scheduler_core::model::{JobSpec, Path, Spec};
+use scheduler_core::model::{Advance, Attempt, JobName, JobSpec, Path, Spec};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use statemachine::DecodeError;
+use statemachine::{DecodeError, Time};
 
 use super::codec::Record;
 use super::event::Event;
@@ -21,6 +21,7 @@ use crate::stored::{Templates, convert};
 pub fn state(state: &live::State) -> Result<State, DecodeError> {
     let mut state = state.clone();
     drop(std::mem::take(&mut state.platform));
+    show_queued_indexes(&mut state);
     let mut view: State = transcode(&rewrite_state(state, &Documents))?;
     view.reindex();
     Ok(view)
@@ -50,9 +51,45 @@ fn released(event: &live::Event) -> Vec<live::Event> {
             live::Event::InstanceRemoved { service, instance },
             live::Event::ReservationReleased { instance },
         ],
+        live::Event::TaskSlotAdvanced { job, run, advance } => as_attempts(&job, run, &advance),
         event if Event::NAMES.contains(&event.name()) => vec![event],
         _ => Vec::new(),
     }
+}
+
+/// Adds the indexes that are queued in task slots to the retries, where they are once a slot has returned them.
+fn show_queued_indexes(state: &mut live::State) {
+    for job in state.jobs.clone().values() {
+        let running =
+            job.started().flat_map(|run| run.running.values().map(move |it| (run.number, it)));
+        for (number, attempt) in running {
+            let Some(slot) = attempt.open_slot() else { continue };
+            let job = state.jobs.get_mut(&job.name).map(Arc::make_mut);
+            let Some(run) = job.and_then(|it| it.active.get_mut(&number)) else { continue };
+            let unstarted =
+                |it: &u32| ((Time(0), *it), Attempt::unstarted(&attempt.task, attempt.agent, *it));
+            Arc::make_mut(run).retries.extend(slot.queued.iter().map(unstarted));
+        }
+    }
+}
+
+/// Returns the launches and ends that have the effect of a task slot's progress.
+fn as_attempts(job: &JobName, run: u64, advance: &Advance) -> Vec<live::Event> {
+    let launched = |attempt| live::Event::AttemptLaunched { job: job.clone(), run, attempt };
+    let ended =
+        |index, task, end| live::Event::AttemptEnded { job: job.clone(), run, index, task, end };
+    let mut events = Vec::new();
+    for (finished, next) in advance.succeeded().zip(&advance.started) {
+        events.push(ended(finished, advance.task.clone(), advance.success()));
+        events.push(launched(advance.attempt(*next)));
+    }
+    for index in &advance.queued {
+        let mut attempt = Attempt::unstarted(&advance.task, advance.agent, *index);
+        let (task, end) = (attempt.task.clone(), attempt.end.take());
+        events.push(launched(attempt));
+        events.extend(end.map(|end| ended(*index, task, end)));
+    }
+    events
 }
 
 /// Converts released records back, without the fields that they lack.

@@ -325,6 +325,9 @@ impl<T> Core<T> {
         let seed = turn.seed.wrapping_add(turn.decided.len() as u64);
         let principal = caller.principal.clone().filter(|_| caller.is_proven);
         let recorded = turn.records.len();
+        if let Command::MessageFramework(message) = command {
+            self.scheduler.receive(&self.state, message);
+        }
         let annotated = self.scheduler.annotate(&self.state, command);
         let command = annotated.as_ref().unwrap_or(command);
         let allowed = self.scheduler.protect(&self.state, command);

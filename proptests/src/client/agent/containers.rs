@@ -16,6 +16,7 @@ use statemachine::resources::Scalar;
 use super::Agent;
 use super::settings::NullOutlet;
 use crate::client::container::{Awaited, SERVICE};
+use crate::client::job_owner::SHORT_ARRAY;
 use crate::client::{Container, ContainerEvent, ProcessState, Program};
 use crate::environment::Environment;
 use crate::invariants::launches;
@@ -51,14 +52,19 @@ impl Agent {
                     None => self.schedule(id, 50, ContainerEvent::Subscribe, env),
                 }
             }
-            ContainerEvent::Exit(exit) => {
+            ContainerEvent::Exit(mut exit) => {
+                exit.position = container.slot.as_ref().map(|it| it.queue.position());
                 if let Some(task) = &container.command {
+                    if exit.status == Some(0) && container.slot.is_none() {
+                        env.oracle.workloads.indexes.succeeded(&task.task_id.value);
+                    }
                     env.oracle.workloads.exited(&task.task_id.value, exit.status == Some(0));
                 }
                 container.process_state = ProcessState::Ended(exit);
                 container.cpus.clear();
             }
             ContainerEvent::Probe(generation) => self.probe(id, generation, env),
+            ContainerEvent::Slot(event) => self.slot_event(id, &event, env),
             ContainerEvent::Subscribe if container.command.is_some() => {}
             ContainerEvent::Subscribe => {
                 let request = ExecutorRequest::Subscribe(
@@ -105,6 +111,7 @@ impl Agent {
             healthy_at: None,
             image_digest: None,
             awaited: Some(Awaited::Start),
+            slot: None,
             cpus: BTreeMap::new(),
             unacknowledged: call::Subscribe::default(),
         };
@@ -112,7 +119,8 @@ impl Agent {
         self.schedule(id, 50, ContainerEvent::Start, env);
     }
 
-    pub(super) fn kill(&self, id: &str, grace: Duration, env: &mut Environment) {
+    pub(super) fn kill(&mut self, id: &str, grace: Duration, env: &mut Environment) {
+        self.close_slot(id, env);
         if let Some(task) = self.containers.all.get(id).and_then(|it| it.command.as_ref()) {
             env.oracle.signalled(&task.task_id.value);
         }
@@ -172,6 +180,13 @@ impl Agent {
         };
         if program.as_ref().is_some_and(|it| it.crashes(self.number, env.healed)) {
             self.schedule(id, CRASH_MS_MAX, exit(1 << 8, None), env);
+        } else if program.as_ref().is_some_and(|it| it.workload == SHORT_ARRAY) {
+            // Some agents ignore the marker.
+            if task.data.as_deref() == Some(task_slots::MARKER) && env.rng.chance(900) {
+                self.open_slot(id, task_id, env);
+            } else {
+                self.schedule(id, CRASH_MS_MAX, exit(0, None), env);
+            }
         } else if !program.as_ref().map_or(task.name.ends_with(SERVICE), Program::is_service) {
             self.schedule(id, TASK_MS_MAX, end, env);
         }

@@ -59,6 +59,10 @@ impl Agent {
             }
             Effect::AwaitStart(_, id) => self.wait_for(&id, Awaited::Start),
             Effect::Await(_, id) => self.wait_for(&id, Awaited::Exit),
+            Effect::WatchSlot(_, id) => self.watch_slot(&id, env),
+            Effect::AssignSlot { container_id, assignment } => {
+                self.assign(&container_id, &assignment, env)
+            }
             Effect::Kill { container_id, grace } => self.kill(&container_id, grace, env),
             Effect::Discard { container_id, .. } => {
                 self.containers.all.retain(|id, it| {

@@ -26,6 +26,11 @@ impl Oracle {
             all.data.mounted(&process, largest),
             all.retries.started(&process, record.map(|it| it.launched_at), largest, now),
             all.runs.started(&process),
+            if process.start.program.is_service() {
+                Ok(())
+            } else {
+                all.index_started(task, false)
+            },
             require(
                 all.processes.get(task).is_none_or(|it| it.end.is_some()),
                 "no task is launched twice",
@@ -113,6 +118,7 @@ impl Oracle {
             self.acknowledged.check(states.scheduler),
             all.outages.entry(self.scheduled.0, is_election, &self.scheduled.1),
             all.retries.evicted(&self.scheduled.1),
+            all.indexes.entry(&self.scheduled.1),
         ];
         for finding in findings {
             self.record(finding);

@@ -7,6 +7,7 @@ mod data;
 mod discovery;
 mod hooks;
 mod images;
+mod indexes;
 mod outages;
 mod process;
 mod retries;
@@ -46,6 +47,8 @@ pub struct Workloads {
     pub outages: outages::Outages,
     /// Whether tasks may run as root.
     pub root: root::Root,
+    /// The attempts of jobs.
+    pub indexes: indexes::Indexes,
     /// By task id. A process that has ended stays until the masters know that.
     processes: BTreeMap<String, Process>,
     /// The highest instance count that was ever requested for each service.
@@ -118,5 +121,6 @@ impl Workloads {
         self.outages = outages::Outages::default();
         self.retries = retries::Retries::default();
         self.root.restored();
+        self.indexes.restored();
     }
 }

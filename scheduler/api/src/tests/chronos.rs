@@ -105,6 +105,7 @@ fn a_task_has_the_arguments_of_its_run_and_chronos_variables() {
     let job = &state.jobs["a"];
     let (run, framework) = (&job.active[&1], state.framework.expect("subscribed"));
     let launch = JobLaunch {
+        may_be_slot: false,
         peers: &[],
         framework,
         substitute_user: None,

@@ -23,6 +23,7 @@ fn task(mut job: Value, query: &str) -> Value {
     assert_eq!(job.spec.task, before, "a listing can be sent back");
     let run = &job.active[&1];
     let launch = JobLaunch {
+        may_be_slot: false,
         peers: &[],
         framework,
         job,

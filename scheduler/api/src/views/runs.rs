@@ -33,7 +33,7 @@ pub(crate) fn brief(run: &Run) -> types::Run {
             Some(RunOutcome::Replaced) => RunState::Replaced,
             None if run.stopping.is_some() => RunState::Stopping,
             None if !run.running.is_empty() => RunState::Running,
-            None if !run.retries.is_empty() => RunState::Retrying,
+            None if run.retries.values().any(|it| !it.is_unstarted()) => RunState::Retrying,
             None => RunState::Waiting,
         },
         cause: match run.cause {
@@ -71,6 +71,7 @@ pub(crate) fn with_attempts(context: Context<'_>, job: &Job, run: &Run) -> types
     let active = run.running.values().chain(run.retries.values()).take(SHOWN_MAX);
     let mut attempts: Vec<&Attempt> =
         run.superseded.iter().chain(&run.results).chain(active).collect();
+    attempts.retain(|it| !it.is_unstarted());
     attempts.sort_by_key(|it| (it.index, it.number));
     types::Run {
         arguments: run.arguments.as_deref().map(Into::into),
@@ -135,6 +136,8 @@ pub(crate) fn attempts(
         Box::new(run.indexes_from(first))
     };
     let open = run.running.keys().chain(run.retries.keys().map(|(_, index)| index));
+    let slots = run.running.values().filter_map(Attempt::open_slot);
+    let open = open.chain(slots.flat_map(|it| &it.queued));
     let mut page = Attempts {
         first_open: open.copied().fold(run.next_index, u32::min),
         ..Attempts::default()

@@ -67,21 +67,27 @@ impl Step<'_> {
         allocation: &Allocation,
     ) -> Option<(TaskId, Result<Operation, String>)> {
         let (job, view) = (self.scheduler.state.jobs.get(name)?, self.host.view());
-        let (run, attempt, peers) = match self.scheduler.agenda.formations.get_mut(name) {
-            Some(gang) => {
-                let run = job.active.get(&gang.run)?;
-                let attempt = gang_attempt(job, run, (gang.launched, offer.agent), view.now);
-                gang.launched += 1;
-                (run.clone(), attempt, &gang.peers[..])
-            }
-            None => next_attempt(job, offer.agent, view.now).map(|(run, it)| (run, it, &[][..]))?,
-        };
+        let (run, attempt, peers, may_be_slot) =
+            match self.scheduler.agenda.formations.get_mut(name) {
+                Some(gang) => {
+                    let run = job.active.get(&gang.run)?;
+                    let attempt = gang_attempt(job, run, (gang.launched, offer.agent), view.now);
+                    gang.launched += 1;
+                    (run.clone(), attempt, &gang.peers[..], false)
+                }
+                None => {
+                    let (run, attempt) = next_attempt(job, offer.agent, view.now)?;
+                    let may_be_slot = self.may_be_slot(job, &run, &attempt);
+                    (run, attempt, &[][..], may_be_slot)
+                }
+            };
         let launch = JobLaunch {
             framework: offer.framework,
             substitute_user: view.substitute_user(Some(offer.framework)),
             job,
             run: &run,
             attempt: &attempt,
+            may_be_slot,
             resources: allocation.tasks.first()?,
             peers,
         };
@@ -102,6 +108,9 @@ impl Step<'_> {
 
     /// Records the end of a task if it belongs to a job.
     pub(super) fn end_attempt(&mut self, task: &TaskId, status: &Status) -> Option<()> {
+        if self.end_slot(task, status).is_some() {
+            return Some(());
+        }
         let (state, view) = (&self.scheduler.state, self.host.view());
         let Owner::Attempt(name, number, index) = state.owners.get(task)?.clone() else {
             return None;

@@ -23,6 +23,7 @@ mod subscription;
 mod supervise;
 mod survey;
 mod takeover;
+mod task_slots;
 mod unsurveyed;
 mod updates;
 mod vacancies;
@@ -80,6 +81,7 @@ pub struct Scheduler {
     agenda: Agenda,
     contacts: Contacts,
     failures: Failures,
+    reports: task_slots::Reports,
     /// The services that wait for each prerequisite.
     followers: BTreeMap<Path, BTreeSet<Path>>,
     /// Whether a registered agent may have a mark from Mesos that is not applied yet.
@@ -95,6 +97,7 @@ impl Scheduler {
             agenda: Agenda::everything(&state),
             contacts,
             failures,
+            reports: task_slots::Reports::new(),
             followers: BTreeMap::new(),
             state,
             options,
@@ -214,6 +217,7 @@ impl Scheduler {
     /// Returns whether [`Self::step`] has work to do.
     pub fn is_due(&self, cluster: &statemachine::State, now: Time) -> bool {
         self.agenda.is_due(now)
+            || !self.reports.is_empty()
             || self.has_marked_agents
             || self.framework(cluster).is_some_and(|own| {
                 !own.offers.is_empty()
@@ -273,6 +277,8 @@ impl Step<'_> {
                     Workload::Service(id) => self.supervise(id),
                     Workload::Job(name) => self.supervise_job(name),
                 }
+            } else if let Some((agent, reports)) = self.scheduler.reports.pop_first() {
+                self.answer_slots(agent, reports);
             } else {
                 let agents = std::mem::take(&mut agenda.agents);
                 self.release_reservations(&agents);

@@ -159,6 +159,9 @@ impl State {
             Event::AttemptLaunched { job, run, attempt } => {
                 self.launch_attempt(job, *run, attempt)?;
             }
+            Event::TaskSlotAdvanced { job, run, advance } => {
+                self.advance_slot(job, *run, advance)?
+            }
             Event::AttemptEvacuated { job, run, index, .. } => {
                 self.run_mut(job, *run)?.running.get_mut(index)?.is_evacuated = true;
             }

@@ -159,7 +159,8 @@ impl State {
         if attempt.index < run.next_index {
             let (key, _) = run.retries.iter().find(|((_, index), _)| *index == attempt.index)?;
             let key = *key;
-            if let Some(earlier) = run.retries.remove(&key).filter(|_| run.input.is_some()) {
+            let earlier = run.retries.remove(&key).filter(|it| !it.is_unstarted());
+            if let Some(earlier) = earlier.filter(|_| run.input.is_some()) {
                 push_bounded(&mut run.superseded, earlier, RESULTS_MAX);
             }
         } else {

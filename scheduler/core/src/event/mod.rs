@@ -8,6 +8,7 @@ mod lifecycle;
 mod restore;
 mod rounds;
 mod takeover;
+mod task_slots;
 
 use std::sync::Arc;
 
@@ -16,8 +17,8 @@ use statemachine::{AgentId, FrameworkId, Principal, Role, TaskId, TaskState, Tim
 
 pub use self::apply::apply;
 use crate::model::{
-    Action, Attempt, AttemptEnd, Backoff, Eviction, Exits, FailedUpdate, Failure, Fault, Images,
-    Input, Instance, JobName, JobSpec, Outcome, Path, Receipt, Retained, Round, RunCause,
+    Action, Advance, Attempt, AttemptEnd, Backoff, Eviction, Exits, FailedUpdate, Failure, Fault,
+    Images, Input, Instance, JobName, JobSpec, Outcome, Path, Receipt, Retained, Round, RunCause,
     RunOutcome, Scale, Silence, Skip, Spec, Stopping, Uuid, Workload,
 };
 
@@ -188,6 +189,8 @@ events! {
     AttemptEvacuated { job: JobName, run: u64, index: u32, task: TaskId },
     /// A job's task terminated, or was abandoned on an unreachable agent.
     AttemptEnded { job: JobName, run: u64, index: u32, task: TaskId, end: AttemptEnd },
+    /// Indexes of an array succeeded in a task slot, were committed to it, or returned from it.
+    TaskSlotAdvanced { job: JobName, run: u64, advance: Advance },
     /// An operator made a role preemptible, or with `None` ended that.
     PreemptibilitySet { role: Role, priority: Option<i32> },
     /// Tasks are evicted, and their agent is claimed.
@@ -255,6 +258,7 @@ impl Event {
             | Self::RunCreated { job, .. }
             | Self::RunStopped { job, .. }
             | Self::RunEnded { job, .. }
+            | Self::TaskSlotAdvanced { job, .. }
             | Self::AttemptLaunched { job, .. }
             | Self::AttemptEvacuated { job, .. }
             | Self::GangTaskEnded { job, .. }

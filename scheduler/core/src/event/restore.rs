@@ -13,7 +13,8 @@ impl State {
         for job in self.jobs.clone().values() {
             let could_launch = |run: &&Arc<Run>| {
                 let has_room = run.running.len() < job.spec_of(run).parallelism as usize;
-                run.due < at && run.has_work() && has_room
+                let has_slots = run.running.values().any(|it| it.open_slot().is_some());
+                run.due < at && run.has_work() && (has_room || has_slots)
             };
             for run in job.active.values().filter(could_launch) {
                 self.interrupt(&job.name, run.number);

@@ -76,6 +76,7 @@ pub(crate) fn gang_attempt(
         launched_at: now,
         end: None,
         is_evacuated: false,
+        slot: None,
     }
 }
 

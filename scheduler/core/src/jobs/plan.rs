@@ -99,7 +99,9 @@ fn watch(
     is_stopping: bool,
 ) {
     let agent = view.cluster.agents.get(&attempt.agent);
-    let limit = spec.time_limit_ms.map(|it| attempt.launched_at.after_ms(it));
+    // An open slot may have moved on to another index. It closes before any reaches its limit.
+    let is_timed = attempt.open_slot().is_none() || !agent.is_some_and(|it| it.is_reachable());
+    let limit = spec.time_limit_ms.filter(|_| is_timed).map(|it| attempt.launched_at.after_ms(it));
     // Looking up the task is most of the cost of planning a large array.
     let is_undisturbed = agent
         .is_some_and(|it| it.is_reachable() && it.connection.is_connected() && it.drain.is_none());
@@ -206,12 +208,17 @@ pub(crate) fn next_attempt(
 ) -> Option<(Arc<Run>, Attempt)> {
     let run = head(job, now)?;
     let due = || run.retries.iter().take_while(|((at, _), _)| *at <= now).map(|(_, it)| it);
-    let elsewhere = due().take(RETRIES_SEARCHED_MAX).find(|it| it.agent != agent);
+    let elsewhere =
+        due().take(RETRIES_SEARCHED_MAX).find(|it| it.agent != agent || it.is_unstarted());
     let earlier = elsewhere.or_else(|| due().next().filter(|_| run.fresh_count() == 0));
     let (index, number, failures) = match earlier {
         Some(it) => {
             let is_displaced = it.end.as_ref().is_some_and(|end| end.verdict == Verdict::Displaced);
-            (it.index, it.number + 1, it.failures + u32::from(!is_displaced))
+            (
+                it.index,
+                it.number + u32::from(!it.is_unstarted()),
+                it.failures + u32::from(!is_displaced),
+            )
         }
         None => (run.fresh().next()?, 0, 0),
     };
@@ -227,6 +234,7 @@ pub(crate) fn next_attempt(
             launched_at: now,
             end: None,
             is_evacuated: false,
+            slot: None,
         },
     ))
 }

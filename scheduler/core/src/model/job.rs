@@ -10,6 +10,7 @@ use statemachine::{AgentId, Principal, TaskId, TaskState, Time};
 use super::round::Rounds;
 use super::run::{ArchivedRun, Input, Revision, RunPolicy, Selection};
 use super::spec::Spec;
+use super::task_slot::TaskSlot;
 use super::trail::Trail;
 use crate::template::is_default;
 
@@ -264,6 +265,9 @@ pub struct Attempt {
     /// Whether the scheduler killed it for a drain.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_evacuated: bool,
+    /// Set once its task has been given further indexes. `task` is then that of the slot's first index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slot: Option<Arc<TaskSlot>>,
 }
 
 /// How an attempt ended.

@@ -23,6 +23,7 @@ mod service;
 mod spec;
 mod state;
 mod takeover;
+mod task_slot;
 mod trail;
 
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
@@ -51,4 +52,5 @@ pub use service::{
 pub use spec::{BackoffPolicy, Kind, Scale, Spec, TaskPolicy, UnreachablePolicy, UpdatePolicy};
 pub use state::{FINISHED_DEPLOYMENTS_MAX, Group, Owner, Release, State};
 pub use takeover::{Feature, ImportedAgents, Mark, Takeover};
+pub use task_slot::{Advance, TaskSlot};
 pub use trail::Trail;

@@ -267,7 +267,7 @@ impl Run {
     /// Iterates over the attempts whose details are retained.
     pub fn detailed(&self) -> impl Iterator<Item = &Attempt> {
         let active = self.running.values().chain(self.retries.values());
-        self.superseded.iter().chain(&self.results).chain(active)
+        self.superseded.iter().chain(&self.results).chain(active).filter(|it| !it.is_unstarted())
     }
 
     /// Returns the agent of an attempt.

@@ -112,6 +112,11 @@ impl Wire for PlainWire {
         task.statuses.last().is_some_and(|it| it.reason == Some(Reason::TASK_CHECK_STATUS_UPDATED))
     }
 
+    /// Reads the first byte of the payload.
+    fn slot_position(&self, status: &Status) -> Option<u32> {
+        status.payload.first().map(|it| u32::from(*it))
+    }
+
     /// Reads one count from each byte of the latest status's payload.
     fn health_failures(&self, task: &Task) -> Option<Vec<u32>> {
         let payload = task.statuses.last().map(|it| &it.payload).filter(|it| !it.is_empty())?;

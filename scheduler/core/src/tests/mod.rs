@@ -26,6 +26,7 @@ mod runs;
 mod stateful;
 mod supervision;
 mod takeover;
+mod task_slots;
 
 use std::sync::Arc;
 

@@ -1,0 +1,50 @@
+//! Applies the progress of a task slot.
+
+use std::sync::Arc;
+
+use statemachine::Time;
+
+use crate::model::{Advance, Attempt, JobName, Owner, State, TaskSlot};
+
+impl State {
+    pub(super) fn advance_slot(
+        &mut self,
+        name: &JobName,
+        number: u64,
+        advance: &Advance,
+    ) -> Option<()> {
+        let run = self.run_mut(name, number)?;
+        let mut latest = run.running.remove(&advance.index)?;
+        let opened = || TaskSlot { opened_at: latest.launched_at, ..TaskSlot::default() };
+        let mut slot = latest.slot.take().map_or_else(opened, Arc::unwrap_or_clone);
+        let success = advance.success();
+        for index in &advance.started {
+            let next = Attempt { is_evacuated: latest.is_evacuated, ..advance.attempt(*index) };
+            let finished = std::mem::replace(&mut latest, next);
+            run.conclude(Attempt { end: Some(success.clone()), ..finished });
+            run.trail.place(*index, 0, advance.agent);
+        }
+        slot.position += advance.started.len() as u32;
+        slot.queued.drain(..advance.started.len().min(slot.queued.len()));
+        for index in &advance.queued {
+            if *index < run.next_index {
+                run.retries.remove(&(Time(0), *index));
+            } else {
+                run.take_fresh(*index);
+            }
+        }
+        slot.queued.extend(&advance.queued);
+        if advance.is_closed {
+            slot.is_closed = true;
+            for index in std::mem::take(&mut slot.queued) {
+                let returned = Attempt::unstarted(&advance.task, advance.agent, index);
+                run.retries.insert((Time(0), index), returned);
+            }
+        }
+        run.is_interrupted |= advance.is_ahead;
+        let index = latest.index;
+        run.running.insert(index, Attempt { slot: Some(Arc::new(slot)), ..latest });
+        self.owners.insert(advance.task.clone(), Owner::Attempt(name.clone(), number, index));
+        Some(())
+    }
+}

@@ -1,0 +1,135 @@
+//! Indexes that are committed to task slots, their results, and their return.
+
+use std::sync::Arc;
+
+use statemachine::task::MessageFramework;
+use statemachine::{TaskId, TaskState};
+use task_slots::{EXECUTOR, Progress, Report};
+
+use crate::Event;
+use crate::model::{JobSpec, Run, RunOutcome, Scale, Spec};
+use crate::testing::{Harness, job_spec, spec};
+
+/// Starts an array of 100 on an agent with room for one task, and returns that task.
+fn started(job: JobSpec) -> (Harness, TaskId) {
+    let mut harness = Harness::new(&["cpus:1;mem:4096"]);
+    harness.start_job("a", JobSpec { count: 100, parallelism: 100, ..job });
+    let [task] = &harness.job_tasks("a")[..] else { panic!("one task fits") };
+    let task = task.clone();
+    harness.report(&task, TaskState::Running, None);
+    (harness, task)
+}
+
+fn progress(harness: &mut Harness, task: &TaskId, position: u32, queued: u32, is_closed: bool) {
+    let progress = Progress { position, queued, wanted: 5, is_closed, ..Progress::default() };
+    let known = harness.state().task(harness.cluster(), task).expect("a task").clone();
+    let message = MessageFramework {
+        agent: known.agent,
+        session: statemachine::Session::default(),
+        framework: harness.cluster().frameworks[&known.key.framework].wire_id.clone(),
+        executor: EXECUTOR.into(),
+        data: task_slots::encode(&[Report { task: task.to_string(), progress }]).into(),
+    };
+    harness.commit(|scheduler, host| scheduler.receive(&host.world.state, &message));
+}
+
+fn end(harness: &mut Harness, task: &TaskId, state: TaskState, position: Option<u8>) {
+    let known = harness.state().task(harness.cluster(), task).expect("a task").clone();
+    harness.report_payload(&known, state, None, Vec::from_iter(position).into());
+}
+
+fn run(harness: &Harness) -> Arc<Run> {
+    harness.state().jobs["a"].run(1).expect("a run")
+}
+
+/// Returns the running index with its attempt, and the indexes that are queued behind it.
+fn running(harness: &Harness) -> (u32, u32, Vec<u32>) {
+    let attempt = run(harness).running.values().next().expect("an attempt").clone();
+    (attempt.index, attempt.number, attempt.slot.map(|it| it.queued.clone()).unwrap_or_default())
+}
+
+#[test]
+fn one_task_runs_an_array_across_failovers_and_repeated_reports() {
+    let (mut harness, task) = started(job_spec());
+    for position in (0..100).step_by(3) {
+        progress(&mut harness, &task, position, 0, false);
+        let events = harness.host.events.len();
+        harness.restart_scheduler();
+        progress(&mut harness, &task, position, 0, false);
+        progress(&mut harness, &task, position.saturating_sub(3), 0, false);
+        assert_eq!((harness.host.events.len(), run(&harness).succeeded), (events, position));
+    }
+    end(&mut harness, &task, TaskState::Finished, Some(99));
+    let run = run(&harness);
+    assert_eq!((run.succeeded, run.outcome.map(|it| it.1)), (100, Some(RunOutcome::Succeeded)));
+    assert!((0..100).all(|index| run.agent_of(index, 0).is_some()));
+}
+
+#[test]
+fn a_failure_ends_one_index_and_returns_the_rest() {
+    let (mut harness, task) = started(job_spec());
+    progress(&mut harness, &task, 0, 0, false);
+    end(&mut harness, &task, TaskState::Failed, Some(2));
+    assert_eq!(
+        (run(&harness).succeeded, run(&harness).failed_indexes().to_string()),
+        (2, "2".into())
+    );
+    assert_eq!(running(&harness), (3, 0, vec![]));
+    let next = harness.job_tasks("a").remove(0);
+    progress(&mut harness, &next, 0, 0, false);
+    assert_eq!(running(&harness), (3, 0, vec![4, 5, 6, 7, 8]));
+}
+
+#[test]
+fn queued_indexes_of_a_lost_slot_may_have_run() {
+    let (mut harness, task) = started(job_spec());
+    progress(&mut harness, &task, 0, 0, false);
+    progress(&mut harness, &task, 2, 3, false);
+    end(&mut harness, &task, TaskState::Failed, None);
+    assert_eq!(
+        (run(&harness).succeeded, run(&harness).failed_indexes().to_string()),
+        (2, "2-7".into())
+    );
+    assert_eq!(running(&harness), (8, 0, vec![]));
+}
+
+#[test]
+fn a_waiting_service_gets_the_resources_of_a_slot() {
+    let (mut harness, task) = started(job_spec());
+    progress(&mut harness, &task, 0, 0, false);
+    harness.deploy("web", Spec { priority: 1, ..spec(1) }, Scale::Count(1));
+    progress(&mut harness, &task, 2, 3, false);
+    assert_eq!(running(&harness), (2, 0, vec![3, 4, 5]), "they return once the agent confirms");
+    progress(&mut harness, &task, 3, 0, true);
+    assert_eq!(run(&harness).unstarted().take(3).collect::<Vec<_>>(), [4, 5, 6]);
+    end(&mut harness, &task, TaskState::Finished, Some(3));
+    assert_eq!((harness.instances("web").len(), run(&harness).succeeded), (1, 4));
+}
+
+#[test]
+fn a_time_limit_counts_from_the_start_of_the_last_index() {
+    let (mut harness, task) = started(JobSpec { time_limit_ms: Some(3000), ..job_spec() });
+    let is_killed =
+        |it: &Harness| it.state().task(it.cluster(), &task).is_some_and(|it| it.kill.is_some());
+    progress(&mut harness, &task, 0, 0, false);
+    harness.pass_ms(5000);
+    progress(&mut harness, &task, 4, 0, true);
+    harness.pass_ms(2000);
+    assert!(!is_killed(&harness));
+    harness.pass_ms(1000);
+    assert!(is_killed(&harness));
+}
+
+#[test]
+fn a_slot_that_is_ahead_of_a_restored_journal_interrupts_its_run() {
+    let (mut harness, task) = started(job_spec());
+    end(&mut harness, &task, TaskState::Failed, Some(40));
+    let run = run(&harness);
+    assert_eq!(
+        (run.succeeded, run.failed, run.outcome.map(|it| it.1)),
+        (1, 0, Some(RunOutcome::Cancelled))
+    );
+    let launches =
+        harness.host.events.iter().filter(|it| matches!(it, Event::AttemptLaunched { .. }));
+    assert_eq!(launches.count(), 1);
+}
