@@ -300,6 +300,16 @@ mod tests {
     }
 
     #[test]
+    fn a_reused_shim_states_its_earlier_cpu_time() {
+        let (_temporary, directory) = directory();
+        let shim = Process { pid: i32::MAX, start_time_ticks: u64::MAX };
+        assert_eq!(directory.earlier_ticks(), (0, 0));
+        assert!(directory.claim_to_run(shim, Some((3, 2))).expect("claim"));
+        directory.record_started(&shim).expect("written");
+        assert_eq!(directory.earlier_ticks(), (3, 2));
+    }
+
+    #[test]
     fn exactly_one_concurrent_claim_succeeds() {
         for round in 0..200 {
             let (_temporary, directory) = directory();

@@ -14,6 +14,7 @@ from daemons import wait
 def run(mesolith: str, rng: random.Random) -> None:
     with mock.patch.dict(os.environ, MESOLITH_FAILURE_RETRY="100ms", MESOLITH_TASK_SLOTS="true"), user_of(mesolith, 3, 1) as user:
         check_isolation(user)
+        check_reused_shims(user)
         check_failures(user)
         check_better_claim(user)
         check_crashes(user)
@@ -57,6 +58,49 @@ def check_isolation(user: User) -> None:
     assert (result["state"], sorted(started(log))) == ("succeeded", list(range(100))), result
     assert launched(user, "alone") < 30, "no task ran further indexes"
     assert user.run("job", "logs", "alone", "--index", "25").stdout == "out 25\n"
+
+
+def check_reused_shims(user: User) -> None:
+    """The shim of a short task passes neither its variables nor a changed limit to another job's task."""
+    seen, go = user.directory / "seen", user.directory / "go"
+
+    def run_both(first: str) -> tuple[str, ...]:
+        """Returns the shims of two consecutive jobs and a limit of the second, which keeps running."""
+        seen.write_text("")
+        go.unlink(missing_ok=True)
+        variables = [{"name": "PRIVATE", "value": "only-for-the-first-job"}]
+        second = f"echo $PPID $(ulimit -n) >> {seen}; until test -e {go}; do sleep 0.05; done"
+        jobs = [
+            {"name": "first", "command": f"echo $PPID >> {seen}; {first}", "environmentVariables": variables},
+            {"name": "second", "command": second, "parents": ["first"]},
+        ]
+        jobs[0]["schedule"] = "R/2099-01-01T00:00:00Z/P1D"
+        user.apply(jobs, noun="job")
+        user.run("job", "start", "first", "-d")
+        return wait("the second job", lambda: len(words := tuple(seen.read_text().split())) == 3 and words)
+
+    def finish() -> None:
+        go.touch()
+        wait("the second job's end", lambda: all(it["endedAt"] for it in user.show("job", "second")["runs"]))
+
+    assert run_both("prlimit --pid $PPID --nofile=77:")[2] != "77"
+    finish()
+    # An idle shim exits within a second, so on a busy machine a task may miss it.
+    for _ in range(50):
+        earlier, shim, _ = run_both("true")
+        memory = heap_of(shim)
+        finish()
+        assert str(go).encode() in memory and b"only-for-the-first-job" not in memory
+        if shim == earlier:
+            return
+    raise AssertionError("no shim was reused")
+
+
+def heap_of(pid: str) -> bytes:
+    (line,) = (it for it in Path(f"/proc/{pid}/maps").read_text().splitlines() if it.endswith("[heap]"))
+    first, end = (int(it, 16) for it in line.split()[0].split("-"))
+    with open(f"/proc/{pid}/mem", "rb", buffering=0) as memory:
+        return os.pread(memory.fileno(), end - first, first)
 
 
 def check_failures(user: User) -> None:
