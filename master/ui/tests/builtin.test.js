@@ -98,6 +98,16 @@ test("a failed run shows the log of its failed index", async () => {
   await checkLayout("run");
 });
 
+test("the queue shows waiting work with its reason", async () => {
+  const body = JSON.stringify({ cmd: "true", cpus: 400 });
+  assert.equal((await cluster.fetch("/api/workloads/marathon/apps/huge", { method: "PUT", body })).status, 200);
+  await page.goto(`${origin}/#/queue`);
+  await see(/short of cpus/);
+  await checkLayout("queue");
+  await follow("/huge");
+  await change("Remove");
+});
+
 test("services and jobs are shown in the past, with their authors", async () => {
   const put = (path, body) => cluster.fetch(`/api/workloads/${path}`, { method: "PUT", body: JSON.stringify(body) });
   const define = async (cmd) => {

@@ -92,6 +92,7 @@ async function capture(suffix, viewport, colorScheme, deployment) {
     deployments: ["/deployments"],
     jobs: ["/jobs"],
     job: ["/jobs/resize"],
+    queue: ["/queue"],
     secrets: ["/secrets"],
   };
   for (const [name, [hash, prepare]] of Object.entries(views)) {

@@ -121,7 +121,11 @@ function View({ job }: { job: Job }): VNode {
       <Header parent="jobs" name={job.name} state={jobState(job)}>
         <Actions job={job} />
       </Header>
-      {job.reason && <p class="notice warn">{sentence(job.reason)}</p>}
+      {job.reason && (
+        <p class="notice warn">
+          {sentence(job.reason)}. <a href={link(["queue"])}>View the queue</a>
+        </p>
+      )}
       <Properties
         items={{
           Trigger: trigger(job),

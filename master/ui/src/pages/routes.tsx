@@ -17,6 +17,7 @@ import { Changes, Events } from "./history";
 import { JobPage } from "./job";
 import { Jobs } from "./jobs";
 import { Overview } from "./overview";
+import { Queue } from "./queue";
 import { Maintenance, Offers, Reservations } from "./resources";
 import { Roles } from "./roles";
 import { Secrets } from "./secrets";
@@ -53,6 +54,7 @@ export const PAGES: { id: string; name: string; group?: string; needs?: Ability;
     icon: "M8 4a5 5 0 100 10A5 5 0 008 4zM8 6.5V9h2M6 1.5h4",
     view: () => <Jobs />,
   },
+  { id: "queue", name: "Queue", icon: "M2 3.5h12M2 8h9M2 12.5h6", view: () => <Queue /> },
   { id: "secrets", name: "Secrets", icon: "M3 7h10v7H3zM5 7V5a3 3 0 016 0v2M8 10v1.5", view: () => <Secrets /> },
   {
     id: "frameworks",

@@ -1,0 +1,94 @@
+// The queue: the instances and runs that wait, in order, with their reasons and expected starts.
+import type { VNode } from "preact";
+import { Badge, Time } from "../components/basics";
+import { paged, useNow, useWorkloads } from "../components/builtin";
+import { type Column, Table } from "../components/table";
+import { duration, megabytes, number, sentence } from "../format";
+import { link } from "../router";
+import { plural, serviceLink } from "../workloads";
+
+interface Entry {
+  position: number;
+  kind: string;
+  name: string;
+  run: number | null;
+  role: string;
+  priority: number;
+  replacement: boolean;
+  gang: boolean;
+  tasks: number;
+  resources: { cpus: number; mem: number; gpus: number };
+  timeLimit: number | null;
+  since: string;
+  cause: string;
+  reason: string;
+  expectedStart: string | null;
+  heldOn: string[];
+}
+
+function work({ position, kind, name, run, gang, replacement }: Entry): VNode {
+  return (
+    <>
+      <span class="muted">{position}.</span>{" "}
+      <a class="name" href={kind === "job" ? link(["jobs", name], { run }) : serviceLink(name)}>
+        {name}
+      </a>
+      <div class="muted">
+        {[kind === "job" ? `Run ${run}` : "Service", gang && "gang", replacement && "replacement"].filter(Boolean).join(", ")}
+      </div>
+    </>
+  );
+}
+
+function needs({ tasks, resources: { cpus, mem, gpus }, timeLimit }: Entry): VNode {
+  return (
+    <>
+      {number(tasks)} × {number(cpus)} CPUs, {megabytes(mem)}
+      {gpus > 0 && `, ${plural(gpus, "GPU")}`}
+      {timeLimit && <div class="muted">for at most {duration(timeLimit * 1000)}</div>}
+    </>
+  );
+}
+
+function reason({ reason, heldOn }: Entry): VNode {
+  return (
+    <>
+      {sentence(reason)}
+      {heldOn.length > 0 && <div class="muted">Capacity is held for it on {heldOn.join(", ")}</div>}
+    </>
+  );
+}
+
+export function Queue(): VNode {
+  const result = useWorkloads<{ total: number; entries: Entry[] }>("queue");
+  const [now, { total = 0, entries = [] } = {}] = [useNow(result.data?.time), result.data];
+  const start = ({ expectedStart, cause }: Entry): VNode =>
+    expectedStart ? <Time value={expectedStart} /> : <span class="muted">{cause === "starting" ? "Starting now" : "Start unknown"}</span>;
+  const columns: Column<Entry>[] = [
+    ["name", "Work", work],
+    ["cause", "Cause", (it) => <Badge state={it.cause} />],
+    ["start", "Expected start", start],
+    ["since", "Waiting", (it) => `for ${duration(Math.max(0, now - Date.parse(it.since)))}`],
+    ["needs", "Needs", needs],
+    ["priority", "Priority", (it) => `${it.priority}${it.role === "*" ? "" : ` in ${it.role}`}`],
+    ["reason", "Reason", reason, "wide"],
+  ];
+  return (
+    <Table
+      result={paged(
+        result,
+        (it) => it.entries,
+        (it) => it.name,
+      )}
+      columns={columns}
+      empty="Nothing is waiting."
+      isList
+    >
+      {total > entries.length && (
+        <span class="end muted">
+          The first {entries.length} of {number(total)} entries
+        </span>
+      )}
+    </Table>
+  );
+}
