@@ -86,16 +86,19 @@ test("jobs show their next times, runs and dependencies", async () => {
   await checkLayout("jobs");
 });
 
-test("a failed run shows the log of its failed index", async () => {
-  const shell = 'echo "index $MESOLITH_JOB_INDEX" >&2; [ $MESOLITH_JOB_INDEX != 1 ]';
+test("a run gets parameters, shows its failed indexes with their logs, and repeats them", async () => {
+  const shell = 'echo "day $DAY, index $MESOLITH_JOB_INDEX" >&2; [ $MESOLITH_JOB_INDEX != 1 ]';
   const template = { containers: [{ command: { shell }, resources: { cpus: 0.1, mem: 32 } }] };
-  const body = JSON.stringify({ jobs: [{ name: "render", count: 3, template }] });
+  const body = JSON.stringify({ jobs: [{ name: "render", count: 3, parameters: { DAY: null }, template }] });
   assert.equal((await cluster.fetch("/api/workloads/jobs", { method: "PUT", body })).status, 200);
   await page.goto(`${origin}/#/jobs/render`);
-  await change("Start", {});
+  await change("Start", { DAY: "monday" });
   await see("2 of 3 succeeded, 1 failed");
-  await see("index 1", "pre");
+  await see("DAY=monday");
+  await see("day monday, index 1", "pre");
   await checkLayout("run");
+  await change("Repeat");
+  await see("0 of 1 succeeded, 1 failed");
 });
 
 test("the queue shows waiting work with its reason", async () => {

@@ -31,13 +31,13 @@ async function populate() {
   await settled();
   await send("PUT", "services", { services: [web("db-new")] });
   const resize = template(
-    'echo "resizing batch $MESOLITH_JOB_INDEX"; [ $MESOLITH_JOB_INDEX != 2 ] || { echo "corrupt image" >&2; exit 3; }',
+    'echo "resizing batch $MESOLITH_JOB_INDEX of $DAY"; [ $MESOLITH_JOB_INDEX != 2 ] || { echo "corrupt image" >&2; exit 3; }',
   );
   const jobs = [
     { name: "shop.backup", schedule: { expression: "30 2 * * *" }, template: template("sleep 2; echo saved") },
     { name: "shop.report", parents: ["shop.backup"], template: template("sleep 1") },
-    { name: "resize", count: 4, retries: 1, retryDelay: 1, template: resize },
-    { name: "train", timeLimit: 3600, template: template(idle, { resources: { cpus: 3, mem: 512 } }) },
+    { name: "resize", count: 4, retries: 1, retryDelay: 1, parameters: { DAY: "monday" }, template: resize },
+    { name: "train", timeLimit: 3600, concurrentRuns: 3, template: template(idle, { resources: { cpus: 3, mem: 512 } }) },
   ];
   await send("PUT", "jobs", { jobs });
   await send("PUT", "secrets/shop/password", "value");

@@ -1,11 +1,15 @@
-// One run of a job: its attempts, with the log of one attempt.
+// One run of a job: its parameters, failed indexes and attempts, with the log of one attempt.
 import type { VNode } from "preact";
-import { number as count } from "../format";
-import { here, route } from "../router";
+import { useCluster } from "../api";
+import { number as count, sentence } from "../format";
+import { here, link, route, update } from "../router";
 import type { Run } from "../types";
-import { Badge, Card, Chips, Properties, Time } from "./basics";
+import { Badge, Card, Chips, Load, Properties, Time } from "./basics";
+import { Change } from "./change";
 import { Tail } from "./logs";
-import { type Column, Rows } from "./table";
+import { Choice, type Column, Rows, Search } from "./table";
+
+const ATTEMPTS_MAX = 50;
 
 interface Attempt {
   index: number;
@@ -18,9 +22,10 @@ interface Attempt {
   endedAt: string | null;
 }
 
-export interface Detail extends Run {
-  failedIndexes?: string;
-  tasks: Attempt[];
+interface Detail extends Run {
+  failedIndexes: string | null;
+  reason: string | null;
+  frameworkId: string;
 }
 
 export function parametersOf({ parameters = {} }: Run): VNode | false {
@@ -38,17 +43,43 @@ const COLUMNS: Column<Attempt>[] = [
   ["message", "Message", (it) => it.message, "wide"],
 ];
 
-export function RunView({ run, framework }: { run: Detail; framework: string }): VNode {
-  const [{ task, at }, { tasks }] = [route().query, run];
-  const shown = tasks.find((it) => it.taskId === task) ?? tasks.findLast((it) => /FAILED|ERROR/.test(it.state ?? "")) ?? tasks.at(-1);
-  const items = {
-    Tasks: `${count(run.succeeded)} of ${count(run.size ?? run.count)} succeeded`,
-    "Failed indexes": run.failedIndexes && <code class="clamp">{run.failedIndexes}</code>,
-    Parameters: parametersOf(run),
-  };
+function Attempts({ path, run }: { path: string; run: Detail }): VNode {
+  const { outcome, index, cursor, task } = route().query;
+  const result = useCluster<{ attempts: Attempt[]; next: number | null }>(`workloads/${path}/attempts`, {
+    index,
+    from: cursor,
+    failed: outcome && "true",
+  });
+  const all = result.data?.attempts ?? [];
+  // A page ends with a whole index.
+  const cut = all.findIndex((it, i) => i >= ATTEMPTS_MAX && it.index !== all[i - 1].index);
+  const [attempts, next] = cut < 0 ? [all, result.data?.next] : [all.slice(0, cut), all[cut].index];
+  const shown = all.find((it) => it.taskId === task) ?? all.findLast((it) => /FAILED|ERROR/.test(it.state ?? "")) ?? all.at(-1);
   return (
-    <Card name={`Run ${run.number}`} aside={<Badge state={run.state} />}>
-      <Properties items={items} />
+    <>
+      {run.count > 1 && (
+        <header>
+          <Search name="index" label="Index" />
+          <Choice name="outcome" values={["failed"]} />
+        </header>
+      )}
+      <Load result={result}>
+        {() => (
+          <Rows columns={COLUMNS} rows={attempts} isList empty={outcome || index ? "No attempt matches." : "No task has been launched."} />
+        )}
+      </Load>
+      {(cursor || !!next) && (
+        <footer>
+          <div class="end">
+            <button disabled={!cursor} onClick={() => update({ cursor: null })}>
+              First
+            </button>
+            <button disabled={!next} onClick={() => update({ cursor: next })}>
+              Next
+            </button>
+          </div>
+        </footer>
+      )}
       {shown && (
         <>
           <header>
@@ -56,14 +87,62 @@ export function RunView({ run, framework }: { run: Detail; framework: string }):
           </header>
           <Tail
             key={shown.taskId + shown.state}
-            framework={framework}
+            framework={run.frameworkId}
             task={shown.taskId}
-            at={shown.endedAt ?? at}
+            at={shown.endedAt ?? route().query.at}
             follows={shown.state === "TASK_RUNNING"}
           />
         </>
       )}
-      <Rows columns={COLUMNS} rows={tasks} empty="No task has been launched." isList />
-    </Card>
+    </>
+  );
+}
+
+export function RunView({ job, number, mayChange }: { job: string; number: number; mayChange: boolean }): VNode {
+  const path = `runs/${encodeURIComponent(job)}/${number}`;
+  const [result, subject] = [useCluster<Detail>(`workloads/${path}`), `run ${number} of ${job}`];
+  const actions = (run: Detail): VNode => (
+    <>
+      <Badge state={run.state} />
+      {mayChange && !run.endedAt && (
+        <Change label="Stop this run" subject={subject} build={() => ({ method: "POST", path: `${path}/stop` })}>
+          <p>Its tasks are killed, and its remaining indexes do not start.</p>
+        </Change>
+      )}
+      {mayChange && run.endedAt && run.state !== "succeeded" && (
+        <Change
+          label="Repeat"
+          subject={subject}
+          build={() => ({ method: "POST", path: `${path}/repeat` })}
+          done={({ run }) => location.assign(link(["jobs", job], { run }))}
+        >
+          <p>A new run executes the indexes that did not succeed, with this run's definition and parameters.</p>
+        </Change>
+      )}
+    </>
+  );
+  return (
+    <Load result={result}>
+      {(run) => {
+        const items = {
+          Tasks: `${count(run.succeeded)} of ${count(run.size ?? run.count)} succeeded`,
+          "Failed indexes": run.failedIndexes && <code class="clamp">{run.failedIndexes}</code>,
+          Parameters: parametersOf(run),
+          Repeats: run.repeats && <a href={link(["jobs", job], { run: run.repeats })}>Run {run.repeats}</a>,
+          "Pipeline round":
+            run.cause === "parents" &&
+            Object.entries(run.round ?? {})
+              .map(([root, it]) => `run ${it} of ${root}`)
+              .join(", "),
+          Waiting: run.reason && sentence(run.reason),
+        };
+        return (
+          <Card name={`Run ${number}`} aside={actions(run)}>
+            <Properties items={items} />
+            <Attempts path={path} run={run} />
+          </Card>
+        );
+      }}
+    </Load>
   );
 }

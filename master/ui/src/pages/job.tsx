@@ -5,7 +5,7 @@ import { Badge, Card, Header, Load, Properties, Tabs, Time } from "../components
 import { Definition, Field, useNow, useWorkloads } from "../components/builtin";
 import { Change, type Request, type Started } from "../components/change";
 import { Editor } from "../components/editor";
-import { type Detail, parametersOf, RunView } from "../components/run";
+import { parametersOf, RunView } from "../components/run";
 import { RunTimeline } from "../components/runs";
 import { type Column, Rows } from "../components/table";
 import { duration, number, sentence } from "../format";
@@ -29,8 +29,6 @@ interface Job extends JobSummary, Editable {
   time?: number;
   nextRuns: string[];
   reason?: string;
-  frameworkId: string;
-  runs: Detail[];
   skips: Skip[];
 }
 
@@ -95,11 +93,11 @@ const SKIPS: Column<Skip>[] = [
 ];
 
 function Runs({ job }: { job: Job }): VNode {
-  const run = job.runs.find((it) => String(it.number) === route().query.run) ?? job.runs.findLast((it) => it.startedAt) ?? job.runs[0];
+  const run = Number(route().query.run) || (job.runs.findLast((it) => it.startedAt) ?? job.runs[0])?.number;
   return (
     <div class="stack">
       <RunTimeline jobs={[job]} now={useNow(job.time)} />
-      {run && <RunView run={run} framework={job.frameworkId} />}
+      {run && <RunView key={run} job={job.name} number={run} mayChange={job.mayChange} />}
       {job.runs.length > 0 && (
         <Card name="Runs">
           <Rows columns={RUNS} rows={job.runs.toReversed()} empty="" isList />
