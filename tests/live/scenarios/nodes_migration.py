@@ -1,5 +1,7 @@
 """An open cluster of three masters and an agent moves to managed certificates, and its task keeps running."""
 
+import contextlib
+import http.client
 import json
 import random
 import subprocess
@@ -64,5 +66,13 @@ def run(mesolith: str, _: random.Random) -> None:
         members = json.loads(hosts.cli("quorum", "show", "--json"))["members"]
         node = next(str(it["node"]) for it in members if it["address"] == leaving.address)
         wait("the transfer", lambda: hosts.cli("quorum", "transfer", node, check=False).returncode == 0)
+        # The removal rotates the CA, and the removed master gets no certificate from the new one.
+        previous_ca = hosts.context()
         hosts.cli("node", "remove", leaving.name)
-        wait("its rejection", lambda: hosts.request("GET", "/api/auth/whoami", address=leaving.address, token=token)[0] == 503)
+
+        def is_rejected() -> bool:
+            with contextlib.closing(http.client.HTTPSConnection(leaving.address, timeout=TIMEOUT, context=previous_ca)) as connection:
+                connection.request("GET", "/api/auth/whoami", headers={"Authorization": f"Bearer {token}"})
+                return connection.getresponse().status == 503
+
+        wait("its rejection", is_rejected)
