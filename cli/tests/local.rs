@@ -52,8 +52,15 @@ struct Cluster {
 }
 
 impl Drop for Cluster {
-    /// Kills the cluster even if the test failed. Its members die with it.
+    /// Stops the cluster even if the test failed. SIGKILL alone would leave its tasks running.
     fn drop(&mut self) {
+        if matches!(self.process.try_wait(), Ok(None)) {
+            let _ = kill(Pid::from_raw(self.process.id() as i32), Signal::SIGTERM);
+        }
+        let deadline = Instant::now() + DEADLINE;
+        while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
+            sleep(Duration::from_millis(20));
+        }
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

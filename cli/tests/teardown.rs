@@ -40,7 +40,7 @@ fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
 }
 
 /// A master without periodic allocation, an agent with a one-hour grace period, and a task that uses the whole agent,
-/// ignores SIGTERM, and exits once a file exists.
+/// ignores SIGTERM, and exits once a file exists or the directory is deleted.
 struct World {
     dir: tempfile::TempDir,
     ports: [String; 2],
@@ -63,7 +63,8 @@ impl World {
         let [mark, gate] = ["mark", "gate"].map(|name| world.path(name));
         let (mark, gate) = (mark.display(), gate.display());
         let script = format!(
-            "trap '' TERM; echo $$ > {mark}.new; mv {mark}.new {mark}; while [ ! -e {gate} ]; do sleep 0.05; done"
+            "trap '' TERM; echo $$ > {mark}.new; mv {mark}.new {mark}; \
+             while [ -e {mark} ] && [ ! -e {gate} ]; do sleep 0.05; done"
         );
         world.client = Some(world.execute(&script));
         let mark = world.path("mark");

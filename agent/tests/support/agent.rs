@@ -1,5 +1,6 @@
 //! Starts, kills and cleans up agent processes.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
@@ -8,13 +9,15 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use agent_sys::process;
 use nix::mount::{MntFlags, umount2};
-use nix::unistd::User;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::{Pid, User};
 use rand::RngExt;
 
 use super::{FakeMaster, cgroups, poll};
 
-/// An agent process that is killed on drop.
+/// An agent process that is killed on drop, with everything that it has started.
 #[derive(Debug)]
 pub(crate) struct AgentProcess {
     child: Child,
@@ -111,8 +114,7 @@ impl AgentProcess {
 
     /// Sends SIGUSR1 and waits for the agent to exit.
     pub(crate) fn unregister(&mut self) -> std::process::ExitStatus {
-        let pid = nix::unistd::Pid::from_raw(self.child.id() as i32);
-        nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGUSR1).expect("signalled");
+        kill(Pid::from_raw(self.child.id() as i32), Signal::SIGUSR1).expect("signalled");
         poll("end of the agent", || self.child.try_wait().expect("a wait status"))
     }
 
@@ -160,13 +162,49 @@ fn command(
 
 impl Drop for AgentProcess {
     fn drop(&mut self) {
-        let _ = self.child.kill();
+        // The pid of a reaped agent may belong to another process.
+        let is_running = matches!(self.child.try_wait(), Ok(None));
+        kill_all(is_running.then_some(self.child.id() as i32), &self.work_dir);
         let _ = self.child.wait();
         kill_shims(&self.work_dir);
         unmount(&self.work_dir);
         cgroups::remove(&self.cgroups_root);
         cgroups::remove(&self.service());
     }
+}
+
+/// Kills an agent, the processes in its work directory, and the descendants of both. Without cgroups, killing a shim
+/// kills only the first process of its container.
+fn kill_all(agent: Option<i32>, work_dir: &Path) {
+    let mut stopped = BTreeSet::new();
+    // A stopped process neither forks nor exits, so no descendant escapes to another parent.
+    loop {
+        let count = stopped.len();
+        for root in agent.into_iter().chain(processes_in(work_dir)) {
+            for pid in std::iter::once(root).chain(process::descendants(root)) {
+                if stopped.insert(pid) {
+                    let _ = kill(Pid::from_raw(pid), Signal::SIGSTOP);
+                }
+            }
+        }
+        if stopped.len() == count {
+            break;
+        }
+    }
+    for pid in stopped {
+        let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+    }
+}
+
+/// Lists the processes whose working directory is in a sandbox or a runtime directory, even in a deleted one.
+fn processes_in(work_dir: &Path) -> Vec<i32> {
+    let work_dir = work_dir.canonicalize().unwrap_or_else(|_| work_dir.to_owned());
+    let directories = ["run", "slaves"].map(|name| work_dir.join(name));
+    let is_inside = |pid: &i32| {
+        let current = std::fs::read_link(format!("/proc/{pid}/cwd"));
+        current.is_ok_and(|current| directories.iter().any(|it| current.starts_with(it)))
+    };
+    process::all().unwrap_or_default().into_keys().filter(is_inside).collect()
 }
 
 /// Returns the pid of the shim that has claimed a runtime directory.
