@@ -4,6 +4,7 @@ import json
 import os
 import re
 import subprocess
+import time
 from pathlib import Path
 
 from guest import Guest, wait
@@ -58,7 +59,9 @@ def play(directory: Path, *options: str, succeeds: bool = True, **variables: obj
     settings["CONFIG"] = str(directory / "ansible.cfg")
     environment = os.environ | {f"ANSIBLE_{name}": value for name, value in settings.items()} | {"LC_ALL": "C.UTF-8", "PYTHONPATH": ""}
     command = ["ansible-playbook", "-i", directory / "inventory.json", "-e", json.dumps(variables), *options, PLAYBOOK]
+    started = time.monotonic()
     result = subprocess.run(command, env=environment, input="", capture_output=True, text=True, timeout=3600, check=False)
+    print("ansible-playbook", *options, f"exited with {result.returncode} ({time.monotonic() - started:.1f} s)", flush=True)
     assert (result.returncode == 0) == succeeds, result.stdout + result.stderr
     return result.stdout
 
@@ -74,7 +77,17 @@ def pids(guests: dict[str, Guest]) -> list[int]:
 
 
 def quorum(guest: Guest) -> list[dict]:
-    return json.loads(guest.run("mesolith quorum show --json"))["members"]
+    """Waits for a leader's view of the members. An emulated master can miss the command's timeout."""
+
+    def members() -> list[dict]:
+        result = guest.attempt("mesolith quorum show --json")
+        return json.loads(result.stdout)["members"] if result.returncode == 0 else []
+
+    return wait("a leader", members)
+
+
+def unreachable(guest: Guest) -> list[str]:
+    return [member["address"] for member in quorum(guest) if not member["reachable"]]
 
 
 def run(testbed: Testbed) -> None:
@@ -82,6 +95,9 @@ def run(testbed: Testbed) -> None:
     directory.mkdir(exist_ok=True)
     write_inventory(directory, guests)
     current, upgraded = (str(testbed.payload.directory / name) for name in ("current.deb", "next.deb"))
+    # This package is not compressed, so copying it over SSH is slow. The upgrade tests the copy.
+    for guest in guests.values():
+        guest.run("install -m 644 /mnt/payload/current.deb /var/cache/mesolith.deb")
     play(directory, mesolith_deb=current)
     check_installation(guests)
     check_idempotence(guests, directory, current)
@@ -128,7 +144,7 @@ def check_upgrade(guests: dict[str, Guest], directory: Path, deb: str, version: 
     assert changed(output, "Restart the agent") == AGENTS, output
     assert all(new not in (0, old) for old, new in zip(before, pids(guests)))
     assert all(guest.run("dpkg-query --show --showformat '${Version}' mesolith") == version for guest in guests.values())
-    assert all(member["reachable"] for member in quorum(first))
+    wait("all masters", lambda: not unreachable(first))
     assert tasks() == running
 
 
@@ -140,7 +156,7 @@ def check_guards(guests: dict[str, Guest], directory: Path) -> None:
 
     guests["node2"].run("systemctl stop mesolith-master")
     flags = MASTER_FLAGS | {"cluster": "renamed"}
-    wait("a leader", lambda: guests["node1"].succeeds("mesolith quorum show"))
+    wait("the leader to miss the stopped master", lambda: unreachable(guests["node1"]) == ["10.0.3.2:5050"])
     output = play(directory, "--limit=node1", succeeds=False, mesolith_master_flags=flags, mesolith_retries=1)
     assert "Wait until all other masters are reachable" in output and pids(guests)[0] == before[0], output
     # The next run changes no file, but must still restart the master.

@@ -20,9 +20,11 @@
 - name: Create the cluster, and revoke the tokens that it prints
   ansible.builtin.shell:
     cmd: |
-      set -e
+      set -eo pipefail
       printed=$(mesolith init {{ _mesolith_host_flags | map('quote') | join(' ') }})
-      for id in $(echo "$printed" | grep '^mesolith join' | cut -d. -f3); do {{ _mesolith_cli }} node token revoke "$id"; done
+      ids=$(echo "$printed" | grep '^mesolith join' | cut -d. -f3)
+      for id in $ids; do {{ _mesolith_cli }} node token revoke "$id"; done
+    executable: /bin/bash
   when: _mesolith_existing | length == 0 and inventory_hostname == _mesolith_masters[0]
   changed_when: true
 
