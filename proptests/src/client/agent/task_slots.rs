@@ -17,7 +17,7 @@ const LONG_MS_MAX: u64 = 3_000;
 
 /// A container that may run further indexes.
 #[derive(Clone, Debug)]
-pub struct Slot {
+pub(crate) struct Slot {
     pub(super) queue: Queue,
     /// The task id of the index that started last.
     task: String,

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use statemachine::AgentId;
 
-use super::queue::{ClassId, Position};
+use super::queue::{Class, ClassId, Position};
 use super::{Scheduler, Step};
 use crate::event::Event;
 use crate::model::{Amounts, CapacityHold, Instance, Service, Urgency, Workload};
 use crate::placement::{Demand, binding_holds, consumption, quota_allowance};
-use crate::queue::{Proposal, Wait, limit_hold, propose, waiting_since};
+use crate::queue::{Proposal, Wait, eventual_copies, limit_hold, propose, waiting_since};
 
 /// The maximum number of holds of each kind: for the queue, and for restarts.
 const HOLDS_MAX: usize = 32;
@@ -21,6 +21,8 @@ const RESTART_DELAY_MAX_MS: u64 = 30_000;
 /// A hold with an unknown start stays on its agents for this long. The time doubles with each move, so it eventually
 /// outlasts any task.
 const PATIENCE_MS: u64 = 30_000;
+/// The number of classes that are checked for a better claim on an agent.
+const RIVALS_MAX: usize = 32;
 
 impl Step<'_> {
     /// Gives the queue of a new leader the order that the replicated state implies.
@@ -243,5 +245,31 @@ impl Step<'_> {
                 CapacityHold { agents: proposal.agents, start, moved_at, ..hold.clone() },
             );
         }
+    }
+
+    /// Returns whether the resources that a workload frees on an agent are held, or wanted by other work of at least
+    /// its priority.
+    pub(super) fn is_contested(&self, workload: &Workload, agent: AgentId) -> bool {
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let queue = &self.scheduler.agenda.waiting;
+        let Some((agent, spec)) = view.cluster.agents.get(&agent).zip(state.spec_of(workload))
+        else {
+            return true;
+        };
+        let is_held = state.holds.iter().any(|(holder, it)| {
+            holder != workload
+                && it.urgency.priority >= spec.priority
+                && it.agents.contains_key(&agent.id)
+        });
+        let is_rival = |it: &Position| it.urgency.0.priority >= spec.priority;
+        let blocked = queue.blocked().take_while(is_rival).take(RIVALS_MAX);
+        let mut rivals = blocked.chain(queue.ready(None).take_while(is_rival).take(RIVALS_MAX));
+        is_held
+            || state.is_excluded(agent.id)
+            || rivals.any(|it| {
+                let members = queue.class(it.class).into_iter().flat_map(Class::members);
+                let rival = members.take(2).find(|it| *it != workload).and_then(|it| queue.get(it));
+                rival.is_some_and(|it| eventual_copies((state, view), &it.demand, agent) > 0)
+            })
     }
 }
