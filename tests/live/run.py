@@ -94,6 +94,7 @@ from scenarios import (
     team_acls,
     tokens,
     tutorial,
+    tutorials,
     uninterrupted,
     upgrade,
     upgrade_workloads,
@@ -215,6 +216,7 @@ SCENARIOS = {
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
 ON_REQUEST |= {"other-builders": compose_build.run_others}
+ON_REQUEST |= {"tutorials": tutorials.run}
 ON_REQUEST |= {"mpi": batch_queue.run_mpi}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}

@@ -59,7 +59,7 @@ def build_layer(roots: list) -> bytes:
             # Python compares the time with that in the compiled file.
             add(tar, str(it)[1:], it.read_bytes(), mtime=int(it.stat().st_mtime))
         add(tar, "bin/busybox", Path(shutil.which("busybox")).read_bytes())
-        for applet in ("sh", "cat", "wget", "ls"):
+        for applet in ("sh", "cat", "wget", "ls", "httpd"):
             add(tar, f"bin/{applet}", type=tarfile.SYMTYPE, linkname="busybox")
         add(tar, "etc/passwd", b"root:x:0:0::/:/bin/sh\npostgres:x:70:70::/:/bin/sh\nnobody:x:65534:65534::/:/bin/sh\n")
         add(tar, "etc/group", b"root:x:0:\npostgres:x:70:\nnogroup:x:65534:\n")
@@ -70,16 +70,16 @@ def missing_packages() -> list[str]:
     return [package for path, package in PACKAGES.items() if not os.path.exists(path)]
 
 
-def save_all(registry: Path) -> None:
+def save_all(registry: Path, images: dict[str, tuple[list, dict]] = IMAGES) -> None:
     """Writes each image in the format of `docker save`."""
     registry.mkdir()
-    for name, (roots, config) in IMAGES.items():
+    for name, (roots, config) in images.items():
         layer = build_layer(roots)
         rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
         variables = [f"PATH={POSTGRES}/bin:/usr/sbin:/usr/bin:/bin", f"PGDATA={DATA}"]
         architecture = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
         image = {"os": "linux", "architecture": architecture, "config": config | {"Env": variables}, "rootfs": rootfs, "history": [{}]}
-        manifest = [{"Config": "config.json", "RepoTags": [f"{name}:latest"], "Layers": ["layer.tar"]}]
+        manifest = [{"Config": "config.json", "RepoTags": [name if ":" in name else f"{name}:latest"], "Layers": ["layer.tar"]}]
         with tarfile.open(registry / f"{name}.tar", "w") as tar:
             add(tar, "manifest.json", json.dumps(manifest).encode())
             add(tar, "config.json", json.dumps(image).encode())
