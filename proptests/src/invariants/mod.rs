@@ -95,6 +95,7 @@ impl Oracle {
             tolerated,
             mut workloads,
             mut acknowledged,
+            services,
             ..
         } = std::mem::take(self);
         updates.acknowledged.clear();
@@ -110,6 +111,7 @@ impl Oracle {
             volumes,
             workloads,
             acknowledged,
+            services: services.restored(),
             ..Self::default()
         };
         for (index, entry) in agreement.entries.range(..=last) {

@@ -32,6 +32,13 @@ impl Services {
         &self.state
     }
 
+    /// Forgets the history, but not what the webhook's receiver has accepted.
+    pub(super) fn restored(self) -> Self {
+        let mut restored = Self::default();
+        restored.lineage.received = self.lineage.received;
+        restored
+    }
+
     /// Records that the webhook's receiver has accepted a notification.
     pub fn notified(&mut self, at: Time, number: u64) {
         self.lineage.received.insert((at, number));
