@@ -120,7 +120,6 @@ def slurm(directory: Path, count: int, parameters: str, seconds_max: float) -> t
     port, host = free_ports(2), socket.gethostname().split(".")[0]
     conf = SLURM_CONF.format(host=host, port=port, agent_port=port + 1, directory=directory, parameters=parameters, slots=SLOTS)
     (directory / "slurm.conf").write_text(conf)
-    (directory / "cgroup.conf").write_text("CgroupPlugin=disabled\n")
     (directory / "munge.key").write_bytes(os.urandom(128))
     (directory / "munge.key").chmod(0o600)
     env = os.environ | {"SLURM_CONF": str(directory / "slurm.conf")}

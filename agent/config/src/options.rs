@@ -57,7 +57,7 @@ pub struct Options {
     )]
     pub visible_sandboxes: Option<VisibleSandboxes>,
 
-    /// Run consecutive short indexes of an array job in one container's cgroups. Default: false
+    /// Run consecutive short indexes of an array job in one container's cgroups. Default: true
     #[arg(long, env = "MESOLITH_TASK_SLOTS", value_name = "BOOL", help_heading = "Isolation")]
     pub task_slots: Option<bool>,
 

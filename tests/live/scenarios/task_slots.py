@@ -12,7 +12,7 @@ from daemons import wait
 
 
 def run(mesolith: str, rng: random.Random) -> None:
-    with mock.patch.dict(os.environ, MESOLITH_FAILURE_RETRY="100ms", MESOLITH_TASK_SLOTS="true"), user_of(mesolith, 3, 1) as user:
+    with mock.patch.dict(os.environ, MESOLITH_FAILURE_RETRY="100ms"), user_of(mesolith, 3, 1) as user:
         check_isolation(user)
         check_reused_shims(user)
         check_failures(user)

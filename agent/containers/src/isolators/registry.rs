@@ -274,7 +274,7 @@ impl Isolation {
         tracing::info!(isolators = names.join(","), "isolators enabled");
         let has_mounts = context.enabled.contains(&IsolatorKind::FileSystem);
         let docker = has_mounts.then(|| DockerSupport::new(config, context.volumes.clone()));
-        let (optional, allows_slots) = (context.enabled, config.options.task_slots == Some(true));
+        let (optional, allows_slots) = (context.enabled, config.options.task_slots != Some(false));
         Ok(Self { isolators, optional, hidden, network, docker, mounts_error, allows_slots })
     }
 
