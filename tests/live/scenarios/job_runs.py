@@ -55,7 +55,7 @@ def check_array(user: User) -> None:
     fixed, index = user.directory / "fixed", "$MESOLITH_JOB_INDEX"
     command = f"echo {index}.$CHRONOS_JOB_RUN_ATTEMPT; test -e {fixed} || case {index} in 2) exit 1;; 3|9) exit 64;; esac"
     flags = ["--count", "12", "--parallelism", "2", "--retries", "1", "--no-retry-exit-code", "64"]
-    assert "3 failed (2-3,9)" in user.run("job", "run", "array", *flags, "--", command, status=1).stderr
+    assert "3 failed (indexes 2-3,9)" in user.run("job", "run", "array", *flags, "--", command, status=1).stderr
     assert user.run("job", "failed", "array").stdout == "2-3,9\n"
     assert user.run("job", "logs", "array", "--failed").stdout.split() == ["2.0", "2.1", "3.0", "9.0"]
     assert len(user.run("job", "logs", "array", "--follow", status=1).stdout.split()) == 13

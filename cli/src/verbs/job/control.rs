@@ -10,9 +10,10 @@ use scheduler_api::template::Command;
 use scheduler_api::types::{JobChanges, RunState, StartRun, StartedRun};
 
 use super::apply::print;
-use super::target::{encode, find, route};
+use super::target::{encode, find, read_run, route};
 use super::wait::follow;
 use crate::client::Leader;
+use crate::say::say;
 use crate::verbs::definitions::pair;
 
 #[derive(Debug, Args)]
@@ -116,8 +117,15 @@ impl Repeat {
         let ended =
             runs.iter().filter(|it| it.ended_at.is_some() && it.state != RunState::Succeeded);
         let latest = ended.map(|it| it.number).filter(|it| !is_repeated(*it)).max();
-        let number =
-            self.run.or(latest).context("no recent run is left to repeat; name one with --run")?;
+        // The master's rejection of an active run names the cause.
+        let active = runs.iter().find(|it| it.ended_at.is_none()).map(|it| it.number);
+        let number = self.run.or(latest).or(active);
+        let number = number.context("no recent run is left to repeat; name one with --run")?;
+        if read_run(leader, name, number).await.is_ok_and(|it| it.run.interrupted) {
+            say(&format!(
+                "warning: a restore interrupted run {number}; indexes that ran after the backup will run again"
+            ));
+        }
         let path = format!("{}/repeat?latest={}", route(name, number), self.latest);
         let started = leader.change_workloads(Method::POST, &path, &()).await?;
         attend(leader, name, started, self.detach).await

@@ -125,7 +125,9 @@ fn progress(RunDetail { run, reason, .. }: &RunDetail) -> String {
         _ => None,
     };
     let indexes = run.failed_indexes.as_ref().filter(|_| run.ended_at.is_some());
-    let indexes = indexes.map(|it| format!(" ({it})")).unwrap_or_default();
+    let indexes =
+        indexes.map(|it| format!(" ({} {it})", if run.failed == 1 { "index" } else { "indexes" }));
+    let indexes = indexes.unwrap_or_default();
     let counts = (run.count != 1).then(|| {
         format!("{} of {} succeeded, {} failed{indexes}", run.succeeded, run.size, run.failed)
     });

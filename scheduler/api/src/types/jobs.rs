@@ -122,6 +122,9 @@ body! {
         pub running: usize,
         pub succeeded: u32,
         pub failed: u32,
+        /// Whether a restore has lost part of its history, so that more indexes may have run than it records.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        pub interrupted: bool,
         #[serde(skip_serializing_if = "Option::is_none")]
         pub arguments: Option<String>,
         /// The run whose unfinished indexes it executes.

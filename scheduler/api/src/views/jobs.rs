@@ -3,9 +3,8 @@
 use scheduler_admission::Context;
 use scheduler_admission::definition::JobDefinition;
 use scheduler_admission::json::timestamp;
-use scheduler_core::jobs::{Calendar, demand};
+use scheduler_core::jobs::Calendar;
 use scheduler_core::model::{Job, JobName, JobSpec, Run, Skip, Trigger};
-use scheduler_core::preemption::explain_wait;
 use scheduler_core::template::Template;
 use statemachine::Time;
 
@@ -61,6 +60,7 @@ pub(crate) fn detail(context: Context<'_>, job: &Job) -> types::Job {
         count: it.count,
         cause: if it.is_overlap { SkipCause::Overlap } else { SkipCause::Missed },
     };
+    let children = context.state.children_of(&job.name).filter_map(|it| context.state.job(it));
     types::Job {
         summary: summarize(job, |it| with_attempts(context, job, it)),
         defined_at: timestamp(job.defined_at),
@@ -72,10 +72,12 @@ pub(crate) fn detail(context: Context<'_>, job: &Job) -> types::Job {
         may_change: context.may_change_job(&job.name),
         next_runs: next_runs(&job.spec, job.next),
         satisfied_parents: satisfied_parents(job),
-        children: context.state.children_of(&job.name).map(ToString::to_string).collect(),
+        children: children
+            .filter(|it| context.may_view_job(it))
+            .map(|it| it.name.to_string())
+            .collect(),
         skips: job.skips.iter().map(skip).collect(),
-        reason: demand(context.state, context.view, job)
-            .map(|it| explain_wait(context.state, context.view, &it).to_string()),
+        reason: super::runs::wait_reason(context, job),
         framework_id: context.framework().map(|it| it.wire_id.to_string()),
     }
 }

@@ -7,7 +7,7 @@ use platform_state::namespaces::prefix_of_job;
 use scheduler_admission::definition::JobDefinition;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Context, state_name};
-use scheduler_core::jobs::{demand, head};
+use scheduler_core::jobs::{blocking_stray, demand, head};
 use scheduler_core::model::{Attempt, Job, Run, RunCause, RunOutcome, Verdict};
 use scheduler_core::preemption::explain_wait;
 use statemachine::{AgentId, TaskState};
@@ -49,6 +49,7 @@ pub(crate) fn brief(run: &Run) -> types::Run {
         running: run.running.len() - run.gang_ends.len(),
         succeeded: run.succeeded,
         failed: run.failed,
+        interrupted: run.is_interrupted,
         repeats: run.input.as_ref().and_then(|it| it.repeats),
         ..types::Run::default()
     }
@@ -107,10 +108,21 @@ pub(crate) fn detail(context: Context<'_>, job: &Job, run: &Run) -> RunDetail {
     }
 }
 
-fn reason(context: Context<'_>, job: &Job, run: &Run) -> Option<String> {
+/// Returns why the next task of a job is not launched.
+pub(super) fn wait_reason(context: Context<'_>, job: &Job) -> Option<String> {
     let Context { state, view, .. } = context;
-    if head(job, view.now).is_some_and(|it| it.number == run.number) {
-        return demand(state, view, job).map(|it| explain_wait(state, view, &it).to_string());
+    if let Some(task) = blocking_stray(state, view.cluster, job) {
+        return Some(format!(
+            "task {task} from before the restore still runs; wait for it, or run `mesolith job stop {}`",
+            job.name
+        ));
+    }
+    demand(state, view, job).map(|it| explain_wait(state, view, &it).to_string())
+}
+
+fn reason(context: Context<'_>, job: &Job, run: &Run) -> Option<String> {
+    if head(job, context.view.now).is_some_and(|it| it.number == run.number) {
+        return wait_reason(context, job);
     }
     let first = job.active.keys().next().filter(|_| run.outcome.is_none() && run.is_queued())?;
     match job.active.range(..run.number).count() {

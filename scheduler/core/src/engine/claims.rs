@@ -51,7 +51,13 @@ impl Scheduler {
         // A framework can reuse the id of a task.
         let victim =
             eviction.victims.iter().find(|it| it.task == key && task.launched_at <= eviction.at)?;
-        let message = Some(eviction.explain(victim).into());
+        let owner = self.state.owners.get(&key.task).map(crate::model::Owner::workload);
+        let message = if owner.is_some_and(|it| self.state.conceals(&it, &eviction.claimant)) {
+            eviction.explain_anonymously(victim)
+        } else {
+            eviction.explain(victim)
+        };
+        let message = Some(message.into());
         let status =
             Arc::new(Status { reason: Some(PREEMPTED), message, ..Status::clone(&update.status) });
         task.kill.is_some().then(|| Update { status, ..update.clone() }.into())
@@ -247,8 +253,8 @@ impl Step<'_> {
         let mut matcher = Matcher::new(Gate { state, view, contacts }, offers, seed);
         let attempts = 0..instances.div_ceil(launches.max(1));
         let placed = attempts.take_while(|_| matcher.place(&mut agenda.waiting, claimant)).count();
-        let matches = matcher.finish().matches;
-        self.launch_matches(matches);
+        let found = matcher.finish().matches;
+        self.launch_matches(found);
         placed > 0
     }
 }

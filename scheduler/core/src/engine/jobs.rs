@@ -8,7 +8,8 @@ use super::updates::truncated;
 use crate::event::Event;
 use crate::host::JobLaunch;
 use crate::jobs::{
-    Ending, demand, end_of, gang_attempt, head, is_displaced, missing_parameter, next_attempt, plan,
+    Command, Ending, demand, end_of, gang_attempt, head, is_displaced, missing_parameter,
+    next_attempt, plan, strays,
 };
 use crate::model::{JobName, Owner, Verdict, Workload};
 use crate::placement::Allocation;
@@ -59,6 +60,20 @@ impl Step<'_> {
         }
     }
 
+    /// Kills the tasks from before a restore that a request to stop a job or a run covers.
+    pub(super) fn stop_strays(&mut self, command: &Command) {
+        let (job, number) = match command {
+            Command::Stop(job) => (job, None),
+            Command::StopRun { job, run } => (job, Some(*run)),
+            _ => return,
+        };
+        let all = strays(&self.scheduler.state, self.host.view().cluster, job);
+        let covered = all.filter(|(_, run)| number.is_none_or(|it| it == *run));
+        for task in covered.map(|(task, _)| task.clone()).collect::<Vec<_>>() {
+            self.kill(&task);
+        }
+    }
+
     /// Records a job's next attempt. Returns its task, and its operation or why the definition is unusable.
     pub(super) fn prepare_attempt(
         &mut self,
@@ -68,18 +83,15 @@ impl Step<'_> {
     ) -> Option<(TaskId, Result<Operation, String>)> {
         let (job, view) = (self.scheduler.state.jobs.get(name)?, self.host.view());
         let (run, attempt, peers, may_be_slot) =
-            match self.scheduler.agenda.formations.get_mut(name) {
-                Some(gang) => {
-                    let run = job.active.get(&gang.run)?;
-                    let attempt = gang_attempt(job, run, (gang.launched, offer.agent), view.now);
-                    gang.launched += 1;
-                    (run.clone(), attempt, &gang.peers[..], false)
-                }
-                None => {
-                    let (run, attempt) = next_attempt(job, offer.agent, view.now)?;
-                    let may_be_slot = self.may_be_slot(job, &run, &attempt);
-                    (run, attempt, &[][..], may_be_slot)
-                }
+            if let Some(gang) = self.scheduler.agenda.formations.get_mut(name) {
+                let run = job.active.get(&gang.run)?;
+                let attempt = gang_attempt(job, run, (gang.launched, offer.agent), view.now);
+                gang.launched += 1;
+                (run.clone(), attempt, &gang.peers[..], false)
+            } else {
+                let (run, attempt) = next_attempt(job, offer.agent, view.now)?;
+                let may_be_slot = self.may_be_slot(job, &run, &attempt);
+                (run, attempt, &[][..], may_be_slot)
             };
         let launch = JobLaunch {
             framework: offer.framework,

@@ -163,6 +163,7 @@ impl Scheduler {
         for event in &events {
             step.record(event);
         }
+        step.stop_strays(command);
         Ok(())
     }
 

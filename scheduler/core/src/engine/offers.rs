@@ -45,7 +45,9 @@ impl Step<'_> {
         let Matched { matches, placed, unplaced } = matched;
         let agenda = &mut self.scheduler.agenda;
         if placed > 0 || hold_searches > 0 {
-            unplaced.iter().for_each(|it| agenda.waiting.search(*it));
+            for class in &unplaced {
+                agenda.waiting.search(*class);
+            }
         }
         if std::mem::take(&mut agenda.has_overlooked_classes) && placed > 0 {
             agenda.agents.extend(matches.iter().map(|it| it.offer.agent));
@@ -85,7 +87,9 @@ impl Step<'_> {
         let workloads: BTreeSet<Workload> = placements.map(|it| it.workload.clone()).collect();
         let has_gang = self.form_gangs(&used);
         if !has_gang || !self.host.is_full() {
-            workloads.iter().for_each(|it| self.release_hold(it));
+            for workload in &workloads {
+                self.release_hold(workload);
+            }
             for it in used {
                 if has_gang || !self.host.is_full() {
                     self.accept(&it.offer, it.placements);

@@ -8,7 +8,7 @@ use statemachine::task::Acknowledge;
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Instance, Retained, Workload};
+use crate::model::{Instance, JobTask, Retained, Workload};
 use crate::volumes::{former_frameworks, found_on, instance_of_task, locate, resembles};
 
 impl Step<'_> {
@@ -57,6 +57,8 @@ impl Step<'_> {
         let services = agent.tasks.iter().filter_map(|it| instance_of_task(&it.task));
         let services = services.map(|it| it.0).filter(|it| state.services.contains_key(it));
         self.scheduler.agenda.workloads.extend(services.map(Workload::Service));
+        let jobs = agent.tasks.iter().filter_map(|it| state.job(JobTask::parse(&it.task)?.job));
+        self.scheduler.agenda.workloads.extend(jobs.map(|it| Workload::Job(it.name.clone())));
         // A copy of a data directory is recognized only by the agents that are ahead of it.
         let epoch = cluster.cluster.epoch_that_skipped(adoption.position);
         if let Some((at, _)) = epoch.filter(|_| !state.is_unused()) {

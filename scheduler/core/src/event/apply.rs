@@ -145,7 +145,7 @@ impl State {
             Event::JobDeleted { job } => self.delete_job(job)?,
             Event::JobTerminated { job } => self.terminate_job(job)?,
             Event::JobMarkedSuccessful { job, round } => {
-                self.count_success(job, at, round.as_ref())?
+                self.count_success(job, at, round.as_ref())?;
             }
             Event::SlotsSkipped { job, skip, next } => self.skip_slots(job, *skip, *next)?,
             Event::RunCreated { job, run, cause, due, arguments, next, input } => {
@@ -160,7 +160,7 @@ impl State {
                 self.launch_attempt(job, *run, attempt)?;
             }
             Event::TaskSlotAdvanced { job, run, advance } => {
-                self.advance_slot(job, *run, advance)?
+                self.advance_slot(job, *run, advance)?;
             }
             Event::AttemptEvacuated { job, run, index, .. } => {
                 self.run_mut(job, *run)?.running.get_mut(index)?.is_evacuated = true;

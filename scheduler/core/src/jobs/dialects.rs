@@ -46,11 +46,10 @@ pub fn normalize_cron(text: &str) -> Result<String, String> {
 /// Describes where other common schedulers read an expression differently.
 pub fn cron_warnings(text: &str) -> Vec<String> {
     let fields: Vec<&str> = text.split_whitespace().collect();
-    let (day, weekday) = match fields[..] {
-        [_, _, day, _, weekday] | [_, _, _, day, _, weekday] | [_, _, _, day, _, weekday, _] => {
-            (day, weekday)
-        }
-        _ => return Vec::new(),
+    let ([_, _, day, _, weekday] | [_, _, _, day, _, weekday] | [_, _, _, day, _, weekday, _]) =
+        fields[..]
+    else {
+        return Vec::new();
     };
     let mut warnings = Vec::new();
     let is_any = |it: &str| matches!(it.split(',').next(), Some("*" | "?"));
@@ -64,7 +63,7 @@ pub fn cron_warnings(text: &str) -> Vec<String> {
              Debian's cron and cronie require both, which is '+{weekday}' here"
         ));
     }
-    let numbers = weekday.split(',').flat_map(|it| it.split(['/', '#']).next());
+    let numbers = weekday.split(',').filter_map(|it| it.split(['/', '#']).next());
     let mut numbers = numbers.flat_map(str::chars).filter_map(|it| it.to_digit(8));
     if let Some(number) = numbers.next().filter(|it| *it > 0 && fields.len() > 5 && day == "?") {
         let [here, there] = [number, number - 1].map(|it| WEEKDAYS[it as usize]);

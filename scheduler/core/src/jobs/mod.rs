@@ -9,6 +9,7 @@ mod iso8601;
 mod notices;
 mod plan;
 mod start;
+mod strays;
 mod trigger;
 
 pub use calendar::{Calendar, count_from_latest_slot};
@@ -23,4 +24,6 @@ pub use plan::{demand, head, launchable};
 pub(crate) use plan::{demand_of, next_attempt, plan};
 pub(crate) use start::missing_parameter;
 pub use start::{ACTIVE_RUNS_MAX, PARAMETER_BYTES_MAX};
+pub use strays::blocking_stray;
+pub(crate) use strays::strays;
 pub use trigger::COUNTED_SLOTS_MAX;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use statemachine::{TaskId, TaskState, Time};
 
 use super::gang;
+use super::strays::{blocking_stray, strays};
 use super::trigger::{fire, skip_until};
 use crate::event::Event;
 use crate::host::View;
-use crate::model::{Attempt, Job, JobSpec, Run, RunOutcome, State, Verdict, Workload};
+use crate::model::{Attempt, Job, JobSpec, Overlap, Run, RunOutcome, State, Verdict, Workload};
 use crate::placement::{Demand, Requirement};
 
 /// The number of due retries among which a launch seeks one that failed on another agent.
@@ -17,6 +18,8 @@ const RETRIES_SEARCHED_MAX: usize = 256;
 const QUEUE_WINDOW: usize = 256;
 /// The number of events after which a plan leaves the remaining runs to the next.
 const EVENTS_MAX: usize = 500;
+/// The interval at which a job with stray tasks is planned. No run reports their end.
+const STRAY_CHECK_MS: u64 = 1000;
 
 /// What a job needs now. After `events` it is planned again.
 #[derive(Debug, Default)]
@@ -62,13 +65,19 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
     if let Some(next) = job.next {
         plan.reached(next, view.now);
     }
+    for (task, _) in strays(state, view.cluster, &job.name) {
+        plan.reached(view.now.after_ms(STRAY_CHECK_MS), view.now);
+        if job.is_removed || job.spec.overlap == Overlap::Replace && head(job, view.now).is_some() {
+            plan.kill.push(task.clone());
+        }
+    }
     if job.is_removed && job.active.is_empty() {
         plan.events.push(Event::JobTerminated { job: job.name.clone() });
     } else if plan.events.is_empty() {
         let restored_at =
             state.restored_at.filter(|_| !crate::planted("SlotsRepeatedAfterRestore"));
         let skipped = restored_at.and_then(|at| skip_until(job, at, view.now));
-        plan.events = skipped.map_or_else(|| fire(job, view), |it| vec![it]);
+        plan.events = skipped.map_or_else(|| fire(state, job, view), |it| vec![it]);
     }
     plan
 }
@@ -168,7 +177,8 @@ fn places_alike(one: &JobSpec, other: &JobSpec) -> bool {
 /// Returns the tasks of a job that wait for an agent: those of its [`head`], and of the following runs that are alike.
 pub fn demand(state: &State, view: View<'_>, job: &Job) -> Option<Demand> {
     let mut runs = launchable(job, view.now).filter(|(_, count)| *count > 0);
-    let (run, count) = runs.next()?;
+    let (run, count) =
+        runs.next().filter(|_| blocking_stray(state, view.cluster, job).is_none())?;
     let spec = job.spec_of(run);
     let alike =
         runs.take_while(|(it, _)| !spec.policy.is_gang && places_alike(spec, job.spec_of(it)));

@@ -64,7 +64,9 @@ impl<'a> Target<'a> {
         input: Input,
     ) -> Result<Event, Rejection> {
         if let Some(name) = missing_parameter(self.spec, &input.round.parameters) {
-            return Err(self.invalid(format!("the parameter '{name}' is required")));
+            return Err(self.invalid(format!(
+                "the parameter '{name}' is required; set it with --param {name}=VALUE"
+            )));
         }
         super::gang::check(view, self.spec).map_err(|cause| Rejection::InvalidJob {
             job: self.name.clone(),
@@ -182,6 +184,10 @@ pub(super) fn repeat(
         return conflict("has not ended; wait for it, or stop it");
     } else if run.succeeded >= run.size() {
         return conflict("has succeeded, so no index is left to repeat");
+    } else if let Some(later) = repetition(job, number) {
+        return conflict(&format!(
+            "was already repeated by run {later}, which has its indexes now"
+        ));
     } else if spec.count != run.count {
         return conflict("has another number of indexes than the job's latest definition");
     } else if spec.task.secrets.iter().any(|(name, it)| store.value(name, *it).is_none())
@@ -195,4 +201,12 @@ pub(super) fn repeat(
     // The bitmap of its indexes.
     input.bytes += run.count / 4;
     target.create(view, (run.due, run.arguments.clone()), input)
+}
+
+/// Returns the number of the run that repeats a run.
+fn repetition(job: &Job, number: u64) -> Option<u64> {
+    let archived = job.archive.range(number..).map(|(it, _)| *it);
+    let active = job.active.range(number..).map(|(it, _)| *it);
+    let mut later = job.history.iter().map(|it| it.number).chain(archived).chain(active);
+    later.find(|it| job.run(*it).and_then(|it| it.input.as_ref()?.repeats) == Some(number))
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use platform_state::namespaces::prefix_of_job;
 use statemachine::Time;
 
 use super::calendar::Calendar;
@@ -9,14 +10,14 @@ use super::start::{RELEASED_RUNS_MAX, Target, fullness};
 use crate::event::Event;
 use crate::host::View;
 use crate::model::{
-    Job, JobName, Missed, Overlap, Round, Run, RunCause, RunOutcome, Skip, Trigger,
+    Job, JobName, Missed, Overlap, Round, Run, RunCause, RunOutcome, Skip, State, Trigger,
 };
 
 /// The maximum count of one skip. Counting more slots would stall the leader after a long outage.
 pub const COUNTED_SLOTS_MAX: u32 = 100;
 
 /// Returns the events for the next slot that is due, or for parents that have all succeeded.
-pub(super) fn fire(job: &Job, view: View<'_>) -> Vec<Event> {
+pub(super) fn fire(state: &State, job: &Job, view: View<'_>) -> Vec<Event> {
     let now = view.now;
     match (&job.spec.trigger, job.next) {
         _ if job.is_removed || job.spec.is_suspended => Vec::new(),
@@ -27,14 +28,14 @@ pub(super) fn fire(job: &Job, view: View<'_>) -> Vec<Event> {
                 vec![skipped(job, Skip { first: slot, count: 1, is_overlap: false, at: now }, None)]
             }
         },
-        (Trigger::After(parents), _) => handle_round(job, parents, view),
+        (Trigger::After(parents), _) => handle_round(state, job, parents, view),
         _ => Vec::new(),
     }
 }
 
 /// Starts the oldest round that is ready. If the job skips overlaps, only its latest round waits for an earlier run,
 /// except that a round with parameters always runs: no other stands for it.
-fn handle_round(job: &Job, parents: &[JobName], view: View<'_>) -> Vec<Event> {
+fn handle_round(state: &State, job: &Job, parents: &[JobName], view: View<'_>) -> Vec<Event> {
     let run = |round| start(job, view, (RunCause::Parents, view.now), round, None);
     let Some(round) = job.rounds.ready.front() else {
         // Successes from before feature level 5 have no round.
@@ -49,9 +50,18 @@ fn handle_round(job: &Job, parents: &[JobName], view: View<'_>) -> Vec<Event> {
         vec![skipped(job, skip, None)]
     } else if waits {
         Vec::new()
-    } else {
+    } else if parents.iter().filter_map(|it| state.job(it)).all(|it| trusts(job, it)) {
         run(Round::clone(round))
+    } else {
+        run(Round { roots: round.roots.clone(), due: round.due, ..Round::default() })
     }
+}
+
+/// Returns whether a job inherits parameters from a parent. The members of a namespace choose those of its confined
+/// jobs, so they reach only other such jobs.
+fn trusts(job: &Job, parent: &Job) -> bool {
+    let is_peer = || prefix_of_job(&job.name) == prefix_of_job(&parent.name);
+    !parent.spec.task.is_confined || job.spec.task.is_confined && is_peer()
 }
 
 /// Skips the slots before a restore, because they may have run after the backup.

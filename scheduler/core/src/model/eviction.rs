@@ -45,11 +45,20 @@ pub struct Victim {
 impl Eviction {
     /// Says which work displaces a victim, and why that task was chosen.
     pub fn explain(&self, victim: &Victim) -> String {
-        let Self { claimant, role, priority, .. } = self;
+        self.explain_as(victim, (&self.claimant.to_string(), &format!("role '{}'", self.role)))
+    }
+
+    /// Says the same without naming that work or its role.
+    pub(crate) fn explain_anonymously(&self, victim: &Victim) -> String {
+        self.explain_as(victim, ("other work", "that work's role"))
+    }
+
+    fn explain_as(&self, victim: &Victim, (claimant, role): (&str, &str)) -> String {
+        let priority = &self.priority;
         let ground = if victim.priority < *priority {
             format!("its priority {} is below {priority}", victim.priority)
         } else {
-            format!("role '{role}' is below its quota guarantee")
+            format!("{role} is below its quota guarantee")
         };
         format!(
             "Preempted by {claimant}, which had no room: role '{}' is preemptible and {ground}. The lowest \

@@ -1,5 +1,7 @@
 //! The ids of the tasks of jobs.
 
+use std::ops::Range;
+
 use statemachine::{TaskId, Time};
 
 /// Separates the parts of an id. It occurs in no name, and unlike Chronos's colon it does not split `PATH`.
@@ -26,6 +28,11 @@ impl<'a> JobTask<'a> {
         let (job, (run, index)) = (parts.next()?, parts.next()?.split_once('.')?);
         let task = Self { due, attempt, job, run: run.parse().ok()?, index: index.parse().ok()? };
         parts.next().is_none().then_some(task)
+    }
+
+    /// Returns the ranges of the ids of runs that were due before a time with the same number of digits.
+    pub(crate) fn ids_due_before(Time(at): Time) -> [Range<TaskId>; 2] {
+        [SEPARATOR, CHRONOS_SEPARATOR].map(|s| format!("ct{s}").into()..format!("ct{s}{at}").into())
     }
 
     /// Returns the id in Chronos's form.

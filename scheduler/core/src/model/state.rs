@@ -160,6 +160,15 @@ impl State {
             || self.releases.contains_key(&instance)
     }
 
+    /// Returns whether the members of a workload's namespace must not learn the name of another workload.
+    pub(crate) fn conceals(&self, from: &Workload, other: &Workload) -> bool {
+        let namespace = |it: &Workload| match it {
+            Workload::Service(id) => self.platform.namespaces.namespace_of(id.as_str()),
+            Workload::Job(name) => self.platform.namespaces.namespace_of_job(name),
+        };
+        namespace(from).is_some_and(|it| namespace(other) != Some(it))
+    }
+
     /// Returns whether an agent is withheld from allocation, because it has a fault or is claimed.
     pub fn is_excluded(&self, agent: AgentId) -> bool {
         self.faults.contains_key(&agent) || self.claims.contains_key(&agent)

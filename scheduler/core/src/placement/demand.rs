@@ -69,8 +69,8 @@ pub enum Obstacle {
     Inactive,
     /// It reports a fault with this cause.
     Unhealthy(Arc<str>),
-    /// An eviction holds it for this workload.
-    Claimed(Workload),
+    /// An eviction holds it for this workload, or for one that the waiting namespace must not see.
+    Claimed(Option<Workload>),
     /// Its unused resources are held for work that is ahead in the queue.
     Held,
     Maintenance,

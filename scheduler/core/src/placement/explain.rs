@@ -102,7 +102,9 @@ fn check(
         (Err(Obstacle::Disconnected), ..) => fit,
         (_, Some(fault), _) => Err(Obstacle::Unhealthy(fault.cause.clone())),
         (Ok(()) | Err(Obstacle::Shortage(_)), _, Some(claim)) => {
-            Err(Obstacle::Claimed(claim.claimant.clone()))
+            let is_concealed = |it| state.conceals(it, &claim.claimant);
+            let is_named = !demand.workload.as_ref().is_some_and(is_concealed);
+            Err(Obstacle::Claimed(is_named.then(|| claim.claimant.clone())))
         }
         (Ok(()), ..) if allowance((state, view), demand, agent, Amounts::default()) == 0 => {
             Err(Obstacle::Held)
@@ -240,7 +242,8 @@ impl fmt::Display for Obstacle {
             Self::Disconnected => f.write_str("disconnected"),
             Self::Inactive => f.write_str("deactivated or draining"),
             Self::Unhealthy(cause) => write!(f, "unhealthy with {cause}"),
-            Self::Claimed(claimant) => write!(f, "claimed by a preemption for {claimant}"),
+            Self::Claimed(Some(claimant)) => write!(f, "claimed by a preemption for {claimant}"),
+            Self::Claimed(None) => f.write_str("claimed by a preemption"),
             Self::Held => f.write_str("held for work ahead in the queue"),
             Self::Maintenance => f.write_str("scheduled for maintenance"),
             Self::RemoteRegion => f.write_str("in a remote region"),

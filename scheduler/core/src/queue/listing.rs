@@ -230,8 +230,8 @@ impl<'a> Lister<'a> {
         if start.is_none() && self.forecast.closed.is_empty() && item.stage == Stage::Placeable {
             let agents = survey.agents.iter().copied();
             let planned = || Some(propose((self.state, self.view), demand, agents)?.agents);
-            let held = hold.map(|it| it.agents.clone()).or_else(planned);
-            self.forecast.closed.extend(held.unwrap_or_default().into_keys());
+            let reserved = hold.map(|it| it.agents.clone()).or_else(planned);
+            self.forecast.closed.extend(reserved.unwrap_or_default().into_keys());
         }
         if item.tasks > demand.together() {
             self.unbooked.push((demand.clone(), survey.clone(), item.tasks - 1));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use statemachine::Time;
 
 use crate::host::View;
-use crate::jobs::{head, launchable};
+use crate::jobs::{blocking_stray, head, launchable};
 use crate::model::{Job, Run, Service, Spec, State, Urgency, Workload};
 use crate::placement::Demand;
 use crate::services::{Hold, status};
@@ -88,7 +88,7 @@ pub(super) fn items<'a>(
     let mut unlisted = 0;
     for job in state.jobs.values().filter(|it| !it.active.is_empty()) {
         let is_visible = is_visible(&Workload::Job(job.name.clone()));
-        add_runs(job, (view.now, is_visible), &mut items);
+        add_runs((state, view), job, is_visible, &mut items);
         unlisted += usize::from(is_visible) * job.queued_count().saturating_sub(ENTRIES_MAX);
     }
     items.sort_by_cached_key(|it| {
@@ -102,7 +102,7 @@ pub(super) fn items<'a>(
 
 fn of_service<'a>((state, view): (&State, View<'_>), service: &'a Service) -> Option<Item<'a>> {
     let (status, spec) = (status(state, view, service), &service.current.spec);
-    let (stage, urgency, tasks) = match (&status.demand, status.hold) {
+    let (phase, urgency, tasks) = match (&status.demand, status.hold) {
         (Some(demand), _) => (Stage::Placeable, demand.urgency(), demand.len()),
         (None, Some(Hold::Backoff(until))) => {
             let urgency = Urgency { priority: spec.priority, is_replacement: true };
@@ -117,7 +117,7 @@ fn of_service<'a>((state, view): (&State, View<'_>), service: &'a Service) -> Op
         demand: status.demand,
         spec,
         urgency,
-        stage,
+        stage: phase,
         round: 0,
         tasks,
         since,
@@ -126,17 +126,24 @@ fn of_service<'a>((state, view): (&State, View<'_>), service: &'a Service) -> Op
     })
 }
 
-fn add_runs<'a>(job: &'a Job, (now, is_visible): (Time, bool), items: &mut Vec<Item<'a>>) {
+fn add_runs<'a>(
+    (state, view): (&State, View<'_>),
+    job: &'a Job,
+    is_visible: bool,
+    items: &mut Vec<Item<'a>>,
+) {
+    let (now, is_blocked) = (view.now, blocking_stray(state, view.cluster, job).is_some());
     let counts: BTreeMap<u64, usize> = launchable(job, now).map(|(it, n)| (it.number, n)).collect();
     let (launched_at, first) = (latest_launch(job), items.len());
     for run in job.started().chain(job.queued().take(ENTRIES_MAX)) {
         let retry_at = run.retries.keys().next().map(|(at, _)| *at).filter(|it| *it > now);
-        let stage = match (counts.get(&run.number), retry_at) {
+        let phase = match (counts.get(&run.number), retry_at) {
             _ if run.stopping.is_some() || run.is_interrupted || !run.has_work() => continue,
             (None, _) => Stage::Behind(job.spec.concurrency()),
             (Some(0), Some(at)) => Stage::Delayed(at),
             // All tasks that it may have at a time are running.
             (Some(0), None) => continue,
+            (Some(_), _) if is_blocked => Stage::Behind(job.spec.concurrency()),
             (Some(_), _) => Stage::Placeable,
         };
         let spec = &job.spec_of(run).task;
@@ -146,7 +153,7 @@ fn add_runs<'a>(job: &'a Job, (now, is_visible): (Time, bool), items: &mut Vec<I
             demand: None,
             spec,
             urgency: Urgency { priority: spec.priority, is_replacement: false },
-            stage,
+            stage: phase,
             round: items.len() - first,
             tasks: run.fresh_count() as usize + run.retries.len(),
             since: run.due,

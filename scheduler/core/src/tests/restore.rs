@@ -8,8 +8,9 @@ use statemachine::{AgentId, Reason, Status, TaskId, TaskState, UpdateId};
 
 use super::AGENT;
 use super::data::{assert_reason, ids, states};
+use super::runs::start;
 use super::stateful::{database, reserved, running};
-use crate::jobs::parse_interval;
+use crate::jobs::{Command, parse_interval};
 use crate::model::{JobSpec, Missed, RetryPolicy, RunOutcome, Scale, Spec, Trigger, Workload};
 use crate::testing::{Harness, job_spec, path, spec};
 use crate::volumes::{VolumeState, stray_tasks};
@@ -199,6 +200,38 @@ fn a_task_that_fails_after_the_restore_is_retried() {
     harness.report(&task, TaskState::Failed, None);
     harness.run(15, |_| ());
     assert!(matches!(&harness.job_tasks("report")[..], [again] if *again != task));
+}
+
+#[test]
+fn a_task_of_a_lost_run_counts_against_the_concurrency_until_it_ends_or_is_stopped() {
+    let (stop, remove) = (Command::Stop("a".into()), vec!["a".into()]);
+    for request in
+        [None, Some(stop), Some(Command::Change { defined: Vec::new(), deleted: remove })]
+    {
+        let mut harness = Harness::new(&[AGENT]);
+        harness.define_job("a", job_spec());
+        harness.start_job("other", job_spec());
+        super::jobs::end_all(&mut harness, "other", TaskState::Finished);
+        let backup = harness.backup();
+        harness.request_jobs(&start("a", &[]));
+        let stray = harness.job_tasks("a").remove(0);
+        harness.report(&stray, TaskState::Running, None);
+        harness.run(2, |_| ());
+        let restore = harness.restore(&backup, true);
+        reconnect(&mut harness, &restore, [0]);
+        harness.request_jobs(&start("a", &[]));
+        harness.run(3, |it| assert_eq!(tasks(it), std::slice::from_ref(&stray)));
+        if let Some(request) = request {
+            harness.request_jobs(&request);
+            assert!(
+                harness.state().task(harness.cluster(), &stray).is_some_and(|it| it.kill.is_some())
+            );
+        } else {
+            harness.report(&stray, TaskState::Finished, None);
+            harness.run(2, |_| ());
+            assert_eq!(harness.job_tasks("a").len(), 1);
+        }
+    }
 }
 
 fn checked(fingerprint: u64) -> Spec {

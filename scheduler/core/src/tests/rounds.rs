@@ -8,7 +8,7 @@ use super::AGENT;
 use super::jobs::{after, end_all, job};
 use super::runs::{repeat, start};
 use crate::Event;
-use crate::model::{JobSpec, Overlap, RunPolicy};
+use crate::model::{JobSpec, Overlap, RunPolicy, Spec};
 use crate::testing::{Harness, job_spec};
 
 fn diamond(level: FeatureLevel) -> Harness {
@@ -108,4 +108,27 @@ fn a_round_that_spans_the_upgrade_is_completed() {
     end_all(&mut harness, "fast", Finished);
     end_all(&mut harness, "slow", Finished);
     assert_eq!(rounds(&harness, "merge"), ["", "root:2"]);
+}
+
+#[test]
+fn the_parameters_of_a_confined_job_reach_only_confined_jobs_of_its_namespace() {
+    let declaring = |is_confined, job: JobSpec| JobSpec {
+        task: Spec { is_confined, ..Spec::clone(&job.task) }.into(),
+        policy: RunPolicy {
+            parameters: [("P".into(), Some("default".into()))].into(),
+            ..RunPolicy::default()
+        },
+        ..job
+    };
+    let mut harness = Harness::new(&[AGENT]);
+    harness.define_job("bio.root", declaring(true, job_spec()));
+    let children =
+        [("bio.a", true, "given"), ("bio.b", false, "default"), ("lab.c", true, "default")];
+    for (name, is_confined, _) in children {
+        harness.define_job(name, declaring(is_confined, after(&["bio.root"])));
+    }
+    succeed(&mut harness, "bio.root", &[("P", "given")]);
+    for (name, _, value) in children {
+        assert_eq!(rounds(&harness, name), [format!("bio.root:1 {value}")]);
+    }
 }

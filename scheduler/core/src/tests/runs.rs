@@ -225,3 +225,16 @@ fn at_level_4_a_run_stores_nothing_new() {
         assert!(!stored.contains(field), "{field}");
     }
 }
+
+#[test]
+fn a_run_is_repeated_once() {
+    let mut harness = Harness::new(&[AGENT]);
+    let retry = RetryPolicy { retries: 0, delay_ms: None, factor_permille: 1000 };
+    harness.start_job("a", JobSpec { retry, ..job_spec() });
+    work(&mut harness, |_| true);
+    harness.request_jobs(&repeat("a", 1));
+    for _ in ["active", "ended"] {
+        assert!(rejection(&mut harness, &repeat("a", 1)).contains("already repeated by run 2"));
+        work(&mut harness, |_| false);
+    }
+}
