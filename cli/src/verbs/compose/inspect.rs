@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use compose::Names;
 use scheduler_api::template::Template;
-use scheduler_api::types::{Job, Service};
+use scheduler_api::types::{Failure, Job, Service, ServiceSummary};
 use serde::Serialize;
 use serde_json::json;
 
@@ -97,6 +97,13 @@ fn ports(template: &Template) -> Vec<String> {
     published.chain(routes).collect()
 }
 
+/// Returns what a service waits for, or else why the instances of its running deployment fail.
+fn reason(service: &ServiceSummary) -> Option<String> {
+    let is_current = |it: &&Failure| service.deployment.is_some() && it.version == service.version;
+    let failure = service.last_failure.as_ref().filter(is_current);
+    service.reason.clone().or_else(|| failure.map(|it| format!("last failure: {}", it.message)))
+}
+
 impl Ps {
     pub(super) async fn run(
         self,
@@ -107,6 +114,7 @@ impl Ps {
         let (services, jobs) = details(leader, &deployed).await?;
         let services =
             services.into_iter().map(|Service { summary, template, instances, .. }| Line {
+                reason: reason(&summary),
                 service: deployed.names.of_service(&summary.id).unwrap_or_default().into(),
                 image: summary.image.unwrap_or_default(),
                 state: summary.state.to_string(),
@@ -114,7 +122,6 @@ impl Ps {
                 desired: summary.desired,
                 hosts: instances.into_iter().map(|it| it.host).collect(),
                 ports: ports(&template),
-                reason: summary.reason,
             });
         let jobs = jobs.into_iter().map(|Job { summary, template, reason, .. }| {
             let run = summary.runs.iter().max_by_key(|it| it.number);
