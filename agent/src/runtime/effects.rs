@@ -85,6 +85,7 @@ impl Effects {
     }
 
     /// Starts one effect without waiting for it.
+    #[expect(clippy::too_many_lines, reason = "one arm for each effect")]
     pub(crate) fn execute(&mut self, effect: Effect) {
         match effect {
             Effect::Send(message) => self.send(*message),
@@ -139,7 +140,7 @@ impl Effects {
             Effect::Await(executor, container_id) => self.wait(executor, container_id),
             Effect::WatchSlot(executor, container_id) => self.watch_slot(executor, container_id),
             Effect::AssignSlot { container_id, assignment } => {
-                self.assign(&container_id, assignment)
+                self.assign(&container_id, assignment);
             }
             Effect::Kill { container_id, grace } => self.containerizer.kill(&container_id, grace),
             Effect::Update { container_id: id, share } => self.containerizer.update(&id, &share),

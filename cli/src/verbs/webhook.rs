@@ -113,7 +113,7 @@ impl Webhook {
                     set.context("cannot set the webhook")?;
                 }
                 Verb::Test { name } => {
-                    test(leader, &name).await.context("cannot deliver a test notification")?
+                    test(leader, &name).await.context("cannot deliver a test notification")?;
                 }
                 Verb::List { json } => {
                     let report =

@@ -207,7 +207,7 @@ mod tests {
         assign(&mut queue, 1, &[1, 2], Next::Wait);
         assert_eq!(drain(&mut queue, SHORT_INDEX), (vec![1], Step::Exit));
         let mut queue = idle();
-        assign(&mut queue, 1, &Vec::from_iter(1..100), Next::Wait);
+        assign(&mut queue, 1, &(1..100).collect::<Vec<_>>(), Next::Wait);
         assert_eq!(drain(&mut queue, ms(900)), (vec![1], Step::Exit));
     }
 

@@ -122,6 +122,12 @@ impl AsRef<images::State> for State {
     }
 }
 
+impl AsRef<webhooks::State> for State {
+    fn as_ref(&self) -> &webhooks::State {
+        &self.webhooks
+    }
+}
+
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

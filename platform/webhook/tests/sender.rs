@@ -82,7 +82,8 @@ async fn errors_and_loops_fail_without_naming_the_path() {
         ("307 Temporary Redirect\r\nlocation: /secret", "the receiver redirects more than 3 times"),
     ] {
         let receiver = Receiver::start(head.into()).await;
-        let sent = send(&[receiver.address()], format!("http://{}/secret", receiver.address()));
+        let allowed = [receiver.address()];
+        let sent = send(&allowed, format!("http://{}/secret", receiver.address()));
         assert_eq!(sent.await, Err(expected.into()));
     }
 }

@@ -6,8 +6,8 @@ use agent_model::exit::Exit;
 use agent_model::keys::ExecutorKey;
 use protocol::v1;
 use protocol::v1::executor::call::Subscribe;
+use task_slots::Queue;
 
-use super::agent::task_slots::{Slot, SlotEvent};
 use crate::sim_event::Generation;
 
 /// Ends the name of a task that runs until it is killed.
@@ -24,6 +24,27 @@ pub enum ProcessState {
     Running,
     /// It has exited.
     Ended(Exit),
+}
+
+/// A container that may run further indexes.
+#[derive(Clone, Debug)]
+pub(crate) struct Slot {
+    pub(super) queue: Queue,
+    /// The task id of the index that started last.
+    pub(super) task: String,
+    /// Whether the scheduler knows that it is closed.
+    pub(super) is_settled: bool,
+}
+
+/// A scheduled event in a slot.
+#[derive(Clone, Debug)]
+pub enum SlotEvent {
+    /// The running index exits with success, or with a failure.
+    Exit(bool),
+    /// The queue's deadline may have passed.
+    Timeout,
+    /// The agent process with this generation reads the progress.
+    Poll(Generation),
 }
 
 /// A scheduled event in a container.

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use statemachine::State;
 
+use super::program::GANG;
 use super::{Program, administrator, pipeline};
 use crate::cluster::Quorum;
 use crate::environment::Environment;
@@ -15,8 +16,6 @@ use crate::sim_event::UserRequest;
 const PREEMPTIBLE: [&str; 2] = ["jobs", "eng"];
 /// The first of the picks that select a large job, a gang, and arrays with a long and a short time limit.
 pub const QUEUE_PICKS: u8 = 140;
-/// The name of the gang.
-pub const GANG: &str = "gang";
 /// How far the next slot may be behind the journal's time.
 const LATE_MS: u64 = 2_000;
 /// The job whose indexes are short enough for task slots.

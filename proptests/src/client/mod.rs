@@ -21,6 +21,6 @@ pub use container::{Container, ContainerEvent, Containers, ProcessState};
 pub use deployer::Deployer;
 pub use operator::Operator;
 pub(crate) use operator::repeat_teardowns;
-pub use program::Program;
+pub use program::{GANG, Program};
 pub use quorum_operator::QuorumOperator;
 pub use scheduler::{Behavior, Scheduler};

@@ -6,6 +6,9 @@ use protocol::v1;
 
 use crate::plan::Release;
 
+/// The name of the gang.
+pub const GANG: &str = "gang";
+
 /// A parsed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Program {

@@ -113,7 +113,7 @@ mod tests {
                 ("OTHER", "1".to_owned()),
             ];
             let environment = variables.map(|(name, value)| (name.to_owned(), value)).into();
-            Spec { directory, environment, ..Spec::default() }
+            Spec { environment, directory, ..Spec::default() }
         };
         let mut spec = spec_of("1");
         let mut sandboxes = Sandboxes::beside(&spec).expect("opened");

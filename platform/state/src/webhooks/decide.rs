@@ -38,11 +38,11 @@ named! {
 }
 
 pub(crate) fn decide(
-    state: &crate::State,
+    all: &impl AsRef<State>,
     now: Time,
     command: &Command,
 ) -> Result<Vec<Event>, Rejection> {
-    let state = &state.webhooks;
+    let state = all.as_ref();
     let find = |name: &Arc<str>| {
         state.webhooks.get(name).ok_or_else(|| Rejection::NotFound(format!("webhook '{name}'")))
     };

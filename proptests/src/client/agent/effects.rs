@@ -61,7 +61,7 @@ impl Agent {
             Effect::Await(_, id) => self.wait_for(&id, Awaited::Exit),
             Effect::WatchSlot(_, id) => self.watch_slot(&id, env),
             Effect::AssignSlot { container_id, assignment } => {
-                self.assign(&container_id, &assignment, env)
+                self.assign(&container_id, &assignment, env);
             }
             Effect::Kill { container_id, grace } => self.kill(&container_id, grace, env),
             Effect::Discard { container_id, .. } => {

@@ -3,7 +3,7 @@
 mod containers;
 mod effects;
 mod settings;
-pub(super) mod task_slots;
+mod task_slots;
 mod workloads;
 
 use std::collections::VecDeque;

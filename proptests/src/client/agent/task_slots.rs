@@ -7,34 +7,14 @@ use agent_model::exit::Exit;
 use task_slots::{Assignment, Next, Queue, Step, task_of_index};
 
 use super::Agent;
+use crate::client::container::{Slot, SlotEvent};
 use crate::client::{ContainerEvent, ProcessState};
 use crate::environment::Environment;
-use crate::sim_event::{Generation, SimEvent};
+use crate::sim_event::SimEvent;
 
 const REPORT_MS_MAX: u64 = 300;
 const SHORT_MS_MAX: u64 = 150;
 const LONG_MS_MAX: u64 = 3_000;
-
-/// A container that may run further indexes.
-#[derive(Clone, Debug)]
-pub(crate) struct Slot {
-    pub(super) queue: Queue,
-    /// The task id of the index that started last.
-    task: String,
-    /// Whether the scheduler knows that it is closed.
-    is_settled: bool,
-}
-
-/// A scheduled event in a slot.
-#[derive(Clone, Debug)]
-pub enum SlotEvent {
-    /// The running index exits with success, or with a failure.
-    Exit(bool),
-    /// The queue's deadline may have passed.
-    Timeout,
-    /// The agent process with this generation reads the progress.
-    Poll(Generation),
-}
 
 impl Agent {
     /// Starts the container's own index.

@@ -6,7 +6,7 @@ use scheduler_core::model::JobTask;
 use statemachine::{State, TaskState};
 
 use super::process::{End, Process};
-use crate::client::job_owner::GANG;
+use crate::client::GANG;
 use crate::invariants::{Violation, require};
 
 /// The runs that hosts have seen.
