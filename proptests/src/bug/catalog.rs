@@ -214,6 +214,8 @@ bugs! {
     GangLaunchedInPart: "no gang runs in part";
     /// The other tasks of a gang continue after one has failed.
     GangOutlivesFailure: "no gang runs in part";
+    /// A task slot gets its first indexes without a commit.
+    SlotAssignedUncommitted: "an index starts after its commit";
 }
 
 impl std::str::FromStr for Bug {

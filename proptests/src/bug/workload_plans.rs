@@ -15,6 +15,7 @@ const ARRAY: u8 = 3;
 const URGENT: u8 = 4;
 const PUNCTUAL: u8 = 1;
 const PIPELINE: u8 = 7;
+const SHORT_ARRAY: u8 = 69;
 const LARGE: u8 = QUEUE_PICKS;
 const GANG: u8 = QUEUE_PICKS + 1;
 const LIMITED: u8 = QUEUE_PICKS + 2;
@@ -146,6 +147,7 @@ fn job_steps(bug: Bug) -> Option<Steps> {
         Bug::BackfillIgnoresLimit => vec![run(SETTLE_MS, LIMITED), run(500, LARGE), wait(10_000)],
         Bug::GangLaunchedInPart => vec![run(SETTLE_MS, ARRAY), run(500, GANG), wait(10_000)],
         Bug::GangOutlivesFailure => vec![run(SETTLE_MS, GANG); 6],
+        Bug::SlotAssignedUncommitted => vec![run(SETTLE_MS, SHORT_ARRAY), wait(2_000)],
         // The slow disk delays an acknowledgement until the partition.
         Bug::UntrackedUpdateIgnored => vec![
             (0, Action::SlowFsync { pick: 0, sync_ms: 250 }),

@@ -19,7 +19,7 @@ pub const QUEUE_PICKS: u8 = 140;
 /// How far the next slot may be behind the journal's time.
 const LATE_MS: u64 = 2_000;
 /// The job whose indexes are short enough for task slots.
-pub const SHORT_ARRAY: &str = "short";
+pub const SHORT_ARRAY: &str = "sweep";
 /// The delay before a failed task is retried.
 pub const RETRY_DELAY_MS: u64 = 1_000;
 

@@ -195,6 +195,10 @@ fn command(agent: AgentId, session: Session, message: from_agent::Message) -> Op
             let (framework, executor) = (exit.framework_id.into(), exit.executor_id.into());
             task::ExecutorExited { agent, session, framework, executor, status: exit.status }.into()
         }
+        from_agent::Message::ExecutorMessage(it) => {
+            let (framework, executor) = (it.framework_id.into(), it.executor_id.into());
+            task::MessageFramework { agent, session, framework, executor, data: it.data }.into()
+        }
         from_agent::Message::FrameworkStopped(it) => {
             framework::Stopped { agent, session, framework: it.framework_id.into() }.into()
         }

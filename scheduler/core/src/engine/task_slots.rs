@@ -137,7 +137,8 @@ impl Step<'_> {
             let lacking = kept.iter().skip(progress.queued as usize).chain(&advance.queued);
             answer = Some((lacking.copied().collect(), next));
         }
-        let is_news = !advance.started.is_empty() || !advance.queued.is_empty();
+        let is_news = !advance.started.is_empty()
+            || !advance.queued.is_empty() && !crate::planted("SlotAssignedUncommitted");
         if is_news || advance.is_closed || advance.is_ahead && !latest.run.is_interrupted {
             let event = latest.event(advance);
             self.record(&event);
