@@ -211,7 +211,7 @@ bugs! {
     /// Any task with a time limit may use held capacity.
     BackfillIgnoresLimit: "backfill delays nothing";
     /// The tasks of a gang are launched one by one, as they fit.
-    GangLaunchedInPart: "no gang runs in part";
+    GangLaunchedInPart: "no gang runs in part" | "an index has one attempt";
     /// The other tasks of a gang continue after one has failed.
     GangOutlivesFailure: "no gang runs in part";
     /// A task slot gets its first indexes without a commit.
