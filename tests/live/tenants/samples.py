@@ -65,6 +65,7 @@ operator PUT    /webhooks/zebra.ops {"url": "http://127.0.0.1:5099/"}
 operator POST   /webhooks/zebra.ops/test
 operator DELETE /webhooks/zebra.ops
 admin    POST   /webhook-hosts {"allow": ["hooks.test"]}
+member   GET    /queue
 member   GET    /preemption
 admin    PUT    /preemption/roles/zebra {"priority": 0}
 admin    DELETE /preemption/roles/zebra
