@@ -107,7 +107,7 @@ impl Oracle {
             let is_over = process.end.is_some() && process.record(states.cluster).is_none();
             if is_over {
                 all.runs.ended(process, states.cluster);
-                all.retries.ended(process, states.cluster.cluster.now);
+                all.retries.ended(process);
             }
             !is_over
         });

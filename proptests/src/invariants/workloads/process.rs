@@ -5,7 +5,7 @@ use std::sync::Arc;
 use scheduler_core::Event;
 use scheduler_core::model::StopCause;
 use statemachine::task::Task;
-use statemachine::{State, TaskKey, TaskState};
+use statemachine::{State, TaskKey, TaskState, Time};
 
 use super::States;
 use crate::client::Program;
@@ -49,7 +49,7 @@ pub(super) struct Process {
     pub(super) start: Start,
     pub(super) end: Option<End>,
     /// The version of the secret that it has fetched.
-    pub(super) secret: Option<statemachine::Time>,
+    pub(super) secret: Option<Time>,
     /// Whether its last health check passed, or it has none.
     pub(super) is_healthy: bool,
     pub(super) was_healthy: bool,
@@ -67,6 +67,8 @@ pub(super) struct Process {
     pub(super) is_presumed_alive: [bool; 2],
     /// Since when its host has been dead, and its agent disconnected.
     pub(super) missed_since: Option<u64>,
+    /// When its task ended for the masters. On an agent that is marked gone, the process ends later.
+    pub(super) concluded_at: Option<Time>,
 }
 
 impl Process {
@@ -84,6 +86,7 @@ impl Process {
             is_covered: false,
             is_presumed_alive: [false; 2],
             missed_since: None,
+            concluded_at: None,
             start,
         }
     }
@@ -115,8 +118,10 @@ impl Process {
     pub(super) fn observe(&mut self, States { cluster, scheduler }: States<'_>, now: u64) {
         let Some(task) = self.record(cluster) else {
             self.is_presumed_alive = [self.is_presumed_alive[1], false];
+            self.concluded_at.get_or_insert(cluster.cluster.now);
             return;
         };
+        self.concluded_at = None;
         let instance = scheduler.instance_of(&task.key.task).map(|(_, it)| it);
         let is_connected =
             cluster.agents.get(&task.agent).is_some_and(|it| it.connection.is_connected());

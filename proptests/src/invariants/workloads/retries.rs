@@ -64,11 +64,13 @@ impl Retries {
         })
     }
 
-    /// Records a process whose end the masters have just learned.
-    pub(super) fn ended(&mut self, process: &Process, at: Time) {
+    /// Records a process that has ended, also for the masters.
+    pub(super) fn ended(&mut self, process: &Process) {
         let has_failed =
             process.end == Some(End::Failure) && !process.is_condemned && !process.is_signalled;
-        if let Some(index) = index_of(&process.task).filter(|_| has_failed) {
+        if let Some((index, at)) =
+            index_of(&process.task).zip(process.concluded_at).filter(|_| has_failed)
+        {
             self.failed_at.insert(index, at);
         }
     }
