@@ -14,7 +14,10 @@ impl Oracle {
     pub fn started(&mut self, task: &str, mut start: Start, now: u64) {
         let (cluster, all) = (self.agreement.state(), &mut self.workloads);
         // Below this level the masters cannot record a digest.
-        start.digest.take_if(|_| cluster.cluster.feature_level < FeatureLevel::WORKLOADS);
+        if cluster.cluster.feature_level < FeatureLevel::WORKLOADS {
+            start.digest = None;
+            all.images.ran_unrecorded(&start.program);
+        }
         let mut process = Process::new(task, start);
         let fetched =
             secrets::fetch(&process, States { cluster, scheduler: self.services.state() });
@@ -99,7 +102,7 @@ impl Oracle {
             process.observe(states, now);
             process.note_wipe(states.cluster, &self.scheduled.1);
             if process.has_served && !had_served {
-                exact = exact.and(all.images.served(process, all.restores));
+                exact = exact.and(all.images.served(process, states, all.restores));
             }
         }
         capacity::cover(all, states, &self.scheduled.1);

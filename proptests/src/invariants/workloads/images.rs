@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use statemachine::Time;
 
+use super::States;
 use super::process::Process;
+use crate::client::Program;
 use crate::invariants::{Violation, require};
 
 /// The images that have served.
@@ -14,6 +16,9 @@ pub(super) struct Images {
     served: BTreeMap<(String, u64), Served>,
     /// The number of restarts that a user has requested for each service. Each may resolve the tag again.
     restarts: BTreeMap<String, usize>,
+    /// The definitions that ran below feature level 5. Their first version has no digest to pass on, so each later one
+    /// is checked by itself.
+    unrecorded: BTreeSet<(String, u64)>,
 }
 
 /// What one definition has served.
@@ -21,6 +26,10 @@ pub(super) struct Images {
 struct Served {
     /// The version of the secret with which it first served.
     first_secret: Option<Time>,
+    /// When it first served.
+    since: Time,
+    /// The later versions of the secret that were set before then. No digest existed yet that they could have kept.
+    early_secrets: BTreeSet<Time>,
     /// The digests. A version that a new secret superseded before it served has no digest, so a rollback to it resolves the
     /// tag again. Its digests are kept apart, by the version of its secret.
     digests: BTreeMap<Option<Time>, BTreeSet<String>>,
@@ -31,21 +40,38 @@ impl Images {
         *self.restarts.entry(service.to_owned()).or_default() += 1;
     }
 
+    pub(super) fn ran_unrecorded(&mut self, program: &Program) {
+        self.unrecorded.insert((program.workload.clone(), program.written_at));
+    }
+
     /// Checks a process that has received traffic. Each restore may have lost a digest.
-    pub(super) fn served(&mut self, process: &Process, restores: u32) -> Result<(), Violation> {
+    pub(super) fn served(
+        &mut self,
+        process: &Process,
+        States { cluster, scheduler }: States<'_>,
+        restores: u32,
+    ) -> Result<(), Violation> {
         let (Some(digest), program) = (&process.start.digest, &process.start.program) else {
             return Ok(());
         };
-        let served = self
-            .served
-            .entry((program.workload.clone(), program.written_at))
-            .or_insert_with(|| Served { first_secret: process.secret, digests: BTreeMap::new() });
+        let definition = (program.workload.clone(), program.written_at);
+        let instance = scheduler.instance_of(&process.task.as_str().into());
+        let version =
+            instance.filter(|_| self.unrecorded.contains(&definition)).map(|it| it.1.version);
+        let served = self.served.entry(definition).or_insert_with(|| Served {
+            first_secret: process.secret,
+            since: cluster.cluster.now,
+            early_secrets: BTreeSet::new(),
+            digests: BTreeMap::new(),
+        });
+        let is_early = |it: &Time| Some(*it) > served.first_secret && *it <= served.since;
+        served.early_secrets.extend(process.secret.filter(is_early));
         let superseded = process.secret.filter(|it| Some(*it) < served.first_secret);
-        let digests = served.digests.entry(superseded).or_default();
+        let digests = served.digests.entry(version.or(superseded)).or_default();
         digests.insert(digest.clone());
         let restarts = self.restarts.get(&program.workload).copied().unwrap_or_default();
         require(
-            digests.len() <= 1 + restarts + restores as usize,
+            digests.len() <= 1 + restarts + served.early_secrets.len() + restores as usize,
             "a version runs one image",
             || format!("{} runs {digest}, one of {} images", process.task, digests.len()),
         )
