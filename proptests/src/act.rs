@@ -194,7 +194,8 @@ fn step_clock(world: &mut World, pick: u8, offset_s: i32, for_ms: u64) {
     let step_ms = i64::from(offset_s) * 1000;
     // A single master accepts a lasting step. The invariants assume that the journal is never behind.
     let for_ms = if step_ms < 0 { for_ms.min(IGNORED_STEP_MS) } else { for_ms };
-    if voters.len() == 1 && for_ms > IGNORED_STEP_MS {
+    // A master that is joining it inherits even a short one.
+    if voters.len() == 1 && (for_ms > IGNORED_STEP_MS || world.quorum.change.is_some()) {
         env.oracle.time.allow_ahead(step_ms.unsigned_abs());
     }
     env.executor.faults(id).step_ms = step_ms;

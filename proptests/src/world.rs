@@ -324,6 +324,7 @@ impl World {
         let now = self.env.now;
         for master in &mut self.quorum.masters {
             master.fill_disk(0);
+            master.secure_power();
             master.set_max_level(FeatureLevel::LATEST, &mut self.env);
             let mut faults = self.env.executor.faults(master.id);
             (faults.slow_until, faults.step_ms) = (0, 0);

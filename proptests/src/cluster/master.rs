@@ -119,6 +119,14 @@ impl Master {
         }
     }
 
+    /// Cancels a [torn write](Self::tear_write) that has not happened yet.
+    pub fn secure_power(&self) {
+        let mut disk = lock(&self.process.disk.0);
+        if disk.power == Power::Failing {
+            disk.power = Power::On;
+        }
+    }
+
     /// Sets `--max-feature-level`, and restarts it if that is a change.
     pub fn set_max_level(&mut self, level: FeatureLevel, env: &mut Environment) {
         if std::mem::replace(&mut self.process.max_level, level) != level && self.up {
