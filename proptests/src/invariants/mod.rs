@@ -118,6 +118,7 @@ impl Oracle {
             let after = self.check(entry, *index as usize);
             self.agreement.extend(entry, after);
         }
+        self.workloads.data.restored(self.services.state());
         self.events = events;
     }
 

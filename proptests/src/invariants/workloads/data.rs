@@ -15,6 +15,10 @@ struct Contents {
     place: Option<(u8, String)>,
     /// The id under which the host last registered with the data.
     agent: String,
+    /// The volume's id, which names its instance.
+    id: String,
+    /// Whether it is newer than a restored backup, and its host has not registered since.
+    is_unknown: bool,
 }
 
 /// All data that services have written, and the requests that give it up.
@@ -50,9 +54,18 @@ impl Data {
     /// Records that a host has registered. Declaring its earlier id gone no longer gives up its data.
     pub fn registered(&mut self, host: u8, agent: &str) {
         for contents in &mut self.contents {
+            contents.is_unknown &= !contents.is_on(host);
             if contents.is_on(host) && !self.gone.contains(&contents.agent) {
                 agent.clone_into(&mut contents.agent);
             }
+        }
+    }
+
+    /// Notes the data that a restored backup lacks. If its disk is lost too, the masters can never learn of it.
+    pub(crate) fn restored(&mut self, backup: &scheduler_core::State) {
+        for contents in &mut self.contents {
+            let mut instances = backup.stateful.keys().chain(backup.retained.keys());
+            contents.is_unknown = !instances.any(|it| contents.id.contains(&it.to_string()));
         }
     }
 
@@ -89,13 +102,15 @@ impl Data {
             return Ok(());
         };
         let service = start.program.workload.clone();
-        let wanted =
-            self.contents.iter().filter(|it| it.service == service && self.is_wanted(it)).count();
+        let traceable = self.contents.iter().filter(|it| it.place.is_some() || !it.is_unknown);
+        let wanted = traceable.filter(|it| it.service == service && self.is_wanted(it)).count();
         self.contents.push(Contents {
             service,
             written_at: start.program.written_at,
             place: Some((start.host, id.clone())),
             agent: start.agent.clone(),
+            id: id.clone(),
+            is_unknown: false,
         });
         require(wanted < largest, "no empty volume replaces one with data", || {
             format!("{} starts empty, although {wanted} volumes have data", process.task)

@@ -19,7 +19,7 @@ use super::versions::{is_replacing, is_rescaled, launched_version, was_deployed}
 use crate::host::View;
 use crate::model::{Scale, Service, State, StopCause, Uuid, Version, Workload};
 use crate::placement::{Demand, Site, is_eligible};
-use crate::volumes::site;
+use crate::volumes::{doubtful_until, site};
 
 /// The next steps for one service.
 #[derive(Debug, Default)]
@@ -82,8 +82,19 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
     }
     let mut timer = Timer { now: view.now, next: None };
     let members = survey(state, view, service, target, &mut timer);
-    let mut planner =
-        Planner { state, view, service, target, is_blocked, timer, members, plan: Plan::default() };
+    let (doubt, plan) = (doubtful_until(state, view, service), Plan::default());
+    let mut planner = Planner {
+        state,
+        view,
+        service,
+        target,
+        is_blocked,
+        doubt,
+        has_deferred: false,
+        timer,
+        members,
+        plan,
+    };
     if service.is_removed {
         let running =
             planner.select(|it| it.instance.stopping.is_none() && it.standing != Standing::Stopped);
@@ -102,6 +113,9 @@ struct Planner<'a> {
     service: &'a Service,
     target: &'a Arc<Version>,
     is_blocked: bool,
+    /// Until then, no instance is stopped on the ground that others serve.
+    doubt: Option<Time>,
+    has_deferred: bool,
     timer: Timer,
     members: Vec<Member<'a>>,
     plan: Plan,
@@ -124,6 +138,13 @@ impl<'a> Planner<'a> {
     }
 
     fn withdraw(&mut self, members: &[Member<'a>], cause: StopCause) {
+        let needs_others =
+            matches!(cause, StopCause::Surplus | StopCause::Outdated | StopCause::Evacuated);
+        if let Some(until) = self.doubt.filter(|_| needs_others && !members.is_empty()) {
+            self.has_deferred = true;
+            self.timer.reached(until);
+            return;
+        }
         for withdrawn in members {
             let id = withdrawn.instance.id;
             self.plan.withdraw.push((id, cause));
@@ -220,6 +241,7 @@ impl<'a> Planner<'a> {
         let present = self.count(|it| it.is_healthy || is_excused(it));
         self.plan.is_converged = present >= desired
             && canaries.is_none()
+            && !self.has_deferred
             && self.members.iter().all(|it| is_settled(it) || is_excused(it) || it.is_stranded());
     }
 

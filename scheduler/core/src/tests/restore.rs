@@ -144,6 +144,22 @@ fn slots_and_indexes_that_may_have_run_are_not_repeated() {
 }
 
 #[test]
+fn no_instance_is_stopped_while_the_others_may_have_ended_since_the_backup() {
+    for reconnects_after_s in [0, 15] {
+        let mut harness = Harness::new(&[AGENT]);
+        harness.deploy("web", spec(1), Scale::Count(2));
+        harness.run(1, |_| ());
+        let restore = harness.restore(&harness.backup(), true);
+        harness.run(reconnects_after_s, |_| ());
+        reconnect(&mut harness, &restore, [0]);
+        harness.deploy("web", spec(1), Scale::Count(1));
+        harness.run(1, |it| assert_eq!((it.serving("web"), it.state().deployments.len()), (2, 1)));
+        harness.run(15, |_| ());
+        assert_eq!((tasks(&harness).len(), harness.state().deployments.len()), (1, 0));
+    }
+}
+
+#[test]
 fn a_job_that_is_defined_after_a_restore_gets_its_overdue_slot() {
     let mut harness = Harness::new(&[AGENT]);
     harness.define_job("other", job_spec());

@@ -22,4 +22,4 @@ pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, st
 pub(crate) use name::{group_volume_id, instance_of_task, persistence_id};
 pub use resize::Lack;
 pub(crate) use resize::{Resize, excess, host_ports};
-pub(crate) use restore::unreported;
+pub(crate) use restore::{doubtful_until, unreported};
