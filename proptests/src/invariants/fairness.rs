@@ -14,7 +14,8 @@ type ClientKey = (FrameworkId, Role, AgentId);
 /// How often each client was skipped.
 #[derive(Debug, Default)]
 pub(super) struct Fairness {
-    skipped: BTreeMap<ClientKey, usize>,
+    /// With the time of the latest skip. Offers that are made and declined within one entry delay nobody, so they count once.
+    skipped: BTreeMap<ClientKey, (usize, Time)>,
     /// The latest time until which each client filters an agent.
     filtered_until: BTreeMap<ClientKey, Time>,
     /// The highest number of clients so far.
@@ -74,11 +75,11 @@ impl Fairness {
             {
                 continue;
             }
-            let before = self.skipped.get(&client).copied().unwrap_or(0);
+            let (before, latest) = self.skipped.get(&client).copied().unwrap_or_default();
             require(before < bound, "no framework starves", || {
                 format!("framework {} waits for agent {} since {bound} offers", client.0, client.2)
             })?;
-            skipped.insert(client, before + 1);
+            skipped.insert(client, (before + usize::from(latest != at), at));
         }
         self.skipped.retain(|client, _| client.2 != offer.agent);
         self.skipped.append(&mut skipped);
