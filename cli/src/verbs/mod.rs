@@ -66,13 +66,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use self::connection::{Listing, Masters, block_on, resolve_agents};
 use crate::flags::{self, Report, StartupFlags};
 use crate::logging::LoggingLevel;
 use crate::say;
 
+const HELP_WIDTH: usize = 100;
 const EXAMPLES: &str = "\
 Examples:
   mesolith local -- 'echo hello from $(hostname)'   # run one task on a temporary cluster
@@ -91,18 +92,31 @@ and may or may not have been applied. `execute` and `replay` document their own 
 /// A cluster manager compatible with Apache Mesos that records every decision in a replicated
 /// journal
 #[derive(Debug, Parser)]
-#[command(name = "mesolith", version, after_help = EXAMPLES, max_term_width = 100)]
+#[command(name = "mesolith", version, after_help = EXAMPLES, max_term_width = HELP_WIDTH)]
 pub(crate) struct Arguments {
-    /// Log level: trace, debug, info, warning or error [default: info for daemons, otherwise
-    /// warning]
-    #[arg(long, global = true, env = "MESOLITH_LOGGING_LEVEL", value_name = "LEVEL")]
-    logging_level: Option<LoggingLevel>,
+    #[command(flatten)]
+    global: Global,
 
     #[command(subcommand)]
     pub(crate) verb: Verb,
 
     #[arg(skip)]
     pub(crate) report: Report,
+}
+
+#[derive(Debug, Args)]
+#[group(skip)]
+struct Global {
+    /// Log level: trace, debug, info, warning or error [default: info for daemons, otherwise
+    /// warning]
+    #[arg(long, global = true, env = "MESOLITH_LOGGING_LEVEL", value_name = "LEVEL")]
+    logging_level: Option<LoggingLevel>,
+}
+
+// The part of `Verb` that scripts run once for each submission.
+#[derive(Debug, Subcommand)]
+enum Submission {
+    Job(job::Job),
 }
 
 #[derive(Debug, Subcommand)]
@@ -197,7 +211,7 @@ impl Arguments {
     }
 
     pub(crate) fn logging_level(&self) -> LoggingLevel {
-        self.logging_level.unwrap_or(match &self.verb {
+        self.global.logging_level.unwrap_or(match &self.verb {
             Verb::Master(_) => LoggingLevel::INFO,
             Verb::Agent(agent) if agent.is_daemon() => LoggingLevel::INFO,
             _ => LoggingLevel::WARNING,
@@ -214,9 +228,18 @@ impl Arguments {
     }
 }
 
+/// Defines the commands that a command line can select. Defining all of them is a third of a submission's CPU time.
+fn command_for(words: &[OsString]) -> Command {
+    if words.get(1).is_some_and(|it| it == "job") {
+        let root = Command::new("mesolith").max_term_width(HELP_WIDTH);
+        return Submission::augment_subcommands(Global::augment_args(root));
+    }
+    flags::accept_booleans(Arguments::command())
+}
+
 /// Parses the command line and, for a daemon, the rest of its configuration.
 pub(crate) fn parse(words: Vec<OsString>) -> Result<Arguments, clap::Error> {
-    let command = flags::accept_booleans(Arguments::command());
+    let command = command_for(&words);
     let words = replay::supply_dir(words, &command, connection::default_master);
     let (mut command, words, mut report) = flags::resolve(command, words, &flags::variables());
     let parsed = command.try_get_matches_from_mut(words).and_then(|mut matches| {
@@ -436,6 +459,17 @@ mod tests {
         ] {
             parse(line).expect_err(line);
         }
+    }
+
+    #[test]
+    fn job_commands_are_the_same_without_the_other_definitions() {
+        for rest in ["--help", "run --help", "start", "unknown"] {
+            let output = |line: String| parse(&line).expect_err(rest).to_string();
+            let with_all = output(format!("mesolith --logging-level=info job {rest}"));
+            assert_eq!(output(format!("mesolith job {rest}")), with_all);
+        }
+        let parsed = parse("mesolith job list --logging-level trace").expect("valid");
+        assert!(matches!(parsed.verb, Verb::Job(_)) && parsed.global.logging_level.is_some());
     }
 
     #[test]
