@@ -11,7 +11,7 @@ use super::capacity::{Capacity, has_other_tasks, unreplaced};
 use super::exits::Tally;
 use super::prerequisites::awaited;
 use super::stateful::{self, DataHold, Launches};
-use super::surplus::sort_for_stopping;
+use super::surplus::{awaits_contact, sort_for_stopping};
 use super::survey::{
     Condition, Member, Standing, Timer, is_replaced_in_place, rollback_pace, survey,
 };
@@ -182,7 +182,11 @@ impl<'a> Planner<'a> {
         let surplus = self.standing(Standing::Current).saturating_sub(desired);
         if surplus > 0 {
             let current = self.select(|it| it.standing == Standing::Current);
-            self.withdraw(&current[..surplus], StopCause::Surplus);
+            if awaits_contact(self.view, &current, desired) {
+                self.has_deferred = true;
+            } else {
+                self.withdraw(&current[..surplus], StopCause::Surplus);
+            }
         }
         let canaries = self.canaries(desired);
         if canaries.is_some() && is_rescaled(self.target) {

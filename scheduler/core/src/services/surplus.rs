@@ -41,3 +41,11 @@ pub(super) fn sort_for_stopping(view: View<'_>, spec: &Spec, members: &mut [Memb
         )
     });
 }
+
+/// Returns whether the choice must wait for agents that are about to reconnect or to count as absent. Until then, it
+/// could keep a dead instance and stop a live one that is needed.
+pub(super) fn awaits_contact(view: View<'_>, members: &[Member<'_>], desired: usize) -> bool {
+    let confirmed = members.iter().filter(|it| it.is_serving && !it.is_unconfirmed).count();
+    let is_awaited = |it: &Member<'_>| it.is_unconfirmed && it.instance.silence.is_none();
+    view.has_workloads_level() && confirmed < desired && members.iter().any(is_awaited)
+}

@@ -159,6 +159,18 @@ fn a_host_that_dies_with_the_leader_leaves_discovery_and_is_replaced() {
 }
 
 #[test]
+fn a_scale_down_after_an_election_stops_the_instance_on_the_dead_host() {
+    for dead in [1, 2] {
+        let mut harness = running(spec(1), 3, Scale::Count(3));
+        elect(&mut harness, 1000);
+        reconnect(&mut harness, AGENTS[0]);
+        harness.deploy("web", spec(1), Scale::Count(2));
+        reconnect(&mut harness, AGENTS[3 - dead]);
+        harness.run(15, |it| assert_eq!(known_to_serve(it), 2));
+    }
+}
+
+#[test]
 fn an_update_does_not_count_an_instance_on_a_dead_host() {
     for dead in [AGENTS[0], AGENTS[1]] {
         let update =
