@@ -171,7 +171,7 @@ def main() -> None:
     parser.add_argument("--sleeps", type=int, default=3200, help="the size of the array of 100 ms tasks; 0 skips it")
     parser.add_argument("--submissions", type=int, default=1000, help="the number of separate jobs; 0 skips them")
     parser.add_argument("--slurm-parameters", default="batch_sched_delay=3", help="SchedulerParameters; the default is Slurm's")
-    parser.add_argument("--slurm-seconds", type=float, default=35, help="when to stop Slurm and compare rates")
+    parser.add_argument("--slurm-seconds", type=float, default=600, help="when to stop Slurm and compare rates")
     arguments = parser.parse_args()
     # Nothing is deleted until the end: some filesystems create files slowly after mass deletions.
     with user_of(str(arguments.mesolith.resolve()), 3, 1) as user:
