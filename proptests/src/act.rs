@@ -193,6 +193,9 @@ fn step_clock(world: &mut World, pick: u8, offset_s: i32, for_ms: u64) {
     }
     let step_ms = i64::from(offset_s) * 1000;
     // A single master accepts a lasting step. The invariants assume that the journal is never behind.
+    if step_ms < 0 && voters.len() == 1 && world.quorum.change.is_some() {
+        return;
+    }
     let for_ms = if step_ms < 0 { for_ms.min(IGNORED_STEP_MS) } else { for_ms };
     // A master that is joining it inherits even a short one.
     if voters.len() == 1 && (for_ms > IGNORED_STEP_MS || world.quorum.change.is_some()) {
@@ -207,8 +210,10 @@ fn allow_inherited_step(world: &mut World, action: &Action) {
     if let [voter] = world.quorum.voters[..]
         && !matches!(action, Action::HandOver { .. })
     {
-        let step_ms = world.env.executor.faults(voter).step_ms;
-        world.env.oracle.time.allow_ahead(step_ms.try_into().unwrap_or(0));
+        // A step back ends here, because the invariants assume that the journal is never behind.
+        let step_ms = world.env.executor.faults(voter).step_ms.max(0);
+        world.env.executor.faults(voter).step_ms = step_ms;
+        world.env.oracle.time.allow_ahead(step_ms.unsigned_abs());
     }
 }
 

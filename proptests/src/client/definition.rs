@@ -11,6 +11,8 @@ pub const ROLE: &str = "services";
 pub const SECRET: &str = "service/password";
 /// The first delay after a failure.
 pub const BACKOFF_MS: u64 = 2_000;
+/// The delay before a job's failed task is retried.
+pub const RETRY_DELAY_MS: u64 = 1_000;
 /// The deadline of the deployments that have one.
 pub const DEADLINE_MS: u64 = 6_000;
 

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use statemachine::State;
 
+use super::definition::RETRY_DELAY_MS;
 use super::program::GANG;
 use super::{Program, administrator, pipeline};
 use crate::cluster::Quorum;
@@ -20,8 +21,6 @@ pub const QUEUE_PICKS: u8 = 140;
 const LATE_MS: u64 = 2_000;
 /// The job whose indexes are short enough for task slots.
 pub const SHORT_ARRAY: &str = "sweep";
-/// The delay before a failed task is retried.
-pub const RETRY_DELAY_MS: u64 = 1_000;
 
 /// Sends one change to the leader.
 pub fn change(pick: u8, change: JobChange, quorum: &Quorum, env: &mut Environment) {

@@ -59,7 +59,14 @@ impl Deadlines {
                 self.running.insert(Owner::Framework(it.id), it.until);
             }
             Event::FrameworkResubscribed(back) => self.stops(Owner::Framework(back.id)),
-            Event::AgentDisconnected(gone) => {
+            // An agent can be marked unreachable while its stream is open. It then has no further deadline.
+            Event::AgentDisconnected(gone)
+                if transition
+                    .before
+                    .agents
+                    .get(&gone.id)
+                    .is_none_or(|it| it.unreachable_since.is_none()) =>
+            {
                 self.running
                     .insert(Owner::Agent(gone.id), transition.at.after_ms(AGENT_TIMEOUT_MS));
             }

@@ -103,7 +103,7 @@ mod tests {
             world.framework(&["a"]);
         });
         let mut fairness = Fairness::default();
-        order.into_iter().any(|number| {
+        order.into_iter().zip(1..).any(|(number, ms)| {
             let (framework, role) = (FrameworkId(number), Role::from("a"));
             let resources = resources("cpus:4;mem:64");
             let offers = vec![OfferSpec { framework, role, agent, resources }];
@@ -111,7 +111,7 @@ mod tests {
                 WEIGHTS => Event::WeightsUpdated(WeightsUpdated { weights: Vec::new() }),
                 _ => Event::OffersMade(OffersMade { offers, until: None, first: None }),
             };
-            let (before, at) = (&world.state, world.now);
+            let (before, at) = (&world.state, world.now.after_ms(ms));
             let transition =
                 Transition { at, cause: "allocate", event: &event, before, after: before };
             fairness.event(&transition).is_err()

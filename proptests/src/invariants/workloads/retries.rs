@@ -8,8 +8,7 @@ use statemachine::Time;
 
 use super::process::{End, Process};
 use super::runs::index_of;
-use crate::client::definition::BACKOFF_MS;
-use crate::client::job_owner::RETRY_DELAY_MS;
+use crate::client::definition::{BACKOFF_MS, RETRY_DELAY_MS};
 use crate::invariants::{Violation, require};
 
 /// How often a service may evict while all its processes fail.
