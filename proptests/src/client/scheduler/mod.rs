@@ -131,6 +131,10 @@ impl Scheduler {
 
     /// Subscribes another instance with the same ledger while the first is still connected.
     pub fn take_over(&mut self, env: &mut Environment) {
+        // Without an id it would register a second framework, and the first instance would keep its own forever.
+        if self.disk.framework.is_none() {
+            return;
+        }
         self.generation += 1;
         self.received_offers.clear();
         self.awaited.clear();
