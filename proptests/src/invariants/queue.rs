@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scheduler_core::jobs::head;
+use scheduler_core::jobs::{blocking_stray, head};
 use scheduler_core::model::{
     Attempt, CapacityHold, Job, JobName, JobSpec, Owner, Verdict, Workload,
 };
@@ -92,7 +92,9 @@ impl Queue {
         {
             return Ok(());
         }
-        for job in state.jobs.values().filter(|it| it.name != *name) {
+        // A job that waits for its own task from before a restore does not wait for capacity.
+        let wants_capacity = |it: &Job| blocking_stray(state, cluster, it).is_none();
+        for job in state.jobs.values().filter(|it| it.name != *name && wants_capacity(it)) {
             // A retry can avoid the agents where it failed.
             let Some(run) = head(job, at).filter(|it| it.retries.is_empty()) else { continue };
             let spec = job.spec_of(run);
