@@ -87,7 +87,7 @@ test("jobs show their next times, runs and dependencies", async () => {
 });
 
 test("a run gets parameters, shows its failed indexes with their logs, and repeats them", async () => {
-  const shell = 'echo "day $DAY, index $MESOLITH_JOB_INDEX" >&2; [ $MESOLITH_JOB_INDEX != 1 ]';
+  const shell = 'echo "day $MESOLITH_PARAM_DAY, index $MESOLITH_JOB_INDEX" >&2; [ $MESOLITH_JOB_INDEX != 1 ]';
   const template = { containers: [{ command: { shell }, resources: { cpus: 0.1, mem: 32 } }] };
   const body = JSON.stringify({ jobs: [{ name: "render", count: 3, parameters: { DAY: null }, template }] });
   assert.equal((await cluster.fetch("/api/workloads/jobs", { method: "PUT", body })).status, 200);
