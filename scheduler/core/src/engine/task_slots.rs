@@ -15,8 +15,6 @@ use crate::placement::maintenance_period;
 const UNSTARTED_MIN: usize = 32;
 /// While another framework wants offers, a slot of this age closes, so that the allocator decides about its resources.
 const TURN_MS: u64 = 2000;
-/// The number of due retries among which a slot looks for one that should run in its place.
-const RETRIES_SEARCHED_MAX: usize = 256;
 
 /// The latest unanswered progress of each slot, by agent and task.
 pub(super) type Reports = BTreeMap<AgentId, BTreeMap<String, Progress>>;
@@ -154,8 +152,7 @@ impl Step<'_> {
             && !maintenance_period(view, agent).is_some_and(|it| it.contains(&view.now))
             && !self.scheduler.failures.exclusions(job, view.now).iter().any(|it| it.0 == agent);
         // Retries go first, except on the agent where they failed, and so do the tasks of earlier runs.
-        let due = run.retries.iter().take_while(|((at, _), _)| *at <= view.now);
-        let mut due = due.map(|(_, it)| it).take(RETRIES_SEARCHED_MAX);
+        let mut due = crate::jobs::due_retries(run, view.now);
         let is_next = !due.any(|it| !it.is_unstarted() && it.agent != agent)
             && crate::jobs::head(job, view.now).is_none_or(|it| it.number >= run.number);
         if !is_available

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use statemachine::resources::Scalar;
 use statemachine::{AgentId, TaskKey, Time};
 
+use super::plan::attempt_after;
 use crate::event::Event;
 use crate::host::View;
 use crate::model::{Attempt, AttemptEnd, Job, JobSpec, Run, State, Verdict};
@@ -63,21 +64,7 @@ pub(crate) fn gang_attempt(
     now: Time,
 ) -> Attempt {
     let earlier = run.retries.values().find(|it| it.index == rank);
-    let (number, failures) = earlier.map_or((0, 0), |it| {
-        let is_displaced = it.end.as_ref().is_some_and(|end| end.verdict == Verdict::Displaced);
-        (it.number + 1, it.failures + u32::from(!is_displaced))
-    });
-    Attempt {
-        index: rank,
-        number,
-        failures,
-        task: run.task_id(&job.name, rank, number),
-        agent,
-        launched_at: now,
-        end: None,
-        is_evacuated: false,
-        slot: None,
-    }
+    attempt_after((job, run), earlier, (rank, agent), now)
 }
 
 /// Returns whether a task of a gang is evicted or drained. Its peers may fail before it has terminated.

@@ -217,34 +217,39 @@ pub(crate) fn next_attempt(
     now: Time,
 ) -> Option<(Arc<Run>, Attempt)> {
     let run = head(job, now)?;
-    let due = || run.retries.iter().take_while(|((at, _), _)| *at <= now).map(|(_, it)| it);
-    let elsewhere =
-        due().take(RETRIES_SEARCHED_MAX).find(|it| it.agent != agent || it.is_unstarted());
+    let due = || due_retries(run, now);
+    let elsewhere = due().find(|it| it.agent != agent || it.is_unstarted());
     let earlier = elsewhere.or_else(|| due().next().filter(|_| run.fresh_count() == 0));
-    let (index, number, failures) = match earlier {
-        Some(it) => {
-            let is_displaced = it.end.as_ref().is_some_and(|end| end.verdict == Verdict::Displaced);
-            (
-                it.index,
-                it.number + u32::from(!it.is_unstarted()),
-                it.failures + u32::from(!is_displaced),
-            )
-        }
-        None => (run.fresh().next()?, 0, 0),
-    };
-    let task = run.task_id(&job.name, index, number);
-    Some((
-        run.clone(),
-        Attempt {
-            index,
-            number,
-            failures,
-            task,
-            agent,
-            launched_at: now,
-            end: None,
-            is_evacuated: false,
-            slot: None,
-        },
-    ))
+    let index = earlier.map(|it| it.index).or_else(|| run.fresh().next())?;
+    Some((run.clone(), attempt_after((job, run), earlier, (index, agent), now)))
+}
+
+/// Returns the attempt of an index that follows `earlier`, or else its first.
+pub(super) fn attempt_after(
+    (job, run): (&Job, &Run),
+    earlier: Option<&Attempt>,
+    (index, agent): (u32, statemachine::AgentId),
+    now: Time,
+) -> Attempt {
+    let (number, failures) = earlier.map_or((0, 0), |it| {
+        let is_displaced = it.end.as_ref().is_some_and(|end| end.verdict == Verdict::Displaced);
+        (it.number + u32::from(!it.is_unstarted()), it.failures + u32::from(!is_displaced))
+    });
+    Attempt {
+        index,
+        number,
+        failures,
+        task: run.task_id(&job.name, index, number),
+        agent,
+        launched_at: now,
+        end: None,
+        is_evacuated: false,
+        slot: None,
+    }
+}
+
+/// Iterates over the first retries that are due.
+pub(crate) fn due_retries(run: &Run, now: Time) -> impl Iterator<Item = &Attempt> {
+    let due = run.retries.iter().take_while(move |((at, _), _)| *at <= now);
+    due.map(|(_, it)| it).take(RETRIES_SEARCHED_MAX)
 }
