@@ -82,18 +82,16 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
     }
     let mut timer = Timer { now: view.now, next: None };
     let members = survey(state, view, service, target, &mut timer);
-    let (doubt, plan) = (doubtful_until(state, view, service), Plan::default());
     let mut planner = Planner {
         state,
         view,
         service,
         target,
         is_blocked,
-        doubt,
         has_deferred: false,
         timer,
         members,
-        plan,
+        plan: Plan::default(),
     };
     if service.is_removed {
         let running =
@@ -113,8 +111,7 @@ struct Planner<'a> {
     service: &'a Service,
     target: &'a Arc<Version>,
     is_blocked: bool,
-    /// Until then, no instance is stopped on the ground that others serve.
-    doubt: Option<Time>,
+    /// Whether a withdrawal waits until the other instances are known to serve.
     has_deferred: bool,
     timer: Timer,
     members: Vec<Member<'a>>,
@@ -140,7 +137,10 @@ impl<'a> Planner<'a> {
     fn withdraw(&mut self, members: &[Member<'a>], cause: StopCause) {
         let needs_others =
             matches!(cause, StopCause::Surplus | StopCause::Outdated | StopCause::Evacuated);
-        if let Some(until) = self.doubt.filter(|_| needs_others && !members.is_empty()) {
+        if needs_others
+            && !members.is_empty()
+            && let Some(until) = doubtful_until(self.state, self.view, self.service)
+        {
             self.has_deferred = true;
             self.timer.reached(until);
             return;
