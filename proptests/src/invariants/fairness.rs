@@ -14,7 +14,7 @@ type ClientKey = (FrameworkId, Role, AgentId);
 /// How often each client was skipped.
 #[derive(Debug, Default)]
 pub(super) struct Fairness {
-    /// With the time of the latest skip. Offers that are made and declined within one entry delay nobody, so they count once.
+    /// With the time of the latest skip. Offers that are made and declined within one entry delay no framework, so they count once.
     skipped: BTreeMap<ClientKey, (usize, Time)>,
     /// The latest time until which each client filters an agent.
     filtered_until: BTreeMap<ClientKey, Time>,

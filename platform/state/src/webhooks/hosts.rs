@@ -1,7 +1,7 @@
 //! The hosts that webhooks may call.
 //!
-//! A URL's host must be listed. An address that its name resolves to must be public or listed too, so that whoever
-//! controls a listed name cannot point it at the cluster's own network.
+//! A URL's host must be listed. An address that its name resolves to must be public or listed too, so that the owner
+//! of a listed name cannot point it at the cluster's own network.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
