@@ -24,6 +24,8 @@ use crate::cluster::spread::spread;
 const PEER: &str = "HyperQueue";
 /// Mesos runs this many times fewer tasks, so that its rounds take no longer.
 const MESOS_DIVISOR: u64 = 20;
+/// With the default interval of one second, Mesos's agent is idle for part of the time.
+const MESOS_TUNING: &[&str] = &["--allocation_interval=10ms"];
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Args)]
@@ -36,15 +38,12 @@ pub(crate) struct Array {
     python: Option<PathBuf>,
     #[arg(long, default_value_t = 10_000)]
     count: u64,
-    /// Concurrent tasks of the array job and of the peers
+    /// Concurrent tasks of every system
     #[arg(long, default_value_t = 16)]
     parallelism: u64,
-    /// Masters for the array job
-    #[arg(long, default_value_t = 1)]
+    /// Masters of the quorum
+    #[arg(long, default_value_t = 3)]
     masters: usize,
-    /// Concurrent command tasks of a framework, which has three masters
-    #[arg(long, default_value_t = 200)]
-    in_flight: u64,
     #[arg(long, default_value_t = 3)]
     rounds: usize,
 }
@@ -61,7 +60,8 @@ impl Array {
                 (PEER, self.hyperqueue(&dir("hyperqueue"))),
                 ("array job", Some(self.array_job(&dir("array")).await)),
                 ("command tasks", Some(self.command_tasks(&dir("commands")).await)),
-                ("command tasks on Mesos", self.mesos(&dir("mesos")).await),
+                ("command tasks on Mesos", self.mesos(&dir("mesos"), &[]).await),
+                ("command tasks on tuned Mesos", self.mesos(&dir("tuned"), MESOS_TUNING).await),
                 ("xargs", Some(self.bare_spawn())),
             ];
             for (name, rate) in results {
@@ -96,13 +96,13 @@ impl Array {
     }
 
     async fn command_tasks(&self, dir: &Path) -> f64 {
-        let masters = Masters::start(3, &[]).await;
-        let _agent = Agent::start(&self.mesolith, &masters.addresses, dir, self.in_flight);
+        let masters = Masters::start(self.masters, &[]).await;
+        let _agent = Agent::start(&self.mesolith, &masters.addresses, dir, self.parallelism);
         run_framework(&masters.addresses[masters.leader().await], self.count).await
     }
 
-    async fn mesos(&self, dir: &Path) -> Option<f64> {
-        let mesos = Mesos::start(dir, self.parallelism).await?;
+    async fn mesos(&self, dir: &Path, flags: &[&str]) -> Option<f64> {
+        let mesos = Mesos::start(dir, self.parallelism, flags).await?;
         Some(run_framework(&mesos.address, self.count.div_ceil(MESOS_DIVISOR)).await)
     }
 

@@ -15,16 +15,15 @@ pub(crate) struct Mesos {
 }
 
 impl Mesos {
-    /// Starts an agent with capacity for `tasks`, and its master. Returns `None` without `MESOS_HOME`.
-    pub(crate) async fn start(dir: &Path, tasks: u64) -> Option<Self> {
+    /// Starts an agent with capacity for `tasks`, and its master with `flags`. Returns `None` without `MESOS_HOME`.
+    pub(crate) async fn start(dir: &Path, tasks: u64, flags: &[&str]) -> Option<Self> {
         let home = PathBuf::from(std::env::var_os("MESOS_HOME")?);
         let free = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
         let [port, agent_port] = free.map(|it| it.local_addr().expect("bound").port().to_string());
         let address = format!("127.0.0.1:{port}");
         let (mut master, mut agent) =
             (Command::new(home.join("master.sh")), Command::new(home.join("agent.sh")));
-        // With the default interval of one second, the agent would be idle most of the time.
-        master.arg(port).arg(dir.join("master")).arg("--allocation_interval=10ms");
+        master.arg(port).arg(dir.join("master")).args(flags);
         agent.args([&address, &agent_port]).arg(dir.join("agent")).env("RES", capacity(tasks));
         let processes = [master, agent].map(|mut command| {
             let command = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
