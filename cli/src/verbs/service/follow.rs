@@ -91,7 +91,7 @@ impl WaitFlags {
     }
 
     async fn follow(self, leader: &Leader, id: &str) -> anyhow::Result<End> {
-        let (mut shown, mut printed) = (BTreeMap::<String, String>::new(), BTreeSet::new());
+        let (mut shown, mut printed) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeSet::new());
         let (mut progress_at, mut best, mut explained) = (Instant::now(), (0, 0), BTreeSet::new());
         loop {
             let DeploymentProgress { deployment, pending } =
@@ -106,7 +106,8 @@ impl WaitFlags {
             let pending: Vec<_> = pending.into_iter().filter(|it| !it.queued).collect();
             for service in &pending {
                 let line = progress(service, &deployment);
-                if shown.insert(service.id.clone(), line.clone()).as_ref() != Some(&line) {
+                // A crash loop passes through the same states again and again.
+                if shown.entry(service.id.clone()).or_default().insert(line.clone()) {
                     say(&line);
                 }
                 if service.unhealthy > 0
@@ -209,11 +210,11 @@ fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
     } else if service.step {
         format!("{id}: {}/{desired} completed, {} running", service.completed, service.running)
     } else {
-        format!("{id}: {}/{desired} updated and healthy", service.updated)
+        format!("{id}: {} of {desired} ready", service.updated)
     };
     let counts = [
         (if service.step { 0 } else { service.completed }, "exited"),
-        (service.staged, "staged"),
+        (service.staged, "starting"),
         (service.unhealthy, "unhealthy"),
         (service.stopping, "stopping"),
         (service.waiting, "waiting"),
