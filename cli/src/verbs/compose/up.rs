@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use clap::Args;
 use compose::{Names, Target, Workload};
+use scheduler_api::template::Route;
 use scheduler_api::types::{JobAction, JobChanges, Plan, ServiceState, Services};
+use serde::Deserialize;
 
 use super::images::{BuildFlags, Policy};
-use super::inspect::Logs;
+use super::inspect::{Logs, url};
 use super::project::{Deployed, ProjectFlags};
 use super::stack::{Stack, define_jobs, delete_job};
 use crate::client::Leader;
@@ -144,7 +146,9 @@ impl Up {
         }
         if self.wait {
             wait_until_healthy(leader, &services, self.timeout.duration()).await?;
-        } else if !self.detach {
+        }
+        print_urls(&services);
+        if !self.wait && !self.detach {
             say("following the logs; Ctrl-C leaves the services running");
             return Logs::follow(leader, deployed.names, &self.services).await;
         }
@@ -168,6 +172,15 @@ impl Up {
             services.map(|it| it.id.clone()).filter(is_obsolete).collect(),
             deployed.jobs.iter().map(|it| it.name.clone()).filter(is_obsolete).collect(),
         )
+    }
+}
+
+fn print_urls(services: &[&Workload]) {
+    for service in services {
+        let routes = Vec::<Route>::deserialize(&service.definition["template"]["routes"]);
+        for route in routes.unwrap_or_default() {
+            say(&format!("{} is at {}", service.name, url(&route)));
+        }
     }
 }
 
