@@ -5,5 +5,6 @@ mod foreground;
 pub(crate) mod host;
 pub(crate) mod login;
 pub(crate) mod setup;
+pub(crate) mod ssh;
 pub(crate) mod start;
 mod units;

@@ -108,9 +108,7 @@ impl Init {
 /// Logs the caller in and prints the join commands, unless an earlier run has.
 async fn announce(mut host: Host) -> anyhow::Result<()> {
     if host.profile.is_announced {
-        say(
-            "to add a host, run `mesolith node token create`; to log in again, `mesolith node login`",
-        );
+        say("to add a host, run `mesolith node add HOST`; to log in again, `mesolith node login`");
         return Ok(());
     }
     if let Err(error) = login::log_in(&host).await {
@@ -135,6 +133,13 @@ async fn announce(mut host: Host) -> anyhow::Result<()> {
         Ok(commands)
     });
     let commands = commands.await.context("cannot create the join tokens")?;
+    let address = protocol::address::join(&host.profile.node.ip.to_string(), host.profile.port);
+    say(&format!(
+        "the web UI is at https://{address}/; `mesolith token create` prints a token to sign in"
+    ));
+    say(
+        "add two masters over SSH with `mesolith node add --role master HOST HOST`, or join hosts yourself:",
+    );
     io::stdout().write_all(commands.as_bytes())?;
     host.profile.is_announced = true;
     host.save()

@@ -34,6 +34,7 @@ mod migrate;
 mod namespace;
 mod network;
 mod node;
+mod node_add;
 mod outcome;
 mod people;
 mod preemption;

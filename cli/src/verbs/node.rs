@@ -1,4 +1,4 @@
-//! `mesolith node`: lists and removes nodes, manages join tokens and rotates the CA.
+//! `mesolith node`: adds, lists and removes nodes, manages join tokens and rotates the CA.
 
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::connection::{Masters, block_on};
 use super::init::{parse_duration, parse_lifetime};
+use super::node_add::Add;
 use crate::client::Leader;
 use crate::node::daemons::Daemon;
 use crate::node::host::{Host, WORK_DIR};
@@ -25,7 +26,7 @@ use crate::table::{self, Row};
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// List and remove the hosts of a cluster that `mesolith init` has created, and manage join tokens and the CA
+/// Add, list and remove the hosts of a cluster that `mesolith init` has created, and manage join tokens and the CA
 #[derive(Debug, Args)]
 pub(crate) struct Node {
     #[command(subcommand)]
@@ -34,6 +35,7 @@ pub(crate) struct Node {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    Add(Add),
     /// List the nodes and their certificates
     #[command(visible_alias = "ls")]
     List(Output),
@@ -114,6 +116,7 @@ struct Output {
 impl Node {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         match self.action {
+            Action::Add(add) => block_on(add.run())?,
             Action::List(output) => block_on(list(&output)).context("cannot list the nodes")?,
             Action::Remove { name, force, masters } => {
                 let removal = remove(masters.leader(), Remove { name: name.clone(), force });

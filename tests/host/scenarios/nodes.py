@@ -1,4 +1,4 @@
-"""`mesolith init` and `mesolith join` install systemd units, which survive a rerun, a crash and a reboot."""
+"""`mesolith init` and `mesolith node add` install systemd units, which survive a rerun, a crash and a reboot."""
 
 import json
 
@@ -12,10 +12,14 @@ TASK = "pgrep -fx 'sleep 100000'"
 
 def run(testbed: Testbed) -> None:
     first, second = start_guests(testbed, 2).values()
-    for guest in (first, second):
-        guest.run(f"{INSTALL} /mnt/payload/current.deb")
+    first.run(f"{INSTALL} /mnt/payload/current.deb")
     [join, _] = [line for line in first.run("mesolith init --ip 10.0.3.1").splitlines() if line.startswith("mesolith join ")]
-    second.run(join)
+    # The guests have no package source, and pull no images.
+    second.run("mkdir -p /etc/ssl/certs; touch /etc/ssl/certs/ca-certificates.crt")
+    public_key = first.run("ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519; cat /root/.ssh/id_ed25519.pub")
+    second.run(f"echo '{public_key}' >>/root/.ssh/authorized_keys")
+    first.run("mesolith node add node2 --ssh-flag=-oStrictHostKeyChecking=no")
+    assert second.run("command -v mesolith") == "/usr/bin/mesolith"
     assert first.run("systemctl is-enabled mesolith-master mesolith-agent").split() == ["enabled"] * 2
     assert not second.succeeds("systemctl cat mesolith-master")
     assert second.run("stat --file-system --format %T /var/lib/mesolith/run/") == "tmpfs"

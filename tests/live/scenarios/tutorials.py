@@ -80,9 +80,8 @@ class Reader:
         match step.command.split():
             case ["sudo", "mesolith", "init", *flags]:
                 return 0, self.set_up(host, lambda: host.init(*flags))
-            case ["sudo", "mesolith", "join", shortened, *flags]:
-                (token,) = (it for it in self.hosts.all[0].printed_tokens() if it.startswith(shortened.removesuffix("…")))
-                return 0, self.set_up(host, lambda: host.join(token, *flags))
+            case ["mesolith", "node", "add", "--role", "master", *names]:
+                return 0, "".join(self.add(it) for it in self.hosts if it.name in names)
             case ["sudo", "systemctl", "kill", "--signal=KILL", "mesolith-master"]:
                 assert self.hosts.leader() is host, f"{host.name} is not the leader"
                 host.kill_master()
@@ -99,6 +98,11 @@ class Reader:
         script = f"trap 'pwd >{self.cwd}' EXIT; {command}"
         result = host.run("bash", "-c", script, check=False, capture_output=False, stdout=subprocess.PIPE, **options)
         return result.returncode, result.stdout
+
+    def add(self, host: Host) -> str:
+        """Runs `join` on a host, and returns its output as `node add` prints it."""
+        output = self.set_up(host, lambda: host.join(self.hosts.token(master=True)))
+        return output.replace("mesolith: ", f"mesolith: {host.name}: ")
 
     @staticmethod
     def set_up(host: Host, start: Callable[[], object]) -> str:
