@@ -1,4 +1,4 @@
-//! Runs an Apache Mesos master and agent, with the `master.sh` and `agent.sh` of the installation in `MESOS_HOME`.
+//! Runs an Apache Mesos master and agent, from the `bin/` and `libexec/` in `MESOS_HOME`.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -21,13 +21,22 @@ impl Mesos {
         let free = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
         let [port, agent_port] = free.map(|it| it.local_addr().expect("bound").port().to_string());
         let address = format!("127.0.0.1:{port}");
-        let (mut master, mut agent) =
-            (Command::new(home.join("master.sh")), Command::new(home.join("agent.sh")));
-        master.arg(port).arg(dir.join("master")).args(flags);
-        agent.args([&address, &agent_port]).arg(dir.join("agent")).env("RES", capacity(tasks));
+        let daemon = |name: &str, port: &str| {
+            let mut command = Command::new(home.join(format!("bin/mesos-{name}")));
+            command.args(["--ip=127.0.0.1", "--hostname=127.0.0.1", &format!("--port={port}")]);
+            command.env("MESOS_WORK_DIR", dir.join(name));
+            command
+        };
+        let (mut master, mut agent) = (daemon("master", &port), daemon("agent", &agent_port));
+        master.args(flags);
+        agent.args([format!("--master={address}"), format!("--resources={}", capacity(tasks))]);
+        agent.args(["--launcher=posix", "--isolation=posix/cpu,posix/mem"]);
+        agent.arg("--no-systemd_enable_support").env("MESOS_LAUNCHER_DIR", home.join("libexec"));
+        agent.env("MESOS_RUNTIME_DIR", dir.join("run"));
+        agent.env("MESOS_FETCHER_CACHE_DIR", dir.join("fetch"));
         let processes = [master, agent].map(|mut command| {
             let command = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-            command.spawn().expect("a script in MESOS_HOME")
+            command.spawn().expect("a program in MESOS_HOME")
         });
         let mesos = Self { address, processes };
         while read(&mesos.address, "/state-summary").await["slaves"][0].is_null() {
