@@ -1,7 +1,14 @@
-// Fills a cluster with an application, a broken release and jobs, and saves every page of them to the directory in the argument.
+// Fills a cluster with an application, a broken release, jobs and a framework, and saves every page to the directory in the argument.
 import { mkdirSync } from "node:fs";
 import { Cluster, until } from "./cluster.js";
 import { DESKTOP, launch, PHONE, visit } from "./page.js";
+import { Scheduler } from "./scheduler.js";
+
+/** The pages that need no id and no preparation. */
+const PATHS = [
+  ...["applications", "services", "deployments", "jobs", "queue", "secrets", "create/service", "create/job", "create/compose"],
+  ...["frameworks", "tasks", "agents", "roles", "reservations", "maintenance", "audit", "changes", "log"],
+];
 
 const directory = process.argv[2];
 const [cluster, browser, problems] = [new Cluster(), await launch(), []];
@@ -23,6 +30,9 @@ function web(host) {
 async function populate() {
   await cluster.start();
   for (const name of ["node-1", "node-2"]) await cluster.addAgent(name, "cpus:4;mem:8192;disk:20000;ports:[31000-31099]", "rack:a");
+  const scheduler = new Scheduler(cluster, { name: "analytics", roles: ["data/batch"] });
+  scheduler.launch("query", idle);
+  const running = await cluster.row("tasks", { task_id: "query" });
   const db = service("/shop/db", 1, `echo ready for connections; ${idle}`);
   db.template.volumes = [{ name: "data", size: 1024 }];
   await send("PUT", "services", {
@@ -31,7 +41,7 @@ async function populate() {
   await settled();
   await send("PUT", "services", { services: [web("db-new")] });
   const resize = template(
-    'echo "resizing batch $MESOLITH_JOB_INDEX of $DAY"; [ $MESOLITH_JOB_INDEX != 2 ] || { echo "corrupt image" >&2; exit 3; }',
+    'echo "batch $MESOLITH_JOB_INDEX of $MESOLITH_PARAM_DAY"; [ $MESOLITH_JOB_INDEX != 2 ] || { echo "corrupt image" >&2; exit 3; }',
   );
   const jobs = [
     { name: "shop.backup", schedule: { expression: "30 2 * * *" }, template: template("sleep 2; echo saved") },
@@ -44,10 +54,22 @@ async function populate() {
   for (const name of ["shop.backup", "resize"]) await send("POST", `jobs/${name}/start`);
   await settled();
   for (let i = 0; i < 3; i++) await send("POST", "jobs/train/start");
-  return (await read("deployments")).deployments.find((it) => it.state === "failed").id;
+  const start = { nanoseconds: (Date.now() + 86_400_000) * 1e6 };
+  const windows = [{ machine_ids: [{ hostname: "node-2", ip: "127.0.0.1" }], unavailability: { start } }];
+  await cluster.call("UPDATE_MAINTENANCE_SCHEDULE", { schedule: { windows } });
+  await cluster.call("UPDATE_QUOTA", { force: true, quota_configs: [{ role: "data", limits: { cpus: { value: 2 } } }] });
+  const failed = await cluster.row("tasks", { search: "web failed" });
+  return {
+    scheduler,
+    deployment: (await read("deployments")).deployments.find((it) => it.state === "failed").id,
+    framework: `/frameworks/${running.framework_id}`,
+    agent: `/agents/${running.agent_id}`,
+    task: `/tasks/${running.framework_id}/query`,
+    failed: `/tasks/${failed.framework_id}/${failed.task_id}`,
+  };
 }
 
-async function capture(suffix, viewport, colorScheme, deployment) {
+async function capture(suffix, viewport, colorScheme, { scheduler, deployment, framework, agent, task, failed }) {
   const { page, see, button, review } = await visit(browser, "ops", viewport, problems);
   await page.emulateMedia({ colorScheme });
   const views = {
@@ -62,7 +84,6 @@ async function capture(suffix, viewport, colorScheme, deployment) {
           .click()
           .then(() => see("At the selected")),
     ],
-    applications: ["/applications"],
     application: ["/applications/shop", () => page.getByRole("img", { name: "Memory over time" }).waitFor()],
     logs: ["/applications/shop?tab=logs", () => see("listening", "pre")],
     terminal: [
@@ -74,7 +95,6 @@ async function capture(suffix, viewport, colorScheme, deployment) {
           .then(() => page.keyboard.type("ls --color -l /\n"))
           .then(() => see("usr", "pre")),
     ],
-    services: ["/services"],
     service: ["/services/shop/web"],
     versions: ["/services/shop/web?tab=versions"],
     editor: ["/services/shop/web?edit=1", () => button("Review").waitFor()],
@@ -87,18 +107,31 @@ async function capture(suffix, viewport, colorScheme, deployment) {
           .then(() => button("Confirm").waitFor()),
     ],
     remove: ["/services/shop/db", () => button("Remove").click()],
-    create: ["/create/service"],
-    compose: ["/create/compose"],
-    deployments: ["/deployments"],
-    jobs: ["/jobs"],
     job: ["/jobs/resize"],
-    queue: ["/queue"],
-    secrets: ["/secrets"],
+    ...Object.fromEntries(PATHS.map((path) => [path.replace("/", "-"), [`/${path}`]])),
+    framework: [framework],
+    "why-no-offer": [`${framework}?tab=why`],
+    agent: [agent],
+    "agent-files": [`${agent}/browse?path=${framework}/executors/query/runs/latest`],
+    task: [task, () => page.getByRole("img", { name: "Memory over time" }).waitFor()],
+    "failed-task": [failed],
+    stderr: [`${failed}?tab=stderr`],
+    sandbox: [`${failed}?tab=sandbox`],
+    offers: [
+      "/offers",
+      () => {
+        // From now on, the framework holds its offers.
+        scheduler.handle = () => {};
+        return see("analytics", "table");
+      },
+    ],
+    // This cluster has no form of its own, but the page shows it after any 401.
+    "sign-in": ["/", () => page.route("**/ui/api/status*", (it) => it.fulfill({ status: 401 })).then(() => button("Sign in").waitFor())],
   };
   for (const [name, [hash, prepare]] of Object.entries(views)) {
     await page.goto(`http://${cluster.masters[0]}/#${hash}`);
     await prepare?.().catch((error) => problems.push(`${name}: ${error.message}`));
-    await page.locator("main").getByText("Loading…").first().waitFor({ state: "detached" });
+    await page.getByText(/^(Loading|Reading the history)…$/).first().waitFor({ state: "detached" });
     await page.evaluate("scrollTo(0, 0)");
     await page.screenshot({ path: `${directory}/${name}${suffix}.png`, fullPage: true });
     await page.keyboard.press("Escape");
@@ -108,9 +141,9 @@ async function capture(suffix, viewport, colorScheme, deployment) {
 
 try {
   mkdirSync(directory, { recursive: true });
-  const deployment = await populate();
-  await capture("", DESKTOP, "light", deployment);
-  await capture("-phone", PHONE, "dark", deployment);
+  const ids = await populate();
+  await capture("", DESKTOP, "light", ids);
+  await capture("-phone", PHONE, "dark", ids);
 } finally {
   await browser.close();
   await cluster.stop();
