@@ -88,11 +88,12 @@ export function refresh(): void {
   dispatchEvent(new Event("refresh"));
 }
 
-/** Fetches an endpoint, polls it while the tab is visible, and retries transient errors. */
+/** Fetches an endpoint, polls it while the tab is visible, and retries transient errors. An empty endpoint is not fetched. */
 export function useApi<T>(endpoint: string, params: Params, poll: boolean, timeoutMs = 120_000): Result<T> {
   const key = url(endpoint, params);
   const [state, setState] = useState<{ key?: string; data?: T; error?: ApiError }>({});
   useEffect(() => {
+    if (!endpoint) return;
     let controller = new AbortController();
     let timer = 0;
     const cancel = (): void => {

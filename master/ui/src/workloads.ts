@@ -126,8 +126,10 @@ export function ownerOf(taskId: string): { service?: string; job?: string } {
   return { service: service && `/${service.replaceAll("_", "/")}`, job: /^ct[:~]\d+[:~]\d+[:~]([^:~]+)[:~]/.exec(taskId)?.[1] };
 }
 
-/** Shortens the id of an instance or of its task, such as `web-3f2a91`. */
+/** Shortens the id of an instance or of its task, such as `web-3f2a91`, or of a job's task, such as `backup-7.0` for run 7 and index 0. */
 export function shortName(id: string): string {
+  const [, job, index] = /^ct~\d+~\d+~([^~]+)~(\d+\.\d+)$/.exec(id) ?? [];
+  if (job) return `${job}-${index}`;
   const [, service, uuid, container] = /^(?:.*_)?(.+)\.instance-([0-9a-f-]{36})(?:\.([a-z][\w-]*))?/.exec(id) ?? [];
   return service ? `${service}-${uuid.slice(-6)}${container ? `/${container}` : ""}` : id;
 }

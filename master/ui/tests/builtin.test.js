@@ -99,6 +99,9 @@ test("a run gets parameters, shows its failed indexes with their logs, and repea
   await checkLayout("run");
   await change("Repeat");
   await see("0 of 1 succeeded, 1 failed");
+  await page.goto(`${origin}/#/`);
+  await page.getByRole("row", { name: "render-1.1" }).first().getByRole("link", { name: "render", exact: true }).click();
+  await see(/^render$/, "h1");
 });
 
 test("the queue shows waiting work with its reason", async () => {

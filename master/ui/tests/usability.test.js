@@ -120,7 +120,7 @@ for (const colorScheme of ["light", "dark"]) {
   });
 }
 
-test("a phone shows every navigation link in its menu, and the state column without scrolling sideways", async () => {
+test("a phone shows every navigation link in its menu, and every state and detail without scrolling sideways", async () => {
   await page.emulateMedia({ colorScheme: "light" });
   await page.setViewportSize(PHONE);
   const fits = async (locator) => {
@@ -136,5 +136,6 @@ test("a phone shows every navigation link in its menu, and the state column with
     const links = await page.getByRole("navigation", { name: "Pages" }).getByRole("link").all();
     assert.deepEqual(await Promise.all(links.map(fits)), Array(16).fill(true), view);
     for (const heading of await page.getByRole("columnheader", { name: /^(State|Verdict)/ }).all()) assert(await fits(heading), view);
+    for (const cell of await page.locator("td:is([data-label=Reason], [data-label=Details]):visible").all()) assert(await fits(cell), view);
   }
 });

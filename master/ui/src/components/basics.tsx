@@ -1,9 +1,11 @@
 // Small presentational components.
 import type { ComponentChildren as Children, VNode } from "preact";
 import { useEffect } from "preact/hooks";
-import type { Result } from "../api";
+import { type Result, useCluster } from "../api";
 import { dateTime, RESOURCES, sentence, title } from "../format";
 import { link, route } from "../router";
+import type { Page } from "../types";
+import { plural } from "../workloads";
 
 const TONES = Object.entries({
   good: /^(TASK_RUNNING|ACTIVE|LEADER|OFFERED|NEXT|healthy|added|serving|succeeded|completed)$/,
@@ -109,14 +111,23 @@ export function Meter({ value, total, children }: { value: number; total: number
   );
 }
 
-export function ResourceCards({ allocated, total }: { allocated: number[]; total: number[] }): VNode {
+/** Links to the volumes of an agent or the cluster. Their disk space is reserved even while it is not allocated to a task. */
+function VolumesLink({ agent }: { agent?: string }): VNode | null {
+  const total = useCluster<Page<object>>("reservations", { kind: "volume", agent_id: agent, limit: 1 }).data?.total;
+  const href = link(agent ? ["agents", agent] : ["reservations"], { tab: agent && "reservations", kind: "volume" });
+  return total ? <a href={href}>{plural(total, "volume")}</a> : null;
+}
+
+export function ResourceCards({ allocated, total, agent }: { allocated: number[]; total: number[]; agent?: string }): VNode {
   return (
     <div class="tiles">
       {RESOURCES.map(
         ({ name, label, format }, i) =>
           (name !== "gpus" || total[i] > 0) && (
             <div class={`card tile ${name}`} key={name}>
-              <span class="muted">{label} allocated</span>
+              <div class="caption muted">
+                {label} allocated to tasks {name === "disk" && <VolumesLink agent={agent} />}
+              </div>
               <Meter value={allocated[i]} total={total[i]}>
                 <strong>{total[i] ? Math.round((100 * allocated[i]) / total[i]) : 0}%</strong>
                 <span class="muted">

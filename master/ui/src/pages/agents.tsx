@@ -58,7 +58,7 @@ export function Agents(): VNode {
   return (
     <div class="stack">
       <UnhealthyAgents />
-      <ClusterTable endpoint="agents" filter={{ state: route().query.state }} columns={COLUMNS} sort="hostname" empty="No agents.">
+      <ClusterTable endpoint="agents" filter={{ state: route().query.state }} columns={COLUMNS} sort="hostname" empty="No agents." isList>
         <Choice name="state" values={["ACTIVE", "DRAINING", "DRAINED", "DISCONNECTED", "UNREACHABLE"]} />
       </ClusterTable>
     </div>
@@ -116,7 +116,11 @@ export function AgentPage({ id, tasks }: { id: string; tasks: Params }): VNode {
                 Registered: <Time value={it.registered} />,
               }}
             />
-            <ResourceCards allocated={RESOURCES.map(({ name }) => it[name])} total={RESOURCES.map(({ name }) => it[`total_${name}`])} />
+            <ResourceCards
+              allocated={RESOURCES.map(({ name }) => it[name])}
+              total={RESOURCES.map(({ name }) => it[`total_${name}`])}
+              agent={id}
+            />
             <Tabs
               tabs={[
                 [

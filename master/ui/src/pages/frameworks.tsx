@@ -69,10 +69,17 @@ const COLUMNS: Column<Framework>[] = [
 ];
 
 export function Frameworks(): VNode {
+  const { state } = route().query;
   return (
-    <ClusterTable endpoint="frameworks" filter={{ state: route().query.state }} columns={COLUMNS} sort="-share" empty="No frameworks.">
-      <Choice name="state" values={["ACTIVE", "DISCONNECTED", "COMPLETED"]} />
-    </ClusterTable>
+    <>
+      <p class="muted">
+        A framework is a scheduler that launches tasks. The built-in one, which runs all services and jobs, is named{" "}
+        <code>marathon</code> by default.
+      </p>
+      <ClusterTable endpoint="frameworks" filter={{ state }} columns={COLUMNS} sort="-share" empty="No frameworks." isList>
+        <Choice name="state" values={["ACTIVE", "DISCONNECTED", "COMPLETED"]} />
+      </ClusterTable>
+    </>
   );
 }
 
@@ -111,7 +118,7 @@ function WhyNoOffer({ id }: { id: string }): VNode {
             </p>
           ),
       )}
-      <Table result={result} columns={columns} sort={page.sort} empty="No agents were considered.">
+      <Table result={result} columns={columns} sort={page.sort} empty="No agents were considered." isList>
         <Search name="needs" label="Needs, e.g. cpus:4;mem:1024" />
         <Choice name="verdict" counts={counts} />
         <button class="end" onClick={refresh}>

@@ -140,6 +140,7 @@ export function Events({ filter = {} }: { filter?: Params }): VNode {
             <Rows
               columns={lineColumns(names)}
               rows={items}
+              isList
               empty={next ? "No matches in this part of the history. Select Older to continue." : "No matching events."}
             />
             <footer>
@@ -186,7 +187,7 @@ export function Changes({ first }: { first: number }): VNode {
           From {place(before)} to {place(after)}
         </p>
       )}
-      <Table result={result} columns={columns} empty="Nothing changed.">
+      <Table result={result} columns={columns} empty="Nothing changed." isList>
         <Choice name="kind" counts={counts} />
       </Table>
     </>

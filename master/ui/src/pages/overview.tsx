@@ -5,13 +5,13 @@ import { type Result, StatusContext, useApi, useCluster } from "../api";
 import { Card, Header, Load, ResourceCards, Time } from "../components/basics";
 import { Chart } from "../components/chart";
 import { Problems } from "../components/problems";
-import { AGENT, type Column, FRAMEWORK, Rows, STATE } from "../components/table";
+import { AGENT, type Column, Rows, STATE } from "../components/table";
 import { TakeoverNotice } from "../components/takeover";
 import { UnhealthyAgents } from "../components/unhealthy";
 import { number, RESOURCES, title } from "../format";
 import { link, route } from "../router";
 import type { Page, Sample, Task } from "../types";
-import { TASK } from "./tasks";
+import { TASK, useOwnerColumn } from "./tasks";
 
 interface Summary extends Sample {
   agents: number;
@@ -27,11 +27,11 @@ interface Member {
 }
 
 const MEMBERS: Column<Member>[] = [["address", "Master", (it) => it.address], STATE, ["index", "Index", (it) => it.index, "numeric"]];
-const FAILURES: Column<Task>[] = [
+const failureColumns = (owner: Column<Task>): Column<Task>[] => [
   TASK,
+  owner,
   STATE,
   ["message", "Reason", (it) => it.message ?? title(it.reason ?? ""), "wide"],
-  FRAMEWORK,
   AGENT,
   ["updated", "Time", (it) => <Time value={it.updated} />],
 ];
@@ -70,6 +70,7 @@ export function Overview({ samples, start, end }: { samples: Sample[]; start: nu
   const summary = useCluster<Summary>("summary");
   const quorum = useApi<{ term: number; items: Member[] }>("quorum", {}, !status?.read_only);
   const failures = useCluster<Page<Task>>("tasks", { phase: "failed", sort: "-updated", limit: 6 });
+  const columns = failureColumns(useOwnerColumn());
   const points = (last: Summary): Sample[] =>
     [...samples.filter((it) => it.index <= last.index), { ...last, time: route().query.at ? last.time : Math.max(end, last.time) }].map(
       (it) => ({ ...it, time: Math.max(start, it.time) }),
@@ -101,7 +102,7 @@ export function Overview({ samples, start, end }: { samples: Sample[]; start: nu
             {status && !status.read_only && <Quorum result={quorum} />}
           </div>
           <Card name="Recent failures" aside={<a href={link(["tasks"], { phase: "failed" })}>View all</a>}>
-            <Load result={failures}>{({ items }) => <Rows columns={FAILURES} rows={items} empty="No failed tasks." />}</Load>
+            <Load result={failures}>{({ items }) => <Rows columns={columns} rows={items} empty="No failed tasks." isList />}</Load>
           </Card>
         </div>
       )}

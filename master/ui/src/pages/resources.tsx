@@ -18,6 +18,7 @@ interface Reservation extends OnAgent {
   kind: string;
   name: string;
   amount: number;
+  resources: string;
   volume_id: string | null;
   principal: string | null;
 }
@@ -39,13 +40,18 @@ const OFFERS: Column<Offer>[] = [
   ["expires", "Expires", (it) => (it.expires ? <Time value={it.expires} /> : "Never")],
 ];
 
+/** Formats a scalar. Ranges and sets, such as ports, have no amount, and are listed. */
+function amount(it: Reservation): string {
+  return /:([[{][^:]*)$/.exec(it.resources)?.[1] ?? (RESOURCES.find(({ name }) => name === it.name)?.format ?? number)(it.amount);
+}
+
 const RESERVATIONS: Column<Reservation>[] = [
   ROLE,
   ["kind", "Kind", (it) => <Badge state={it.kind} />],
   AGENT,
   ["name", "Resource", (it) => it.name],
-  ["amount", "Amount", (it) => (RESOURCES.find(({ name }) => name === it.name)?.format ?? number)(it.amount), "numeric"],
-  ["volume_id", "Volume", (it) => it.volume_id],
+  ["amount", "Amount", amount, "numeric"],
+  ["volume_id", "Volume", (it) => it.volume_id, "wide"],
   ["principal", "Reserved by", (it) => it.principal],
 ];
 
@@ -67,7 +73,7 @@ const MACHINES: Column<Machine>[] = [
 ];
 
 export function Offers({ filter }: { filter?: Params }): VNode {
-  return <ClusterTable endpoint="offers" filter={filter} columns={OFFERS} empty="No outstanding offers." />;
+  return <ClusterTable endpoint="offers" filter={filter} columns={OFFERS} empty="No outstanding offers." isList />;
 }
 
 export function Reservations({ filter }: { filter?: Params }): VNode {
@@ -78,6 +84,7 @@ export function Reservations({ filter }: { filter?: Params }): VNode {
       columns={RESERVATIONS}
       sort="role"
       empty="No reservations or persistent volumes."
+      isList
     >
       <Choice name="kind" values={["reservation", "volume"]} />
     </ClusterTable>
@@ -85,5 +92,5 @@ export function Reservations({ filter }: { filter?: Params }): VNode {
 }
 
 export function Maintenance(): VNode {
-  return <ClusterTable endpoint="maintenance" columns={MACHINES} sort="start" empty="No maintenance is scheduled." />;
+  return <ClusterTable endpoint="maintenance" columns={MACHINES} sort="start" empty="No maintenance is scheduled." isList />;
 }

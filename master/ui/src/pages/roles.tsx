@@ -104,7 +104,7 @@ const COLUMNS: Column<Role>[] = [
 
 export function Roles(): VNode {
   return (
-    <ClusterTable endpoint="roles" columns={COLUMNS} empty="No roles.">
+    <ClusterTable endpoint="roles" columns={COLUMNS} empty="No roles." isList>
       <div class="end">
         <Quota />
       </div>

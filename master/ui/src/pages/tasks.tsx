@@ -6,12 +6,12 @@ import { Action, useMay } from "../components/action";
 import { Badge, Card, Chips, Empty, Header, Load, Properties, Tabs, Time } from "../components/basics";
 import { Chart } from "../components/chart";
 import { Browser, FileView } from "../components/files";
-import { AGENT, agentLink, ALLOCATION, Choice, ClusterTable, type Column, FRAMEWORK, frameworkLink, ROLE } from "../components/table";
+import { AGENT, agentLink, ALLOCATION, Choice, ClusterTable, type Column, frameworkLink, ROLE } from "../components/table";
 import { cpuSeconds, type Statistics } from "../components/usage";
 import { duration, megabytes, named, number, sentence, shortIds, title } from "../format";
 import { here, link, type Params, route } from "../router";
-import type { Task } from "../types";
-import { ownerOf, serviceLink } from "../workloads";
+import type { JobSummary, Task } from "../types";
+import { ownerOf, serviceLink, shortName, type Summary } from "../workloads";
 import { Events } from "./history";
 
 interface Detail {
@@ -26,12 +26,34 @@ interface Story {
   steps: { index?: number; time: string; after_ms?: number; what: string; principal?: string }[];
 }
 
+/** Names the task of a service or a job as their pages do, instead of by Marathon's and Chronos's conventions. */
+function taskName({ task_id, name }: Task): string {
+  const short = shortName(task_id);
+  return short === task_id ? name || task_id : short;
+}
+
+/** Returns a column that links to a task's service or job if that exists, and otherwise to its framework. */
+export function useOwnerColumn(): Column<Task> {
+  // Without `may`, reading these would make the browser ask for a password.
+  const status = useContext(StatusContext);
+  const endpoint = (name: string): string => (status && status.may !== null ? `workloads/${name}` : "");
+  const services = useCluster<{ services: Summary[] }>(endpoint("services")).data?.services;
+  const jobs = useCluster<{ jobs: JobSummary[] }>(endpoint("jobs")).data?.jobs;
+  const cell = (task: Task): VNode => {
+    const { service, job } = ownerOf(task.task_id);
+    if (service && services?.some((it) => it.id === service)) return <a href={serviceLink(service)}>{service}</a>;
+    if (job && jobs?.some((it) => it.name === job)) return <a href={link(["jobs", job])}>{job}</a>;
+    return frameworkLink(task);
+  };
+  return ["framework_name", "Belongs to", cell];
+}
+
 export const TASK: Column<Task> = [
   "name",
   "Task",
   (it) => (
     <a class="name" title={it.task_id} href={link(["tasks", it.framework_id, it.task_id], { launched: it.launched })}>
-      {it.name || it.task_id}
+      {taskName(it)}
     </a>
   ),
 ];
@@ -41,23 +63,24 @@ function displayState({ state, health }: Task): string {
   return state === "TASK_RUNNING" && health === "unhealthy" ? health : state;
 }
 
-const COLUMNS: Column<Task>[] = [
+const columns = (owner: Column<Task>): Column<Task>[] => [
   TASK,
   ["state", "State", (it) => <Badge state={displayState(it)} />],
-  ["task_id", "ID", (it) => <code class="muted">{it.task_id}</code>],
-  FRAMEWORK,
+  owner,
   ROLE,
   AGENT,
   ["ports", "Ports", (it) => it.ports],
   ...ALLOCATION,
   ["launched", "Launched", (it) => <Time value={it.launched} />],
+  ["task_id", "ID", (it) => <code class="muted">{it.task_id}</code>],
 ];
 
 export function Tasks({ filter }: { filter?: Params }): VNode {
   const { phase } = route().query;
   const selection = phase === "unhealthy" ? { phase: "active", health: phase } : { phase };
+  const owner = useOwnerColumn();
   return (
-    <ClusterTable endpoint="tasks" filter={{ ...filter, ...selection }} columns={COLUMNS} sort="-launched" empty="No tasks.">
+    <ClusterTable endpoint="tasks" filter={{ ...filter, ...selection }} columns={columns(owner)} sort="-launched" empty="No tasks.">
       <Choice name="phase" values={["active", "unhealthy", "failed", "finished", "killed", "unreachable"]} />
     </ClusterTable>
   );
@@ -174,7 +197,7 @@ function TaskView(detail: Detail): VNode {
   );
   return (
     <div class="stack">
-      <Header parent="tasks" name={task.name || task.task_id} state={displayState(task)}>
+      <Header parent="tasks" name={taskName(task)} state={displayState(task)}>
         {["active", "unreachable"].includes(task.phase) && may("teardown", service ?? job) && (
           <Action danger label="Kill task" subject={task.task_id} run={() => post("kill", id)}>
             <p>The task is terminated after its grace period. Its framework may launch a replacement.</p>
