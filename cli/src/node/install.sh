@@ -27,27 +27,6 @@ install_executable() {
   mv "$copy" "$path"
 }
 
-# Installs what agents need for the cluster network and for image pulls.
-install_packages() {
-  set --
-  command -v nft >/dev/null || set -- nftables
-  [ -e /etc/ssl/certs/ca-certificates.crt ] || [ -e /etc/pki/tls/cert.pem ] || [ -e /etc/ssl/ca-bundle.pem ] || set -- "$@" ca-certificates
-  [ $# -gt 0 ] || return 0
-  echo "mesolith: installing $*" >&2
-  if command -v apt-get >/dev/null; then
-    export DEBIAN_FRONTEND=noninteractive
-    # One broken package source fails the update, but need not fail the installation.
-    apt-get -qq update || true
-    output=$(apt-get -qq -y -o DPkg::Lock::Timeout=120 install --no-install-recommends "$@" 2>&1) && return
-  elif command -v dnf >/dev/null; then
-    output=$(dnf -q -y install "$@" 2>&1) && return
-  else
-    output="the host has neither apt-get nor dnf"
-  fi
-  echo "$output" | tail -n 5 >&2
-  fail "cannot install $*; do that on the host, and run this again"
-}
-
 read -r token
 if installed=$(command -v mesolith); then
   path=$installed
@@ -56,6 +35,5 @@ if installed=$(command -v mesolith); then
 else
   install_executable
 fi
-install_packages </dev/null
 # echo is built in, so the token is in no process's arguments.
 echo "$token" | "$path" join - "$@"

@@ -4,6 +4,7 @@ pub(crate) mod daemons;
 mod foreground;
 pub(crate) mod host;
 pub(crate) mod login;
+mod packages;
 pub(crate) mod setup;
 pub(crate) mod ssh;
 pub(crate) mod start;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::daemons::Daemon;
 use super::foreground::Children;
 use super::host::Host;
-use super::units;
+use super::{packages, units};
 use crate::interrupt::Interrupts;
 use crate::say::say;
 
@@ -64,6 +64,9 @@ pub(crate) async fn run(
         }
         Mode::Foreground => in_foreground(host, ready).await,
         Mode::Systemd => {
+            if host.profile.agent_port.is_some() {
+                packages::install_missing()?;
+            }
             units::install(host)?;
             tokio::select! {
                 ready = ready => ready,

@@ -15,8 +15,7 @@ const TOKEN_TTL_MS: u64 = 3_600_000;
 
 const EXAMPLES: &str = "\
 The SSH user must be root, or able to use sudo without a password. A host without Mesolith gets a
-copy of this executable, and the packages nftables and ca-certificates if it lacks them. Running this
-again changes nothing.
+copy of this executable. Running this again changes nothing.
 
 Examples:
   mesolith node add --role master host2 host3

@@ -14,8 +14,6 @@ def run(testbed: Testbed) -> None:
     first, second = start_guests(testbed, 2).values()
     first.run(f"{INSTALL} /mnt/payload/current.deb")
     [join, _] = [line for line in first.run("mesolith init --ip 10.0.3.1").splitlines() if line.startswith("mesolith join ")]
-    # The guests have no package source, and pull no images.
-    second.run("mkdir -p /etc/ssl/certs; touch /etc/ssl/certs/ca-certificates.crt")
     public_key = first.run("ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519; cat /root/.ssh/id_ed25519.pub")
     second.run(f"echo '{public_key}' >>/root/.ssh/authorized_keys")
     first.run("mesolith node add node2 --ssh-flag=-oStrictHostKeyChecking=no")

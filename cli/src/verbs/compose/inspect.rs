@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use compose::Names;
-use scheduler_api::template::{Route, Template};
+use scheduler_api::template::Template;
 use scheduler_api::types::{Failure, Job, Service, ServiceSummary};
 use serde::Serialize;
 use serde_json::json;
@@ -90,11 +90,11 @@ fn ports(template: &Template) -> Vec<String> {
         let (address, protocol) = (if it.loopback { "127.0.0.1:" } else { "" }, json!(it.protocol));
         format!("{address}{}->{}/{}", it.port, it.target, protocol.as_str().unwrap_or_default())
     });
-    published.chain(template.routes.iter().map(url)).collect()
-}
-
-pub(super) fn url(route: &Route) -> String {
-    format!("https://{}{}", route.host, route.path.as_deref().unwrap_or_default())
+    let routes = template
+        .routes
+        .iter()
+        .map(|it| format!("https://{}{}", it.host, it.path.as_deref().unwrap_or_default()));
+    published.chain(routes).collect()
 }
 
 /// Returns what a service waits for, or else why the instances of its running deployment fail.

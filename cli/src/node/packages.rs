@@ -1,0 +1,61 @@
+//! Installs the distribution's packages that an agent needs for the cluster network and for image pulls.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, bail, ensure};
+
+use crate::say::{chain, say};
+
+/// The PATH of systemd units.
+const PROGRAM_DIRS: [&str; 6] =
+    ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+const CA_BUNDLES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/cert.pem", "/etc/ssl/ca-bundle.pem"];
+/// A new host often runs its first upgrades, which hold the lock.
+const APT_FLAGS: [&str; 4] = ["-qq", "-y", "--no-install-recommends", "-oDPkg::Lock::Timeout=120"];
+
+/// Installs the missing packages. A host can do without public CAs, if it uses only pushed images.
+pub(super) fn install_missing() -> anyhow::Result<()> {
+    if !has_program("nft") {
+        install("nftables").context(
+            "cannot install nftables, which the cluster network needs; install it, and run this again",
+        )?;
+    }
+    if !CA_BUNDLES.iter().any(|it| Path::new(it).exists())
+        && let Err(error) = install("ca-certificates")
+    {
+        let cause = chain(&error);
+        say(&format!("warning: cannot install ca-certificates, which image pulls need: {cause}"));
+    }
+    Ok(())
+}
+
+fn has_program(name: &str) -> bool {
+    PROGRAM_DIRS.iter().any(|it| Path::new(it).join(name).exists())
+}
+
+fn install(package: &str) -> anyhow::Result<()> {
+    say(&format!("installing {package}"));
+    if has_program("apt-get") {
+        // One broken package source fails the update, but need not fail the installation.
+        let _ = run(Command::new("apt-get").args(["-qq", "update"]));
+        let mut apt = Command::new("apt-get");
+        run(apt.env("DEBIAN_FRONTEND", "noninteractive").args(APT_FLAGS).args(["install", package]))
+    } else if has_program("dnf") {
+        run(Command::new("dnf").args(["-q", "-y", "install", package]))
+    } else {
+        bail!("this host has neither apt-get nor dnf")
+    }
+}
+
+fn run(command: &mut Command) -> anyhow::Result<()> {
+    let output = command.env("PATH", PROGRAM_DIRS.join(":")).stdin(Stdio::null()).output()?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        output.status.success(),
+        "{}",
+        errors.lines().last().unwrap_or("the package manager failed")
+    );
+    Ok(())
+}
