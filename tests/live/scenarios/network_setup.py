@@ -77,6 +77,10 @@ def check_existing_cluster(a: Host, b: Host) -> None:
     master("--cluster-network")
     wait("the overlap", lambda: any("10.209.0.0/16 on eth0" in problem for it in show()["hosts"] for problem in it["problems"]))
     assert not tables(b)
+    serve(a, "site", "--network=bridge", "--port=http:8080", "--host=site.test")
+    wait("the proxy's problem", lambda: "cannot reach services on the cluster network" in cli(a, "ingress", "show").stdout)
+    cli(a, "service", "remove", "site")
+    before = wait("its task to end", lambda: [it for it in [tasks()] if sum(state == "TASK_KILLED" for _, state in it) == 1])[0]
     cli(a, "network", "configure", "--range=10.60.0.0/16")
     wait("both hosts", lambda: [it["mtu"] for it in show()["hosts"] if (it["subnet"] or "").startswith("10.60.")] == [1450] * 2)
     assert tasks() == before

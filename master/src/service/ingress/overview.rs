@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use ingress::api::{self, Overview};
+use network::model::{STATUS_TOPIC, Status};
 use platform_state::ingress::State;
 use scheduler_api::{Context, permissions};
 use scheduler_core::ingress::routes;
@@ -94,19 +95,14 @@ fn service(master: &Master, snapshot: &Snapshot, service: &Service) -> api::Serv
 pub(crate) fn proxies(master: &Master, snapshot: &Snapshot) -> Vec<api::Proxy> {
     let proxies = master.ingress.lock();
     let all = proxies.agents.iter().filter_map(|(id, it)| {
+        let agent = snapshot.machines.cluster.state.agents.get(id)?;
+        let error = master.feed.report::<Status>(*id, STATUS_TOPIC).and_then(|it| it.error);
+        let error = error.map(|it| format!("cannot reach services on the cluster network: {it}"));
         Some(api::Proxy {
-            hostname: snapshot
-                .machines
-                .cluster
-                .state
-                .agents
-                .get(id)?
-                .description
-                .hostname
-                .to_string(),
+            hostname: agent.description.hostname.to_string(),
             ports: it.report.ports.clone(),
             connections: it.report.connections,
-            problems: it.problems(),
+            problems: it.problems().into_iter().chain(error).collect(),
         })
     });
     all.collect()
