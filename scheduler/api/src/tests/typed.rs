@@ -37,6 +37,27 @@ fn a_service_is_defined_scaled_rolled_back_and_deleted() {
 }
 
 #[test]
+fn a_plan_lists_the_changes_that_marathons_format_cannot_express() {
+    let define = |command: &str, host: &str| {
+        let mut definition = service("web", command);
+        let template = &mut definition["services"][0]["template"];
+        template["containers"][0]["ports"] = json!([{"name": "http"}]);
+        template["routes"] = json!([{"host": host}]);
+        definition
+    };
+    let mut client = Client::new(Api::Workloads);
+    client.apply("PUT /services", define("one", "shop.test"));
+    client.apply("PUT /services", define("two", "shpo.test"));
+    assert_eq!(
+        client.get("/services/web")["versions"][0]["changes"],
+        json!([
+            {"path": "/cmd", "from": "one", "to": "two"},
+            {"path": "/template/routes(0)/host", "from": "shop.test", "to": "shpo.test"},
+        ])
+    );
+}
+
+#[test]
 fn errors_name_the_typed_field() {
     let mut client = Client::new(Api::Workloads);
     let container = "/services(0)/template/containers(0)";

@@ -7,10 +7,11 @@ use scheduler_admission::Context;
 use scheduler_admission::json::timestamp;
 use scheduler_core::Event;
 use scheduler_core::jobs::{cron_warnings, split_zone};
-use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Version, Workload};
+use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Spec, Version, Workload};
 use scheduler_core::placement::{Demand, Site, simulate};
 use scheduler_core::preemption::{is_withheld, select};
 use scheduler_core::services::{forecast, resize_obstacle};
+use scheduler_core::template::{Mount, MountSource, Template};
 use scheduler_core::volumes::{list_of, site};
 use serde_json::{Value, json};
 
@@ -34,12 +35,40 @@ pub(crate) fn between(id: &Path, before: &Version, after: &Version) -> Vec<Field
         marathon::with_instances(id, &spec, version.scale)
     };
     let mut changes = Vec::new();
-    diff("", &document(before), &document(after), &mut changes);
+    let documents = [before, after].map(document);
+    diff("", &documents[0], &documents[1], &mut changes);
+    if before.spec.definition.is_empty() || after.spec.definition.is_empty() {
+        changes.extend(beyond_documents([&before.spec, &after.spec], &documents));
+    }
     diff("/lifecycle", &json!(before.spec.lifecycle), &json!(after.spec.lifecycle), &mut changes);
     let [before, after] = [before, after].map(|it| it.spec.contents(timestamp));
     for name in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
         diff(name, &json!(before.get(name)), &json!(after.get(name)), &mut changes);
     }
+    changes
+}
+
+/// Lists the differences between templates that Marathon's format cannot express, such as routes and published ports.
+fn beyond_documents(specs: [&Spec; 2], documents: &[Value; 2]) -> Vec<FieldChange> {
+    let compare = |templates: [Template; 2]| {
+        let [before, after] = templates.map(|mut template| {
+            // `Spec::contents` names these.
+            let is_named = |it: &Mount| {
+                matches!(it.source, MountSource::Group(_)) || it.files().next().is_some()
+            };
+            template.containers.iter_mut().for_each(|it| it.mounts.retain(|it| !is_named(it)));
+            json!(template)
+        });
+        let mut changes = Vec::new();
+        diff("/template", &before, &after, &mut changes);
+        changes
+    };
+    let expressed = compare([0, 1].map(|it| {
+        let definition = documents[it].to_string().into();
+        marathon::stored_template(&Spec { definition, ..specs[it].clone() })
+    }));
+    let mut changes = compare(specs.map(|it| Template::clone(&it.template)));
+    changes.retain(|change| !expressed.contains(change));
     changes
 }
 
