@@ -254,7 +254,11 @@ impl fmt::Display for Obstacle {
             Self::Lacks(requirement) => write!(f, "running Apache Mesos without {requirement}"),
             Self::Constraint(constraint) => write!(f, "excluded by constraint {constraint}"),
             Self::Shortage(Shortage::Amount { name, needed, available }) => {
-                write!(f, "short of {name}, with at most {available} free of {needed} needed")
+                let unit = if matches!(name, Name::Mem | Name::Disk) { " MB" } else { "" };
+                write!(
+                    f,
+                    "short of {name}, with at most {available}{unit} free of {needed}{unit} needed"
+                )
             }
             Self::Shortage(Shortage::Port(port)) => write!(f, "without free port {port}"),
             Self::Shortage(Shortage::Volume(name)) => {

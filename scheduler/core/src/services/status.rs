@@ -3,22 +3,28 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use statemachine::AgentId;
+
 use super::contact::is_serving;
 use super::plan::{Hold, plan};
 use super::prerequisites::awaited;
+use super::survey::is_replaced_in_place;
 use super::versions::current_failure;
 use crate::event::{Event, apply};
 use crate::host::View;
 use crate::model::{Action, Eviction, FailedUpdate, Path, Service, State, Workload};
-use crate::placement::{Demand, Explanation, Site, simulate};
+use crate::placement::{
+    Demand, Explanation, Obstacle, Rejected, Shortage, Site, Spread, fits_when_empty, simulate,
+};
 use crate::preemption::{explain_wait, is_withheld, select};
 
 /// The maximum number of instances per service for which evictions are predicted.
 const FORECAST_EVICTIONS_MAX: usize = 100;
 
 /// The remedy for an update that needs the resources or ports of the instances that it replaces.
-const AT_MINIMUM: &str =
-    ". To let the update stop an old instance first, lower its minimum (minimumHealthCapacity)";
+const AT_MINIMUM: &str = ". To let the update stop an old instance first, lower minimumHealthy (in Marathon's \
+     format minimumHealthCapacity), or set `order: stop-first` in a Compose file";
+const TOO_LARGE: &str = ". It would not fit even on empty agents";
 
 /// The progress of a service towards its definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,12 +55,18 @@ pub struct Status {
     /// Whether an instance failed, and stays stopped.
     has_given_up: bool,
     is_at_minimum: bool,
+    /// An agent that is out of contact and has an instance, and whether that instance waits for it.
+    absent: Option<(AgentId, bool)>,
 }
 
 /// Returns the progress of a service.
 pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
     let plan = plan(state, view, service, false);
+    let stays =
+        is_replaced_in_place(&service.current) || service.current.spec.unreachable.is_none();
+    let absent = service.instances.values().find(|it| it.silence.is_some() && !it.is_stopped());
     Status {
+        absent: absent.map(|it| (it.agent, stays)),
         desired: plan.desired,
         serving: service
             .instances
@@ -89,11 +101,26 @@ impl Status {
         }
         if let Some(demand) = &self.demand {
             let explanation = explain_wait(state, view, demand);
-            let is_stuck = self.is_at_minimum && explanation.suitable == 0;
-            let remedy = if is_stuck { AT_MINIMUM } else { "" };
+            let remedy = match () {
+                () if explanation.suitable > 0 => "",
+                () if is_too_large(view, demand, &explanation) => TOO_LARGE,
+                () if self.is_at_minimum => AT_MINIMUM,
+                () => "",
+            };
             return Some(format!("{explanation}{remedy}"));
         }
         let Some(hold) = self.hold else {
+            if let Some((id, stays)) = self.absent.filter(|_| self.serving < self.desired) {
+                let host =
+                    view.cluster.agents.get(&id).map(|it| it.description.hostname.to_string());
+                let host = host.unwrap_or_else(|| view.cluster.agent_text(id));
+                let outlook = if stays {
+                    "its instance cannot move, and waits for it"
+                } else {
+                    "its instances are replaced unless it returns"
+                };
+                return Some(format!("agent {host} is out of contact; {outlook}"));
+            }
             let outcome = if self.is_failed { "failed" } else { "failed and was rolled back" };
             return Some(format!(
                 "the latest update {outcome}: {}",
@@ -115,6 +142,15 @@ impl Status {
             }
         })
     }
+}
+
+/// Returns whether agents are short of a resource that none of them would have if it were empty.
+fn is_too_large(view: View<'_>, demand: &Demand, explanation: &Explanation) -> bool {
+    let is_short =
+        |it: &Rejected| matches!(it.obstacle, Obstacle::Shortage(Shortage::Amount { .. }));
+    demand.pinned.is_empty()
+        && explanation.rejected.iter().any(is_short)
+        && !fits_when_empty(view, &Demand { spread: Spread::default(), ..demand.clone() })
 }
 
 /// Whether the first launches of a changed service fit beside everything that runs now.

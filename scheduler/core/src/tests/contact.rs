@@ -275,3 +275,21 @@ fn a_surplus_instance_is_the_one_out_of_contact_rather_than_one_that_has_just_be
     let kept = harness.instances("web").into_iter().filter(|it| it.stopping.is_none());
     assert_eq!(kept.map(|it| it.agent).collect::<Vec<_>>(), [other]);
 }
+
+#[test]
+fn reason_names_the_agent_that_is_out_of_contact() {
+    let policy = Some(UnreachablePolicy { replace_after_ms: 600_000, expunge_after_ms: 600_000 });
+    for (scale, outlook) in [(Scale::Count(1), "are replaced"), (Scale::PerAgent, "waits for it")] {
+        let mut harness = running(Spec { unreachable: policy, ..spec(1) }, 1, scale);
+        report_silence(&mut harness, &AGENTS[..1]);
+        harness.run(1, |_| ());
+        let text = reason(&harness, "web").expect("no instance serves");
+        assert!(
+            text.starts_with("agent node-0 is out of contact") && text.contains(outlook),
+            "{text}"
+        );
+        report_silence(&mut harness, &[]);
+        harness.run(1, |_| ());
+        assert_eq!(reason(&harness, "web"), None);
+    }
+}

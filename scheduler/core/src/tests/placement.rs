@@ -119,3 +119,16 @@ fn offers_held_by_another_framework_are_named_as_the_reason() {
     harness.run(2, |_| ());
     assert_eq!(harness.serving("web"), 1);
 }
+
+#[test]
+fn update_is_advised_to_stop_first_only_if_that_makes_room() {
+    for (cpus, advice) in [(1000, "order: stop-first"), (2000, "even on empty agents")] {
+        let mut harness = Harness::new(&["cpus:1;mem:1000"]);
+        harness.deploy("web", spec(1), Scale::Count(1));
+        harness.run(3, |_| ());
+        harness.deploy("web", with_needs(spec(2), |it| it.tasks[0].cpus.0 = cpus), Scale::Count(1));
+        harness.run(3, |_| ());
+        let reason = reason(&harness, "web").expect("the update waits");
+        assert!(reason.contains(advice) && reason.matches(". ").count() == 1, "{reason}");
+    }
+}
