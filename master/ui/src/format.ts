@@ -31,6 +31,8 @@ export function dateTime(time: number | string): string {
 
 /** Turns `TASK_GONE_BY_OPERATOR` into `Gone by operator`. */
 export function title(name: string): string {
+  // Mesos's word for an agent or framework that has not connected to the new leader sounds like the opposite.
+  if (name === "RECOVERED") return "Not reconnected";
   return sentence(
     name
       .replace(/^(TASK|REASON)_/, "")

@@ -139,9 +139,9 @@ export function plural(count: number, noun: string): string {
 }
 
 export function commandOf({ command }: Container): string {
-  return (
-    command?.shell ?? (command?.exec ? [command.exec.program, ...(command.exec.arguments ?? [])] : (command?.entrypoint ?? [])).join(" ")
-  );
+  const words = command?.exec ? [command.exec.program, ...(command.exec.arguments ?? [])] : (command?.entrypoint ?? []);
+  const quote = (word: string): string => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+  return command?.shell ?? words.map(quote).join(" ");
 }
 
 /** Returns whether tasks of the definition that is being deployed have failed. */
@@ -177,7 +177,7 @@ export function problem(service: Summary, now: number): { state: string; detail:
   if (own === "removing" || own === "suspended") return;
   if (own === "down") return { state: own, detail };
   if (service.updateFailure) return { state: "update_failed", detail };
-  if (isFailing(service)) return { state: "update_failing", detail };
+  if (isFailing(service) || (deployment && service.unhealthy)) return { state: "update_failing", detail };
   if (service.state === "canary") return { state: "canary", detail };
   if (own === "degraded" && (!deployment || waiting || service.unhealthy)) return { state: own, detail };
   if (deployment && waiting) return { state: "update_waiting", detail };

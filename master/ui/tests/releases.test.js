@@ -77,6 +77,16 @@ test("a service without a serving instance is down, whether or not it is deployi
   await send("DELETE", "groups/dead?force=true");
 });
 
+test("the first page lists an update whose instances fail their health check, while the old ones serve", async () => {
+  const check = { probe: { command: { shell: "false" } }, interval: 1, timeout: 5, gracePeriod: 0, maxFailures: 0 };
+  await define("/sick/web", idle());
+  await settled("/sick/web");
+  await send("PUT", "services", { services: [{ id: "/sick/web", template: template(idle(), { healthChecks: [check] }) }] });
+  await open("/");
+  await see("1 of 1 serving. The health check fails for 1 instance", ".problems");
+  await send("DELETE", "groups/sick?force=true");
+});
+
 test("an application's page merges and searches the logs, and opens a shell", async () => {
   await open("/applications/shop?tab=logs");
   await see("DATABASE_URL is 42", "pre");

@@ -202,7 +202,8 @@ pub(crate) fn summary(frame: &Frame, _: &Request) -> Result<Value, Error> {
     let state = &frame.state;
     let mut summary = json!(Sample::of(frame.index, state));
     summary["agents"] = state.agents.len().into();
-    summary["active_agents"] = state.agents.values().filter(|it| it.is_active()).count().into();
+    let active = state.agents.values().filter(|it| it.is_active() && it.connection.is_connected());
+    summary["active_agents"] = active.count().into();
     summary["frameworks"] = state.frameworks.len().into();
     summary["offers"] = state.offers.len().into();
     Ok(summary)

@@ -51,6 +51,7 @@ async fn abilities(master: &Master, parts: &Parts) -> Option<Value> {
         "namespaces": operated.collect::<Vec<_>>(),
         "audit": permissions.can_view_all(),
         "define": permissions.may_any(Action::RegisterFrameworks),
+        "log": permissions.may_any(Action::AccessMesosLogs),
         "drain": permissions.may_any(Action::DrainAgents),
         "reactivate": permissions.may_any(Action::ReactivateAgents),
         "maintenance": permissions.may_any(Action::GetMaintenanceSchedules),

@@ -133,7 +133,7 @@ function Draft({
     return prepare(definitionRequest(kind, document, versionOf(base) ?? ""));
   };
   const show = ({ plan }: Planned): VNode => {
-    // The master lists the changed fields of services only, and only those that Marathon has.
+    // The master lists the changed fields of services only.
     const own = plan.services?.some((it) => it.changes.length) ? [] : differences(documentOf(base), edited.current);
     const isIdle = !plan.services?.length && !plan.jobs?.some((it) => it.action !== "unchanged");
     return (

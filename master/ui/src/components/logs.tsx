@@ -73,8 +73,8 @@ function useLines(tasks: Task[]): { lines?: Line[]; errors: string[] } {
     const round = async (): Promise<void> => {
       const errors = new Set<string>();
       const report = (task: Task, error: ApiError): Line[] => {
-        if (error.status !== 404 || task.state === "TASK_RUNNING")
-          errors.add(`Cannot read the log of ${shortName(task.task_id)}: ${error.message}`);
+        if (error.status !== 404) errors.add(`Cannot read the log of ${shortName(task.task_id)}: ${error.message}`);
+        else if (task.state === "TASK_RUNNING") errors.add(`${shortName(task.task_id)}: ${UNAVAILABLE}`);
         return [];
       };
       if (!document.hidden) {

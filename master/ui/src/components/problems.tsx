@@ -90,7 +90,7 @@ function Checked({ now, members }: Props): VNode {
   const jobs = useWorkloads<{ jobs: JobSummary[] }>("jobs");
   const ingress = useApi<Overview>("ingress", {}, !status?.read_only).data;
   const unhealthy = useCluster<{ agents: object[] }>("unhealthy-agents").data?.agents.length;
-  const agents = [...useAgents("UNREACHABLE"), ...useAgents("DISCONNECTED")];
+  const agents = [...useAgents("UNREACHABLE"), ...useAgents("DISCONNECTED"), ...useAgents("RECOVERED")];
   const error = services.error ?? jobs.error ?? deployments.error;
   if (!services.data || !jobs.data || !deployments.data)
     return error ? <p class="notice warn">Cannot check services and jobs: {error.message}</p> : <Empty>Loading…</Empty>;

@@ -36,6 +36,7 @@ export function addresses({ id, template, address, instances }: Service, isBrief
     ...ports.map(
       (it) =>
         !isBrief &&
+        !cluster &&
         !!it.service && (
           <>
             <code>port {it.service}</code> on a load balancer

@@ -59,7 +59,7 @@ export function Agents(): VNode {
     <div class="stack">
       <UnhealthyAgents />
       <ClusterTable endpoint="agents" filter={{ state: route().query.state }} columns={COLUMNS} sort="hostname" empty="No agents." isList>
-        <Choice name="state" values={["ACTIVE", "DRAINING", "DRAINED", "DISCONNECTED", "UNREACHABLE"]} />
+        <Choice name="state" values={["ACTIVE", "DRAINING", "DRAINED", "DISCONNECTED", "RECOVERED", "UNREACHABLE"]} />
       </ClusterTable>
     </div>
   );

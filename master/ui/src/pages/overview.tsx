@@ -2,6 +2,7 @@
 import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
 import { type Result, StatusContext, useApi, useCluster } from "../api";
+import { useMay } from "../components/action";
 import { Card, Header, Load, ResourceCards, Time } from "../components/basics";
 import { Chart } from "../components/chart";
 import { Problems } from "../components/problems";
@@ -37,13 +38,14 @@ const failureColumns = (owner: Column<Task>): Column<Task>[] => [
 ];
 
 function Quorum({ result }: { result: Result<{ term: number; items: Member[] }> }): VNode {
+  const may = useMay();
   return (
     <Card
       name={route().query.at ? "Quorum now" : "Quorum"}
       aside={
         <>
-          {result.data && `Term ${result.data.term} ·`}
-          <a href={link(["log"])}>Master log</a>
+          {result.data && `Term ${result.data.term}`}
+          {may("log") && <a href={link(["log"])}>Master log</a>}
         </>
       }
     >
