@@ -161,6 +161,7 @@ def check_updates(project: Project) -> None:
 def check_volumes(project: Project) -> None:
     project.run("compose", "restart", "row_store")
     rows = project.rows()
+    assert "migrated-2" in project.run("service", "export-volume", "shop/row-store", "-", "--live").stdout
     project.write({"compose.yaml": FILE.replace("row_store", "keeper")})
     for words in (("up", "-d"), ("run", "web", "true")):
         assert "still writes to the volume 'rows'" in project.run("compose", *words, status=1).stderr

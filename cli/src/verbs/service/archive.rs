@@ -6,17 +6,17 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use scheduler_api::types::{Volume, VolumeState, Volumes};
+use scheduler_api::types::{Service, Volume, VolumeState, Volumes};
 use tokio::fs::File;
 
 use super::target::ServiceId;
-use crate::client::{AgentVolume, Leader};
+use crate::client::{AgentVolume, Leader, ServiceError};
 use crate::say::say;
 
 /// One volume of a service.
 #[derive(Debug, Args)]
 struct Target {
-    /// Service id
+    /// Service id, or the id of a group for one of its group volumes
     #[arg(value_name = "SERVICE")]
     id: ServiceId,
 
@@ -44,8 +44,17 @@ impl Target {
         let is_instance = |it: &Volume, wanted: &String| {
             it.instance == *wanted || it.index.is_some_and(|it| it.to_string() == *wanted)
         };
+        let service = match leader.workloads::<Service>(&format!("services{}", self.id.0)).await {
+            Err(error) if ServiceError::is_not_found(&error) => None,
+            found => Some(found?),
+        };
+        let is_mounted = |volume: &Volume| {
+            let mut mounted = service.iter().flat_map(|it| it.template.group_volumes());
+            mounted.any(|it| it.group == volume.service && it.name == volume.name)
+        };
+        let has_own = volumes.iter().any(|it| it.service == self.id.0);
         volumes.retain(|it| {
-            it.service == self.id.0
+            (it.service == self.id.0 || (!has_own || self.volume.is_some()) && is_mounted(it))
                 && self.instance.as_ref().is_none_or(|wanted| is_instance(it, wanted))
                 && self.volume.as_ref().is_none_or(|wanted| it.name == *wanted)
         });
