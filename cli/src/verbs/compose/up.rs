@@ -7,17 +7,16 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use clap::Args;
 use compose::{Names, Target, Workload};
-use scheduler_api::template::Route;
 use scheduler_api::types::{JobAction, JobChanges, Plan, ServiceState, Services};
-use serde::Deserialize;
 
 use super::images::{BuildFlags, Policy};
-use super::inspect::{Logs, url};
+use super::inspect::Logs;
 use super::project::{Deployed, ProjectFlags};
 use super::stack::{Stack, define_jobs, delete_job};
 use crate::client::Leader;
 use crate::plain::plain;
 use crate::say::say;
+use crate::verbs::ingress::report::announce;
 use crate::verbs::service::{WaitFlags, print_prediction};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -147,7 +146,9 @@ impl Up {
         if self.wait {
             wait_until_healthy(leader, &services, self.timeout.duration()).await?;
         }
-        print_urls(&services);
+        for it in services.iter().filter(|it| it.definition["template"]["routes"][0].is_object()) {
+            announce(leader, &it.id).await;
+        }
         if !self.wait && !self.detach {
             say("following the logs; Ctrl-C leaves the services running");
             return Logs::follow(leader, deployed.names, &self.services).await;
@@ -172,15 +173,6 @@ impl Up {
             services.map(|it| it.id.clone()).filter(is_obsolete).collect(),
             deployed.jobs.iter().map(|it| it.name.clone()).filter(is_obsolete).collect(),
         )
-    }
-}
-
-fn print_urls(services: &[&Workload]) {
-    for service in services {
-        let routes = Vec::<Route>::deserialize(&service.definition["template"]["routes"]);
-        for route in routes.unwrap_or_default() {
-            say(&format!("{} is at {}", service.name, url(&route)));
-        }
     }
 }
 
