@@ -18,6 +18,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long reachable masters may take to elect a leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The remedy if a master closes a connection that has no TLS.
+pub(crate) const LOGIN_HINT: &str = "if the masters use TLS, run `mesolith login`, or `sudo mesolith node login` on a master's \
+     host, or set MESOLITH_CA or --ssl-ca-file";
+
 /// A request header that lets any master respond, however far behind it is.
 const ANYWHERE: (&str, &str) = ("mesolith-min-index", "0");
 
@@ -177,7 +181,7 @@ impl Leader {
 /// Returns a further remedy for an unreachable master.
 fn hint(error: &HttpError) -> String {
     if matches!(error, HttpError::Exchange(..)) && trust::trust().is_none() {
-        return "; if the masters use TLS, run `mesolith login`, or set MESOLITH_CA or --ssl-ca-file".into();
+        return format!("; {LOGIN_HINT}");
     }
     super::context::selected()
         .map(|(name, _)| format!(", or the context {name}"))

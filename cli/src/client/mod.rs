@@ -42,7 +42,7 @@ pub(crate) use context::{default_masters, masters_of, selected as selected_conte
 pub(crate) use daemon_flags::{FlagsError, read_flags};
 pub(crate) use events::{EventStream, StreamError};
 pub(crate) use files::{read_ca, read_small, read_token};
-pub(crate) use leader::Leader;
+pub(crate) use leader::{LOGIN_HINT, Leader};
 pub(crate) use login::{AuthError, TooOld, discover, refresh_context};
 pub(crate) use operator::{OperatorError, Undecided, is_undecided};
 pub(crate) use pinning::{ca_hash, explain_trust, fetch_ca};

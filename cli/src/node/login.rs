@@ -43,20 +43,22 @@ pub(crate) async fn log_in(host: &Host) -> anyhow::Result<()> {
         Some(caller) => vec![find(Uid::effective()), Some(caller)],
         None => vec![None],
     };
-    for user in users {
+    let count = users.len();
+    for (position, user) in users.into_iter().enumerate() {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["login", &masters]).stdin(Stdio::null()).stdout(Stdio::null());
         command.env("MESOLITH_TOKEN", &created.token).env("MESOLITH_CA", &trusted);
         command.env_remove("LIBPROCESS_SSL_CA_FILE").env_remove("MESOLITH_CONTEXT");
+        // The caller's login comes last, and prints the same.
+        command.stderr(if position + 1 < count { Stdio::piped() } else { Stdio::inherit() });
         if let Some(user) = &user {
             command.uid(user.uid.as_raw()).gid(user.gid.as_raw()).current_dir("/");
             command.env("HOME", &user.dir).env_remove("XDG_CONFIG_HOME");
         }
-        let status = tokio::process::Command::from(command)
-            .status()
-            .await
-            .context("cannot run `mesolith login`")?;
-        ensure!(status.success(), "`mesolith login` has failed");
+        let child = tokio::process::Command::from(command).spawn();
+        let output = child.context("cannot run `mesolith login`")?.wait_with_output().await?;
+        let cause = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "`mesolith login` has failed. {}", cause.trim());
     }
     Ok(())
 }

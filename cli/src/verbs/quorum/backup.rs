@@ -178,7 +178,7 @@ impl FirstMaster {
         let code = print(json, &value, &text)?;
         say(&format!("next, start a master with --work-dir {}", self.work_dir.display()));
         say(
-            "then start the others with --join and empty directories, and run `mesolith quorum add`",
+            "then start the others with --join and empty directories, and run `mesolith quorum add`; those of `mesolith join` need only an empty master/",
         );
         Ok(code)
     }

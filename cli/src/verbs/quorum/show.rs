@@ -7,7 +7,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connect;
-use crate::client::Address;
+use crate::client::{self, Address};
 use crate::table::{self, Row};
 
 /// How long the members may take to elect a leader after the previous one was removed.
@@ -117,7 +117,14 @@ async fn fetch_status(master: &Address) -> anyhow::Result<QuorumStatus> {
     let response = timeout(SHOW_TIMEOUT, client.show(ShowRequest {})).await;
     let response = response
         .map_err(|_| anyhow::anyhow!("{master} did not respond within {SHOW_TIMEOUT:?}"))?;
-    Ok(response.map_err(|status| super::to_error(&status))?.into_inner())
+    let explain = |status: tonic::Status| match std::error::Error::source(&status) {
+        Some(_) if client::trust().is_none() => {
+            anyhow::anyhow!("{master} closed the connection; {}", client::LOGIN_HINT)
+        }
+        Some(_) => anyhow::anyhow!("the connection to {master} was lost"),
+        None => anyhow::anyhow!("{}", status.message()),
+    };
+    Ok(response.map_err(explain)?.into_inner())
 }
 
 pub(super) fn print(status: &QuorumStatus, json: bool) -> anyhow::Result<()> {

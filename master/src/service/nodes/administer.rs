@@ -175,9 +175,13 @@ fn check_empty(name: &str, agent: &Agent) -> Result<(), OperatorError> {
     if tasks + volumes == 0 {
         return Ok(());
     }
+    let remedy = if agent.connection.is_connected() {
+        format!("run `mesolith agent drain --wait {name}` and move the volumes first")
+    } else {
+        "its agent is disconnected and cannot be drained; start it".to_owned()
+    };
     Err(OperatorError::Invalid(format!(
-        "node '{name}' has {tasks} tasks and {volumes} persistent volumes; run `mesolith agent drain --wait {name}` and \
-         move the volumes first, or pass --force to lose them"
+        "node '{name}' has {tasks} tasks and {volumes} persistent volumes; {remedy}, or pass --force to lose them"
     )))
 }
 
