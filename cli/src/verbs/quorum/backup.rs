@@ -178,8 +178,9 @@ impl FirstMaster {
         let code = print(json, &value, &text)?;
         say(&format!("next, start a master with --work-dir {}", self.work_dir.display()));
         say(
-            "then start the others with --join and empty directories, and run `mesolith quorum add`; those of `mesolith join` need only an empty master/",
+            "then start the others with --join and empty directories, and run `mesolith quorum add`",
         );
+        say("in a cluster of `mesolith init`, only delete the others' master/ and start them");
         Ok(code)
     }
 }

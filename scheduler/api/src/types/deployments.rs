@@ -94,7 +94,7 @@ body! {
         pub reason: Option<String>,
     }
 
-    /// A difference between two versions, in the fields of a Marathon app or pod.
+    /// A difference between two versions, in the fields of a Marathon app or pod, or else of the template.
     pub struct FieldChange {
         pub path: String,
         pub from: Value,
