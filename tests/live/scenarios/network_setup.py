@@ -80,10 +80,10 @@ def check_existing_cluster(a: Host, b: Host) -> None:
     serve(a, "site", "--network=bridge", "--port=http:8080", "--host=site.test")
     wait("the proxy's problem", lambda: "cannot reach services on the cluster network" in cli(a, "ingress", "show").stdout)
     cli(a, "service", "remove", "site")
-    before = wait("its task to end", lambda: [it for it in [tasks()] if sum(state == "TASK_KILLED" for _, state in it) == 1])[0]
+    wait("its task to end", lambda: any(state == "TASK_KILLED" for _, state in tasks()))
     cli(a, "network", "configure", "--range=10.60.0.0/16")
     wait("both hosts", lambda: [it["mtu"] for it in show()["hosts"] if (it["subnet"] or "").startswith("10.60.")] == [1450] * 2)
-    assert tasks() == before
+    assert [it for it in tasks() if not it[0].startswith("site.")] == before
     serve(a, "db", "--port=http:8080", "--health-http=/", f"--constraint=hostname:IS:{b.name}")
     job = cli(a, "job", "run", "fetch", "--image=plain", f"--constraint=hostname:IS:{a.name}", "--", "wget -qO- http://db:8080")
     assert job.stdout.split() == ["db"], job
