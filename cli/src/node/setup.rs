@@ -1,4 +1,4 @@
-//! The flags that `init` and `join` share, and the checks that precede any change of the host.
+//! The flags that describe a node, and the checks that precede any change of the host.
 
 use std::fs::{self, DirBuilder};
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
@@ -24,6 +24,20 @@ const AGENT_PORT: u16 = 5051;
 const DEFAULT_ROUTE: &str = "203.0.113.1:9";
 /// The names under which a master's own host reaches it.
 const LOCAL_NAMES: [&str; 2] = ["localhost", "127.0.0.1"];
+
+/// The flag of the commands that create a join token.
+#[derive(Debug, Args)]
+pub(crate) struct RoleFlag {
+    /// What the hosts run: an agent, or a master and an agent
+    #[arg(long, default_value = "agent", value_parser = ["agent", "master"])]
+    role: String,
+}
+
+impl RoleFlag {
+    pub(crate) fn get(&self) -> Role {
+        if self.role == "master" { Role::Master } else { Role::Agent }
+    }
+}
 
 /// How to set up this host.
 #[derive(Debug, Args)]

@@ -8,7 +8,6 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use pki::Role;
 use pki::api::{self, NewToken, NodeInfo, Nodes, Remove, Revoke, Rotate, TokenInfo};
 use tokio::time::{Instant, sleep};
 
@@ -19,6 +18,7 @@ use crate::client::Leader;
 use crate::node::daemons::Daemon;
 use crate::node::host::{Host, WORK_DIR};
 use crate::node::login;
+use crate::node::setup::RoleFlag;
 use crate::say::say;
 use crate::table::{self, Row};
 
@@ -83,9 +83,8 @@ enum Action {
 enum Token {
     /// Print the `mesolith join` command with a new token, with which any number of hosts can join
     Create {
-        /// What the hosts run: an agent, or a master and an agent
-        #[arg(long, default_value = "agent", value_parser = ["agent", "master"])]
-        role: String,
+        #[command(flatten)]
+        role: RoleFlag,
         /// How long the token is valid, at most 366days
         #[arg(long, value_name = "DURATION", default_value = "24hrs", value_parser = parse_duration)]
         ttl: Duration,
@@ -144,7 +143,7 @@ impl Token {
     async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Create { role, ttl, output } => {
-                let role = if role == "master" { Role::Master } else { Role::Agent };
+                let role = role.get();
                 let request =
                     NewToken { role, ttl_ms: ttl.as_millis().try_into().unwrap_or(u64::MAX) };
                 let created =

@@ -2,11 +2,11 @@
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use pki::Role;
 use pki::api::{self, NewToken, Revoke, TokenInfo};
 
 use super::connection::Masters;
 use crate::interrupt::Interrupts;
+use crate::node::setup::RoleFlag;
 use crate::node::ssh::Installer;
 use crate::say::{chain, say};
 
@@ -30,9 +30,8 @@ pub(super) struct Add {
     #[arg(value_name = "[USER@]HOST", required = true)]
     hosts: Vec<String>,
 
-    /// What the hosts run: an agent, or a master and an agent
-    #[arg(long, default_value = "agent", value_parser = ["agent", "master"])]
-    role: String,
+    #[command(flatten)]
+    role: RoleFlag,
 
     /// A flag of ssh with its value, such as --ssh-flag=-p2222. Can be repeated
     #[arg(long = "ssh-flag", value_name = "FLAG", allow_hyphen_values = true)]
@@ -50,11 +49,10 @@ impl Add {
     /// Adds the hosts one by one, each with its own token. A host that fails does not stop the others.
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let (leader, mut interrupts) = (self.masters.leader(), Interrupts::new()?);
-        let role = if self.role == "master" { Role::Master } else { Role::Agent };
         let installer = Installer { ssh_flags: self.ssh_flags, join_flags: self.join_flags };
         let mut failed = Vec::new();
         for host in &self.hosts {
-            let request = NewToken { role, ttl_ms: TOKEN_TTL_MS };
+            let request = NewToken { role: self.role.get(), ttl_ms: TOKEN_TTL_MS };
             let created = leader.change_nodes::<TokenInfo>(api::TOKENS, &request).await;
             let TokenInfo { id, token, .. } = created.context("cannot create a join token")?;
             let result = tokio::select! {
