@@ -45,6 +45,8 @@ const FENCED_FORMAT: u32 = 3;
 const EXTENDED_FORMAT: u32 = 5;
 /// The format of a directory whose entries and snapshots may have parts that release 0.2.0 would skip.
 const WORKLOADS_FORMAT: u32 = 6;
+/// The format of a directory whose entries and snapshots may have parts that release 0.3.0 would skip.
+const TYPED_LAUNCH_FORMAT: u32 = 7;
 /// Entries that filesystems create, which a data directory may hold before its identity is written.
 const IGNORED: [&str; 1] = ["lost+found"];
 
@@ -94,8 +96,7 @@ impl Identity {
         let checked: IdentityFile =
             rmp_serde::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         let identity = checked.identity;
-        let known = [FORMAT, FENCED_FORMAT, COMPACT_FORMAT, EXTENDED_FORMAT, WORKLOADS_FORMAT];
-        if !known.contains(&identity.format) {
+        if !(FORMAT..=TYPED_LAUNCH_FORMAT).contains(&identity.format) {
             return Err(OpenError::Format { path, found: identity.format, expected: FORMAT });
         }
         if checked.check != identity.check() {
@@ -156,6 +157,14 @@ impl Identity {
     /// When the identity cannot be read or written.
     pub fn allow_typed_workloads(dir: &Path) -> Result<(), OpenError> {
         Self::raise_format(dir, WORKLOADS_FORMAT)
+    }
+
+    /// Marks `dir` so that versions without the launch message refuse to open it.
+    ///
+    /// # Errors
+    /// When the identity cannot be read or written.
+    pub fn allow_typed_launches(dir: &Path) -> Result<(), OpenError> {
+        Self::raise_format(dir, TYPED_LAUNCH_FORMAT)
     }
 
     fn raise_format(dir: &Path, format: u32) -> Result<(), OpenError> {

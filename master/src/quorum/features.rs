@@ -180,6 +180,7 @@ pub(crate) async fn fence_directory(committed: Reader, dir: PathBuf) {
         .await;
     fence_at(FeatureLevel::SCHEDULER, &committed, &dir, Identity::allow_extended_entries).await;
     fence_at(FeatureLevel::WORKLOADS, &committed, &dir, Identity::allow_typed_workloads).await;
+    fence_at(FeatureLevel::TYPED_LAUNCH, &committed, &dir, Identity::allow_typed_launches).await;
 }
 
 async fn fence_at(

@@ -21,8 +21,10 @@ impl FeatureLevel {
     pub const SCHEDULER: Self = Self(4);
     /// Adds the scheduler's typed templates, and its events and fields that release 0.2.0 lacks.
     pub const WORKLOADS: Self = Self(5);
+    /// Adds the launch message, and the scheduler's events and fields that release 0.3.0 lacks.
+    pub const TYPED_LAUNCH: Self = Self(6);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::WORKLOADS;
+    pub const LATEST: Self = Self::TYPED_LAUNCH;
 
     /// Returns whether this is [`Self::INITIAL`].
     pub fn is_initial(&self) -> bool {

@@ -146,7 +146,7 @@ def run(mesolith: str, _: Random) -> None:
 
         for name in ("master-2", "master-3", "agent-1", "agent-2"):
             switch(cluster, name, mesolith)
-        wait("the feature level to rise", lambda: (quorum(cluster) or {}).get("feature_level") == 5)
+        wait("the feature level to rise", lambda: (quorum(cluster) or {}).get("feature_level") == 6)
         for name in cluster.agents:
             wait(f"{name} to register", lambda name=name: Path(cluster.agents[name]["log"]).read_bytes().count(b"registered with the") > 1)
         check_contains(responses(lead(user, "master-3")), before)
