@@ -1,7 +1,9 @@
 //! Executor authentication tokens: JWTs (RFC 7519) with framework, executor and container claims, signed with
 //! HMAC-SHA256.
 
-use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 /// The environment variable that holds an executor's token.
@@ -9,10 +11,7 @@ pub const VARIABLE: &str = "MESOS_EXECUTOR_AUTHENTICATION_TOKEN";
 
 /// Signs and checks tokens.
 #[derive(Debug, Clone)]
-pub struct Tokens {
-    signing: EncodingKey,
-    verifying: DecodingKey,
-}
+pub struct Tokens(hmac::Key);
 
 /// The subject of a token, with the claim names of Mesos.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,24 +27,23 @@ pub struct Claims {
 impl Tokens {
     /// Creates a signer, or returns `None` if the key is empty.
     pub fn new(key: &[u8]) -> Option<Self> {
-        let signing = EncodingKey::from_secret(key).ok()?;
-        Some(Self { signing, verifying: DecodingKey::from_secret(key).ok()? })
+        (!key.is_empty()).then(|| Self(hmac::Key::new(hmac::HMAC_SHA256, key)))
     }
 
     /// Returns a token with these claims.
     pub fn sign(&self, claims: &Claims) -> String {
-        // The key suits the algorithm, and serializing plain strings cannot fail.
-        jsonwebtoken::encode(&Header::new(Algorithm::HS256), claims, &self.signing)
-            .unwrap_or_default()
+        // Serializing plain strings cannot fail.
+        let claims = BASE64.encode(serde_json::to_vec(claims).unwrap_or_default());
+        let signed = format!("{}.{claims}", BASE64.encode(r#"{"typ":"JWT","alg":"HS256"}"#));
+        format!("{signed}.{}", BASE64.encode(hmac::sign(&self.0, signed.as_bytes())))
     }
 
     /// Returns a token's claims if this agent's key signed it.
     pub fn read_claims(&self, token: &str) -> Option<Claims> {
-        let mut validation = Validation::new(Algorithm::HS256);
-        // A token is valid for as long as its executor exists, so it has no expiry.
-        validation.required_spec_claims.clear();
-        (validation.validate_exp, validation.validate_aud) = (false, false);
-        jsonwebtoken::decode(token, &self.verifying, &validation).ok().map(|it| it.claims)
+        // The algorithm is fixed, whatever the header says. A token is valid for as long as its executor exists.
+        let (signed, signature) = token.rsplit_once('.')?;
+        hmac::verify(&self.0, signed.as_bytes(), &BASE64.decode(signature).ok()?).ok()?;
+        serde_json::from_slice(&BASE64.decode(signed.split_once('.')?.1).ok()?).ok()
     }
 }
 

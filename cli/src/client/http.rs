@@ -7,8 +7,6 @@ use bytes::Bytes;
 use http::Method;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Body, Incoming};
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::address::Address;
@@ -107,20 +105,13 @@ where
         .header(http::header::HOST, address.as_str())
         .body(body)
         .map_err(|error| HttpError::Request(address.clone(), error))?;
-    let connect = async {
-        let stream = TcpStream::connect(address.as_str()).await?;
-        // Keystrokes and small forwarded packets must not be delayed.
-        stream.set_nodelay(true)?;
-        trust::secure(address, stream).await
-    };
+    let connector = trust::trust().map(|trust| trust.connector.clone());
+    let connect = http_client::connect(address.as_str(), address.hostname(), connector.as_ref());
     let stream = timeout(CONNECT_TIMEOUT, connect)
         .await
         .unwrap_or_else(|elapsed| Err(elapsed.into()))
         .map_err(|error| HttpError::Connect(address.clone(), error))?;
-    let broken = |error| HttpError::Exchange(address.clone(), error);
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-    // Connection errors surface through the response or its body.
-    tokio::spawn(connection);
-    sender.send_request(request).await.map_err(broken)
+    http_client::send(stream, request)
+        .await
+        .map_err(|error| HttpError::Exchange(address.clone(), error))
 }

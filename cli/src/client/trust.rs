@@ -1,6 +1,5 @@
 //! Process-wide TLS and authentication settings of client commands.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -11,10 +10,6 @@ use identity::contexts::Context;
 use identity::token::Bearer;
 use protocol::access::Credential;
 use protocol::tls::{Authorities, Trust};
-use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_util::either::Either;
 
 use super::address::Address;
 use super::context;
@@ -248,22 +243,4 @@ pub(crate) fn principal() -> Option<String> {
     let is_saved = |it: &&Context| it.token.is_some() && it.token == token().map(Bearer::expose);
     let saved = || context::selected().map(|it| &it.1).filter(is_saved)?.principal.clone();
     credential().map(|credential| credential.principal.clone()).or_else(saved)
-}
-
-/// Performs the TLS handshake, if TLS is enabled.
-pub(super) async fn secure(
-    address: &Address,
-    stream: TcpStream,
-) -> io::Result<Either<TcpStream, TlsStream<TcpStream>>> {
-    let Some(trust) = trust() else { return Ok(Either::Left(stream)) };
-    let name = |host: &str| ServerName::try_from(host.to_owned()).map_err(io::Error::other);
-    let result = trust.connector.connect(name(address.host())?, stream).await;
-    match (result, address.hostname()) {
-        // An agent is reached by IP address, but its certificate may name only its host.
-        (Err(error), Some(hostname)) if error.kind() == io::ErrorKind::InvalidData => {
-            let stream = TcpStream::connect(address.as_str()).await?;
-            trust.connector.connect(name(hostname)?, stream).await.map(Either::Right)
-        }
-        (result, _) => result.map(Either::Right),
-    }
 }

@@ -96,7 +96,9 @@ impl Identity {
         let checked: IdentityFile =
             rmp_serde::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         let identity = checked.identity;
-        if !(FORMAT..=TYPED_LAUNCH_FORMAT).contains(&identity.format) {
+        if identity.format != FORMAT
+            && !(FENCED_FORMAT..=TYPED_LAUNCH_FORMAT).contains(&identity.format)
+        {
             return Err(OpenError::Format { path, found: identity.format, expected: FORMAT });
         }
         if checked.check != identity.check() {

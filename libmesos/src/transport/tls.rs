@@ -4,18 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
+use http_client::tls::{AnyServer, Policy};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::client::danger::{
-    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
-};
-use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio_rustls::rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 
 use crate::runtime::env;
 
@@ -32,21 +26,17 @@ impl Tls {
         if !flag("ENABLED")? {
             return Ok(None);
         }
-        let provider = Arc::new(ring::default_provider());
-        let algorithms = provider.signature_verification_algorithms;
-        let config =
-            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
         let verifies = flag("VERIFY_SERVER_CERT")?
             || flag("VERIFY_CERT")?
             || flag("REQUIRE_CLIENT_CERT")?
             || flag("REQUIRE_CERT")?;
         let config = if verifies {
-            config.with_root_certificates(roots()?)
+            Policy::Roots(roots()?).builder()
         } else {
             tracing::warn!(
                 "server certificates are not verified; set LIBPROCESS_SSL_VERIFY_SERVER_CERT=true"
             );
-            config.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer(algorithms)))
+            Policy::Unverified(AnyServer::WithItsKey).builder()
         };
         let config = match (text("CERT_FILE"), text("KEY_FILE")) {
             (None, None) => config.with_no_client_auth(),
@@ -92,7 +82,7 @@ fn variable(name: &str, is_set: impl Fn(&str) -> bool) -> String {
     if !is_set(&current) && is_set("SSL_ENABLED") { format!("SSL_{name}") } else { current }
 }
 
-fn roots() -> Result<RootCertStore> {
+fn roots() -> Result<Vec<CertificateDer<'static>>> {
     let found = match (text("CA_FILE"), text("CA_DIR")) {
         (None, None) => rustls_native_certs::load_native_certs(),
         (file, directory) => rustls_native_certs::load_certs_from_paths(
@@ -100,53 +90,12 @@ fn roots() -> Result<RootCertStore> {
             directory.as_deref().map(Path::new),
         ),
     };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(found.certs);
     let cause = found.errors.first().map_or("none found".to_owned(), ToString::to_string);
     ensure!(
-        !roots.is_empty(),
+        !found.certs.is_empty(),
         "cannot load CA certificates: {cause}; check LIBPROCESS_SSL_CA_FILE"
     );
-    Ok(roots)
-}
-
-/// Accepts any certificate whose private key the server holds.
-#[derive(Debug)]
-struct AnyServer(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for AnyServer {
-    fn verify_server_cert(
-        &self,
-        _certificate: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls12_signature(message, certificate, signature, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls13_signature(message, certificate, signature, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
+    Ok(found.certs)
 }
 
 #[cfg(test)]

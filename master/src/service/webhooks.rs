@@ -38,14 +38,9 @@ pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
             if let LeaderStatus::Leading(term) = master.leadership.now()
                 && !state(&master).webhooks.is_empty()
             {
-                match tokio::task::spawn_blocking(Sender::new).await {
-                    Ok(Ok(sender)) => {
-                        let (master, requests) = (master.clone(), Semaphore::new(REQUESTS_MAX));
-                        lead(Arc::new(Courier { master, term, sender, requests })).await;
-                    }
-                    Ok(Err(cause)) => tracing::warn!(cause, "cannot set up TLS for webhooks"),
-                    Err(_) => return,
-                }
+                let Ok(sender) = tokio::task::spawn_blocking(Sender::load).await else { return };
+                let (master, requests) = (master.clone(), Semaphore::new(REQUESTS_MAX));
+                lead(Arc::new(Courier { master, term, sender, requests })).await;
             }
             sleep(POLL_INTERVAL).await;
         }

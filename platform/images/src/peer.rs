@@ -12,12 +12,9 @@ use http::{Method, Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
 use protocol::tls::Tls;
 use ring::hmac;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_util::either::Either;
 
 use crate::api::{Endpoint, Source};
 use crate::blob::{Error, Key, hex};
@@ -101,11 +98,10 @@ impl Call {
         let exchange = async {
             let request =
                 request.header(CONTENT_LENGTH, bytes).body(body).map_err(io::Error::other)?;
-            let stream = timeout(PROMPT_TIMEOUT, connect(&to.endpoint, tls)).await??;
-            let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
-            let (mut sender, connection) = handshake.await.map_err(io::Error::other)?;
-            tokio::spawn(connection);
-            sender.send_request(request).await.map_err(io::Error::other)
+            let connector = tls.filter(|_| to.endpoint.uses_tls).map(|tls| tls.trust().connector);
+            let connect = http_client::connect(address, Some(hostname), connector.as_ref());
+            let stream = timeout(PROMPT_TIMEOUT, connect).await??;
+            http_client::send(stream, request).await.map_err(io::Error::other)
         };
         let response = Box::pin(exchange).await.map_err(|error: io::Error| {
             Error::Unavailable(format!("no response from agent {hostname} at {address}: {error}"))
@@ -136,25 +132,6 @@ impl Call {
             |_| Error::Unavailable(format!("no response from agent {}", peer.0.endpoint.hostname));
         timeout(limit, self.send(peer, (full(body), bytes))).await.map_err(silent)?
     }
-}
-
-async fn connect(
-    to: &Endpoint,
-    tls: Option<&Tls>,
-) -> io::Result<impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + use<>> {
-    let open = || async {
-        let stream = TcpStream::connect(&to.address).await?;
-        stream.set_nodelay(true).map(|()| stream)
-    };
-    let Some(trust) = tls.filter(|_| to.uses_tls).map(Tls::trust) else {
-        return open().await.map(Either::Left);
-    };
-    let name = |host: &str| host.to_owned().try_into().map_err(io::Error::other);
-    let mut secured = trust.connector.connect(name(to.host())?, open().await?).await;
-    if secured.is_err() {
-        secured = trust.connector.connect(name(&to.hostname)?, open().await?).await;
-    }
-    secured.map(Either::Right)
 }
 
 impl Endpoint {

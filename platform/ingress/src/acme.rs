@@ -3,9 +3,9 @@
 //! An order has two steps. Everything that the second needs is returned by the first, so another process can take it.
 
 use std::error::Error as _;
-use std::sync::Arc;
 use std::time::Duration;
 
+use http_client::tls::Policy;
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::Client as HttpClient;
 use hyper_util::rt::TokioExecutor;
@@ -14,8 +14,6 @@ use instant_acme::{
     ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus,
 };
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
-use tokio_rustls::rustls::crypto::ring;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::certificates;
 
@@ -67,16 +65,8 @@ impl std::fmt::Debug for Client {
 
 /// Prepares a client that trusts the PEM certificates `roots`, or else the public CAs and those of the system.
 fn builder(roots: Option<&str>) -> Result<AccountBuilder, Error> {
-    let mut store = RootCertStore::empty();
-    if let Some(roots) = roots {
-        store.add_parsable_certificates(certificates::parse_chain(roots).map_err(other)?);
-    } else {
-        store.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    }
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    let config = config.with_safe_default_protocol_versions().map_err(other)?;
-    let config = config.with_root_certificates(store).with_no_client_auth();
+    let roots = roots.map(certificates::parse_chain).transpose().map_err(other)?;
+    let config = roots.map_or(Policy::Public, Policy::Roots).config();
     let connector =
         HttpsConnectorBuilder::new().with_tls_config(config).https_only().enable_http1().build();
     let client =

@@ -8,20 +8,13 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST, LOCATION};
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::rt::TokioIo;
+use http_client::tls::{AnyServer, Policy};
 use rcgen::KeyPair;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::client::danger::{
-    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
-};
-use tokio_rustls::rustls::crypto::ring::default_provider;
+use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio_rustls::rustls::{
-    self, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-};
+use tokio_rustls::rustls::{self, ClientConfig};
 
 use crate::api::{self, Cluster};
 use crate::authority::{Authority, Subject, self_signed};
@@ -58,7 +51,7 @@ pub enum ClientError {
 
 /// Fetches a master's CAs without verifying it. Compare their hash with a known one before you trust any of it.
 pub async fn fetch_authority(address: &str) -> Result<Cluster, ClientError> {
-    let config = builder()?.dangerous().with_custom_certificate_verifier(Arc::new(Unverified));
+    let config = Policy::Unverified(AnyServer::Unchecked).builder();
     let client = Client(Arc::new(config.with_no_client_auth()));
     let call = (Method::GET, api::AUTHORITY, Bytes::new());
     Ok(client.call(vec![address.to_owned()], &call, RESPONSE_TIMEOUT).await?.1)
@@ -125,11 +118,6 @@ pub async fn status(dir: &NodeDir) -> Result<Cluster, ClientError> {
     Ok(client.post(dir.masters()?, api::RENEW, &request, Duration::ZERO).await?.1)
 }
 
-fn builder() -> Result<rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier>, Error> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
-    builder.with_safe_default_protocol_versions().map_err(invalid)
-}
-
 fn invalid(error: impl std::fmt::Display) -> Error {
     Error::Invalid(error.to_string())
 }
@@ -154,10 +142,8 @@ type Call = (Method, &'static str, Bytes);
 impl Client {
     /// Takes the trusted CAs, the own certificate and its key, in PEM.
     pub(crate) fn new(trusted: &str, certificate: &str, key: &str) -> Result<Self, Error> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(pem_certificates(trusted));
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(invalid)?;
-        let config = builder()?.with_root_certificates(roots);
+        let config = Policy::Roots(pem_certificates(trusted)).builder();
         Ok(Self(Arc::new(
             config.with_client_auth_cert(pem_certificates(certificate), key).map_err(invalid)?,
         )))
@@ -227,15 +213,9 @@ impl Client {
         address: &str,
         (method, path, body): &Call,
     ) -> Result<http::Response<Bytes>, BoxError> {
-        let (host, _) = address.rsplit_once(':').ok_or("expected host:port")?;
-        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?;
-        let connect = async {
-            let stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
-            TlsConnector::from(self.0.clone()).connect(name, stream).await.map_err(blame_clock)
-        };
-        let stream =
-            timeout(CONNECT_TIMEOUT, connect).await.map_err(|_| "the connection timed out")??;
+        let connector = TlsConnector::from(self.0.clone());
+        let stream = timeout(CONNECT_TIMEOUT, http_client::connect_tls(address, None, &connector));
+        let stream = stream.await.map_err(|_| "the connection timed out")?.map_err(blame_clock)?;
         let leaf =
             stream.get_ref().1.peer_certificates().and_then(|chain| Leaf::parse(chain.first()?));
         if !matches!(leaf.and_then(|it| it.peer), Some(Peer::Master(_))) {
@@ -243,50 +223,11 @@ impl Client {
                 "the server is not a master of a cluster that `mesolith init` has made".into()
             );
         }
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
         let request = Request::builder().method(method).uri(*path).header(HOST, address);
         let request =
             request.header(CONTENT_TYPE, "application/json").body(Full::new(body.clone()))?;
-        let (parts, body) = sender.send_request(request).await?.into_parts();
+        let (parts, body) = http_client::send(Box::new(stream), request).await?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
         Ok(http::Response::from_parts(parts, body))
-    }
-}
-
-/// Accepts every server.
-#[derive(Debug)]
-struct Unverified;
-
-macro_rules! accept_signatures {
-    ($($method:ident),*) => {
-        $(fn $method(
-            &self,
-            _: &[u8],
-            _: &CertificateDer<'_>,
-            _: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            Ok(HandshakeSignatureValid::assertion())
-        })*
-    };
-}
-
-impl ServerCertVerifier for Unverified {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    accept_signatures!(verify_tls12_signature, verify_tls13_signature);
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
     }
 }

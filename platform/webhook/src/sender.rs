@@ -2,13 +2,12 @@
 
 use std::error::Error;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use platform_state::webhooks::Hosts;
+use reqwest::Response;
 use reqwest::header::{CONTENT_TYPE, LOCATION};
-use reqwest::{Client, Response, redirect};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use tokio_rustls::rustls::ClientConfig;
 use url::Url;
 
 /// The time for one delivery, including name resolution and redirects.
@@ -23,14 +22,8 @@ pub struct Sender {
 
 impl Sender {
     /// Loads the CAs, which reads files.
-    pub fn new() -> Result<Self, String> {
-        let mut roots = RootCertStore::empty();
-        roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        let builder =
-            ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
-        let builder = builder.with_safe_default_protocol_versions().map_err(|it| it.to_string())?;
-        Ok(Self { tls: builder.with_root_certificates(roots).with_no_client_auth() })
+    pub fn load() -> Self {
+        Self { tls: http_client::tls::Policy::Public.config() }
     }
 
     /// Posts JSON, and succeeds on a status of 2xx. The error has neither the URL's path nor the response's body.
@@ -62,11 +55,7 @@ impl Sender {
     }
 
     async fn post(&self, hosts: &Hosts, url: &Url, body: &str) -> Result<Response, String> {
-        let mut builder = Client::builder()
-            .tls_backend_preconfigured(self.tls.clone())
-            .no_proxy()
-            .redirect(redirect::Policy::none())
-            .user_agent(concat!("mesolith/", env!("CARGO_PKG_VERSION")));
+        let mut builder = http_client::external(self.tls.clone()).no_proxy();
         if let Some((name, port)) = url.domain().zip(url.port_or_known_default()) {
             builder = builder.resolve_to_addrs(name, &resolve(hosts, name, port).await?);
         }

@@ -46,7 +46,7 @@ impl Receiver {
 
 async fn send(allowed: &[String], url: String) -> Result<(), String> {
     let hosts = Hosts::default().changed(allowed, &[]).expect("valid hosts");
-    Sender::new().expect("a client").send(&hosts, &url, BODY).await
+    Sender::load().send(&hosts, &url, BODY).await
 }
 
 #[tokio::test]

@@ -4,15 +4,14 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use http_client::tls::AnyServer;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
-use tokio_rustls::rustls::pki_types::ServerName;
 use tonic::transport::{self, ClientTlsConfig, Endpoint, Identity};
 
-use super::verifier::AnyServer;
 use super::{Authorities, Policy, TlsError, pem};
 
 /// A client's TLS configuration: trusted CAs and an optional client certificate.
@@ -51,7 +50,7 @@ impl Trust {
         let unusable = |source| TlsError::Certificate { path: path.to_owned(), source };
         let mut verifier = authorities.server_verifier()?;
         if policy.skips_server_verification {
-            verifier = Arc::new(AnyServer { inner: verifier });
+            verifier = Arc::new(AnyServer::WithItsKey);
         }
         let builder = ClientConfig::builder_with_provider(policy.provider())
             .with_safe_default_protocol_versions()
@@ -88,9 +87,6 @@ impl Trust {
         address: &str,
         host: &str,
     ) -> io::Result<TlsStream<TcpStream>> {
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        self.http2.connect(name, stream).await
+        http_client::connect_tls(address, Some(host), &self.http2).await
     }
 }

@@ -90,27 +90,6 @@ impl ServerCertVerifier for Verifier<WebPkiServerVerifier> {
     delegate_signatures!(verify_tls12_signature, verify_tls13_signature);
 }
 
-/// Accepts every server certificate. The handshake signature is still checked.
-#[derive(Debug)]
-pub(super) struct AnyServer {
-    pub(super) inner: Arc<dyn ServerCertVerifier>,
-}
-
-impl ServerCertVerifier for AnyServer {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    delegate_signatures!(verify_tls12_signature, verify_tls13_signature);
-}
-
 impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.inner.root_hint_subjects()

@@ -3,20 +3,17 @@
 use std::error::Error;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use http::header::{ACCEPT, LOCATION, USER_AGENT};
 use http::{Request, StatusCode, Uri};
 use http_body_util::Empty;
+use http_client::tls::{AnyServer, Policy};
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::crypto::ring;
 
 use super::connect::connect;
-use crate::download::tls::AnyCertificate;
 use crate::download::{escape, follow};
 
 /// Maximum number of redirects per attempt.
@@ -33,7 +30,7 @@ pub(super) async fn get(
     let Ok(mut uri) = format!("{scheme}://{address}{}", escape(path)).parse::<Uri>() else {
         return Err("the path is invalid".to_owned());
     };
-    let tls = accepting_any_certificate()?;
+    let tls = Policy::Unverified(AnyServer::Unchecked).config();
     // On the host network, other ports belong to other containers.
     let has_all_ports = network.is_some();
     let is_own = |uri: &Uri| {
@@ -64,15 +61,6 @@ pub(super) async fn get(
         }
     }
     Err(format!("more than {REDIRECTS_MAX} redirects"))
-}
-
-pub(super) fn accepting_any_certificate() -> Result<ClientConfig, String> {
-    let provider = Arc::new(ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
-    let builder =
-        builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
-    let verifier = Arc::new(AnyCertificate(provider));
-    Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
 
 pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Empty};
+use http_client::tls::{AnyServer, Policy};
 use hyper::body::Incoming;
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::Client;
@@ -18,7 +19,7 @@ use task_checks::{BODY_BYTES_MAX, Response};
 use tokio::time::timeout;
 
 use super::connect::connect_to_task;
-use super::http::{accepting_any_certificate, root_cause};
+use super::http::root_cause;
 use super::{Attempt, described, timed_out};
 use crate::download::escape;
 
@@ -59,7 +60,8 @@ async fn get(
         let (network, address) = (network.clone(), address.clone());
         async move { connect_to_task(network, &address).await.map(TokioIo::new) }
     });
-    let connector = HttpsConnectorBuilder::new().with_tls_config(accepting_any_certificate()?);
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(Policy::Unverified(AnyServer::Unchecked).config());
     let connector = connector.https_or_http().enable_http1().wrap_connector(plain);
     let client: Client<_, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build(connector);
     let request = Request::get(uri).header(HOST, authority).header(USER_AGENT, "mesolith");

@@ -9,12 +9,12 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, LOCATION, RETRY_AFTER};
 use http::{HeaderValue, Method, StatusCode};
+use http_client::external;
 use percent_encoding::percent_decode_str;
 use protocol::tls::{TlsError, TlsFlags};
-use reqwest::{Client, ClientBuilder, Request, Response, redirect};
+use reqwest::{Client, Request, Response};
 use serde_json::Value;
 use tokio::time::timeout;
-use tokio_rustls::rustls::ClientConfig;
 
 use super::{DownloadError, REDIRECTS, follow, tls};
 
@@ -34,7 +34,7 @@ pub struct HttpClient {
 impl HttpClient {
     /// Creates a client that uses the proxies in the environment, as curl does.
     pub fn new(cluster: Option<&TlsFlags>, stall_timeout: Duration) -> Result<Self, TlsError> {
-        let client = builder(tls::standard(cluster)?).build().map_err(Arc::new);
+        let client = external(tls::standard(cluster)?).build().map_err(Arc::new);
         Ok(Self { client, cluster: cluster.cloned().map(Arc::new), stall_timeout })
     }
 
@@ -51,7 +51,7 @@ impl HttpClient {
         let config = tls::for_registry(self.cluster.as_deref(), directory, is_insecure).map_err(
             |error| format!("cannot load the certificates in {}: {error}", directory.display()),
         )?;
-        let builder = if is_loopback { builder(config).no_proxy() } else { builder(config) };
+        let builder = if is_loopback { external(config).no_proxy() } else { external(config) };
         Ok(Self { client: builder.build().map_err(Arc::new), ..self.clone() })
     }
 
@@ -145,13 +145,6 @@ pub(crate) fn basic(pair: &[u8]) -> HeaderValue {
         .unwrap_or(HeaderValue::from_static("Basic"))
 }
 
-fn builder(config: ClientConfig) -> ClientBuilder {
-    Client::builder()
-        .tls_backend_preconfigured(config)
-        .redirect(redirect::Policy::none())
-        .user_agent(concat!("mesolith/", env!("CARGO_PKG_VERSION")))
-}
-
 #[cfg(test)]
 mod tests {
     use protocol::tls::{self, Tls};
@@ -213,7 +206,7 @@ mod tests {
     async fn proxies_receive_the_target_and_credentials() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let proxy = format!("http://me:secret@{}", listener.local_addr().expect("an address"));
-        let proxied = builder(super::tls::standard(None).expect("certificates"))
+        let proxied = external(super::tls::standard(None).expect("certificates"))
             .proxy(reqwest::Proxy::all(proxy).expect("a proxy"));
         let web = HttpClient {
             client: proxied.build().map_err(Arc::new),

@@ -10,10 +10,7 @@ use http::uri::PathAndQuery;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
 use protocol::tls::Trust;
-use tokio::net::TcpStream;
-use tokio_util::either::Either;
 
 use crate::frontends::http::body::{ApiError, Body, boxed, buffered};
 use crate::frontends::http::caller;
@@ -110,25 +107,10 @@ pub(crate) async fn exchange(
     body: Body,
 ) -> Result<Response<Incoming>, Box<dyn std::error::Error + Send + Sync>> {
     let request = request.header(HOST, address).body(body)?;
-    let (host, _) = protocol::address::split(address).ok_or("invalid address")?;
-    let open = || async {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true).map(|()| stream)
-    };
-    let connect = async {
-        let Some(trust) = trust else { return open().await.map(Either::Left) };
-        let name = |host: &str| host.to_owned().try_into().map_err(std::io::Error::other);
-        let mut secured = trust.connector.connect(name(host)?, open().await?).await;
-        if let Some(hostname) = hostname.filter(|_| secured.is_err()) {
-            secured = trust.connector.connect(name(hostname)?, open().await?).await;
-        }
-        secured.map(Either::Right)
-    };
+    let connector = trust.map(|trust| trust.connector);
+    let connect = http_client::connect(address, hostname, connector.as_ref());
     let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect).await??;
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection);
-    Ok(sender.send_request(request).await?)
+    Ok(http_client::send(stream, request).await?)
 }
 
 /// Reads a successful JSON response of at most `bytes_max`. Mesos passes on text that is not UTF-8.

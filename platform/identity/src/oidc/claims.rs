@@ -16,7 +16,8 @@ pub struct User {
 
 /// Finds a claim by its name or, as in `realm_access.roles`, by its path.
 pub(super) fn find<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
-    claims.get(name).or_else(|| name.split('.').try_fold(claims, |value, key| value.get(key)))
+    let by_path = || name.split('.').try_fold(claims, |value, key| value.get(key));
+    claims.get(name).or_else(by_path).filter(|value| !value.is_null())
 }
 
 /// Takes each value from the first of `sources` that has it.
@@ -29,7 +30,7 @@ pub(super) fn user(sso: &Sso, sources: &[Value]) -> Result<User, String> {
              or choose another with --username-claim"
         )
     })?;
-    if claim == "email" && source["email_verified"] == false {
+    if claim == "email" && !matches!(source["email_verified"], Value::Null | Value::Bool(true)) {
         return Err("it has not verified the email address; verify it there".into());
     }
     let groups = match sources.iter().find_map(|it| find(it, &sso.groups_claim)) {

@@ -3,35 +3,33 @@
 //! It keeps nothing between two requests, so the steps of one sign-in can reach different masters.
 
 mod claims;
+mod id_token;
 #[cfg(test)]
 mod tests;
 mod transport;
-mod types;
 
 use std::error::Error;
-use std::time::Duration;
+use std::time::UNIX_EPOCH;
 
-use openidconnect::core::{
-    CoreAuthenticationFlow, CoreClientAuthMethod, CoreDeviceAuthorizationResponse,
-};
-use openidconnect::{
-    AuthType, AuthorizationCode, ClientId, ClientSecret, CsrfToken, DeviceAuthorizationUrl,
-    IssuerUrl, Nonce, NonceVerifier, OAuth2TokenResponse, PkceCodeChallenge, PkceCodeVerifier,
-    RedirectUrl, Scope, TokenResponse,
-};
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use platform_state::people::Sso;
-use serde_json::json;
-use url::{Host, Url};
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Client, RequestBuilder};
+use ring::{digest, rand};
+use serde::Deserialize;
+use serde_json::Value;
+use url::{Host, Url, form_urlencoded};
 
 pub use self::claims::User;
-use self::transport::Transport;
-use self::types::{Client, Granted, Metadata, UserInfo};
+use self::id_token::Expected;
+use self::transport::{TransportError, cause, json};
 use crate::api::{Authorization, Device, Finish};
 
 /// The scopes that are requested by default, as far as the provider supports them.
 const SCOPES: [&str; 3] = ["email", "profile", "groups"];
-/// The provider's messages are truncated to this length.
-const CAUSE_CHARS_MAX: usize = 500;
+/// The default pause between polls in the device flow, from RFC 8628.
+const POLL_SECONDS: u64 = 5;
 
 /// Why a step of a sign-in failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,13 +59,53 @@ pub enum Progress {
 }
 
 /// A provider with its current endpoints and keys.
-#[derive(Debug)]
 pub struct Provider {
     sso: Sso,
+    secret: Option<String>,
+    metadata: Metadata,
+    keys: Vec<Value>,
     client: Client,
-    device_endpoint: Option<DeviceAuthorizationUrl>,
-    scopes: Vec<Scope>,
-    transport: Transport,
+}
+
+impl std::fmt::Debug for Provider {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Provider").field(&self.sso.issuer).finish()
+    }
+}
+
+#[derive(Deserialize)]
+struct Metadata {
+    issuer: String,
+    authorization_endpoint: String,
+    token_endpoint: String,
+    jwks_uri: String,
+    userinfo_endpoint: Option<String>,
+    device_authorization_endpoint: Option<String>,
+    scopes_supported: Option<Vec<String>>,
+    token_endpoint_auth_methods_supported: Option<Vec<String>>,
+    id_token_signing_alg_values_supported: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct KeySet {
+    keys: Vec<Value>,
+}
+
+#[derive(Deserialize)]
+struct DeviceResponse {
+    device_code: String,
+    user_code: String,
+    #[serde(alias = "verification_url")]
+    verification_uri: String,
+    verification_uri_complete: Option<String>,
+    interval: Option<u64>,
+    expires_in: u64,
+}
+
+#[derive(Deserialize)]
+struct TokenResponse {
+    access_token: String,
+    id_token: Option<String>,
 }
 
 /// Rejects an issuer whose responses anybody on the network could forge.
@@ -90,159 +128,171 @@ impl Provider {
     /// Reads the provider's metadata and keys.
     pub async fn discover(sso: Sso, secret: Option<String>) -> Result<Self, OidcError> {
         let unusable = |error: &dyn Error| OidcError::Unusable(sso.issuer.clone(), cause(error));
-        let issuer = IssuerUrl::new(sso.issuer.clone()).map_err(|it| unusable(&it))?;
-        let transport = Transport::new(sso.ca.as_deref()).map_err(|it| unusable(&it))?;
-        let metadata =
-            Metadata::discover_async(issuer, &transport).await.map_err(|it| unusable(&it))?;
-        let mut scopes: Vec<_> = sso.scopes.iter().cloned().map(Scope::new).collect();
-        if scopes.is_empty() {
-            let supported = metadata.scopes_supported();
-            scopes.extend(SCOPES.map(|it| Scope::new(it.to_owned())));
-            scopes.retain(|it| supported.map_or(it.as_str() != "groups", |all| all.contains(it)));
+        let client = transport::client(sso.ca.as_deref()).map_err(|error| unusable(&error))?;
+        let url = format!("{}/.well-known/openid-configuration", sso.issuer.trim_end_matches('/'));
+        let metadata: Metadata = json(client.get(url)).await.map_err(|error| unusable(&error))?;
+        if metadata.issuer != sso.issuer {
+            return Err(unusable(&OidcError::Invalid(format!(
+                "its issuer is {}",
+                metadata.issuer
+            ))));
         }
-        scopes.retain(|it| it.as_str() != "openid");
-        let methods = metadata.token_endpoint_auth_methods_supported();
-        let has_basic =
-            methods.is_none_or(|it| it.contains(&CoreClientAuthMethod::ClientSecretBasic));
-        let device_endpoint = metadata.additional_metadata().device_authorization_endpoint.clone();
-        let id = ClientId::new(sso.client_id.clone());
-        let client = Client::from_provider_metadata(metadata, id, secret.map(ClientSecret::new))
-            .set_auth_type(if has_basic { AuthType::BasicAuth } else { AuthType::RequestBody });
-        Ok(Self { sso, client, device_endpoint, scopes, transport })
+        let KeySet { keys } =
+            json(client.get(&metadata.jwks_uri)).await.map_err(|error| unusable(&error))?;
+        Ok(Self { sso, secret, metadata, keys, client })
     }
 
     /// Starts the authorization code flow.
     pub fn start(&self, redirect_uri: &str) -> Result<Authorization, OidcError> {
-        let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
-        let flow = CoreAuthenticationFlow::AuthorizationCode;
-        let (url, state, nonce) = (self.client.clone().set_redirect_uri(redirect(redirect_uri)?))
-            .authorize_url(flow, CsrfToken::new_random, Nonce::new_random)
-            .add_scopes(self.scopes.clone())
-            .set_pkce_challenge(challenge)
-            .url();
-        Ok(Authorization {
-            url: page(url.as_str())?,
-            state: state.secret().clone(),
-            nonce: nonce.secret().clone(),
-            verifier: verifier.secret().clone(),
-        })
+        let (state, nonce, verifier) = (random()?, random()?, random()?);
+        let challenge = digest::digest(&digest::SHA256, verifier.as_bytes());
+        let mut url = page(&self.metadata.authorization_endpoint)?;
+        url.query_pairs_mut().extend_pairs([
+            ("response_type", "code"),
+            ("client_id", &self.sso.client_id),
+            ("state", &state),
+            ("code_challenge", &BASE64_URL_SAFE_NO_PAD.encode(challenge)),
+            ("code_challenge_method", "S256"),
+            ("redirect_uri", redirect(redirect_uri)?),
+            ("scope", &self.scope()),
+            ("nonce", &nonce),
+        ]);
+        Ok(Authorization { url: url.into(), state, nonce, verifier })
     }
 
     /// Exchanges an authorization code for the user's identity.
     pub async fn finish(&self, finish: Finish) -> Result<User, OidcError> {
-        let client = self.client.clone().set_redirect_uri(redirect(&finish.redirect_uri)?);
-        let request =
-            client.exchange_code(AuthorizationCode::new(finish.code)).map_err(rejected)?;
-        let request = request.set_pkce_verifier(PkceCodeVerifier::new(finish.verifier));
-        let granted = request.request_async(&self.transport).await.map_err(rejected)?;
-        self.user(&granted, Expected(Some(Nonce::new(finish.nonce)))).await
+        let form = [
+            ("grant_type", "authorization_code"),
+            ("code", &finish.code),
+            ("code_verifier", &finish.verifier),
+            ("redirect_uri", redirect(&finish.redirect_uri)?),
+        ];
+        let tokens = json(self.post(&self.metadata.token_endpoint, &form)).await?;
+        self.user(tokens, Some(&finish.nonce)).await
     }
 
     /// Starts the device flow.
     pub async fn start_device(&self) -> Result<Device, OidcError> {
-        let endpoint = self.device_endpoint.clone();
-        let endpoint =
-            endpoint.ok_or_else(|| OidcError::Rejected("it has no device flow".into()))?;
-        let client = self.client.clone().set_device_authorization_url(endpoint);
-        let request = client.exchange_device_code().add_scopes(self.scopes.clone());
-        let started: CoreDeviceAuthorizationResponse =
-            request.request_async(&self.transport).await.map_err(rejected)?;
-        let complete = started.verification_uri_complete().map(|it| it.secret().as_str());
+        let endpoint = self.metadata.device_authorization_endpoint.as_ref();
+        let endpoint = endpoint.ok_or_else(|| rejected("it has no device flow"))?;
+        let started: DeviceResponse =
+            json(self.post(endpoint, &[("scope", &self.scope())])).await?;
         Ok(Device {
-            device_code: started.device_code().secret().clone(),
-            user_code: started.user_code().secret().clone(),
-            url: page(complete.unwrap_or(started.verification_uri().as_str()))?,
-            interval_seconds: started.interval().as_secs(),
-            expires_seconds: started.expires_in().as_secs(),
+            device_code: started.device_code,
+            user_code: started.user_code,
+            url: page(&started.verification_uri_complete.unwrap_or(started.verification_uri))?
+                .into(),
+            interval_seconds: started.interval.unwrap_or(POLL_SECONDS),
+            expires_seconds: started.expires_in,
         })
     }
 
     /// Asks once whether the user has confirmed a device code.
     pub async fn poll(&self, device_code: &str) -> Result<Progress, OidcError> {
-        let started = json!({
-            "device_code": device_code, "user_code": "", "verification_uri": self.sso.issuer,
-            "expires_in": 60, "interval": 1,
-        });
-        let started: CoreDeviceAuthorizationResponse =
-            serde_json::from_value(started).map_err(rejected)?;
-        let request = self.client.exchange_device_access_token(&started).map_err(rejected)?;
-        // The library polls in a loop, which is left at its first pause.
-        let (sender, mut intervals) = tokio::sync::mpsc::channel::<Duration>(1);
-        let pause = move |interval: Duration| {
-            let _ = sender.try_send(interval);
-            std::future::pending::<()>()
-        };
-        let granted = tokio::select! {
-            biased;
-            granted = request.request_async(&self.transport, pause, None) => granted.map_err(rejected)?,
-            Some(interval) = intervals.recv() => {
-                return Ok(if interval > started.interval() { Progress::SlowDown } else { Progress::Pending });
+        let form = [
+            ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
+            ("device_code", device_code),
+        ];
+        match json(self.post(&self.metadata.token_endpoint, &form)).await {
+            Err(TransportError::OAuth { code, .. }) if code == "authorization_pending" => {
+                Ok(Progress::Pending)
             }
-        };
-        self.user(&granted, Expected(None)).await.map(Progress::Done)
+            Err(TransportError::OAuth { code, .. }) if code == "slow_down" => {
+                Ok(Progress::SlowDown)
+            }
+            // RFC 8628, section 3.5: back off after a connection error.
+            Err(TransportError::Http(_)) => Ok(Progress::SlowDown),
+            tokens => self.user(tokens?, None).await.map(Progress::Done),
+        }
+    }
+
+    fn scope(&self) -> String {
+        let mut scopes = self.sso.scopes.clone();
+        if scopes.is_empty() {
+            let supported = self.metadata.scopes_supported.as_ref();
+            scopes.extend(SCOPES.map(String::from));
+            scopes.retain(|scope| supported.map_or(scope != "groups", |all| all.contains(scope)));
+        }
+        scopes.retain(|scope| scope != "openid");
+        scopes.insert(0, "openid".into());
+        scopes.join(" ")
+    }
+
+    /// Prepares a request in which the client authenticates, as in section 2.3.1 of RFC 6749.
+    fn post(&self, endpoint: &str, fields: &[(&str, &str)]) -> RequestBuilder {
+        let methods = self.metadata.token_endpoint_auth_methods_supported.as_ref();
+        let has_basic =
+            methods.is_none_or(|all| all.iter().any(|name| name == "client_secret_basic"));
+        let encode =
+            |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+        let mut request = self.client.post(endpoint);
+        let mut form = form_urlencoded::Serializer::new(String::new());
+        form.extend_pairs(fields);
+        if let Some(secret) = self.secret.as_ref().filter(|_| has_basic) {
+            request = request.basic_auth(encode(&self.sso.client_id), Some(encode(secret)));
+        } else {
+            form.append_pair("client_id", &self.sso.client_id);
+            form.extend_pairs(self.secret.iter().map(|secret| ("client_secret", secret)));
+        }
+        request.header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(form.finish())
     }
 
     /// Verifies the ID token, and completes its claims from the user info endpoint.
-    async fn user(&self, granted: &Granted, nonce: Expected) -> Result<User, OidcError> {
-        let token = granted
-            .id_token()
-            .ok_or_else(|| OidcError::Rejected("it returned no ID token".into()))?;
-        let (subject, claims) = {
-            // The token came from the provider's own endpoint, and must name this client among its audiences.
-            let verifier = self.client.id_token_verifier().set_other_audience_verifier_fn(|_| true);
-            let claims = token.claims(&verifier, nonce).map_err(|error| {
-                let cause = cause(&error);
-                OidcError::Rejected(format!(
-                    "its ID token is invalid ({cause}); check the clocks and the client id"
-                ))
-            })?;
-            (claims.subject().clone(), serde_json::to_value(claims).map_err(rejected)?)
+    async fn user(&self, tokens: TokenResponse, nonce: Option<&str>) -> Result<User, OidcError> {
+        let token = tokens.id_token.ok_or_else(|| rejected("it returned no ID token"))?;
+        let expected = Expected {
+            issuer: &self.sso.issuer,
+            client_id: &self.sso.client_id,
+            client_secret: self.secret.as_deref(),
+            algorithms: &self.metadata.id_token_signing_alg_values_supported,
+            keys: &self.keys,
+            nonce,
+            now_seconds: UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64(),
         };
+        let claims = expected.validate(&token).map_err(|cause| {
+            rejected(&format!(
+                "its ID token is invalid ({cause}); check the clocks and the client id"
+            ))
+        })?;
         let names = [&self.sso.username_claim, &self.sso.groups_claim];
-        let is_complete = names.iter().all(|it| claims::find(&claims, it).is_some());
+        let is_complete = names.iter().all(|name| claims::find(&claims, name).is_some());
         let mut sources = vec![claims];
-        if !is_complete && self.client.user_info_url().is_some() {
-            let request = self.client.user_info(granted.access_token().clone(), Some(subject));
-            let info: UserInfo = request
-                .map_err(rejected)?
-                .request_async(&self.transport)
-                .await
-                .map_err(rejected)?;
-            sources.push(serde_json::to_value(info).map_err(rejected)?);
+        if !is_complete && let Some(endpoint) = &self.metadata.userinfo_endpoint {
+            let info: Value =
+                json(self.client.get(endpoint).bearer_auth(tokens.access_token)).await?;
+            if info["sub"] != sources[0]["sub"] {
+                return Err(rejected("its user info has another subject than its ID token"));
+            }
+            sources.push(info);
         }
         claims::user(&self.sso, &sources).map_err(OidcError::Rejected)
     }
 }
 
-/// The nonce that an ID token must have. The device flow has none.
-struct Expected(Option<Nonce>);
-
-impl NonceVerifier for Expected {
-    fn verify(self, nonce: Option<&Nonce>) -> Result<(), String> {
-        self.0.as_ref().map_or(Ok(()), |expected| expected.verify(nonce))
-    }
+fn random() -> Result<String, OidcError> {
+    let bytes = rand::generate::<[u8; 32]>(&rand::SystemRandom::new());
+    let bytes = bytes.map_err(|_| rejected("the master cannot generate random bytes"))?;
+    Ok(BASE64_URL_SAFE_NO_PAD.encode(bytes.expose()))
 }
 
-fn redirect(uri: &str) -> Result<RedirectUrl, OidcError> {
-    RedirectUrl::new(uri.to_owned())
-        .map_err(|it| OidcError::Invalid(format!("invalid redirect URI: {it}")))
+fn redirect(uri: &str) -> Result<&str, OidcError> {
+    let parsed = Url::parse(uri).map(|_| uri);
+    parsed.map_err(|error| OidcError::Invalid(format!("invalid redirect URI: {error}")))
 }
 
 /// Checks that a URL, which a client passes to a browser, is that of a web page.
-fn page(url: &str) -> Result<String, OidcError> {
+fn page(url: &str) -> Result<Url, OidcError> {
     let url = Url::parse(url).ok().filter(|it| matches!(it.scheme(), "http" | "https"));
-    url.map(String::from)
-        .ok_or_else(|| OidcError::Rejected("its sign-in page is not an HTTP URL".into()))
+    url.ok_or_else(|| rejected("its sign-in page is not an HTTP URL"))
 }
 
-fn rejected(error: impl Error) -> OidcError {
-    OidcError::Rejected(cause(&error))
+fn rejected(cause: &str) -> OidcError {
+    OidcError::Rejected(cause.into())
 }
 
-fn cause(error: &dyn Error) -> String {
-    let (mut text, mut source) = (error.to_string(), error.source());
-    while let Some(next) = source {
-        (text, source) = (format!("{text}: {next}"), next.source());
+impl From<TransportError> for OidcError {
+    fn from(error: TransportError) -> Self {
+        Self::Rejected(cause(&error))
     }
-    text.chars().take(CAUSE_CHARS_MAX).collect()
 }

@@ -2,8 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use jsonwebtoken::{EncodingKey, Header};
-use serde_json::Value;
+use ring::hmac;
+use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -50,6 +50,13 @@ async fn provider(granted: impl FnOnce(&str) -> Value) -> Provider {
         .expect("discovered")
 }
 
+fn sign(key: &str, header: &Value, claims: &Value) -> String {
+    let signed =
+        [header, claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()), signed.as_bytes());
+    format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(tag))
+}
+
 /// Signs in with an ID token that has one claim changed.
 async fn finish(key: &str, (claim, value): (&str, Value)) -> Result<User, OidcError> {
     let provider = provider(|issuer| {
@@ -59,8 +66,7 @@ async fn finish(key: &str, (claim, value): (&str, Value)) -> Result<User, OidcEr
             "email": "ann@example.org",
         });
         claims[claim] = value;
-        let key = EncodingKey::from_secret(key.as_bytes()).expect("a key");
-        let token = jsonwebtoken::encode(&Header::default(), &claims, &key).expect("signed");
+        let token = sign(key, &json!({"alg": "HS256"}), &claims);
         json!({"access_token": "a", "token_type": "bearer", "id_token": token})
     });
     let provider = provider.await;
@@ -85,6 +91,10 @@ async fn an_id_token_that_proves_nothing_is_rejected() {
         ("exp", json!(1)),
         ("nonce", json!("other")),
         ("email_verified", json!(false)),
+        ("email_verified", json!("false")),
+        ("exp", Value::Null),
+        ("nonce", Value::Null),
+        ("aud", json!([])),
         ("sub", json!("not that of the user info")),
     ];
     for (claim, value) in changes {
@@ -121,4 +131,55 @@ async fn the_authorization_uses_pkce_and_the_supported_scopes() {
     );
     assert!(started.url.contains("scope=openid+email+groups&"), "{}", started.url);
     assert!(require_tls("http://id.example.org").is_err() && require_tls("http://[::1]:1").is_ok());
+}
+
+fn expected<'a>(algorithms: &'a [String], keys: &'a [Value]) -> Expected<'a> {
+    let client_secret = Some(SECRET);
+    Expected {
+        issuer: "i",
+        client_id: "c",
+        client_secret,
+        algorithms,
+        keys,
+        nonce: None,
+        now_seconds: 99.0,
+    }
+}
+
+/// The keys and signatures were generated with the `crypto` module of Node.js.
+#[test]
+fn every_algorithm_accepts_only_the_signed_claims() {
+    let golden: Value =
+        serde_json::from_str(include_str!("../../tests/golden/id-tokens.json")).expect("JSON");
+    let keys = golden["keys"].as_array().expect("keys");
+    let forged = BASE64_URL_SAFE_NO_PAD.encode(r#"{"iss":"i","aud":"c","sub":"2","exp":100}"#);
+    for (algorithm, token) in golden["tokens"].as_object().expect("tokens") {
+        let token = token.as_str().expect("text");
+        let valid = expected(std::slice::from_ref(algorithm), keys);
+        assert_eq!(valid.validate(token).expect(algorithm)["sub"], "1");
+        let claims = token.split('.').nth(1).expect("claims");
+        let unsigned = Err("no key verifies its signature");
+        assert_eq!(valid.validate(&token.replace(claims, &forged)), unsigned, "{algorithm}");
+        assert_eq!(Expected { keys: &[], client_secret: None, ..valid }.validate(token), unsigned);
+        assert_eq!(expected(&[], keys).validate(token), Err("unannounced algorithm"));
+    }
+}
+
+#[test]
+fn unsigned_tokens_and_other_kinds_of_token_are_rejected() {
+    let algorithms = ["HS256", "none"].map(String::from);
+    let expected = expected(&algorithms, &[]);
+    let token =
+        |header| sign(SECRET, &header, &json!({"iss": "i", "aud": "c", "sub": "1", "exp": 100}));
+    expected.validate(&token(json!({"alg": "HS256", "typ": "JWT"}))).expect("valid");
+    for invalid in [
+        token(json!({"alg": "none"})).trim_end_matches(|last| last != '.'),
+        &token(json!({"alg": "HS256", "typ": "at+jwt"})),
+        &token(json!({"alg": "HS256", "crit": ["b64"]})),
+        &token(json!([])),
+        "..",
+        "",
+    ] {
+        expected.validate(invalid).expect_err(invalid);
+    }
 }

@@ -1,82 +1,76 @@
 //! The HTTP client that reaches the provider, with limits on time and size.
 
-use std::pin::Pin;
-use std::sync::Arc;
+use std::error::Error;
 use std::time::Duration;
 
-use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
+use http_client::tls::Policy;
+use reqwest::header::ACCEPT;
+use reqwest::{Client, RequestBuilder, StatusCode};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 
 /// The timeout of one request. A sign-in needs four, and must finish before its client gives up.
 const TIMEOUT: Duration = Duration::from_secs(6);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
-
-/// An HTTP client that follows no redirect.
-#[derive(Debug)]
-pub(super) struct Transport(reqwest::Client);
+/// The provider's messages are truncated to this length.
+const CAUSE_CHARS_MAX: usize = 500;
 
 /// Why a request to the provider failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TransportError {
     #[error(transparent)]
     Http(#[from] reqwest::Error),
-    #[error(transparent)]
-    Tls(#[from] tokio_rustls::rustls::Error),
     #[error("the response exceeds {RESPONSE_BYTES_MAX} bytes")]
     TooLarge,
     #[error("the CA has no certificate in PEM")]
     NoAuthority,
+    #[error("it returned {0}")]
+    Status(StatusCode),
+    /// An error response of RFC 6749, section 5.2.
+    #[error("{code}: {description}")]
+    OAuth { code: String, description: String },
+    #[error("cannot parse its response")]
+    Json(#[from] serde_json::Error),
 }
 
-impl Transport {
-    /// Trusts `ca`, or else the public CAs and those of the host.
-    pub(super) fn new(ca: Option<&str>) -> Result<Self, TransportError> {
-        let mut roots = RootCertStore::empty();
-        if let Some(ca) = ca {
-            roots
-                .add_parsable_certificates(CertificateDer::pem_slice_iter(ca.as_bytes()).flatten());
-        } else {
-            roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        }
-        if roots.is_empty() {
-            return Err(TransportError::NoAuthority);
-        }
-        let config =
-            ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()?
-                .with_root_certificates(roots)
-                .with_no_client_auth();
-        let builder = reqwest::Client::builder()
-            .tls_backend_preconfigured(config)
-            .redirect(reqwest::redirect::Policy::none())
-            .user_agent(concat!("mesolith/", env!("CARGO_PKG_VERSION")))
-            .timeout(TIMEOUT);
-        Ok(Self(builder.build()?))
+/// Returns a client that trusts `ca`, or else the public CAs and those of the host.
+pub(super) fn client(ca: Option<&str>) -> Result<Client, TransportError> {
+    let roots = ca.map(|pem| CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect());
+    if roots.as_ref().is_some_and(Vec::is_empty) {
+        return Err(TransportError::NoAuthority);
     }
-
-    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, TransportError> {
-        let mut received = self.0.execute(request.try_into()?).await?;
-        let mut response = HttpResponse::new(Vec::new());
-        *response.status_mut() = received.status();
-        *response.headers_mut() = received.headers().clone();
-        while let Some(chunk) = received.chunk().await? {
-            if response.body().len() + chunk.len() > RESPONSE_BYTES_MAX {
-                return Err(TransportError::TooLarge);
-            }
-            response.body_mut().extend_from_slice(&chunk);
-        }
-        Ok(response)
-    }
+    let config = roots.map_or(Policy::Public, Policy::Roots).config();
+    Ok(http_client::external(config).timeout(TIMEOUT).build()?)
 }
 
-impl<'c> AsyncHttpClient<'c> for Transport {
-    type Error = TransportError;
-    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, TransportError>> + Send + 'c>>;
-
-    fn call(&'c self, request: HttpRequest) -> Self::Future {
-        Box::pin(self.send(request))
+/// Sends a request, and parses a successful response.
+pub(super) async fn json<T: DeserializeOwned>(
+    request: RequestBuilder,
+) -> Result<T, TransportError> {
+    let mut response = request.header(ACCEPT, "application/json").send().await?;
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await? {
+        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+            return Err(TransportError::TooLarge);
+        }
+        body.extend_from_slice(&chunk);
     }
+    if response.status() == StatusCode::OK {
+        return Ok(serde_json::from_slice(&body)?);
+    }
+    let error: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let code = error["error"].as_str().ok_or(TransportError::Status(response.status()))?.into();
+    let description = error["error_description"].as_str().unwrap_or("no description").into();
+    Err(TransportError::OAuth { code, description })
+}
+
+/// Joins the messages of an error and its sources.
+pub(super) fn cause(error: &dyn Error) -> String {
+    let (mut text, mut source) = (error.to_string(), error.source());
+    while let Some(next) = source {
+        (text, source) = (format!("{text}: {next}"), next.source());
+    }
+    text.chars().take(CAUSE_CHARS_MAX).collect()
 }

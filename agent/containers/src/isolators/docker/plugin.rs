@@ -9,10 +9,7 @@ use bytes::Bytes;
 use http::Request;
 use http::header::{ACCEPT, CONTENT_TYPE, HOST};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 
 const MEDIA_TYPE: &str = "application/vnd.docker.plugins.v1.2+json";
@@ -99,20 +96,18 @@ fn is_not_listening(error: &io::Error) -> bool {
 }
 
 async fn post(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    stream: impl http_client::Stream + 'static,
     method: &str,
     body: &Value,
 ) -> io::Result<Value> {
-    let (mut sender, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    tokio::spawn(connection);
     let request = Request::post(format!("/{method}"))
         .header(HOST, "plugin")
         .header(ACCEPT, MEDIA_TYPE)
         .header(CONTENT_TYPE, MEDIA_TYPE)
         .body(Full::new(Bytes::from(body.to_string())))
         .map_err(io::Error::other)?;
-    let (head, body) = sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
+    let (head, body) =
+        http_client::send(Box::new(stream), request).await.map_err(io::Error::other)?.into_parts();
     let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(io::Error::other)?;
     let body = body.to_bytes();
     let response: Value = serde_json::from_slice(&body).unwrap_or_default();
