@@ -44,7 +44,9 @@ mod tests;
 mod types;
 
 pub use api::{adoption, agent, cluster, framework, maintenance, offer, operation, quota, task};
-pub use codec::{Batch, DecodeError, FRAMED_SNAPSHOT, Record, StateBuilder, TaskBlock, Written};
+pub use codec::{
+    Batch, DecodeError, FRAMED_SNAPSHOT, Record, StateBuilder, TaskBlock, Written, decode_value,
+};
 pub use commands::Command;
 pub use commands::draft::{Decision, Draft, Reply};
 pub use commands::guard::Guarded;

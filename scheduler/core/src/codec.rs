@@ -164,7 +164,7 @@ fn write(bytes: &mut Vec<u8>, value: &impl Serialize) {
 }
 
 fn read<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, DecodeError> {
-    rmp_serde::from_read(bytes).map_err(malformed)
+    statemachine::decode_value(bytes).map_err(malformed)
 }
 
 fn malformed(cause: impl std::fmt::Display) -> DecodeError {

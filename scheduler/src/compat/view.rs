@@ -160,6 +160,7 @@ fn transcode<T: DeserializeOwned>(value: &impl Serialize) -> Result<T, DecodeErr
     let malformed = |cause: &dyn std::fmt::Display| {
         DecodeError::Malformed(format!("cannot convert the scheduler's data: {cause}"))
     };
-    let bytes = rmp_serde::to_vec_named(value).map_err(|error| malformed(&error))?;
-    rmp_serde::from_slice(&bytes).map_err(|error| malformed(&error))
+    let mut bytes = Vec::new();
+    rmp_serde::encode::write_named(&mut bytes, value).map_err(|error| malformed(&error))?;
+    statemachine::decode_value(&mut &bytes[..]).map_err(|error| malformed(&error))
 }

@@ -141,8 +141,18 @@ fn append<T: Serialize>(bytes: &mut Vec<u8>, content: &T) {
     content.serialize(&mut serializer).expect("writing to memory cannot fail");
 }
 
-fn from_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, DecodeError> {
-    T::deserialize(&mut Reader(bytes)).map_err(|error| *error)
+/// Decodes one `MessagePack` value whose structs have named fields, and advances `bytes` past it.
+///
+/// This generates a fraction of the machine code that `rmp_serde::from_slice` does for the same type.
+pub fn decode_value<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, DecodeError> {
+    let mut reader = Reader(bytes);
+    let value = T::deserialize(&mut reader).map_err(|error| *error);
+    *bytes = reader.0;
+    value
+}
+
+fn from_bytes<'a, T: Deserialize<'a>>(mut bytes: &'a [u8]) -> Result<T, DecodeError> {
+    decode_value(&mut bytes)
 }
 
 impl Record {

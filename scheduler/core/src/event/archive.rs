@@ -39,7 +39,8 @@ impl State {
         if run.size() > 1 {
             run.results.retain(|it| !Attempt::has_succeeded(it));
         }
-        let bytes = rmp_serde::to_vec_named(&run).ok()?;
+        let mut bytes = Vec::new();
+        rmp_serde::encode::write_named(&mut bytes, &run).ok()?;
         // A definition that is still current is shared with the whole history.
         let sharers = if job.current_revision() == Some(run.revision) { HISTORY_MAX } else { 1 };
         let weight = bytes.len() + job.spec_of(&run).task.bytes() / sharers;

@@ -91,7 +91,7 @@ pub struct ArchivedRun {
 impl ArchivedRun {
     /// Decodes the run.
     pub fn open(&self) -> Option<Arc<Run>> {
-        rmp_serde::from_slice(&self.run).ok()
+        statemachine::decode_value(&mut &self.run[..]).ok()
     }
 }
 

@@ -109,6 +109,8 @@ impl Template {
     /// Returns the stored form.
     #[expect(clippy::missing_panics_doc, reason = "writing to memory cannot fail")]
     pub fn encode(&self) -> Vec<u8> {
-        rmp_serde::to_vec_named(self).expect("writing to memory cannot fail")
+        let mut bytes = Vec::new();
+        rmp_serde::encode::write_named(&mut bytes, self).expect("writing to memory cannot fail");
+        bytes
     }
 }

@@ -81,23 +81,25 @@ impl<'de> Reader<'de> {
         }
     }
 
+    /// Reads the length of an array or map, given the markers of its empty form and of its 16-bit form.
+    #[inline]
+    fn length(&mut self, empty: u8, long: u8) -> Result<u64> {
+        match self.array()? {
+            [marker] if marker & 0xf0 == empty => Ok((marker & 0x0f).into()),
+            [marker] if marker & !1 == long => self.number(marker - long + 1),
+            [other] => unexpected(other),
+        }
+    }
+
     #[inline]
     fn list<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
-        let length = match self.array()? {
-            [short @ 0x90..=0x9f] => (short & 0x0f).into(),
-            [long @ (0xdc | 0xdd)] => self.number(long - 0xdb)?,
-            [other] => return unexpected(other),
-        };
+        let length = self.length(0x90, 0xdc)?;
         self.elements(length, |elements| visitor.visit_seq(elements))
     }
 
     #[inline]
     fn map<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
-        let length = match self.array()? {
-            [short @ 0x80..=0x8f] => (short & 0x0f).into(),
-            [long @ (0xde | 0xdf)] => self.number(long - 0xdd)?,
-            [other] => return unexpected(other),
-        };
+        let length = self.length(0x80, 0xde)?;
         self.elements(length, |elements| visitor.visit_map(elements))
     }
 
@@ -201,6 +203,15 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         visitor.visit_newtype_struct(self)
     }
 
+    fn deserialize_unit_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value> {
+        <[(); 0] as serde::Deserialize>::deserialize(self)?;
+        visitor.visit_unit()
+    }
+
     /// A variant is encoded as its name, or as a map from its name to its content.
     #[inline]
     fn deserialize_enum<V: Visitor<'de>>(
@@ -228,7 +239,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         false
     }
 
-    forward_to_deserialize_any! { bool f32 f64 char unit unit_struct ignored_any }
+    forward_to_deserialize_any! { bool f32 f64 char unit ignored_any }
 }
 
 /// The remaining elements of an array or map.

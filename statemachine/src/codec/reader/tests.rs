@@ -53,6 +53,19 @@ fn variants_are_read() {
 }
 
 #[test]
+fn addresses_and_units_are_read() {
+    let addresses = ["10.0.0.1:80", "[::1]:80"];
+    check(&addresses.map(|text| text.parse::<std::net::SocketAddr>().expect("an address")));
+    check(&(
+        std::marker::PhantomData::<u8>,
+        (),
+        'x',
+        std::time::Duration::from_millis(1500),
+        1..=2,
+    ));
+}
+
+#[test]
 fn unknown_fields_are_skipped() {
     #[derive(Debug, PartialEq, Deserialize)]
     struct Known {
