@@ -86,10 +86,15 @@ impl Quorum for Echo {
 async fn serve() -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
+    let both = tower::service_fn(|request: http::Request<tonic::body::Body>| {
+        if request.uri().path().starts_with("/mesolith.agents.") {
+            tower::Service::call(&mut rpc::agents_server(Greeter), request)
+        } else {
+            tower::Service::call(&mut rpc::quorum_server(Echo), request)
+        }
+    });
     let server = tonic::transport::Server::builder()
-        .add_service(rpc::agents_server(Greeter))
-        .add_service(rpc::quorum_server(Echo))
-        .serve_with_incoming(TcpListenerStream::new(listener));
+        .serve_with_incoming(both, TcpListenerStream::new(listener));
     tokio::spawn(server);
     address
 }

@@ -192,9 +192,7 @@ impl FakeMaster {
         // Disables Nagle's algorithm, which would delay small messages.
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
         let service = rpc::agents_server(Service(Arc::clone(&received)));
-        tokio::spawn(
-            tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming),
-        );
+        tokio::spawn(tonic::transport::Server::builder().serve_with_incoming(service, incoming));
         Self { received, port }
     }
 

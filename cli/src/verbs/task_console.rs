@@ -4,10 +4,10 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::time::Duration;
 
 use anyhow::Context;
+use crossterm::terminal;
 use protocol::v1::agent::ProcessIo;
 use protocol::v1::agent::process_io::{self, Control, Data, control, data};
 use protocol::v1::{ContainerId, TtyInfo, tty_info::WindowSize};
-use ratatui::crossterm::terminal;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

@@ -1,6 +1,6 @@
 //! Key bindings of the debugger, and the help generated from them.
 
-use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use replay::{Action, Question, Stride, Way};
 
 const fn key(c: char) -> KeyCode {

@@ -3,13 +3,13 @@
 mod keys;
 mod screen;
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::Args;
-use ratatui::DefaultTerminal;
-use ratatui::crossterm::event::{self, Event};
+use crossterm::event::{self, Event};
+use crossterm::{cursor, execute, queue, terminal};
 use replay::{Debugger, Moment};
 
 use super::source::Source;
@@ -36,33 +36,44 @@ impl Step {
         self.source.read(self.source.open()?, |journal| {
             let debugger = Debugger::new(journal, at)?;
             let debugger = debugger.context("the journal has no events")?;
-            let mut terminal = ratatui::try_init()?;
-            let ended = run(&mut terminal, debugger, &mut at);
-            ratatui::restore();
-            ended
+            run(debugger, &mut at)
         })
     }
 }
 
+/// Restores the terminal when it is dropped.
+struct Restore;
+
+impl Drop for Restore {
+    fn drop(&mut self) {
+        let _ = terminal::disable_raw_mode();
+        let _ = execute!(io::stdout(), terminal::LeaveAlternateScreen, cursor::Show);
+    }
+}
+
 /// Runs until the user quits, keeping `at` at the current position.
-fn run(
-    terminal: &mut DefaultTerminal,
-    mut debugger: Debugger,
-    at: &mut Moment,
-) -> anyhow::Result<()> {
+fn run(mut debugger: Debugger, at: &mut Moment) -> anyhow::Result<()> {
+    let (_restore, mut output) = (Restore, io::BufWriter::new(io::stdout()));
+    terminal::enable_raw_mode()?;
+    execute!(output, terminal::EnterAlternateScreen, cursor::Hide)?;
     while !debugger.is_over() {
         *at = Moment::Index(debugger.index()?);
         let began = Instant::now();
         while debugger.is_searching() && began.elapsed() < REDRAW_INTERVAL {
             debugger.search_on()?;
         }
-        let view = debugger.view(screen::events_height(terminal.size()?.into()))?;
-        terminal.draw(|frame| screen::draw(frame, &view))?;
+        let (width, height) = terminal::size()?;
+        let view = debugger.view(screen::events_height(height.into()))?;
+        for (number, row) in (0..height).zip(screen::draw(&view, width.into(), height.into())) {
+            queue!(output, cursor::MoveTo(0, number))?;
+            output.write_all(row.as_bytes())?;
+        }
+        output.flush()?;
         if debugger.is_searching() && !event::poll(Duration::ZERO)? {
             continue;
         }
         if let Event::Key(key) = event::read()?
-            && key.is_press()
+            && key.kind == event::KeyEventKind::Press
             && let Some(action) = keys::action(key, debugger.is_asking())
         {
             debugger.act(action)?;

@@ -1,67 +1,62 @@
 //! Draws the debugger's screen.
 
-use ratatui::Frame;
-use ratatui::layout::{Constraint, Layout, Rect};
-use ratatui::style::{Style, Stylize};
-use ratatui::text::{Line, Text};
-use ratatui::widgets::{Block, Borders, Paragraph, Wrap};
-
+use crossterm::style::Stylize;
 use replay::{Listed, View, Watched};
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::keys;
 use crate::plain::plain;
 use crate::verbs::replay::state::listing;
 
 /// The width of the watch pane.
-const WATCHES: u16 = 44;
+const WATCHES: usize = 44;
 
 /// The default status line.
 const KEYS: &str =
     "↓↑ event  →← entry  : go to  t task  / search  w watch  Tab next pane  ? all keys  q quit";
 
-/// Splits the screen into title, events, lower pane and status line.
-fn parts(area: Rect) -> [Rect; 4] {
-    let [one, half] = [Constraint::Length(1), Constraint::Fill(1)];
-    Layout::vertical([one, half, half, one]).areas(area)
+/// Returns the number of events that fit on the screen: half of the rows between the title and the status line.
+pub(super) fn events_height(height: usize) -> usize {
+    height.saturating_sub(2).div_ceil(2)
 }
 
-/// Returns the number of events that fit on the screen.
-pub(super) fn events_height(area: Rect) -> usize {
-    parts(area)[1].height.into()
-}
-
-pub(super) fn draw(frame: &mut Frame<'_>, view: &View) {
-    let [title, events, below, foot] = parts(frame.area());
-    frame.render_widget(Line::from(&*view.title).style(Style::new().reversed()), title);
-    let note = if view.note.is_empty() { KEYS } else { &view.note };
-    frame.render_widget(Line::from(plain(note)).style(Style::new().bold()), foot);
+/// Returns the rows of the screen, each padded to its width.
+pub(super) fn draw(view: &View, width: usize, height: usize) -> Vec<String> {
+    let mut rows = vec![fit(&view.title, width).reverse().to_string()];
     if view.shows_help {
-        let area = events.union(below);
-        return frame.render_widget(framed("keys", lines(&keys::help())), area);
+        rows.push(heading("keys", width));
+        rows.extend(keys::help().iter().map(|line| fit(line, width)));
+    } else {
+        for at in 0..events_height(height) {
+            let row = fit(view.events.get(at).map_or("", String::as_str), width);
+            rows.push(if at == view.current { row.reverse().to_string() } else { row });
+        }
+        rows.extend(draw_below(view, width, height));
     }
-    let event = |(at, text): (usize, &String)| {
-        let line = Line::from(text.clone());
-        if at == view.current { line.reversed() } else { line }
-    };
-    let shown: Vec<Line<'_>> = view.events.iter().enumerate().map(event).collect();
-    frame.render_widget(Paragraph::new(shown), events);
-    draw_below(frame, view, below);
+    rows.resize(height.saturating_sub(1), fit("", width));
+    rows.push(fit(if view.note.is_empty() { KEYS } else { &view.note }, width).bold().to_string());
+    rows
 }
 
 /// Draws the list and, if there are watches, the watch pane beside it.
-fn draw_below(frame: &mut Frame<'_>, view: &View, area: Rect) {
-    let (width, gap) = if view.watches.is_empty() { (0, 0) } else { (WATCHES, 1) };
-    let sides = [Constraint::Fill(1), Constraint::Length(width)];
-    let [left, right] = Layout::horizontal(sides).spacing(gap).areas(area);
-    let (name, mut rows) = listed_lines(&view.listed);
-    rows.drain(..view.scrolled.min(rows.len().saturating_sub(1)));
-    let listed = framed(&name, lines(&rows));
-    let wrap = Wrap { trim: false };
+fn draw_below(view: &View, width: usize, height: usize) -> Vec<String> {
+    let left = if view.watches.is_empty() { width } else { width.saturating_sub(WATCHES + 1) };
+    let (name, lines) = listed_lines(&view.listed);
     // Wrapping would break a table's columns.
-    let is_table = matches!(view.listed, Listed::Things(..));
-    frame.render_widget(if is_table { listed } else { listed.wrap(wrap) }, left);
-    let values: Vec<Line<'_>> = view.watches.iter().flat_map(value).collect();
-    frame.render_widget(framed("watched", values.into()).wrap(wrap), right);
+    let rows_per_line = if matches!(view.listed, Listed::Things(..)) { 1 } else { height };
+    let mut rows = vec![heading(&name, left)];
+    for line in lines.iter().skip(view.scrolled.min(lines.len().saturating_sub(1))).take(height) {
+        rows.extend(wrap(line, left).into_iter().take(rows_per_line));
+    }
+    if let Some(right) = (width - left).checked_sub(1) {
+        let values = view.watches.iter().flat_map(|watched| value(watched, right));
+        let mut pane = std::iter::once(heading("watched", right)).chain(values);
+        rows.resize(height, fit("", left));
+        for row in &mut rows {
+            row.extend([" ".to_owned(), pane.next().unwrap_or_else(|| fit("", right))]);
+        }
+    }
+    rows
 }
 
 fn listed_lines(listed: &Listed) -> (String, Vec<String>) {
@@ -75,40 +70,64 @@ fn listed_lines(listed: &Listed) -> (String, Vec<String>) {
     }
 }
 
-fn lines(texts: &[String]) -> Text<'_> {
-    texts.iter().map(|text| Line::from(&**text)).collect()
+/// Escapes control characters, and splits the text into at least one padded row.
+fn wrap(text: &str, width: usize) -> Vec<String> {
+    let (mut rows, mut row, mut used) = (Vec::new(), String::new(), 0);
+    let padded = |row: &str| format!("{row}{}", " ".repeat(width.saturating_sub(row.width())));
+    for letter in plain(text).chars() {
+        let columns = letter.width().unwrap_or(0);
+        if used + columns > width {
+            rows.push(padded(&row));
+            (row, used) = (String::new(), 0);
+        }
+        row.push(letter);
+        used += columns;
+    }
+    rows.push(padded(&row));
+    rows
 }
 
-fn framed<'a>(name: &'a str, text: Text<'a>) -> Paragraph<'a> {
-    Paragraph::new(text).block(Block::new().borders(Borders::TOP).title(name))
+fn fit(text: &str, width: usize) -> String {
+    wrap(text, width).swap_remove(0)
+}
+
+fn heading(name: &str, width: usize) -> String {
+    fit(&format!("{name}{}", "─".repeat(width)), width)
 }
 
 /// Formats a watch's name and value. A changed value is bold and includes the previous one.
-fn value(watched: &Watched) -> [Line<'_>; 2] {
-    let value = match &watched.before {
-        Some(before) => {
-            Line::from(format!("  {} → {}", plain(before), plain(&watched.value))).bold()
-        }
-        None => Line::from(format!("  {}", plain(&watched.value))),
-    };
-    [Line::from(plain(&watched.name)), value]
+fn value(Watched { name, value, before }: &Watched, width: usize) -> Vec<String> {
+    let mut rows = wrap(name, width);
+    if let Some(before) = before {
+        let changed = wrap(&format!("  {before} → {value}"), width);
+        rows.extend(changed.into_iter().map(|row| row.bold().to_string()));
+    } else {
+        rows.extend(wrap(&format!("  {value}"), width));
+    }
+    rows
 }
 
 #[cfg(test)]
 mod tests {
-    use ratatui::Terminal;
-    use ratatui::backend::TestBackend;
-
     use super::*;
 
     fn check(view: &View, expected: &[&str]) {
-        let size = (60, expected.len() as u16);
-        let mut terminal = Terminal::new(TestBackend::new(size.0, size.1)).expect("a terminal");
-        terminal.draw(|frame| draw(frame, view)).expect("drawn");
-        let buffer = terminal.backend().buffer();
-        let row = |y| (0..size.0).map(|x| buffer[(x, y)].symbol()).collect::<String>();
-        let shown: Vec<String> = (0..size.1).map(|y| row(y).trim_end().to_owned()).collect();
-        assert_eq!(shown, expected);
+        let styles = ["\x1b[0m", "\x1b[1m", "\x1b[7m"];
+        let unstyled = |row| styles.iter().fold(row, |row: String, style| row.replace(style, ""));
+        let rows: Vec<_> = draw(view, 60, expected.len()).into_iter().map(unstyled).collect();
+        assert!(rows.iter().all(|row| row.width() == 60), "{rows:?}");
+        assert_eq!(rows.iter().map(|row| row.trim_end()).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn any_text_fits_any_screen() {
+        assert_eq!(wrap("a日本", 4), ["a日 ", "本  "]);
+        assert!(!fit("a\x1b[2J\r\n", 40).contains(char::is_control));
+        let watched = Watched { name: "t".into(), value: "B".into(), before: None };
+        let view = View { watches: vec![watched], ..view() };
+        for size in 0..50 {
+            assert_eq!(draw(&view, size, size).len(), size.max(1));
+        }
     }
 
     fn view() -> View {
