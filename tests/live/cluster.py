@@ -1,8 +1,9 @@
-"""A cluster of real processes, started by `mesolith local`, whose daemons can be killed and restarted."""
+"""A cluster of real processes, whose daemons can be killed and restarted."""
 
 import contextlib
 import ctypes
 import glob
+import http.client
 import json
 import os
 import shutil
@@ -18,6 +19,7 @@ MNT_DETACH = 2
 PR_SET_CHILD_SUBREAPER = 36
 START_SECONDS = 60
 STOP_SECONDS = 30
+TIMEOUT = 90
 
 
 class Cluster:
@@ -31,13 +33,22 @@ class Cluster:
         # A cgroup root that only this cluster's agents and containers use.
         self.cgroups = os.path.basename(self.directory)
         os.environ["MESOLITH_CGROUPS_ROOT"] = self.cgroups
-        self.started = []
+        self.masters, self.agents, self.started = {}, {}, []
         # Whether an agent was killed before it received its id.
         self.killed_unregistered = False
 
     def __enter__(self):
         # Adopt the tasks of agents that we restart, so that they stay our descendants when the agent dies.
         ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+        try:
+            self.launch()
+        except BaseException as error:
+            self.__exit__(type(error))
+            raise
+        return self
+
+    def launch(self):
+        """Runs `mesolith local`. Subclasses define and start their own members instead."""
         masters, agents = self.shape
         port = free_ports(10 * max(masters, agents) + 2)
         self.local = subprocess.Popen(
@@ -51,19 +62,20 @@ class Cluster:
         self.started.append(self.local)
         line = self.local.stdout.readline()
         if not line:
-            self.stop()
-            raise RuntimeError(f"the local cluster did not come up; files are kept in {self.directory}")
+            raise RuntimeError("the local cluster did not come up")
         report = json.loads(line)
         self.masters = {member["name"]: member for member in report["masters"]}
         self.agents = {member["name"]: member for member in report["agents"]}
         # The master lists an agent before that agent has stored its id. If killed then, it would return as a new agent.
-        deadline = time.monotonic() + START_SECONDS
-        while not all(self.has_stored_id(name) for name in self.agents):
-            if time.monotonic() > deadline:
-                self.stop()
-                raise RuntimeError(f"an agent did not store its id; files are kept in {self.directory}")
-            time.sleep(0.01)
-        return self
+        wait("the agents to store their ids", lambda: all(map(self.has_stored_id, self.agents)), START_SECONDS)
+
+    def define(self, name, port, *flags, ip="127.0.0.1", prefix=()):
+        """Adds a daemon without starting it, and returns its entry. Its name starts with `master` or `agent`."""
+        verb, work_dir = name.split("-")[0], self.path(name)
+        command = [*prefix, self.mesolith, verb, "--ip", ip, "--port", str(port), "--work-dir", work_dir, *flags]
+        member = {"command": command, "port": port, "address": f"{ip}:{port}", "work_dir": work_dir, "log": f"{work_dir}.log"}
+        (self.masters if verb == "master" else self.agents)[name] = member
+        return member
 
     def __exit__(self, error=None, *_):
         self.stop()
@@ -113,23 +125,57 @@ class Cluster:
             return next(name for name, it in self.masters.items() if it["address"] == address)
         return None
 
+    def wait_leader(self):
+        return self.wait("a leader", self.leader)
+
+    def wait_equal(self):
+        """Waits until all masters have the complete journal, and returns its last index."""
+        return self.wait("all masters to have the complete journal", lambda: common_index(self.try_quorum("show")))
+
+    def wait(self, what, condition):
+        return wait(what, condition, START_SECONDS)
+
+    def cli(self, *arguments, check=True):
+        environment = os.environ | {"MESOLITH_MASTER": ",".join(self.addresses())}
+        result = subprocess.run([self.mesolith, *arguments], capture_output=True, text=True, env=environment, check=False)
+        assert result.returncode == 0 or not check, f"{arguments}: {result.stderr}"
+        return result
+
+    def try_quorum(self, *arguments):
+        """Returns the output of `mesolith quorum`, or None if the command fails."""
+        result = self.cli("quorum", "--json", *arguments, check=False)
+        return None if result.returncode else json.loads(result.stdout)
+
+    def quorum(self, *arguments):
+        """Retries `mesolith quorum` until it succeeds, and returns its output."""
+        return wait(f"quorum {arguments}", lambda: self.try_quorum(*arguments), START_SECONDS)
+
+    def node(self, master):
+        """Returns a master's id in the quorum."""
+        return next(str(it["node"]) for it in self.quorum("show")["members"] if it["address"] == self.masters[master]["address"])
+
+    def lead(self, master):
+        """Makes a master the leader, and returns its address."""
+        if self.wait_leader() != master:
+            self.cli("quorum", "transfer", self.node(master))
+        self.wait(f"{master} to lead", lambda: self.leader() == master)
+        return self.masters[master]["address"]
+
     def live_tasks(self):
         """Returns the ids of the tasks without an acknowledged terminal update, or None if there is no leader."""
-        output = subprocess.run(
-            [self.mesolith, "task", "list", "--json", "--master", ",".join(self.addresses())],
-            check=False,
-            stdout=subprocess.PIPE,
-        )
-        if output.returncode:
-            return None
-        return [task["task_id"] for task in json.loads(output.stdout)]
+        result = self.cli("task", "list", "--json", check=False)
+        return None if result.returncode else [task["task_id"] for task in json.loads(result.stdout)]
 
     def kill(self, name):
         """Kills a daemon with SIGKILL, and waits until it has released its port and files."""
         pid = self.member(name)["pid"]
-        kill(pid)
+        if process := self.member(name).get("process"):
+            process.kill()
+            process.wait()
+        else:
+            kill(pid)
         deadline = time.monotonic() + STOP_SECONDS
-        while is_running(pid):
+        while not process and is_running(pid):
             assert time.monotonic() < deadline, f"{name} does not die"
             time.sleep(0.01)
         self.member(name)["pid"] = None
@@ -140,16 +186,30 @@ class Cluster:
         with open(member["log"], "ab") as log:
             process = subprocess.Popen(member["command"], stdout=log, stderr=log)
         self.started.append(process)
-        member["pid"] = process.pid
+        member["pid"], member["process"] = process.pid, process
         return process
+
+    def switch(self, name, binary):
+        """Restarts a daemon with another binary, and waits for the masters to catch up."""
+        self.kill(name)
+        self.member(name)["command"][0] = binary
+        self.start(name)
+        wait(f"{name} to start", lambda: urllib.request.urlopen(f"http://{self.member(name)['address']}/version", timeout=TIMEOUT).read())
+        self.wait_equal()
+
+    def path(self, name):
+        return os.path.join(self.directory, name)
+
+    def log(self, name):
+        with open(self.member(name)["log"], encoding="utf-8", errors="replace") as log:
+            return log.read()
 
     def member(self, name):
         return (self.masters | self.agents)[name]
 
     def has_stored_id(self, agent):
         """Returns whether an agent has logged a registration, which it does after the checkpoint's commit."""
-        with open(self.agents[agent]["log"], "rb") as log:
-            return b"registered with the leader" in log.read()
+        return "registered with the leader" in self.log(agent)
 
     def journal(self, master):
         """Returns the events of a master's journal, one dict each."""
@@ -170,6 +230,23 @@ class Cluster:
             stdout=subprocess.PIPE,
         )
         return json.loads(output.stdout)
+
+
+def wait(what, condition, seconds=TIMEOUT):
+    """Polls until the condition is true, and returns its value."""
+    deadline = time.monotonic() + seconds
+    while True:
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            if value := condition():
+                return value
+        assert time.monotonic() < deadline, f"timed out waiting for {what}"
+        time.sleep(0.1)
+
+
+def common_index(status):
+    """Returns the last committed index of `quorum show`, if every member has it."""
+    committed = status and status["committed_index"]
+    return committed if status and all(it["matched_index"] == committed for it in status["members"]) else None
 
 
 def new_directory():

@@ -4,15 +4,22 @@ import contextlib
 import ctypes
 import http.client
 import json
+import shutil
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest import SkipTest
 
-from cluster import PR_SET_CHILD_SUBREAPER, Cluster
+from cluster import PR_SET_CHILD_SUBREAPER, TIMEOUT, Cluster, wait
 
-TIMEOUT = 90
+__all__ = ["TIMEOUT", "cli", "get", "request", "require", "start", "wait", "workspace"]
+
+
+def require(**packages: str) -> None:
+    """Skips the scenario unless these programs are installed. The values are their Debian packages."""
+    if missing := [package for program, package in packages.items() if not shutil.which(program)]:
+        raise SkipTest(f"needs {', '.join(missing)}")
 
 
 @contextlib.contextmanager
@@ -30,17 +37,6 @@ def start(directory: Path, port: int, *command: str) -> subprocess.Popen:
     with open(directory / f"{port}.log", "ab") as log:
         flags = ["--port", str(port), "--work-dir", str(directory / str(port))]
         return subprocess.Popen([*command, *flags], cwd=directory, stdout=log, stderr=log)
-
-
-def wait(what: str, condition: Callable[[], Any]) -> Any:
-    """Polls until the condition is true, and returns its value."""
-    deadline = time.monotonic() + TIMEOUT
-    while True:
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            if value := condition():
-                return value
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.1)
 
 
 def request(connection: http.client.HTTPConnection, path: str, call: dict | None = None, **headers: str) -> tuple[int, str, dict]:

@@ -1,7 +1,6 @@
 """A stateful pymesos workload: long-running tasks that each write random data to a persistent volume."""
 
 import json
-import subprocess
 import urllib.request
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -9,8 +8,7 @@ from pathlib import Path
 from random import Random
 
 from client import TERMINAL, Client, scalar
-from cluster import Cluster
-from faults.cluster import wait
+from cluster import Cluster, wait
 
 ROLE = "db"
 CPUS = 0.01
@@ -89,10 +87,6 @@ class Workload(ExitStack):
         client.wait("a registration", lambda: client.registrations, TIMEOUT_SECONDS)
         return client
 
-    def cli(self, *arguments: str) -> str:
-        command = [self.cluster.mesolith, *arguments, "--master", ",".join(self.cluster.addresses())]
-        return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
-
     def agent_id(self, agent: str) -> str:
         """Waits until an agent is connected to a leader, and returns its id."""
         address = self.cluster.agents[agent]["address"]
@@ -101,8 +95,8 @@ class Workload(ExitStack):
     def start(self, name: str, client: VolumeClient, agent: str, grouped: bool = False) -> None:
         """Creates a volume, and runs a task that fills it and waits for `finish`."""
         agent_id, data = self.agent_id(agent), self.rng.randbytes(DATA_BYTES)
-        self.cli("reserve", agent_id, "disk:2", "--role", ROLE)
-        self.cli("volume", "create", agent_id, name, "--role", ROLE, "--size", "2", "--path", "data", "--wait")
+        self.cluster.cli("reserve", agent_id, "disk:2", "--role", ROLE)
+        self.cluster.cli("volume", "create", agent_id, name, "--role", ROLE, "--size", "2", "--path", "data", "--wait")
         directory = Path(self.cluster.agents[agent]["work_dir"], "volumes/roles", ROLE, name)
         # Fails unless FINISHED means that the directory exists.
         (directory / "input").write_bytes(data)
@@ -121,7 +115,7 @@ class Workload(ExitStack):
 
     def destroy(self, name: str) -> None:
         service = self.services.pop(name)
-        self.cli("volume", "destroy", service.agent_id, name, "--role", ROLE, "--wait")
+        self.cluster.cli("volume", "destroy", service.agent_id, name, "--role", ROLE, "--wait")
         wait(f"{name} to be deleted", lambda: not service.directory.exists())
 
     def check(self) -> None:
@@ -175,5 +169,4 @@ def get(address: str, path: str) -> dict:
 
 
 def wait_for_log(cluster: Cluster, member: str, text: str) -> None:
-    log = Path(cluster.member(member)["log"])
-    wait(f"{member} to log {text!r}", lambda: text in log.read_text(errors="replace"))
+    wait(f"{member} to log {text!r}", lambda: text in cluster.log(member))

@@ -1,23 +1,20 @@
 """Starts masters behind relays, with a preloaded library that delays fsync and, optionally, a small tmpfs each."""
 
-import ctypes
 import http.client
 import json
 import os
 import random
 import shutil
 import socket
-import struct
 import subprocess
 import tempfile
 from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
-from typing import Self
 from unittest import SkipTest
 
-from cluster import PR_SET_CHILD_SUBREAPER, Cluster
-from faults.cluster import PRELOAD_SOURCE, common_index, wait
+from cluster import Cluster
+from faults import preload
 from faults.kinds import empty, fill
 
 from .relay import Relay
@@ -39,48 +36,32 @@ class ConditionedCluster(Cluster):
             raise SkipTest("needs cc (Debian: gcc), and root to mount a tmpfs")
         super().__init__(mesolith, masters, agents)
         self.master_flags, self.agent_flags, self.disk_bytes = master_flags, agent_flags, disk_bytes
-        self.masters, self.agents, self.relays, self.ports = {}, {}, [], set()
+        self.relays, self.ports = [], set()
         self.cleanup = ExitStack()
-
-    def __enter__(self) -> Self:
-        ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-        try:
-            self._create_members()
-            for name in self.masters | self.agents:
-                self.start(name)
-            self.wait_ready()
-        except BaseException as error:
-            self.__exit__(type(error))
-            raise
-        return self
 
     def __exit__(self, error: type[BaseException] | None = None, *rest: object) -> None:
         self.stop()
         self.cleanup.close()
         super().__exit__(error, *rest)
 
-    def _create_members(self) -> None:
-        subprocess.run(["cc", "-O1", "-shared", "-fPIC", "-o", self.path("preload.so"), PRELOAD_SOURCE, "-ldl"], check=True)
+    def launch(self) -> None:
         relay_ports = sorted(self.free_port() for _ in range(self.shape[0]))
         quorum = ",".join(f"127.0.0.1:{port}" for port in relay_ports)
         for number, port in enumerate(relay_ports, 1):
             name = f"master-{number}"
-            member = self._member(name, "master", "--masters", quorum, "--advertise-port", str(port), *self.master_flags)
-            member["command"][:0] = ["env", f"LD_PRELOAD={self.path('preload.so')}", f"FAULTS={self.path(name)}.faults"]
-            Path(f"{self.path(name)}.faults").write_bytes(struct.pack("qqq", 0, 0, 0))
-            self.masters[name] = member | {"address": f"127.0.0.1:{port}"}
+            flags = ["--masters", quorum, "--advertise-port", str(port), *self.master_flags]
+            member = self.define(name, self.free_port(), *flags, prefix=preload.prepare(self, name))
+            member["address"] = f"127.0.0.1:{port}"
             self.relays.append(self.cleanup.enter_context(closing(Relay(port, member["port"]))))
             if self.disk_bytes:
                 os.mkdir(self.path(name))
                 subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={self.disk_bytes}", "tmpfs", self.path(name)], check=True)
                 self.cleanup.callback(subprocess.run, ["umount", self.path(name)], check=True)
         for number in range(1, self.shape[1] + 1):
-            self.agents[f"agent-{number}"] = self._member(f"agent-{number}", "agent", "--master", quorum, *self.agent_flags)
-
-    def _member(self, name: str, verb: str, *flags: str) -> dict:
-        port, work_dir = self.free_port(), self.path(name)
-        command = [self.mesolith, verb, "--ip", "127.0.0.1", "--port", str(port), "--work-dir", work_dir, *flags]
-        return {"command": command, "port": port, "address": f"127.0.0.1:{port}", "work_dir": work_dir, "log": f"{work_dir}.log"}
+            self.define(f"agent-{number}", self.free_port(), "--master", quorum, *self.agent_flags)
+        for name in self.masters | self.agents:
+            self.start(name)
+        self.wait_ready()
 
     def free_port(self) -> int:
         """Returns a port below the ephemeral range, so that it stays free while its member is down."""
@@ -90,21 +71,6 @@ class ConditionedCluster(Cluster):
                 if port not in self.ports:
                     self.ports.add(port)
                     return port
-
-    def path(self, name: str) -> str:
-        return os.path.join(self.directory, name)
-
-    def log(self, name: str) -> str:
-        return Path(self.member(name)["log"]).read_text(errors="replace")
-
-    def start(self, name: str) -> subprocess.Popen:
-        self.member(name)["process"] = super().start(name)
-        return self.member(name)["process"]
-
-    def kill(self, name: str) -> None:
-        self.member(name)["process"].kill()
-        self.member(name)["process"].wait()
-        self.member(name)["pid"] = None
 
     def running_masters(self) -> list[str]:
         return [name for name, member in self.masters.items() if member["pid"]]
@@ -119,32 +85,11 @@ class ConditionedCluster(Cluster):
         except (OSError, http.client.HTTPException) as error:
             return 0, str(error)
 
-    def cli(self, *arguments: str, check: bool = True) -> subprocess.CompletedProcess:
-        environment = os.environ | {"MESOLITH_MASTER": ",".join(self.masters[name]["address"] for name in self.masters)}
-        result = subprocess.run([self.mesolith, *arguments], capture_output=True, text=True, env=environment, check=False)
-        assert result.returncode == 0 or not check, f"{arguments}: {result.stderr}"
-        return result
-
-    def quorum(self, *arguments: str) -> dict:
-        """Retries `mesolith quorum` until it succeeds, and returns its output."""
-
-        def attempt() -> dict | None:
-            result = self.cli("quorum", "--json", *arguments, check=False)
-            return json.loads(result.stdout) if result.returncode == 0 else None
-
-        return wait(f"quorum {arguments}", attempt)
-
     def leader(self) -> str | None:
         return next((name for name in self.running_masters() if self.request(name, "/state-summary")[0] == 200), None)
 
-    def wait_leader(self) -> str:
-        return wait("a leader", self.leader)
-
     def wait_ready(self) -> None:
-        wait("all masters to be ready", lambda: all(self.request(name, "/ready")[0] == 200 for name in self.running_masters()))
-
-    def wait_equal(self) -> int:
-        return wait("all masters to have the whole journal", lambda: common_index(self.quorum("show")))
+        self.wait("all masters to be ready", lambda: all(self.request(name, "/ready")[0] == 200 for name in self.running_masters()))
 
     def set_round_trip(self, milliseconds: float) -> None:
         """Delays all traffic to the masters' advertised addresses: from peers, agents and clients."""
@@ -154,16 +99,11 @@ class ConditionedCluster(Cluster):
     def set_fsync_delay(self, milliseconds: int) -> None:
         """Delays every fsync of every master."""
         for name in self.masters:
-            self._set_fault(name, 2, milliseconds)
+            preload.change(self, name, sync_ms=milliseconds)
 
     def set_clock(self, name: str, ahead_seconds: int) -> None:
         """Steps one master's system clock to this offset from the true time."""
-        self._set_fault(name, 0, ahead_seconds)
-
-    def _set_fault(self, name: str, position: int, value: int) -> None:
-        with open(f"{self.path(name)}.faults", "r+b") as file:
-            file.seek(8 * position)
-            file.write(struct.pack("q", value))
+        preload.change(self, name, ahead_s=ahead_seconds)
 
     def fill_disk(self, name: str) -> None:
         assert os.path.ismount(self.path(name)), "fill_disk requires disk_bytes"

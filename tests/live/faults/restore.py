@@ -6,7 +6,7 @@ from random import Random
 
 from stateful import Workload
 
-from .cluster import FragileCluster, wait
+from .cluster import FragileCluster
 
 
 def take_backup(cluster: FragileCluster) -> str:
@@ -49,4 +49,4 @@ def restore(cluster: FragileCluster, backup: str) -> None:
         if "--join" not in member["command"]:
             member["command"].append("--join")
         cluster.start(name)
-        wait(f"{name} to be added", lambda address=member["address"]: cluster.quorum("add", address))
+        cluster.quorum("add", member["address"])

@@ -11,9 +11,9 @@ from pathlib import Path
 from random import Random
 
 from builtin import http
-from cluster import is_running
+from cluster import is_running, wait
 
-from .cluster import FragileCluster, wait
+from .cluster import FragileCluster
 
 INSTANCES = {"web": 2, "db": 1}
 SMALL = {"cpus": 0.01, "mem": 32}

@@ -6,8 +6,8 @@ from datetime import datetime
 from pathlib import Path
 from random import Random
 
+from cluster import wait
 from conditions import ConditionedCluster
-from faults.cluster import wait
 from stateful import Workload, wait_for_log
 
 MONTH = 30 * 86_400

@@ -5,14 +5,12 @@ import json
 import os
 import pty
 import random
-import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
-from unittest import SkipTest
 
 from builtin import http
-from daemons import TIMEOUT, wait
+from daemons import TIMEOUT, require, wait
 from docker_run.images import save_all
 from managed import Hosts
 
@@ -175,8 +173,7 @@ def check_volumes(project: Project) -> None:
 
 
 def run(mesolith: str, _: random.Random) -> None:
-    if missing := [package for tool, package in TOOLS.items() if not shutil.which(tool)]:
-        raise SkipTest(f"needs {', '.join(missing)}")
+    require(**TOOLS)
     with Hosts(mesolith, 2) as hosts:
         save_all(hosts.registry)
         first, second = hosts

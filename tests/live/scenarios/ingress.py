@@ -4,13 +4,11 @@ certificate for all three across failovers."""
 import contextlib
 import json
 import random
-import shutil
 import signal
 import time
-from unittest import SkipTest
 
 from cluster import kill
-from daemons import wait
+from daemons import require, wait
 from managed import GATEWAY, Hosts
 from web.clients import Load, Site, WebSocket, application
 from web.pebble import Pebble
@@ -25,8 +23,7 @@ def run_long(mesolith: str, rng: random.Random) -> None:
 
 
 def run(mesolith: str, rng: random.Random, outage_seconds: int = 2) -> None:
-    if missing := [package for tool, package in TOOLS.items() if not shutil.which(tool)]:
-        raise SkipTest(f"needs {', '.join(missing)}")
+    require(**TOOLS)
     with Hosts(mesolith, 3) as hosts, contextlib.ExitStack() as stack:
         first, *others = hosts
         pebble = stack.enter_context(contextlib.closing(Pebble(hosts.directory, GATEWAY, [it.ip for it in hosts], LIFETIME_SECONDS)))

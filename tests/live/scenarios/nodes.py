@@ -11,9 +11,8 @@ import subprocess
 import time
 import urllib.request
 from collections.abc import Callable
-from unittest import SkipTest
 
-from daemons import TIMEOUT, wait
+from daemons import TIMEOUT, require, wait
 from docker_run.images import save_all
 from managed import Host, Hosts
 
@@ -22,8 +21,7 @@ SERVER = "mkdir -p /www && echo alive > /www/index.html && exec httpd -f -p $POR
 
 
 def require_tools() -> None:
-    if missing := [package for tool, package in TOOLS.items() if not shutil.which(tool)]:
-        raise SkipTest(f"needs {', '.join(missing)}")
+    require(**TOOLS)
 
 
 def run(mesolith: str, _: random.Random) -> None:

@@ -7,8 +7,8 @@ import signal
 import time
 from pathlib import Path
 
+from cluster import wait
 from conditions import ConditionedCluster
-from faults.cluster import wait
 
 TERM_EPOCH = 1_577_836_800
 SMALL_FILES = ["--journal-segment-bytes", "200000", "--journal-snapshot-bytes", "200000"]

@@ -7,9 +7,8 @@ import tempfile
 from pathlib import Path
 from random import Random
 
-from cluster import Cluster, is_running
+from cluster import Cluster, is_running, wait
 from conditions import ConditionedCluster
-from faults.cluster import wait
 from stateful import Workload, wait_for_log
 
 
@@ -37,7 +36,7 @@ def run(mesolith: str, rng: Random) -> None:
             restore_masters(cluster, backup)
             work.check()
             assert work.agent_id("agent-2") == late_agent
-            work.cli("reserve", late_agent.rsplit("-", 1)[1], "cpus:0.1", "--role", "web", "--wait")
+            cluster.cli("reserve", late_agent.rsplit("-", 1)[1], "cpus:0.1", "--role", "web", "--wait")
             work.finish_all()
             work.destroy("late")
             wait_for_log(cluster, "agent-1", "ahead of the masters' journal")

@@ -3,16 +3,13 @@
 To record a fixture for another release, run `python -m scenarios.stored_data BINARY ARCHIVE` in tests/live.
 """
 
-import ctypes
 import json
 import subprocess
 import sys
 from pathlib import Path
 from random import Random
-from typing import Self
 
-from cluster import PR_SET_CHILD_SUBREAPER, Cluster, free_ports
-from faults.cluster import wait
+from cluster import Cluster, free_ports
 from stateful import ROLE, Workload, get
 
 FIXTURE = Path(__file__).parent.parent / "fixtures/level-1.tar.gz"
@@ -22,23 +19,16 @@ ROWS = f"agent/volumes/roles/{ROLE}/rows/table"
 class Pair(Cluster):
     """One master and one agent whose flags do not depend on the machine. The caller starts them."""
 
-    def __enter__(self) -> Self:
-        ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    def launch(self) -> None:
         port = free_ports(2)
         small_files = ["--journal-segment-bytes", "2000", "--journal-snapshot-bytes", "2000"]
         resources = ["--resources", "cpus:2;mem:1024;disk:1024;ports:[31000-31010]", "--reconfiguration-policy", "any"]
-        self.masters = self._member("master", port, small_files)
-        self.agents = self._member("agent", port + 1, ["--master", f"127.0.0.1:{port}", *resources])
-        return self
-
-    def _member(self, name: str, port: int, flags: list[str]) -> dict:
-        work_dir = f"{self.directory}/{name}"
-        command = [self.mesolith, name, "--ip", "127.0.0.1", "--hostname", "localhost", "--port", str(port), "--work-dir", work_dir]
-        return {name: {"command": command + flags, "address": f"127.0.0.1:{port}", "work_dir": work_dir, "log": f"{work_dir}.log"}}
+        self.define("master", port, "--hostname", "localhost", *small_files)
+        self.define("agent", port + 1, "--hostname", "localhost", "--master", f"127.0.0.1:{port}", *resources)
 
     def start_both(self) -> None:
         self.start("master")
-        wait("a leader", self.leader)
+        self.wait_leader()
         self.start("agent")
 
     def summary(self) -> dict:
@@ -75,9 +65,8 @@ def run(mesolith: str, rng: Random) -> None:
 def check_level_can_be_held(cluster: Pair) -> None:
     cluster.masters["master"]["command"].append("--max-feature-level=1")
     cluster.start("master")
-    wait("a leader", cluster.leader)
-    shown = subprocess.check_output([cluster.mesolith, "quorum", "show", "--json", "--master", cluster.addresses()[0]])
-    assert json.loads(shown)["feature_level"] == 1
+    cluster.wait_leader()
+    assert cluster.quorum("show")["feature_level"] == 1
 
 
 def record(mesolith: str, archive: str) -> None:

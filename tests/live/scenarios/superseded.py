@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 from random import Random
 
+from cluster import wait
 from conditions import ConditionedCluster
-from faults.cluster import wait
 from stateful import Workload, wait_for_log
 
 SURVIVOR, OLD = "master-1", ["master-2", "master-3"]

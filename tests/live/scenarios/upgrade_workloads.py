@@ -15,7 +15,6 @@ from unittest import SkipTest
 from builtin import User, http
 from cluster import Cluster, descendants
 from daemons import cli, wait
-from faults.cluster import common_index
 
 from .stored_data import Pair
 
@@ -94,29 +93,6 @@ def sleepers() -> dict[int, bytes]:
     return found
 
 
-def quorum(cluster: Cluster) -> dict | None:
-    command = [cluster.mesolith, "quorum", "show", "--json", "--master", ",".join(cluster.addresses())]
-    shown = subprocess.run(command, capture_output=True, check=False)
-    return None if shown.returncode else json.loads(shown.stdout)
-
-
-def switch(cluster: Cluster, name: str, binary: str) -> None:
-    cluster.kill(name)
-    cluster.member(name)["command"][0] = binary
-    cluster.start(name)
-    wait("the masters to catch up", lambda: common_index(quorum(cluster)))
-
-
-def lead(user: User, name: str) -> str:
-    cluster = user.cluster
-    address = cluster.masters[name]["address"]
-    members = wait("the quorum", lambda: quorum(cluster))["members"]
-    if user.leader() != name:
-        user.run("quorum", "transfer", next(str(it["node"]) for it in members if it["address"] == address))
-    wait(f"{name} to lead", lambda: cluster.leader() == name)
-    return address
-
-
 def run(mesolith: str, _: Random) -> None:
     if not RELEASED:
         raise SkipTest("needs MESOLITH_0_2, the path of the binary of release 0.2.0")
@@ -133,23 +109,23 @@ def run(mesolith: str, _: Random) -> None:
         assert len(processes) == 14, processes
 
         # A released master runs what a new leader defines through the typed API.
-        switch(cluster, "master-1", mesolith)
-        check_contains(responses(lead(user, "master-1")), before)
+        cluster.switch("master-1", mesolith)
+        check_contains(responses(cluster.lead("master-1")), before)
         new = ["--master", cluster.masters["master-1"]["address"]]
         cli(mesolith, "service", "run", *new, "typed", "-n", "0", "--mem", "32", "--", "exec sleep 7009")
         cli(mesolith, "job", "run", *new, "typed", "--schedule", "0 3 1 1 *", "--mem", "32", "--", "echo typed $CHRONOS_JOB_NAME")
-        lead(user, "master-2")
+        cluster.lead("master-2")
         user.run("service", "scale", "typed", "1")
         assert "typed typed" in user.run("job", "start", "typed").stdout
         user.run("service", "remove", "typed")
         user.run("job", "remove", "typed")
 
         for name in ("master-2", "master-3", "agent-1", "agent-2"):
-            switch(cluster, name, mesolith)
-        wait("the feature level to rise", lambda: (quorum(cluster) or {}).get("feature_level") == 6)
+            cluster.switch(name, mesolith)
+        wait("the feature level to rise", lambda: cluster.quorum("show")["feature_level"] == 6)
         for name in cluster.agents:
             wait(f"{name} to register", lambda name=name: Path(cluster.agents[name]["log"]).read_bytes().count(b"registered with the") > 1)
-        check_contains(responses(lead(user, "master-3")), before)
+        check_contains(responses(cluster.lead("master-3")), before)
         assert user.show("service", "canary")["state"] == "canary", "the released CLI keeps working"
 
         cluster.mesolith = mesolith
