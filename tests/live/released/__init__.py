@@ -1,0 +1,1 @@
+"""What the tests of upgrades record from a release, and run on it."""
