@@ -11,32 +11,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Timeout for every wait.
-const DEADLINE: Duration = Duration::from_secs(60);
-
-fn mesolith(words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mesolith"));
-    command.args(words);
-    command
-}
-
-/// Returns two currently unused ports.
-fn free_ports() -> [String; 2] {
-    let listeners = [0, 1].map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    listeners.map(|it| it.local_addr().expect("a bound socket").port().to_string())
-}
-
-fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + DEADLINE;
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
-        sleep(Duration::from_millis(20));
-    }
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
+use crate::support::{DEADLINE, eventually, free_ports, mesolith, text};
 
 /// Runs one command on a temporary cluster.
 fn local(command: &[&str]) -> Output {

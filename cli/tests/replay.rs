@@ -1,28 +1,22 @@
 //! Runs the `replay` commands on the journal of a real cluster.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use journal::testing::{damage, files};
 
-fn mesolith(words: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mesolith"));
-    // Small segments, so that some are sealed.
-    command.env("MESOLITH_JOURNAL_SEGMENT_BYTES", "1000");
-    command.args(words).output().expect("mesolith can be run")
-}
+use crate::support::{self, free_ports, text};
 
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
+fn mesolith(words: &[&str]) -> Output {
+    let mut command = support::mesolith(words);
+    // Small segments, so that some are sealed.
+    command.env("MESOLITH_JOURNAL_SEGMENT_BYTES", "1000").output().expect("mesolith can be run")
 }
 
 /// Runs one task that exits with status 3, and returns the master's work directory.
 fn journal(work_dir: &Path, task: &str) -> String {
-    let listeners = [0, 1].map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    let [port, agent_port] =
-        listeners.map(|it| it.local_addr().expect("a bound socket").port().to_string());
+    let [port, agent_port] = free_ports();
     let dir = work_dir.to_str().expect("UTF-8");
     let words = ["local", "--port", &port, "--agent-port", &agent_port, "--work-dir", dir];
     let ran = mesolith(&[&words[..], &["--", task]].concat());

@@ -1,43 +1,14 @@
 //! The resources of a torn-down framework's task are not offered until its process has exited.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// Timeout for every wait.
-const DEADLINE: Duration = Duration::from_secs(60);
+use crate::support::{DEADLINE, Process, client, daemon, free_ports, mesolith, wait_for};
+
 /// Flags that request all of the agent's resources.
 const ALL_RESOURCES: [&str; 4] = ["--cpus", "1", "--mem", "256"];
-
-/// A process that is killed when the test ends.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn mesolith(words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mesolith"));
-    command.args(words).stderr(Stdio::null());
-    command
-}
-
-fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        if let Some(found) = found() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
-        sleep(Duration::from_millis(20));
-    }
-}
 
 /// A master without periodic allocation, an agent with a one-hour grace period, and a task that uses the whole agent,
 /// ignores SIGTERM, and exits once a file exists or the directory is deleted.
@@ -54,8 +25,7 @@ struct World {
 impl World {
     fn start() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let listeners = [0; 2].map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-        let ports = listeners.map(|it| it.local_addr().expect("bound").port().to_string());
+        let ports = free_ports();
         let (master, agent, client, pid) = (None, None, None, String::new());
         let mut world = Self { dir, ports, master, agent, client, pid };
         world.start_master();
@@ -68,7 +38,7 @@ impl World {
         );
         world.client = Some(world.execute(&script));
         let mark = world.path("mark");
-        let pid = eventually("the task has begun", || fs::read_to_string(&mark).ok());
+        let pid = wait_for("the task has begun", || fs::read_to_string(&mark).ok());
         pid.trim().clone_into(&mut world.pid);
         world
     }
@@ -81,37 +51,29 @@ impl World {
         format!("127.0.0.1:{}", self.ports[0])
     }
 
-    fn daemon(&self, words: &[&str]) -> Process {
-        let mut command = mesolith(words);
-        command.arg("--work-dir").arg(self.path(words[0])).args(["--ip", "127.0.0.1"]);
-        Process(command.spawn().expect("mesolith can be run"))
-    }
-
     fn start_master(&mut self) {
-        let words = ["master", "--port", &self.ports[0], "--allocation-interval", "1hrs"];
-        self.master = Some(self.daemon(&words));
+        let mut master = daemon("master", &self.ports[0], self.dir.path());
+        self.master = Some(Process::spawn(master.args(["--allocation-interval", "1hrs"])));
         // Clients fail immediately while no master is listening.
-        eventually("a leader", || self.run(&["framework", "list", "--json"]));
+        wait_for("a leader", || self.run(&["framework", "list", "--json"]));
     }
 
     fn start_agent(&mut self) {
         let (address, grace) = (self.address(), "--executor-shutdown-grace-period=1hrs");
         let has = "--resources=cpus:1;mem:256;disk:0;ports:[1-2]";
-        let words = ["agent", "--port", &self.ports[1], "--master", &address, grace, has];
-        self.agent = Some(self.daemon(&words));
+        let mut agent = daemon("agent", &self.ports[1], self.dir.path());
+        self.agent = Some(Process::spawn(agent.args(["--master", &address, grace, has])));
     }
 
     /// Starts a client that runs a script on all of the agent's resources.
     fn execute(&self, script: &str) -> Process {
         let address = self.address();
         let words = [&["execute", "--master", &address], &ALL_RESOURCES[..], &[script]].concat();
-        Process(mesolith(&words).stdout(Stdio::null()).spawn().expect("mesolith can be run"))
+        Process::spawn(&mut mesolith(&words))
     }
 
     fn run(&self, words: &[&str]) -> Option<String> {
-        let output = mesolith(words).args(["--master", &self.address()]).output();
-        let output = output.expect("mesolith can be run");
-        output.status.success().then(|| String::from_utf8(output.stdout).expect("text"))
+        client(words, &self.address())
     }
 
     /// Counts the events of one kind.
@@ -121,10 +83,10 @@ impl World {
 
     /// Tears down the running task's framework.
     fn tear_down(&mut self) {
-        let listed = eventually("a list", || self.run(&["framework", "list", "--json"]));
+        let listed = wait_for("a list", || self.run(&["framework", "list", "--json"]));
         let listed: serde_json::Value = serde_json::from_str(&listed).expect("JSON");
         let id = listed[0]["framework_id"].as_str().expect("an id").to_owned();
-        eventually("the teardown", || self.run(&["framework", "teardown", &id]));
+        wait_for("the teardown", || self.run(&["framework", "teardown", &id]));
         self.client = None;
     }
 
@@ -132,9 +94,9 @@ impl World {
     fn execute_next(&self) -> Process {
         let next = self.execute(&format!("! kill -0 {}", self.pid));
         let known = |count| (count >= 2).then_some(());
-        eventually("a second framework", || known(self.count("FrameworkSubscribed")?));
+        wait_for("a second framework", || known(self.count("FrameworkSubscribed")?));
         // A weight update makes the allocator consider all agents again.
-        eventually("a response", || self.run(&["role", "set", "any", "--weight", "2"]));
+        wait_for("a response", || self.run(&["role", "set", "any", "--weight", "2"]));
         next
     }
 
@@ -169,7 +131,7 @@ fn check(fault: impl FnOnce(&mut World), keeps_running: bool) {
         assert_eq!(world.count("TaskLaunched"), Some(1), "nothing is offered");
     }
     world.end_task();
-    let status = eventually("the next task", || next.0.try_wait().expect("our child"));
+    let status = wait_for("the next task", || next.0.try_wait().expect("our child"));
     assert!(status.success(), "the next task ran beside the one before: {status}");
     assert_eq!(world.count("FrameworkStopped"), Some(1));
 }
@@ -210,8 +172,8 @@ fn resources_stay_withheld_if_the_agent_missed_the_teardown() {
     world.tear_down();
     let mut next = world.execute_next();
     world.start_agent();
-    eventually("the agent is back", || world.count("AgentReregistered").filter(|it| *it > 0));
+    wait_for("the agent is back", || world.count("AgentReregistered").filter(|it| *it > 0));
     world.end_task();
-    let status = eventually("the next task", || next.0.try_wait().expect("our child"));
+    let status = wait_for("the next task", || next.0.try_wait().expect("our child"));
     assert!(status.success(), "the next task ran beside the one before: {status}");
 }

@@ -1,31 +1,19 @@
 //! End-to-end tests of a TLS-only cluster: three masters, an agent and the CLI.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::process::Output;
 
-/// Timeout for every wait.
-const DEADLINE: Duration = Duration::from_secs(60);
+use crate::support::{Process, daemon, eventually, free_ports, mesolith};
 
 /// Processes that are killed when the test ends.
 struct Cluster {
-    processes: Vec<Child>,
+    processes: Vec<Process>,
     masters: String,
     dir: tempfile::TempDir,
     /// Extra flags of the masters and the agent.
     flags: &'static [&'static str],
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
 }
 
 /// Writes a self-signed certificate for 127.0.0.1 and its key.
@@ -38,19 +26,11 @@ fn certificate(dir: &Path) -> [PathBuf; 2] {
     files
 }
 
-fn mesolith(words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mesolith"));
-    command.args(words);
-    command
-}
-
 impl Cluster {
     fn start(flags: &'static [&'static str]) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let [certificate, key] = certificate(dir.path());
-        let listeners = [0; 4].map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-        let ports = listeners.map(|it| it.local_addr().expect("bound").port().to_string());
-        let [first, second, third, agent] = &ports;
+        let [first, second, third, agent] = &free_ports::<4>();
         let masters = [first, second, third].map(|port| format!("127.0.0.1:{port}")).join(",");
         let mut cluster = Self { processes: Vec::new(), masters, dir, flags };
         for port in [first, second, third] {
@@ -61,23 +41,18 @@ impl Cluster {
     }
 
     fn spawn(&mut self, kind: &str, port: &str, [certificate, key]: &[&PathBuf; 2], list: &str) {
-        let work_dir = self.dir.path().join(format!("{kind}-{port}"));
-        let mut command = mesolith(&[kind, "--ip", "127.0.0.1", "--port", port]);
-        command.arg("--work-dir").arg(&work_dir).args([list, &self.masters]);
+        let mut command = daemon(kind, port, self.dir.path());
+        command.args([list, &self.masters]);
         command.arg("--log-dir").arg(self.dir.path().join("logs"));
         command.arg("--ssl-cert-file").arg(certificate).arg("--ssl-key-file").arg(key);
-        command.arg("--ssl-ca-file").arg(certificate).args(self.flags).stderr(Stdio::null());
-        self.processes.push(command.spawn().expect("mesolith can be run"));
+        command.arg("--ssl-ca-file").arg(certificate).args(self.flags);
+        self.processes.push(Process::spawn(&mut command));
     }
 
     /// Repeats a command until it succeeds.
     fn eventually(&self, what: &str, mut attempt: impl FnMut(&Path) -> Output) {
         let certificate = self.dir.path().join("cert.pem");
-        let deadline = Instant::now() + DEADLINE;
-        while !attempt(&certificate).status.success() {
-            assert!(Instant::now() < deadline, "timed out waiting for: {what}");
-            sleep(Duration::from_millis(50));
-        }
+        eventually(what, || attempt(&certificate).status.success());
     }
 
     /// Runs a client command that trusts this certificate.

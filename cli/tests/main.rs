@@ -1,0 +1,8 @@
+//! End-to-end tests of the binary with real masters and agents, linked as one program to save build time.
+
+mod held;
+mod local;
+mod replay;
+mod support;
+mod teardown;
+mod tls;
