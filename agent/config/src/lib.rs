@@ -10,7 +10,6 @@ mod executors;
 pub mod fetcher;
 mod flags;
 mod gc;
-pub mod image_reference;
 pub mod images;
 pub mod ingress;
 pub mod isolation;
@@ -34,6 +33,7 @@ use std::time::Duration;
 
 use agent_model::layout::RUN;
 use clap::{ArgAction, Args, ValueEnum};
+pub use docker_options::image_reference;
 use protocol::tls::TlsFlags;
 use protocol::v1::DomainInfo;
 use protocol::{domain, duration_text, size_text as bytes};

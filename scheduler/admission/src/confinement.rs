@@ -3,6 +3,7 @@
 //! The rules list what is allowed, and name every field, so that a new one does not compile without a decision. The
 //! agent adds Docker's isolation to such a task, on either runtime.
 
+use docker_options::{Flag, LogDriver, Namespace, Options, capability_names};
 use platform_state::images::{REGISTRY, Reference, namespace_of};
 use platform_state::namespaces::prefix_of;
 use scheduler_core::template::{
@@ -12,11 +13,6 @@ use scheduler_core::template::{
 
 use crate::context::Context;
 
-/// The flags of `docker run` that affect only the container, whatever their value.
-const PARAMETERS: &str = "add-host annotation cap-drop cpus dns dns-option dns-search domainname \
-    entrypoint expose group-add health-cmd health-interval health-retries health-start-period \
-    health-timeout hostname init interactive label memory no-healthcheck pids-limit pull read-only \
-    rm seed-volume shm-size stop-signal stop-timeout tmpfs tty user workdir";
 /// Docker's default capabilities, apart from `NET_RAW` and `MKNOD`.
 const CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE \
     SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
@@ -134,22 +130,27 @@ fn check_image(namespace: &str, image: &Image) -> Result<(), String> {
 }
 
 fn is_harmless(Parameter { key, value }: &Parameter) -> bool {
-    let name = value.split_once('=').map(|(name, _)| name);
-    match key.as_str() {
+    let Some(flag) = Flag::parse(key) else { return false };
+    let Ok(Options { process, security, sysctls, logging, .. }) = Options::of(flag, value) else {
+        return flag.is_local();
+    };
+    match flag {
         // Without a value, a variable would come from the agent's environment.
-        "env" => name.is_some(),
+        Flag::Env => !process.variables.is_empty(),
         // Without a source, the volume is anonymous.
-        "volume" => !value.contains(':'),
-        "cap-add" => is_listed(CAPABILITIES, value.to_ascii_uppercase().trim_start_matches("CAP_")),
-        "ulimit" => name.is_some_and(|it| is_listed(ULIMITS, it)),
-        "sysctl" => name.is_some_and(|it| it.starts_with("net.") && !it.contains('/')),
-        "security-opt" => is_listed(
-            "no-new-privileges",
-            value.trim_end_matches("true").trim_end_matches([':', '=']),
-        ),
-        "log-driver" => is_listed("json-file local none", value),
-        "log-opt" => name.is_some_and(|it| is_listed("max-size max-file", it)),
-        key => is_listed(PARAMETERS, key),
+        Flag::Volume => !value.contains(':'),
+        Flag::CapAdd => {
+            capability_names(security.cap_add).all(|name| is_listed(CAPABILITIES, name))
+        }
+        Flag::Ulimit => process.ulimits.iter().all(|limit| is_listed(ULIMITS, &limit.name)),
+        Flag::Sysctl => sysctls.iter().all(|sysctl| sysctl.namespace == Namespace::Network),
+        // Another spelling would become confined, which restarts its instances.
+        Flag::SecurityOpt => {
+            value.trim_end_matches("true").trim_end_matches([':', '=']) == "no-new-privileges"
+        }
+        Flag::LogDriver => logging.driver == LogDriver::Sandbox,
+        Flag::LogOpt => logging.option("max-size").or(logging.option("max-file")).is_some(),
+        _ => flag.is_local(),
     }
 }
 

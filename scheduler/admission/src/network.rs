@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use docker_options::Flag;
 use scheduler_core::model::{Path, Spec};
 use scheduler_core::template::{CLUSTER_NETWORK, ClusterNetwork, Labels, Network, Template};
 use serde::{Serialize, Serializer};
@@ -14,8 +15,6 @@ const NAMES_MAX: usize = 64;
 const PUBLISHED_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 128;
 const LABEL_BYTES_MAX: usize = 63;
-/// The Docker parameters that would select another network or address.
-const PARAMETERS: [&str; 4] = ["net", "network", "ip", "publish"];
 
 impl Context<'_> {
     /// Returns whether definitions may use the cluster network.
@@ -108,12 +107,13 @@ pub(crate) fn check(
     is_service: bool,
     error: &mut dyn FnMut(&str, &str),
 ) {
-    let parameters =
-        || template.containers.iter().flat_map(|it| &it.image).flat_map(|it| &it.parameters);
+    let images = template.containers.iter().flat_map(|container| &container.image);
+    // These would select another network or address.
+    let mut parameters = images.flat_map(|image| &image.parameters).filter(|given| {
+        matches!(Flag::parse(&given.key), Some(Flag::Network | Flag::Ip | Flag::Publish))
+    });
     let is_named = matches!(&template.network, Network::Named(all) if all.iter().any(|it| it.name == CLUSTER_NETWORK));
-    if is_named
-        || parameters().any(|it| PARAMETERS.contains(&&*it.key) && it.value == CLUSTER_NETWORK)
-    {
+    if is_named || parameters.clone().any(|given| given.value == CLUSTER_NETWORK) {
         error("template/network", "must be {\"cluster\": {}} to join the cluster network");
     }
     let Some(settings) = template.network.cluster() else { return };
@@ -126,7 +126,7 @@ pub(crate) fn check(
             "the cluster network has no host ports; publish the port instead",
         );
     }
-    if let Some(it) = parameters().find(|it| PARAMETERS.contains(&&*it.key)) {
+    if let Some(it) = parameters.next() {
         error("template/network", &format!("excludes the Docker parameter '{}'", it.key));
     }
     if !(is_service || settings.aliases.is_empty() && settings.published.is_empty()) {

@@ -6,10 +6,10 @@ use agent_model::environment::{self, set, set_sandbox};
 use agent_model::launch::IsolateError;
 use agent_shim::container::docker::DockerSpec;
 use agent_shim::container::spec::{Spec, Streams, WindowSize};
+use docker_options::{ProcessOptions, signal};
 use protocol::v1;
 
 use super::Container;
-use super::docker::ProcessOptions;
 use crate::images::Runtime;
 
 pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
@@ -41,7 +41,9 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
     let spec = Spec {
         program: Some(program),
         arguments,
-        stop_signal: overridden.as_ref().map(|it| it.stop_signal().unwrap_or(libc::SIGTERM)),
+        stop_signal: overridden.as_ref().map(|image| {
+            options.stop_signal.or(signal(&image.stop_signal)).unwrap_or(libc::SIGTERM)
+        }),
         sandbox_inside: runtime.map(|_| container.sandbox_inside().to_owned()),
         docker: is_docker.then(|| DockerSpec {
             has_root_authority: container.docker.has_root_authority,
@@ -79,7 +81,6 @@ fn with_parameters(image: &Runtime, options: &ProcessOptions) -> Runtime {
     }
     let directory = options.working_directory.as_ref().unwrap_or(&image.working_dir);
     runtime.working_dir = format!("/{}", directory.trim_start_matches('/'));
-    runtime.stop_signal = options.stop_signal.clone().unwrap_or(runtime.stop_signal);
     runtime
 }
 

@@ -2,7 +2,6 @@
 
 pub(crate) mod base_spec;
 pub(crate) mod docker;
-pub(crate) mod docker_dns;
 pub(crate) mod login;
 pub(crate) mod namespaces;
 pub mod secrets;
@@ -110,7 +109,7 @@ impl Container {
 
     /// Returns the directory of the image that the persistent volume at this path in the sandbox starts with.
     pub(crate) fn seed_of(&self, volume: &str) -> Option<&Path> {
-        let seed = self.docker.seeded_volumes.get(volume)?;
+        let seed = self.docker.mounts.seeded_volumes.get(volume)?;
         self.docker.has_root_authority.then_some(seed.as_path())
     }
 

@@ -1,12 +1,7 @@
 //! Parses image configs: layers and runtime settings.
 
 use agent_model::image_check::ImageCheck;
-use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
-
-/// The real-time signals, as Docker numbers them.
-const RTMIN: i32 = 34;
-const RTMAX: i32 = 64;
 
 /// An image's default runtime settings.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -75,29 +70,6 @@ impl Runtime {
         if first.is_empty() { Vec::new() } else { [first, rest].concat() }
     }
 
-    /// Returns the stop signal, which is a number or one of the names that Docker accepts.
-    pub(crate) fn stop_signal(&self) -> Option<i32> {
-        let name = self.stop_signal.to_uppercase();
-        let name = name.trim_start_matches("SIG");
-        let real_time = |prefix, base: i32| {
-            let offset = name.strip_prefix(prefix)?;
-            let number =
-                base.checked_add(if offset.is_empty() { 0 } else { offset.parse().ok()? })?;
-            (RTMIN..=RTMAX).contains(&number).then_some(number)
-        };
-        let standard = match name {
-            "IOT" => Some(Signal::SIGABRT),
-            "CLD" => Some(Signal::SIGCHLD),
-            "POLL" => Some(Signal::SIGIO),
-            name => format!("SIG{name}").parse().ok(),
-        };
-        let number = standard.map(|signal| signal as i32).or(name.parse().ok());
-        number
-            .filter(|it| (1..=RTMAX).contains(it))
-            .or(real_time("RTMIN", RTMIN))
-            .or(real_time("RTMAX", RTMAX))
-    }
-
     pub fn environment(&self) -> impl Iterator<Item = (String, String)> {
         let pairs = self.env.iter().filter_map(|variable| variable.split_once('='));
         pairs.map(|(name, value)| (name.to_owned(), value.to_owned()))
@@ -125,15 +97,6 @@ mod tests {
         check("", "sh -c", "a", "sh a");
         check("run", "x y", "", "run x y");
         check("run -q", "x y", "a b", "run -q a b");
-    }
-
-    #[test]
-    fn signals_have_names_and_numbers() {
-        let texts = ["SIGQUIT", "quit", "3", "", "SIGRTMIN+3", "rtmax-1", "RTMAX+1", "0"]
-            .map(str::to_owned);
-        let found =
-            texts.map(|stop_signal| Runtime { stop_signal, ..Runtime::default() }.stop_signal());
-        assert_eq!(found, [Some(3), Some(3), Some(3), None, Some(37), Some(63), None, None]);
     }
 
     #[test]

@@ -25,7 +25,7 @@ use super::program::context;
 use super::streams::ChildStreams;
 
 /// The default sandbox path in an image.
-pub const SANDBOX: &str = "/mnt/mesos/sandbox";
+pub const SANDBOX: &str = docker_options::SANDBOX;
 /// Subdirectories of a container's writable layer: the overlay's upper directory, and the full copy.
 const UPPER: &str = "upper";
 const COPY: &str = "copy";

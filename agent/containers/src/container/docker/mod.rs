@@ -5,90 +5,36 @@ pub(crate) mod environment;
 pub(crate) mod logging;
 mod mounts;
 mod network;
-mod parameters;
 #[cfg(test)]
 mod tests;
-mod values;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
+use std::ops::Deref;
 
-use agent_shim::container::filesystem::Tmpfs;
+use agent_model::allocation::scalar;
+use docker_options::{Error, Options, Ulimit};
 use protocol::v1;
+use protocol::v1::r_limit_info::{RLimit, r_limit};
 
 use super::Container;
 
-/// The settings of a DOCKER container that Mesos's messages have no field for.
+/// The parsed parameters of a DOCKER container, and what the agent has derived for them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct DockerOptions {
     /// Whether the task is authorized to act as root, whichever user the program runs as.
     pub(crate) has_root_authority: bool,
-    /// The container's name for log drivers.
-    pub(crate) name: Option<String>,
-    pub(crate) process: ProcessOptions,
-    pub(crate) security: SecurityOptions,
-    pub(crate) limits: LimitOptions,
-    pub(crate) is_read_only: bool,
-    pub(crate) tmpfs: Vec<(PathBuf, Tmpfs)>,
-    pub(crate) shm_bytes: Option<u64>,
-    pub(crate) anonymous_volumes: Vec<PathBuf>,
-    /// Mount points of named volumes that do not receive the image's files.
-    pub(crate) no_copy: Vec<String>,
-    /// The persistent volumes that receive the image's files and keep their owner, by their path in the sandbox, each
-    /// with its directory in the image.
-    pub(crate) seeded_volumes: BTreeMap<String, PathBuf>,
-    pub(crate) sysctls: Vec<(String, String)>,
-    pub(crate) logging: logging::LogOptions,
+    parsed: Options,
     /// The host addresses of published ports, by host port. Other ports are mapped on all addresses.
     pub(crate) host_addresses: BTreeMap<u32, Ipv4Addr>,
 }
 
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct ProcessOptions {
-    pub(crate) user: Option<String>,
-    pub(crate) groups: Vec<String>,
-    pub(crate) entrypoint: Option<String>,
-    pub(crate) working_directory: Option<String>,
-    pub(crate) stop_signal: Option<String>,
-    pub(crate) env_files: Vec<PathBuf>,
-    pub(crate) oom_score: Option<i32>,
-    pub(crate) has_init: bool,
-    pub(crate) is_interactive: bool,
-}
+impl Deref for DockerOptions {
+    type Target = Options;
 
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct SecurityOptions {
-    pub(crate) is_privileged: bool,
-    pub(crate) no_new_privileges: bool,
-    pub(crate) shares_uts: bool,
-    /// Capability bit sets; `u64::MAX` is `ALL`.
-    pub(crate) cap_add: u64,
-    pub(crate) cap_drop: u64,
-    pub(crate) devices: Vec<DeviceMapping>,
-}
-
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct DeviceMapping {
-    pub(crate) source: PathBuf,
-    pub(crate) target: PathBuf,
-    /// A subset of `rwm`.
-    pub(crate) access: String,
-}
-
-/// Overrides of cgroup settings, in bytes and microseconds. -1 is unlimited.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct LimitOptions {
-    pub(crate) memory: Option<i64>,
-    pub(crate) memory_swap: Option<i64>,
-    pub(crate) memory_reservation: Option<i64>,
-    pub(crate) memory_swappiness: Option<i64>,
-    pub(crate) cpu_shares: Option<i64>,
-    pub(crate) cpu_quota: Option<i64>,
-    pub(crate) cpu_period: Option<i64>,
-    pub(crate) cpuset_cpus: Option<String>,
-    pub(crate) cpuset_mems: Option<String>,
-    pub(crate) pids: Option<i64>,
+    fn deref(&self) -> &Options {
+        &self.parsed
+    }
 }
 
 /// Formats the error for a parameter that cannot be honoured.
@@ -110,16 +56,59 @@ pub(crate) fn translate(container: &mut Container, ignored: &[String]) -> Result
         network::add_port_mappings(info, &docker);
         return Ok(());
     }
-    options.security.is_privileged = docker.privileged();
-    network::select(info, &docker)?;
-    mounts::name_relative_paths(info, docker.volume_driver());
-    for v1::Parameter { key, value } in &docker.parameters {
-        parameters::apply(options, info, command, share, key, value)
-            .map_err(|why| parameter_error(key, why))?;
+    options.parsed = parse(&docker)?;
+    if options.requires_gpus && scalar(&share.resources, "gpus") <= 0.0 {
+        let has_key = docker.parameters.iter().any(|given| given.key == "gpus");
+        let why = "requires the 'gpus' resource, from an agent with the isolator gpu/nvidia";
+        return Err(parameter_error(if has_key { "gpus" } else { "runtime" }, why));
     }
-    mounts::finish(options, info, &docker);
+    network::select(info, &docker, options.network.name.as_deref());
+    options.host_addresses = network::apply(&options.network, info, share)?;
+    mounts::apply(&options.mounts, info, docker.volume_driver());
+    merge(options, info, command);
     if info.hostname().is_empty() && info.network_infos.iter().any(|it| it.name.is_some()) {
         info.hostname = Some(id.chars().filter(char::is_ascii_alphanumeric).take(12).collect());
     }
     Ok(())
+}
+
+fn parse(docker: &v1::container_info::DockerInfo) -> Result<Options, String> {
+    const REMEDY: &str = "; remove it, or add it to the agent's --docker-ignore-parameters";
+    let pairs = docker.parameters.iter().map(|given| (&*given.key, &*given.value));
+    let (options, errors) = Options::parse(docker.privileged(), pairs);
+    let Some((index, error)) = errors.first() else { return Ok(options) };
+    let remedy = if matches!(error, Error::Unsupported(_)) { REMEDY } else { "" };
+    Err(parameter_error(&docker.parameters[*index].key, format!("{error}{remedy}")))
+}
+
+/// Copies the options that Mesos's messages have a field for.
+fn merge(options: &Options, info: &mut v1::ContainerInfo, command: &mut v1::CommandInfo) {
+    let (Options { process, security, .. }, linux) = (options, &mut info.linux_info);
+    for (name, value) in process.variables.iter().cloned() {
+        let variable = v1::environment::Variable { name, value: Some(value), ..Default::default() };
+        command.environment.get_or_insert_default().variables.push(variable);
+    }
+    for Ulimit { name, soft, hard } in &process.ulimits {
+        let kind = r_limit::Type::from_str_name(&format!("RLMT_{}", name.to_ascii_uppercase()));
+        let value = |number: i64| Some(u64::try_from(number).unwrap_or(libc::RLIM_INFINITY));
+        let limit = RLimit { r#type: kind.map(Into::into), soft: value(*soft), hard: value(*hard) };
+        info.rlimit_info.get_or_insert_default().rlimits.push(limit);
+    }
+    if security.shares_pids {
+        linux.get_or_insert_default().share_pid_namespace = Some(true);
+    }
+    if security.shares_ipc {
+        linux.get_or_insert_default().set_ipc_mode(v1::linux_info::IpcMode::ShareParent);
+    }
+    if let Some(profile) = &security.seccomp {
+        let seccomp = linux.get_or_insert_default().seccomp.get_or_insert_default();
+        seccomp.unconfined = Some(profile == "unconfined");
+        seccomp.profile_name = (profile != "unconfined").then(|| profile.clone());
+    }
+    if let Some(has_tty) = process.has_tty {
+        info.tty_info = has_tty.then(v1::TtyInfo::default);
+    }
+    info.hostname = options.network.hostname.clone().or(info.hostname.take());
+    let docker = info.docker.get_or_insert_default();
+    docker.force_pull_image = options.force_pull.or(docker.force_pull_image);
 }

@@ -23,7 +23,7 @@ fn parameters(text: &str) -> Value {
 #[test]
 fn harmless_parameters_change_nothing() {
     let given = parameters(
-        "label=a=b log-driver=none rm= restart=no volume-driver=local memory=0 security-opt=apparmor=docker-default ignored=1",
+        "label=a=b log-driver=none rm= restart=no memory=0 security-opt=apparmor=docker-default ignored=1",
     );
     assert_eq!(translated(given, &[]).expect("accepted").docker, DockerOptions::default());
 }
@@ -45,12 +45,41 @@ fn invalid_and_unsupported_parameters_are_rejected_by_name() {
 }
 
 #[test]
-fn sizes_have_dockers_units() {
-    for (text, bytes) in
-        [("7", 7), ("7b", 7), ("64k", 64 << 10), ("1.5GB", 3 << 29), ("2MiB", 2 << 20)]
-    {
-        assert_eq!(values::size(text), Ok(bytes));
+fn capabilities_and_signals_have_the_kernels_numbers() {
+    for capability in caps::all() {
+        let container = translated(parameters(&format!("cap-add={capability}")), &[]);
+        assert_eq!(container.expect("known").docker.security.cap_add, capability.bitmask());
     }
+    for signal in nix::sys::signal::Signal::iterator() {
+        assert_eq!(docker_options::signal(signal.as_str()), Some(signal as i32));
+    }
+}
+
+#[test]
+fn parameters_become_the_fields_that_mesos_has() {
+    let given = parameters(
+        "env=A=b ulimit=core=1:-1 pid=host ipc=host security-opt=seccomp=own tty= hostname=h pull=always \
+         volume=/a:/b:ro,shared mount=src=v,dst=/c,volume-opt=k=w volume-driver=nfs",
+    );
+    let Container { info, command, .. } = translated(given, &[]).expect("accepted");
+    let mut info = info.expect("a container");
+    assert!(info.docker.take().expect("Docker").force_pull_image());
+    assert_eq!(command.environment.expect("variables").variables[0].value(), "b");
+    let bind = json!({"path": "/a", "mount_propagation": {"mode": "BIDIRECTIONAL"}});
+    let named = json!({"name": "v", "driver": "nfs", "driver_options": {"parameter": [{"key": "k", "value": "w"}]}});
+    let expected = json!({
+        "type": "DOCKER", "hostname": "h", "tty_info": {},
+        "rlimit_info": {"rlimits": [{"type": "RLMT_CORE", "soft": 1, "hard": u64::MAX}]},
+        "linux_info": {
+            "share_pid_namespace": true, "ipc_mode": "SHARE_PARENT",
+            "seccomp": {"profile_name": "own", "unconfined": false},
+        },
+        "volumes": [
+            {"container_path": "/b", "mode": "RO", "source": {"type": "HOST_PATH", "host_path": bind}},
+            {"container_path": "/c", "mode": "RW", "source": {"type": "DOCKER_VOLUME", "docker_volume": named}},
+        ],
+    });
+    assert_eq!(info, protocol::json::from_slice(expected.to_string().as_bytes()).expect("valid"));
 }
 
 #[test]

@@ -185,7 +185,7 @@ impl Components {
             if let Some(image) = &container.image
                 && container.is_docker()
                 && path.is_absolute()
-                && !container.docker.no_copy.contains(&mount.container_path)
+                && !container.docker.mounts.no_copy.contains(&mount.container_path)
             {
                 block_in_place(|| self.images.seed_volume(image, path, &directory))
                     .map_err(unavailable)?;

@@ -14,13 +14,13 @@ use agent_model::launch::IsolateError;
 use agent_shim::cgroups::{Cgroups, Subsystem, files};
 use agent_shim::container::spec::Spec;
 use agent_sys::kernel_files;
+use docker_options::LimitOptions;
 use futures::future::BoxFuture;
 use protocol::v1;
 
 use super::cpu::Cpu;
 use super::mem::Memory;
 use crate::container::Container;
-use crate::container::docker::LimitOptions;
 use crate::isolators::Isolator;
 use crate::isolators::docker::reject;
 

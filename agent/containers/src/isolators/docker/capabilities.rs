@@ -3,9 +3,9 @@
 use agent_model::launch::IsolateError;
 use agent_sys::capabilities::bits;
 use caps::Capability as C;
+use docker_options::SecurityOptions;
 
 use super::reject;
-use crate::container::docker::SecurityOptions;
 use crate::isolators::linux::capabilities::check;
 
 const DEFAULT: [C; 14] = [

@@ -13,6 +13,7 @@ use agent_shim::container::filesystem::{SHARED_MEMORY, Tmpfs};
 use agent_shim::container::spec::Spec;
 use agent_sys::capabilities::{Capabilities, bits};
 use caps::{CapSet, Capability};
+use docker_options::{Namespace, Sysctl};
 use nix::unistd::{AccessFlags, access, gethostname};
 use protocol::v1::LinuxInfo;
 use protocol::v1::linux_info::IpcMode;
@@ -32,7 +33,6 @@ const SHM_BYTES: u64 = 64 << 20;
 /// In a private network namespace, every user may bind low ports and send pings.
 const NETWORK_SYSCTLS: [(&str, &str); 2] =
     [("net.ipv4.ip_unprivileged_port_start", "0"), ("net.ipv4.ping_group_range", "0 2147483647")];
-const IPC_SYSCTL_PREFIXES: [&str; 4] = ["kernel.msg", "kernel.sem", "kernel.shm", "fs.mqueue."];
 
 #[derive(Debug)]
 pub(crate) struct DockerRuntime {
@@ -125,7 +125,7 @@ impl DockerRuntime {
     }
 
     fn set_mounts(&self, container: &Container, linux: &LinuxInfo, spec: &mut Spec) {
-        let (options, has_private_ipc) = (&container.docker, has_private_ipc(spec));
+        let (options, has_private_ipc) = (&container.docker.mounts, has_private_ipc(spec));
         let Some(file_system) = &mut spec.file_system else { return };
         file_system.has_read_only_image = options.is_read_only;
         if has_private_ipc {
@@ -234,10 +234,12 @@ fn sysctls(container: &Container, spec: &Spec) -> Result<Vec<(PathBuf, String)>,
         .map(|(name, value)| entry(name, value));
     let mut files: Vec<_> =
         defaults.filter(|(file, _)| access(file, AccessFlags::W_OK).is_ok()).collect();
-    for (name, value) in &container.docker.sysctls {
-        let is_private = name.starts_with("net.") && has_private_network
-            || IPC_SYSCTL_PREFIXES.iter().any(|it| name.starts_with(it)) && has_private_ipc(spec)
-            || name == "kernel.domainname" && spec.hostname.is_some();
+    for Sysctl { name, value, namespace } in &container.docker.sysctls {
+        let is_private = match namespace {
+            Namespace::Network => has_private_network,
+            Namespace::Ipc => has_private_ipc(spec),
+            Namespace::Uts => spec.hostname.is_some(),
+        };
         if !is_private {
             return Err(reject(
                 "sysctl",

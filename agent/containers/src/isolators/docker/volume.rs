@@ -73,16 +73,14 @@ impl DockerVolumes {
             .flat_map(|it| &it.parameter)
             .map(|it| (&it.key, &it.value))
             .collect();
-        if ["", "local"].contains(&volume.driver()) {
-            if !options.is_empty() {
-                return Err(io::Error::other("the local driver supports no 'driver_options'"));
-            }
-            return block_in_place(|| self.create_local(validate(&volume.name)?));
+        let driver = volume.driver();
+        docker_options::check_volume(&volume.name, driver, !options.is_empty())
+            .map_err(io::Error::other)?;
+        if ["", "local"].contains(&driver) {
+            return block_in_place(|| self.create_local(&volume.name));
         }
-        let driver = validate(volume.driver())?;
         let plugin = Plugin::discover(&self.plugin_dirs, driver)?;
         let (name, record_name) = (&volume.name, volume.name.replace('/', SLASH));
-        validate(&name.replace('/', "_"))?;
         plugin.call("Plugin.Activate", &json!({})).await?;
         let existing = plugin.call("VolumeDriver.Get", &json!({ "Name": name })).await;
         if !existing.is_ok_and(|response| response["Volume"].is_object()) {
@@ -181,13 +179,6 @@ impl Isolator for DockerVolumes {
         }
         Ok(())
     }
-}
-
-/// Accepts a volume or driver name that is safe as a file name. Some plugins encode options in the name.
-fn validate(name: &str) -> io::Result<&str> {
-    let is_valid = name.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && name.chars().all(|it| it.is_ascii_graphic() && it != '/');
-    if is_valid { Ok(name) } else { Err(io::Error::other(format!("invalid name '{name}'"))) }
 }
 
 fn names_in(directory: &Path) -> Vec<String> {

@@ -178,7 +178,7 @@ fn ipc_owner(container: &Container) -> Result<IpcOwner<'_>, &'static str> {
 /// Returns whether a volume is mounted under `/dev/shm`. Containers that share it could plant symlinks there, and
 /// redirect the mount onto the image's programs.
 fn mounts_under_shm(container: &Container) -> bool {
-    let tmpfs_mounts = &container.docker.tmpfs;
+    let tmpfs_mounts = &container.docker.mounts.tmpfs;
     let paths = container.volumes().map(|volume| Path::new(&volume.container_path));
     let mut paths = paths.chain(tmpfs_mounts.iter().map(|(path, _)| path.as_path()));
     paths.any(|path| is_below(path, SHARED_MEMORY))

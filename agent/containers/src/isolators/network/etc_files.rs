@@ -10,10 +10,10 @@ use agent_config::dns::Dns;
 use agent_model::launch::IsolateError;
 use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::spec::Spec;
+use docker_options::DnsOptions;
 
 use super::{cni, resolver};
 use crate::container::Container;
-use crate::container::docker_dns::DockerDns;
 use crate::isolators::Isolator;
 
 const HOSTS_BYTES_MAX: u64 = 8 << 20;
@@ -45,7 +45,12 @@ impl EtcFiles {
     }
 
     /// Writes all three files for a DOCKER container, with its `dns` and `add-host` parameters applied.
-    fn write_docker(&self, id: &str, settings: DockerDns, spec: &Spec) -> io::Result<Vec<PathBuf>> {
+    fn write_docker(
+        &self,
+        id: &str,
+        settings: DnsOptions,
+        spec: &Spec,
+    ) -> io::Result<Vec<PathBuf>> {
         let own_name = nix::unistd::gethostname()?.to_string_lossy().into_owned();
         let written = self.write(id, spec.hostname.as_ref().unwrap_or(&own_name), spec)?;
         let source = |file| {
@@ -112,9 +117,7 @@ impl Isolator for EtcFiles {
         };
         let files = match &spec.hostname {
             _ if container.is_docker() => {
-                let settings =
-                    DockerDns::of(container.info.as_ref()).map_err(IsolateError::Refused)?;
-                self.write_docker(&container.id, settings, spec)
+                self.write_docker(&container.id, container.docker.network.dns.clone(), spec)
             }
             Some(name) => self.write(&container.id, name, spec),
             None => Ok(Vec::from_iter(is_image.then(|| PathBuf::from("/etc/hostname")))),

@@ -14,6 +14,7 @@ use agent_sys::mount_attributes::{make_attached_read_only, read_only};
 use agent_sys::mount_id::mount_of;
 use agent_sys::mountinfo;
 use agent_sys::root::{Root, is_directory};
+pub use docker_options::Tmpfs;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
 use nix::sys::stat::fstat;
@@ -51,22 +52,6 @@ pub struct FileSystem {
     /// Mount points that a mount added later at a parent directory must not cover.
     #[serde(skip)]
     pub kept_visible: Vec<PathBuf>,
-}
-
-/// The options of a tmpfs mount.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Tmpfs {
-    /// Defaults to half of the host's memory.
-    pub size_bytes: Option<u64>,
-    /// Whether it is mounted `noexec`.
-    #[serde(default)]
-    pub has_no_programs: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mode: Option<u32>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub user: Option<u32>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub group: Option<u32>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

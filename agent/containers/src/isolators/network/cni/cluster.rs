@@ -10,7 +10,6 @@ use protocol::v1;
 use serde_json::{Value, json};
 
 use super::config::Network;
-use crate::container::docker_dns::DockerDns;
 use crate::isolators::network::resolver;
 
 pub(super) const PLUGIN: &str = "mesolith-cluster";
@@ -19,8 +18,7 @@ pub(super) const PLUGIN: &str = "mesolith-cluster";
 pub(super) fn network(info: &v1::NetworkInfo, container: &crate::container::Container) -> Network {
     let mut labels = info.labels.iter().flat_map(|it| &it.labels);
     let workload = labels.find(|it| it.key == WORKLOAD_LABEL).map(v1::Label::value);
-    // An invalid parameter fails the launch elsewhere.
-    let servers = DockerDns::of(container.info.as_ref()).unwrap_or_default().nameservers;
+    let servers = &container.docker.network.dns.nameservers;
     let plugins = vec![json!({ "type": PLUGIN, "workload": workload, "nameServers": servers })];
     Network { name: NAME.to_owned(), version: "1.0.0".to_owned(), plugins }
 }

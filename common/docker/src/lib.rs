@@ -1,0 +1,24 @@
+//! Parses the parameters of `docker run` into [`Options`], without I/O. Compose, admission and the agent all use this
+//! crate, so they accept the same values.
+
+#![forbid(unsafe_code)]
+
+mod flag;
+pub mod image_reference;
+mod linux;
+mod logging;
+mod mounts;
+mod network;
+mod options;
+mod parameters;
+#[cfg(test)]
+mod tests;
+mod values;
+
+pub use flag::Flag;
+pub use linux::{CAPABILITIES, Namespace, Sysctl, Ulimit, capability_names, signal};
+pub use logging::{LogDriver, LogOptions, SyslogAddress};
+pub use mounts::{MountOptions, SANDBOX, Tmpfs, Volume, check_volume};
+pub use network::{DnsOptions, NetworkOptions, Published, is_hostname};
+pub use options::{LimitOptions, Options, ProcessOptions, SecurityOptions};
+pub use values::{DeviceMapping, Error};

@@ -1,0 +1,118 @@
+//! Parses the parameters for networks, published ports and name resolution.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::ops::RangeInclusive;
+
+use crate::flag::Flag;
+use crate::values::{Error, Parsed, integer, is_dotted_name};
+
+/// The kernel's maximum hostname length.
+const HOSTNAME_BYTES_MAX: usize = 64;
+
+/// The network of a container.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct NetworkOptions {
+    /// `host`, `bridge`, `none` or a user-defined network.
+    pub name: Option<String>,
+    pub address: Option<IpAddr>,
+    pub hostname: Option<String>,
+    pub published: Vec<Published>,
+    pub dns: DnsOptions,
+}
+
+/// The content of `/etc/resolv.conf` and `/etc/hosts`. An empty list keeps the default.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct DnsOptions {
+    pub nameservers: Vec<IpAddr>,
+    /// A single `.` requests an empty search list.
+    pub search: Vec<String>,
+    pub options: Vec<String>,
+    /// Extra `/etc/hosts` entries. `None` is `host-gateway`, the host's address on the bridge.
+    pub hosts: Vec<(String, Option<IpAddr>)>,
+}
+
+impl NetworkOptions {
+    pub(crate) fn add(&mut self, flag: Flag, value: &str) -> Parsed<()> {
+        match flag {
+            Flag::Network if value.starts_with("container:") => {
+                let cause = "cannot join another container; use a task group";
+                return Err(Error::Unsupported(cause.into()));
+            }
+            Flag::Network if ["", "default"].contains(&value) => self.name = Some("bridge".into()),
+            Flag::Network => self.name = Some(value.into()),
+            Flag::Ip => self.address = Some(address(value)?),
+            Flag::Publish => self.published.push(Published::parse(value)?),
+            Flag::Hostname if !value.is_empty() && !is_hostname(value) => {
+                return Err("requires at most 64 letters, digits, '-', '_' and '.'".into());
+            }
+            Flag::Hostname => self.hostname = Some(value.into()),
+            Flag::Dns => self.dns.nameservers.push(address(value)?),
+            Flag::DnsSearch => self.dns.search.push(word(value)?),
+            Flag::DnsOpt | Flag::DnsOption => self.dns.options.push(word(value)?),
+            Flag::AddHost => {
+                let (name, ip) = value.split_once([':', '=']).ok_or("requires NAME:ADDRESS")?;
+                let ip = (ip != "host-gateway").then(|| address(ip)).transpose()?;
+                self.dns.hosts.push((word(name)?, ip));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether a container can have this hostname.
+pub fn is_hostname(name: &str) -> bool {
+    name.len() <= HOSTNAME_BYTES_MAX && is_dotted_name(name.strip_suffix('.').unwrap_or(name))
+}
+
+fn address(text: &str) -> Result<IpAddr, &'static str> {
+    text.trim_matches(['[', ']']).parse().map_err(|_| "requires an IP address")
+}
+
+fn word(text: &str) -> Result<String, &'static str> {
+    let is_word = !text.is_empty() && text.chars().all(|it| it.is_ascii_graphic());
+    is_word.then(|| text.to_owned()).ok_or("requires a name without whitespace")
+}
+
+/// The value of a `publish` parameter.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Published {
+    pub address: Option<Ipv4Addr>,
+    /// The host ports to choose from; all if the parameter names none.
+    pub host: RangeInclusive<u32>,
+    pub container: RangeInclusive<u32>,
+    pub protocol: String,
+}
+
+impl Published {
+    fn parse(text: &str) -> Parsed<Self> {
+        const FORMAT: &str = "requires [[IPV4_ADDRESS:][HOST_PORTS]:]CONTAINER_PORTS[/PROTOCOL]";
+        let (text, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+        let (text, container) = text.rsplit_once(':').unwrap_or(("", text));
+        let (address, host) = text.rsplit_once(':').unwrap_or(("", text));
+        if address.starts_with('[') {
+            return Err(Error::only("IPv4 addresses"));
+        } else if !["tcp", "udp", "sctp"].contains(&&*protocol.to_lowercase()) {
+            return Err("requires the protocol tcp, udp or sctp".into());
+        }
+        let range = |text: &str| {
+            let (first, last) = text.split_once('-').unwrap_or((text, text));
+            let first = integer(first, 1..=65_535).map_err(|_| FORMAT)?;
+            integer(last, first..=65_535).map(|last| first as u32..=last as u32).map_err(|_| FORMAT)
+        };
+        let address: Option<Ipv4Addr> =
+            (!address.is_empty()).then(|| address.parse()).transpose().map_err(|_| FORMAT)?;
+        let (is_any, container) = (host.is_empty(), range(container)?);
+        let host = if is_any { 1..=65_535 } else { range(host)? };
+        let width = |ports: &RangeInclusive<u32>| ports.end() - ports.start();
+        if !is_any && width(&container) > 0 && width(&container) != width(&host) {
+            return Err("requires port ranges of the same length".into());
+        }
+        Ok(Self {
+            address: address.filter(|it| !it.is_unspecified()),
+            host,
+            container,
+            protocol: protocol.into(),
+        })
+    }
+}

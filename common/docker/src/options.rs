@@ -1,0 +1,74 @@
+//! The typed result of a container's parameters.
+
+use std::path::PathBuf;
+
+use crate::linux::{Sysctl, Ulimit};
+use crate::logging::LogOptions;
+use crate::mounts::MountOptions;
+use crate::network::NetworkOptions;
+use crate::values::DeviceMapping;
+
+/// What the parameters of a DOCKER container request. `None` keeps the container's or the image's own setting.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Options {
+    /// The container's name for log drivers.
+    pub name: Option<String>,
+    pub force_pull: Option<bool>,
+    pub requires_gpus: bool,
+    pub sysctls: Vec<Sysctl>,
+    pub process: ProcessOptions,
+    pub security: SecurityOptions,
+    pub limits: LimitOptions,
+    pub mounts: MountOptions,
+    pub network: NetworkOptions,
+    pub logging: LogOptions,
+}
+
+/// How the program starts and stops.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ProcessOptions {
+    pub user: Option<String>,
+    pub groups: Vec<String>,
+    pub entrypoint: Option<String>,
+    pub working_directory: Option<String>,
+    pub stop_signal: Option<i32>,
+    pub variables: Vec<(String, String)>,
+    pub env_files: Vec<PathBuf>,
+    pub ulimits: Vec<Ulimit>,
+    pub oom_score: Option<i32>,
+    pub has_init: bool,
+    pub has_tty: Option<bool>,
+    pub is_interactive: bool,
+}
+
+/// Privileges, devices and the namespaces that are shared with the host.
+#[derive(Debug, Clone, Default, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "Docker's flags are independent")]
+pub struct SecurityOptions {
+    pub is_privileged: bool,
+    pub no_new_privileges: bool,
+    pub shares_pids: bool,
+    pub shares_ipc: bool,
+    pub shares_uts: bool,
+    /// Capability bit sets; `u64::MAX` is `ALL`.
+    pub cap_add: u64,
+    pub cap_drop: u64,
+    pub devices: Vec<DeviceMapping>,
+    /// The name of a profile on the agent, or `unconfined`.
+    pub seccomp: Option<String>,
+}
+
+/// Overrides of cgroup settings, in bytes and microseconds. -1 is unlimited.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct LimitOptions {
+    pub memory: Option<i64>,
+    pub memory_swap: Option<i64>,
+    pub memory_reservation: Option<i64>,
+    pub memory_swappiness: Option<i64>,
+    pub cpu_shares: Option<i64>,
+    pub cpu_quota: Option<i64>,
+    pub cpu_period: Option<i64>,
+    pub cpuset_cpus: Option<String>,
+    pub cpuset_mems: Option<String>,
+    pub pids: Option<i64>,
+}
