@@ -8,6 +8,7 @@
 //! - `context`: the states that a request sees, and what its principal may view.
 //! - [`definition`], `restate`: the typed definitions of services and jobs, and those of stored ones.
 //! - `rules`, `confinement`: the conditions that a template must meet, and those in a namespace.
+//! - [`launchable`]: the values that no agent can launch.
 //! - `reader`: turns definitions into the scheduler's, within the limits of one request.
 //! - `intent`, `membership`, `access`: what a request changes, and its authorization.
 //! - [`secrets`], [`images`]: the permissions for secrets, files and pushed images, and the references to them.
@@ -23,6 +24,7 @@ mod http;
 pub mod images;
 mod intent;
 pub mod json;
+pub mod launchable;
 mod membership;
 mod network;
 pub mod permissions;

@@ -17,6 +17,7 @@ use crate::template::template;
 
 /// The starts of typed fields, and their names in a job.
 const FIELDS: &[(&str, &str)] = &[
+    ("template/containers(0)/artifacts", "fetch"),
     ("template/containers(0)/environment", "environmentVariables"),
     ("template/containers(0)/image/name", "container/image"),
     ("template/containers(0)/image", "container"),

@@ -28,7 +28,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("scheduler/marathon", "schema definition views api events"),
     (
         "scheduler/admission",
-        "json error schema http permissions context network definition restate rules confinement \
+        "json error schema http permissions context network definition restate rules launchable confinement \
          reader intent membership access secrets images",
     ),
     ("scheduler/api", "types views routes openapi dispatch change"),

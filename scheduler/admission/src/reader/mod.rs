@@ -116,9 +116,23 @@ impl<'a> Reader<'a> {
         if !self.names.insert(name.to_owned()) {
             error(field, "occurs more than once in the request");
         }
-        crate::rules::check(template, &mut error);
+        let mut is_well_formed = true;
+        crate::rules::check(template, &mut |field, cause| {
+            is_well_formed = false;
+            error(field, cause);
+        });
         crate::rules::check_group(name, template, &mut error);
         crate::network::check(self.context, template, name.starts_with('/'), &mut error);
+        // A stored template is exempt, because clients send it again to scale or suspend its workload.
+        let (state, is_service) = (self.context.state, name.starts_with('/'));
+        let stored = if is_service {
+            name.parse().ok().and_then(|id| state.service(&id)).map(|service| &service.current.spec)
+        } else {
+            state.job(name).map(|job| &job.spec.task)
+        };
+        if is_well_formed && stored.is_none_or(|spec| *spec.template != *template) {
+            crate::launchable::check(template, is_service, &mut error);
+        }
         // A format repeats a pod's variables in each container, and its document may be more compact.
         let allowed = if source.document.is_empty() { 1 } else { 2 } * template.containers.len();
         if source.document.len() > DEFINITION_BYTES_MAX

@@ -7,6 +7,7 @@ mod chronos;
 mod chronos_tasks;
 mod conditions;
 mod images;
+mod launchable;
 mod marathon;
 mod marathon_clients;
 mod marathon_tasks;

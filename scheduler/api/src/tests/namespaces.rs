@@ -87,7 +87,7 @@ fn a_member_cannot_reach_the_host() {
         ("artifacts", json!([{"uri": "/etc/shadow"}])),
         ("environment", json!({"A": {"secret": "shop/../blog/password"}})),
         ("mounts", mount(json!({"host": "/"}))),
-        ("mounts", mount(json!({"host": "data/../.."}))),
+        ("mounts", mount(json!({"host": "other"}))),
         ("mounts", mount(json!({"secret": "password"}))),
         ("mounts", mount(json!({"external": {"name": "blog_data", "driver": "local"}}))),
         ("mounts", mount(json!({"external": {"name": "shop_data", "driver": "nfs"}}))),
@@ -95,9 +95,9 @@ fn a_member_cannot_reach_the_host() {
         ("linux", json!({"seccomp": {"unconfined": true}})),
         ("linux", json!({"ipc": {"mode": "shareParent"}})),
     ];
-    let parameters = "volume=/:/h mount=type=bind pid=host ipc=host uts=host network=host device=/dev/sda \
+    let parameters = "volume=/:/h mount=type=bind,src=/,dst=/h pid=host ipc=host uts=host network=host device=/dev/sda \
         cap-add=SYS_ADMIN cap-add=ALL cap-add=NET_RAW env=HOME env-file=/etc/shadow privileged=true \
-        sysctl=kernel.core_pattern=x security-opt=seccomp=unconfined log-driver=syslog ulimit=rtprio=99";
+        sysctl=kernel.shmmax=1 security-opt=seccomp=unconfined log-driver=syslog ulimit=rtprio=99";
     let pairs = parameters.split_whitespace().filter_map(|it| it.split_once('='));
     cases.extend(pairs.map(|(key, value)| ("image", docker(key, value))));
     let with = |field: &str, value: &Value| {

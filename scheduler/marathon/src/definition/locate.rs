@@ -6,7 +6,8 @@ use scheduler_core::model::Kind;
 use super::shape::Shape;
 
 /// The starts of typed fields of a container, and their names in an app.
-const TASK_FIELDS: [(&str, &str); 7] = [
+const TASK_FIELDS: [(&str, &str); 8] = [
+    ("linux/ipc", "container/linuxInfo/ipcInfo"),
     ("command", "cmd"),
     ("environment", "env"),
     ("image/name", "container/docker/image"),
@@ -61,6 +62,9 @@ fn in_task(shape: &Shape<'_>, task: usize, field: &str) -> String {
             Kind::App => "portDefinitions",
         };
         return format!("{list}{rest}");
+    }
+    if let Some(rest) = field.strip_prefix("artifacts").filter(|_| shape.kind == Kind::App) {
+        return format!("fetch{rest}");
     }
     if field.starts_with("readinessChecks") {
         return field.replace("/port", "/portName");
