@@ -93,6 +93,6 @@ test("a renamed service does not write to a volume next to its orphan", async ()
   const created = await post("force=true", project("old"));
   assert(created.status < 300, created.text);
   const { status, text } = await post("force=true", project("new"));
-  assert(status === 400 && text.includes("/data/old still writes to the volume 'db'"), text);
+  assert(status === 422 && text.includes("/data/old still writes to the volume 'db'"), text);
   assert((await post("force=true", { ...project("new"), removeOrphans: true })).status < 300);
 });

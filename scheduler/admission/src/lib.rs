@@ -12,12 +12,14 @@
 //! - `reader`: turns definitions into the scheduler's, within the limits of one request.
 //! - `intent`, `membership`, `access`: what a request changes, and its authorization.
 //! - [`secrets`], [`images`]: the permissions for secrets, files and pushed images, and the references to them.
+//! - [`data`]: the guards on the data in group volumes.
 
 #![forbid(unsafe_code)]
 
 mod access;
 mod confinement;
 mod context;
+pub mod data;
 pub mod definition;
 mod error;
 mod http;

@@ -160,6 +160,7 @@ def check_volumes(project: Project) -> None:
     project.run("compose", "restart", "row_store")
     rows = project.rows()
     assert "migrated-2" in project.run("service", "export-volume", "shop/row-store", "-", "--live").stdout
+    assert "name a command" in project.run("compose", "run", "-e", "A=1", "row_store", status=1).stderr
     project.write({"compose.yaml": FILE.replace("row_store", "keeper")})
     for words in (("up", "-d"), ("run", "web", "true")):
         assert "still writes to the volume 'rows'" in project.run("compose", *words, status=1).stderr

@@ -29,7 +29,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "scheduler/admission",
         "json error schema http permissions context network definition restate rules launchable confinement \
-         reader intent membership access secrets images",
+         reader intent membership access secrets images data",
     ),
     ("scheduler/api", "types views routes openapi dispatch change"),
     ("platform/compose", "node yaml syntax model load translate"),

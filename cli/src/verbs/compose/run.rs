@@ -5,14 +5,13 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use compose::{Names, OneOff, Target};
-use scheduler_api::types::Service;
+use compose::{OneOff, Target};
 use uuid::Uuid;
 
 use super::attach;
 use super::images::{BuildFlags, Policy};
-use super::project::{Deployed, ProjectFlags};
-use super::stack::{Stack, define_jobs, delete_job};
+use super::project::ProjectFlags;
+use super::stack::{Stack, delete_job};
 use super::up::Timeout;
 use crate::client::Leader;
 use crate::exit;
@@ -89,7 +88,6 @@ impl Run {
         let project = flags.load(std::slice::from_ref(service))?;
         let has_terminal =
             !self.no_tty && !self.detach && io::stdin().is_terminal() && io::stdout().is_terminal();
-        let is_copy = command.is_empty() && self.entrypoint.is_none();
         let one_off = OneOff {
             service: service.clone(),
             name: format!("{service}-run-{:.8}", Uuid::new_v4().to_string()),
@@ -109,12 +107,6 @@ impl Run {
         };
         let policy = Policy { flags: self.images, is_dry_run: false };
         let stack = Stack::prepare(leader, &project, target, policy).await?;
-        let names = Names::new(flags.namespace.as_deref(), &project.name);
-        let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
-        stack.check_orphans(leader, &deployed, &[]).await?;
-        if is_copy {
-            reject_second_writer(leader, &deployed, service).await?;
-        }
         let own = stack.workloads.last().context("the service does not exist")?;
         stack.validate(leader, &[]).await?;
         stack.store(leader).await?;
@@ -125,7 +117,7 @@ impl Run {
                 "the services that '{service}' depends on have failed"
             );
         }
-        define_jobs(leader, &[own], false).await?;
+        stack.define_jobs(leader, &[own], false).await?;
         if self.detach {
             say(&format!("the job is {}", own.id));
             return job::start(leader, &own.id, "", true).await;
@@ -139,23 +131,6 @@ impl Run {
         delete_job(leader, &own.id).await?;
         Ok(status.map_or(code?, ExitCode::from))
     }
-}
-
-/// Rejects a copy of a running service that is the only writer of a volume, such as a database.
-async fn reject_second_writer(
-    leader: &Leader,
-    deployed: &Deployed,
-    name: &str,
-) -> anyhow::Result<()> {
-    let id = deployed.names.service(name);
-    if deployed.services.iter().any(|it| it.id == id && it.desired > it.completed) {
-        let service: Service = leader.workloads(&format!("services{id}")).await?;
-        ensure!(
-            !service.template.group_volumes().any(|it| it.exclusive),
-            "{id} already runs, and must be the only writer of its volume; name a command"
-        );
-    }
-    Ok(())
 }
 
 /// Returns the exit status of a job's only task, which only the agent's message has.

@@ -8,15 +8,13 @@ use std::process::ExitCode;
 use anyhow::{anyhow, bail};
 use compose::{Project, Secret, Source, Target, Workload};
 use http::Method;
-use scheduler_api::types::{
-    JobChanges, Plan, Secrets, Service, ServiceState, VolumeState, Volumes,
-};
+use scheduler_api::types::{JobChanges, Plan, Secrets, VolumeState, Volumes};
 use serde_json::{Value, json};
 
 use super::images::{self, Policy};
-use super::project::{Deployed, warn};
+use super::project::warn;
 use super::seeds::add_seeds;
-use crate::client::{Leader, ServiceError};
+use crate::client::Leader;
 use crate::say::say;
 use crate::verbs::definitions::files::Files;
 use crate::verbs::service::{DeployFlags, Submission, WaitFlags};
@@ -26,7 +24,10 @@ const SECRET_BYTES_MAX: u64 = platform_state::secrets::VALUE_BYTES_MAX as u64;
 const CONTENT_MODE: u32 = 0o444;
 
 pub(super) struct Stack {
-    group: String,
+    /// The route of the project's group, with the services of the files that are not selected.
+    route: String,
+    /// The id of the service whose own command `run` starts.
+    copy_of: Option<String>,
     /// Each comes after those that it needs.
     pub(super) workloads: Vec<Workload>,
     files: Files,
@@ -65,8 +66,14 @@ impl Stack {
             application.secrets.into_iter().map(read_secret).collect::<anyhow::Result<_>>()?;
         let namespace = target.namespace.as_deref();
         Box::pin(images::resolve(leader, project, namespace, &mut workloads, policy)).await?;
-        let group = compose::Names::new(target.namespace.as_deref(), &project.name).group();
-        Ok(Self { group, workloads, files, secrets })
+        let names = compose::Names::new(namespace, &project.name);
+        let others = project.service_names.iter().map(|name| names.service(name));
+        let others = others.filter(|id| workloads.iter().all(|selected| selected.id != *id));
+        let query: Vec<String> = others.map(|id| format!("sharesWith={id}")).collect();
+        let route = format!("groups{}?{}", names.group(), query.join("&"));
+        let copy = target.one_off.filter(|run| run.command.is_empty() && run.entrypoint.is_none());
+        let copy_of = copy.map(|run| names.service(&run.service));
+        Ok(Self { route, copy_of, workloads, files, secrets })
     }
 
     pub(super) fn services(&self) -> Vec<&Workload> {
@@ -79,7 +86,7 @@ impl Stack {
 
     fn submission(&self, services: &[&Workload], remove: &[String]) -> Submission {
         let body = json!({"services": definitions(services), "remove": remove});
-        Submission::new(Method::PUT, format!("groups{}", self.group), &body)
+        Submission::new(Method::PUT, self.route.clone(), &body)
     }
 
     /// Validates the deployment of some services and the removal of others, and returns what it would do.
@@ -95,42 +102,6 @@ impl Stack {
         }
         let plan = self.submission(services, remove).check(leader, true).await;
         plan.map_err(|error| locate(error, "services", services))
-    }
-
-    /// Rejects a second writer next to an orphan that stays or stops. After a rename, two databases would have the same files open.
-    pub(super) async fn check_orphans(
-        &self,
-        leader: &Leader,
-        deployed: &Deployed,
-        remove: &[String],
-    ) -> anyhow::Result<()> {
-        for summary in deployed.services.iter().filter(|it| !remove.contains(&it.id)) {
-            let remedy = if summary.state == ServiceState::Removing {
-                "try again once it has stopped"
-            } else if summary.desired > summary.completed && deployed.is_orphan(&summary.id) {
-                "run `mesolith compose up --remove-orphans`"
-            } else {
-                continue;
-            };
-            let id = &summary.id;
-            let orphan: Service = match leader.workloads(&format!("services{id}")).await {
-                Err(error) if ServiceError::is_not_found(&error) => continue,
-                found => found?,
-            };
-            for volume in orphan.template.group_volumes().filter(|it| it.exclusive) {
-                let writes = |it: &&Workload| {
-                    deployed.services.iter().all(|service| service.id != it.id)
-                        && it.is_writer_of(&volume.name)
-                };
-                if let Some(writer) = self.workloads.iter().find(writes) {
-                    bail!(writer.place.report(format!(
-                        "{id} still writes to the volume '{}'; {remedy}",
-                        volume.name
-                    )));
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Validates all workloads before anything is stored. The master rejects the mount of a secret that does not exist
@@ -158,7 +129,7 @@ impl Stack {
         let (services, jobs): (Vec<&Workload>, Vec<&Workload>) =
             workloads.iter().partition(|it| it.kind.is_service());
         let plan = self.plan(leader, &services, remove).await?;
-        Ok((plan, define_jobs(leader, &jobs, true).await?))
+        Ok((plan, self.define_jobs(leader, &jobs, true).await?))
     }
 
     /// Deploys all services and waits. It supersedes a running deployment of the same services.
@@ -180,22 +151,25 @@ impl Stack {
         }
         Ok(())
     }
-}
 
-/// Creates or replaces jobs, or only validates that.
-pub(super) async fn define_jobs(
-    leader: &Leader,
-    jobs: &[&Workload],
-    is_dry_run: bool,
-) -> anyhow::Result<JobChanges> {
-    if jobs.is_empty() {
-        return Ok(JobChanges::default());
+    /// Creates or replaces jobs, or only validates that.
+    pub(super) async fn define_jobs(
+        &self,
+        leader: &Leader,
+        jobs: &[&Workload],
+        is_dry_run: bool,
+    ) -> anyhow::Result<JobChanges> {
+        if jobs.is_empty() {
+            return Ok(JobChanges::default());
+        }
+        let copy = self.copy_of.as_ref().map(|id| format!("&copyOf={id}")).unwrap_or_default();
+        let (path, body) =
+            (format!("jobs?dryRun={is_dry_run}{copy}"), json!({"jobs": definitions(jobs)}));
+        leader
+            .change_workloads(Method::PUT, &path, &body)
+            .await
+            .map_err(|error| locate(error, "jobs", jobs))
     }
-    let (path, body) = (format!("jobs?dryRun={is_dry_run}"), json!({"jobs": definitions(jobs)}));
-    leader
-        .change_workloads(Method::PUT, &path, &body)
-        .await
-        .map_err(|error| locate(error, "jobs", jobs))
 }
 
 pub(super) async fn delete_job(leader: &Leader, name: &str) -> anyhow::Result<()> {

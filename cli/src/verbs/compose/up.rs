@@ -12,7 +12,7 @@ use scheduler_api::types::{JobAction, JobChanges, Plan, ServiceState, Services};
 use super::images::{BuildFlags, Policy};
 use super::inspect::Logs;
 use super::project::{Deployed, ProjectFlags};
-use super::stack::{Stack, define_jobs, delete_job};
+use super::stack::{Stack, delete_job};
 use crate::client::Leader;
 use crate::plain::plain;
 use crate::say::say;
@@ -109,7 +109,6 @@ impl Up {
         let names = Names::new(flags.namespace.as_deref(), &project.name);
         let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
         let (old_services, old_jobs) = self.obsolete(&stack, &deployed);
-        stack.check_orphans(leader, &deployed, &old_services).await?;
         let (services, jobs) = (stack.services(), stack.jobs());
         let (mut plan, mut changes) = stack.validate(leader, &old_services).await?;
         if self.dry_run {
@@ -119,7 +118,7 @@ impl Up {
         stack.store(leader).await?;
         if !stack.secrets.is_empty() {
             plan = stack.plan(leader, &services, &old_services).await?;
-            changes = define_jobs(leader, &jobs, true).await?;
+            changes = stack.define_jobs(leader, &jobs, true).await?;
         }
         let changes_jobs = changes.jobs.iter().any(|it| it.action != JobAction::Unchanged);
         if !plan.services.is_empty() {
@@ -138,7 +137,7 @@ impl Up {
         }
         // A release that is rolled back must not replace the scheduled jobs.
         if changes_jobs {
-            define_jobs(leader, &jobs, false).await?;
+            stack.define_jobs(leader, &jobs, false).await?;
         }
         for name in old_jobs {
             delete_job(leader, &name).await?;

@@ -106,7 +106,9 @@ impl Client<'_> {
         if !project.services.is_empty() || !project.remove.is_empty() {
             let body = json!({"services": definitions(&project.services, absent), "remove": project.remove});
             let path = format!("groups{}", project.group);
-            let sent = self.put(path, query(&project.conditions.0), body.to_string().into()).await;
+            let mut query: Vec<_> = query(&project.conditions.0);
+            query.extend(project.declared.iter().map(|id| ("sharesWith".to_owned(), id.clone())));
+            let sent = self.put(path, query, body.to_string().into()).await;
             response = sent.map_err(|it| locate(it, "services", &project.services))?;
         }
         if !project.jobs.is_empty() {

@@ -35,6 +35,8 @@ pub(super) struct Translated {
     pub(super) jobs: Vec<Workload>,
     /// The services to delete.
     pub(super) remove: Vec<String>,
+    /// The file's services, also those of inactive profiles. They may share volumes.
+    pub(super) declared: Vec<String>,
     /// By digest.
     pub(super) files: BTreeMap<String, Bytes>,
     pub(super) secrets: BTreeMap<String, Bytes>,
@@ -107,26 +109,6 @@ fn mount_configs(
     Ok(())
 }
 
-/// Rejects a second writer next to an orphan that stays. After a rename, two databases would have the same files open.
-fn check_orphans(
-    state: &scheduler_core::State,
-    orphans: &[String],
-    services: &[Workload],
-) -> Result<(), Error> {
-    let find = |id: &str| state.service(&id.parse().ok()?);
-    let new: Vec<_> = services.iter().filter(|it| find(&it.id).is_none()).collect();
-    for orphan in orphans.iter().filter_map(|it| find(it)) {
-        for volume in orphan.current.spec.template.group_volumes().filter(|it| it.exclusive) {
-            if let Some(writer) = new.iter().find(|it| it.is_writer_of(&volume.name)) {
-                let (id, name) = (&orphan.id, &volume.name);
-                let cause = format!("{id} still writes to the volume '{name}'; remove the orphans");
-                return Err(invalid(&[writer.place.report(cause)]));
-            }
-        }
-    }
-    Ok(())
-}
-
 fn condition(name: &str, version: Option<Time>) -> String {
     format!("{name}@{}", version.map_or_else(|| "none".into(), history::moment_text))
 }
@@ -161,7 +143,6 @@ impl Translated {
         let mut remove: Vec<String> =
             own.map(|it| it.id.to_string()).filter(|it| !is_declared(it)).collect();
         if !pasted.remove_orphans {
-            check_orphans(state, &remove, &services)?;
             let warning = |id| format!("the file has no service for {id}, which keeps running");
             warnings.extend(remove.drain(..).map(warning));
         }
@@ -175,12 +156,15 @@ impl Translated {
         );
         let is_new = |name: &&String| !state.platform.secrets.secrets.contains_key(name.as_str());
         let new_secrets = secrets.keys().filter(is_new).cloned().collect();
+        let declared = project.service_names.iter().map(|name| names.service(name));
+        let declared = declared.filter(is_declared).collect();
         let group = names.group();
         Ok(Self {
             group,
             services,
             jobs,
             remove,
+            declared,
             files,
             secrets,
             new_secrets,

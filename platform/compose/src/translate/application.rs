@@ -61,15 +61,6 @@ pub struct Workload {
     pub seeds: Vec<Upload>,
 }
 
-impl Workload {
-    /// Returns whether it must be the only writer of the group volume with this name.
-    pub fn is_writer_of(&self, volume: &str) -> bool {
-        let mounts = self.definition["template"]["containers"][0]["mounts"].as_array();
-        let mut volumes = mounts.into_iter().flatten().map(|it| &it["source"]["group"]);
-        volumes.any(|it| it["name"] == volume && it["exclusive"] == true)
-    }
-}
-
 /// How a [`Workload`] runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {

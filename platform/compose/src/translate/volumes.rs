@@ -307,14 +307,6 @@ fn group_volume(
             format!("{other} has the same name on the cluster, '{name}'; rename one"),
         );
     }
-    let owners = context.target.volumes.iter().filter(|(_, it)| it == name);
-    let owner = owners.map(|(id, _)| id).find(|id| context.names.of_service(id).is_some());
-    if let Some(owner) = owner.filter(|_| !context.has_volume(name)) {
-        let message = format!(
-            "it would start empty, because its data is in a volume of {owner}; export and wipe that first"
-        );
-        return context.error(mount, message);
-    }
     let size = context
         .setting(own, ("size", "a size such as 10g"), |it| units::bytes(it).filter(|it| *it > 0));
     // Two instances of a database must never have the same files open.

@@ -150,12 +150,9 @@ fn existing_data_is_never_replaced_by_an_upload_or_an_empty_volume() {
             "services: {{web: {{image: a, volumes: ['data:/a']}}}}\nvolumes: {{data: {volume}}}"
         )
     };
-    for (volume, owner, is_valid) in [
-        ("{}", "/shop", true),
-        ("{}", "/other/db", true),
-        ("{}", "/shop/web", false),
-        ("{driver: nfs}", "/shop", false),
-    ] {
+    for (volume, owner, is_valid) in
+        [("{}", "/shop", true), ("{}", "/other/db", true), ("{driver: nfs}", "/shop", false)]
+    {
         let error = translate(&named(volume), &target(owner, "data")).err();
         assert_eq!(error.map(|it| it.contains("export and wipe")), (!is_valid).then_some(true));
     }

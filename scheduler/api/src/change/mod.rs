@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use scheduler_admission::{
     Attachment, Body, Command, Context, Error, HeldPorts, Intent, Reader, Request, Response,
-    authorize, authorize_any_change, secrets,
+    authorize, authorize_any_change, data, secrets,
 };
 use scheduler_core::model::{Receipt, Reply};
 use scheduler_core::services::{self, Rejection};
@@ -107,6 +107,8 @@ pub fn prepare(
             condition::check(context, &request, &command, events.as_deref().unwrap_or_default())?;
         }
         let events = events?;
+        data::check_writers(context.state, &request, &command)?;
+        data::check_new_volumes(context, &command)?;
         Ok((
             command,
             Success { status, body },
@@ -258,6 +260,8 @@ impl Prepared {
 
     fn execute(&self, transaction: &mut dyn Transaction) -> Result<Reply, Error> {
         let (state, view) = transaction.states();
+        // The basis lacks the other services of a group.
+        data::check_writers(state, &self.request, &self.command)?;
         match &self.command {
             // Tasks may have ended since the preparation.
             Command::Services(services::Command::Adopt(earlier)) => {

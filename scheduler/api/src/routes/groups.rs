@@ -24,7 +24,11 @@ pub(super) fn routes() -> Vec<Route> {
         roll_back,
     );
     vec![
-        define.responds::<Started>().responds::<Plan>().with_query(&["force", "destroyVolumes"]),
+        define.responds::<Started>().responds::<Plan>().with_query(&[
+            "force",
+            "destroyVolumes",
+            "sharesWith",
+        ]),
         roll_back.responds::<Started>().responds::<Plan>().with_query(&["force"]),
     ]
 }

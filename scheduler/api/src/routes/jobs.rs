@@ -51,7 +51,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get("jobs/{name}", "Show a job with its runs", |context, name| {
             Ok(detail(context, context.job(name)?))
         }),
-        define.responds::<JobChanges>(),
+        define.responds::<JobChanges>().with_query(&["copyOf"]),
         chronos.takes::<Value>().responds::<JobChanges>(),
         stop,
         suspend.responds::<JobChanges>(),

@@ -15,8 +15,9 @@ use crate::views::services::{detail, summaries};
 const DELETING: &[&str] = &["force", "destroyVolumes"];
 
 pub(super) fn routes() -> Vec<Route> {
-    let deploys =
-        |route: Route| route.responds::<Started>().responds::<Plan>().with_query(&["force"]);
+    let deploys = |route: Route| {
+        route.responds::<Started>().responds::<Plan>().with_query(&["force", "sharesWith"])
+    };
     let document = |path, summary| {
         deploys(Route::action(("PUT", path), summary, marathon))
             .takes::<Value>()

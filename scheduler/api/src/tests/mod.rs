@@ -6,6 +6,7 @@ mod checks;
 mod chronos;
 mod chronos_tasks;
 mod conditions;
+mod data;
 mod images;
 mod launchable;
 mod marathon;

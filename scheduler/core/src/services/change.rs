@@ -42,7 +42,7 @@ pub(super) fn deploy(
 }
 
 /// Ends a deployment with `outcome`, and starts one that restores the earlier versions. The services that it
-/// created are deleted only if `deletes_new`, and keep their volumes.
+/// created are deleted only if `deletes_new` or if they took over the volume of a restored one. They keep their volumes.
 pub(crate) fn reverse(
     state: &State,
     now: Time,
@@ -52,6 +52,13 @@ pub(crate) fn reverse(
     outcome: impl FnOnce(Uuid) -> Outcome,
 ) -> Result<Decision, Rejection> {
     let mut builder = Builder::new(state, now, seed);
+    let removals = deployment.actions().filter(|action| action.kind == ActionKind::Stop);
+    let restored: Vec<_> = removals.filter_map(|action| action.previous.as_ref()).collect();
+    let is_second_writer = |service: &Arc<Service>| {
+        service.current.spec.template.group_volumes().any(|volume| {
+            volume.exclusive && restored.iter().any(|old| old.spec.template.is_exclusive_on(volume))
+        })
+    };
     for action in deployment.actions() {
         let existing = state.services.get(&action.service);
         // After a deletion, another deployment may have reused the name.
@@ -70,7 +77,9 @@ pub(crate) fn reverse(
                 let scale = existing.map_or(it.scale, |service| restored_scale(service, it));
                 builder.define(&action.service, &it.spec, scale, it.restarted_at, Some(it.at))?;
             }
-            None if deletes_new => builder.delete(&action.service, true),
+            None if deletes_new || existing.is_some_and(is_second_writer) => {
+                builder.delete(&action.service, true);
+            }
             None => {}
         }
     }

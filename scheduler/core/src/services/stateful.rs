@@ -9,6 +9,7 @@ use crate::event::Event;
 use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
+use crate::volumes::group::former_writer;
 use crate::volumes::{
     Lack, Resize, former_tasks, host_ports, is_lost, is_taken, locate, strays, unreported,
 };
@@ -282,6 +283,9 @@ fn fresh_hold(
 ) -> Option<DataHold> {
     let (spec, owner) = (&version.spec, service.owner.as_ref());
     if spec.is_exclusive {
+        if let Some(agent) = former_writer(state, &spec.template) {
+            return Some(DataHold::Writer { instance: None, agent });
+        }
         // The kill of an unreachable task means that an operator has fenced it.
         let former = former_tasks(state, view, &service.id);
         let mut writers = strays(state, view.cluster, &service.id).chain(former);

@@ -85,6 +85,20 @@ impl Template {
         )
     }
 
+    /// Iterates over the group volumes that it mounts as writable or exclusive, with repetitions.
+    pub fn written_volumes(&self) -> impl Iterator<Item = &GroupVolume> {
+        let mounts = self.containers.iter().flat_map(|container| &container.mounts);
+        mounts.filter_map(|mount| match &mount.source {
+            MountSource::Group(volume) if volume.exclusive || !mount.read_only => Some(&**volume),
+            _ => None,
+        })
+    }
+
+    /// Returns whether it mounts the same group volume as exclusive.
+    pub fn is_exclusive_on(&self, GroupVolume { group, name, .. }: &GroupVolume) -> bool {
+        self.group_volumes().any(|own| own.exclusive && own.group == *group && own.name == *name)
+    }
+
     /// Returns whether it mounts any group volume.
     pub fn has_group_volumes(&self) -> bool {
         self.group_volumes().next().is_some()

@@ -102,6 +102,19 @@ pub(crate) fn writers(state: &State, volume: &Retained) -> Vec<(Workload, bool)>
     services.chain(jobs.map(|it| (Workload::Job(it.name.clone()), it.is_removed))).collect()
 }
 
+/// Returns the agent on which a removed service still writes to one of a template's exclusive volumes.
+pub(crate) fn former_writer(state: &State, template: &Template) -> Option<AgentId> {
+    let group = group_of(template)?;
+    template.group_volumes().filter(|volume| volume.exclusive).find_map(|volume| {
+        let agent = find(state, &group, &volume.name)?.instance.agent;
+        let is_written = services(state, &group).filter(|other| other.is_removed).any(|other| {
+            let mut there = other.instances.values().filter(|instance| instance.agent == agent);
+            there.any(|instance| other.version_of(instance).spec.template.is_exclusive_on(volume))
+        });
+        is_written.then_some(agent)
+    })
+}
+
 /// Returns the names of the volumes that must be on one agent with those of a template, and the definitions that
 /// mount any of them.
 pub(crate) fn companions<'a>(

@@ -1,0 +1,121 @@
+//! The guards on the data in group volumes.
+
+use serde_json::{Value, json};
+
+use super::{Client, error_paths};
+use crate::Api;
+
+fn template(command: &str, exclusive: bool) -> Value {
+    let volume = json!({"group": "/shop", "name": "data", "size": 10, "exclusive": exclusive});
+    json!({"network": "host", "containers": [{
+        "command": {"entrypoint": [command]},
+        "image": {"name": "db", "runtime": "docker"},
+        "resources": {"cpus": 1, "mem": 128},
+        "mounts": [{"path": "/data", "source": {"group": volume}}],
+    }]})
+}
+
+fn writers(names: &[&str]) -> Value {
+    let writer = |name| json!({"id": format!("/shop/{name}"), "template": template("serve", true)});
+    json!({"services": names.iter().map(writer).collect::<Value>()})
+}
+
+fn database() -> Client {
+    let mut client = Client::new(Api::Workloads);
+    client.apply("PUT services", writers(&["old"]));
+    assert_eq!(client.harness.serving("shop/old"), 1);
+    client
+}
+
+fn rename() -> Value {
+    json!({"services": writers(&["new"])["services"], "remove": ["old"]})
+}
+
+/// Runs the cluster, and returns how many instances of the old and the new service are serving.
+fn run_with_one_writer(client: &mut Client) -> [usize; 2] {
+    client.harness.run(30, |harness| {
+        assert!(
+            harness.state().services.values().flat_map(|service| &service.instances).count() <= 1
+        );
+    });
+    ["shop/old", "shop/new"].map(|id| client.harness.serving(id))
+}
+
+#[test]
+fn a_second_writer_must_name_the_first() {
+    let mut client = database();
+    for line in ["PUT services", "PUT groups/shop?force=true", "PUT services?dryRun=true"] {
+        let (status, body) = client.send(line, writers(&["new"]));
+        assert_eq!((status, error_paths(&body)), (422, vec!["/services(0)/template"]));
+        assert!(body.to_string().contains("/shop/old still writes to the volume 'data'"), "{body}");
+    }
+    client.apply("PUT services?dryRun=true&sharesWith=/shop/old", writers(&["new"]));
+    client.apply("PUT services", writers(&["old", "new"]));
+    let update = json!({"id": "/shop/new", "template": template("other", true)});
+    client.apply("PUT services", json!({"services": [update]}));
+}
+
+#[test]
+fn of_two_concurrent_writers_one_is_rejected() {
+    let mut client = Client::new(Api::Workloads);
+    let prepared = client.prepare("PUT services", &writers(&["new"])).expect("valid");
+    client.apply("PUT services", writers(&["old"]));
+    assert_eq!(client.decide(*prepared).map(|response| response.status), Some(422));
+}
+
+#[test]
+fn a_renamed_writer_starts_after_the_old_one_has_stopped() {
+    let mut client = Client::new(Api::Workloads);
+    let mut slow = writers(&["old"]);
+    slow["services"][0]["update"]["withdrawal"] = 10.into();
+    client.apply("PUT services", slow);
+    let plan = client.apply("PUT groups/shop?dryRun=true", rename());
+    assert_eq!((&plan["fits"], &plan["services"][1]["launches"]), (&json!(true), &json!(1)));
+    assert_eq!(client.send("PUT groups/shop", rename()).0, 200);
+    // This supersedes the deployment that orders the two.
+    assert_eq!(client.send("PUT services?force=true", writers(&["new"])).0, 200);
+    assert_eq!(run_with_one_writer(&mut client), [0, 1]);
+}
+
+#[test]
+fn the_rollback_of_a_rename_leaves_one_writer() {
+    let mut client = database();
+    client.apply("PUT groups/shop", rename());
+    assert_eq!(client.send("POST groups/shop/rollback", Value::Null).0, 200);
+    assert_eq!(run_with_one_writer(&mut client), [1, 0]);
+
+    let mut failing = rename();
+    failing["services"][0]["template"]["containers"][0]["resources"]["cpus"] = 100.into();
+    failing["services"][0]["update"] = json!({"deadline": 5, "autoRollback": true});
+    assert_eq!(client.send("PUT groups/shop", failing).0, 200);
+    assert_eq!(run_with_one_writer(&mut client), [1, 0]);
+    assert_eq!(client.send("GET services/shop/new", Value::Null).0, 404);
+}
+
+#[test]
+fn a_job_is_no_copy_of_a_running_writer() {
+    let job =
+        |command| json!({"jobs": [{"name": "shop.run", "template": template(command, false)}]});
+    let mut client = database();
+    for (line, command) in [("PUT jobs", "serve"), ("PUT jobs?copyOf=/shop/old", "edited")] {
+        assert_eq!(error_paths(&client.send(line, job(command)).1), ["/jobs(0)/template"]);
+    }
+    client.apply("PUT jobs", job("dump"));
+    client.apply("POST services/shop/old/scale", json!({"instances": 0}));
+    client.apply("PUT jobs", job("serve"));
+}
+
+#[test]
+fn a_group_volume_does_not_start_empty_beside_its_data() {
+    let volumes = json!([{"containerPath": "data", "persistent": {"size": 10}}]);
+    let mut client = Client::new(Api::Workloads);
+    client.apply(
+        "PUT marathon/apps/shop/old",
+        json!({"cmd": "serve", "container": {"volumes": volumes}}),
+    );
+    client.apply("DELETE services/shop/old", Value::Null);
+    let (status, body) = client.send("PUT services", writers(&["old"]));
+    assert!(status == 422 && body.to_string().contains("would start empty"), "{body}");
+    client.apply("POST services/shop/old/wipe", json!({}));
+    client.apply("PUT services", writers(&["old"]));
+}
