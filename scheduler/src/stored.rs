@@ -5,9 +5,8 @@
 
 use std::sync::Arc;
 
-use scheduler_core::model::{JobSpec, Path, Scale, Spec};
+use scheduler_core::model::{JobSpec, Path, Spec};
 use scheduler_core::{Entry, Event, Record, State};
-use serde_json::Value;
 use statemachine::DecodeError;
 
 use crate::specs::{Rewrite, rewrite_event, rewrite_state};
@@ -34,16 +33,6 @@ pub fn state(bytes: &[u8]) -> Result<State, DecodeError> {
 /// Decodes the scheduler's part of the bytes that [`statemachine::State::decode`] takes.
 pub fn state_of_snapshot(snapshot: &[u8]) -> Result<State, DecodeError> {
     State::of_snapshot(snapshot).map(|it| rewrite_state(it, &Templates))
-}
-
-/// Returns a service's definition as a Marathon app or pod.
-pub fn service_document(id: &Path, spec: &Spec, scale: Scale) -> Value {
-    marathon::with_instances(id, spec, scale)
-}
-
-/// Returns a job's definition as Chronos's document.
-pub fn job_document(name: &str, spec: &JobSpec) -> Value {
-    chronos::document(name, spec)
 }
 
 pub(crate) fn convert(records: &mut [Record]) {

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::definition::DEFINITION;
+use super::definition::{DEFINITION, differences, document};
 use super::items::{Item, SchedulerKind, items};
 use crate::facts::{Fact, Facts};
 use crate::item::{Change, Kind, write_change};
@@ -68,7 +68,7 @@ impl ItemChange {
             let facts = item.facts.0[named..].iter().filter(|it| !it.1.is_empty()).cloned();
             let definition = item.definition.filter(|_| with_definitions);
             let definition =
-                definition.map(|it| (DEFINITION.into(), Fact::Text(it.masked().to_string())));
+                definition.map(|it| (DEFINITION.into(), Fact::Text(document(it).to_string())));
             Facts(facts.chain(definition).collect())
         };
         let kind = ItemKind::Scheduler(kind);
@@ -83,7 +83,7 @@ impl ItemChange {
         let (mut was, mut is): (Vec<_>, Vec<_>) =
             pairs.map(|(was, is)| (was.clone(), is.clone())).unzip();
         let definitions = before.definition.zip(after.definition).filter(|_| with_definitions);
-        for (path, old, new) in definitions.into_iter().flat_map(|(old, new)| old.differences(new))
+        for (path, old, new) in definitions.into_iter().flat_map(|(old, new)| differences(old, new))
         {
             was.push((path.clone().into(), old));
             is.push((path.into(), new));

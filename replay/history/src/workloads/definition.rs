@@ -1,11 +1,10 @@
 //! Renders and compares definitions. They can hold secrets, so callers check the client's permissions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use protocol::redact;
-use scheduler::stored::{job_document, service_document};
+use scheduler::compare::{Definition, Difference, Notation};
 use scheduler_core::Event;
-use scheduler_core::model::{JobSpec, Path, Scale, Spec};
 use serde_json::Value;
 
 use crate::decoded::with_records;
@@ -16,52 +15,32 @@ use crate::line::Line;
 /// The name of the fact or message that holds a definition as JSON.
 pub const DEFINITION: &str = "definition";
 
-/// The definition of a service or a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Definition<'a> {
-    Service(&'a Path, &'a Spec, Scale),
-    Job(&'a str, &'a JobSpec),
+/// Returns a definition with its URI passwords masked.
+pub(super) fn document(definition: Definition<'_>) -> Value {
+    masked(definition.document())
 }
 
-impl Definition<'_> {
-    /// Returns it in the format of Marathon or Chronos.
-    fn document(self) -> Value {
-        match self {
-            Self::Service(id, spec, scale) => service_document(id, spec, scale),
-            Self::Job(name, spec) => job_document(name, spec),
-        }
+/// Lists the fields that differ, by paths such as `definition.environment.PORT`, with their masked values.
+pub(super) fn differences<'a>(
+    mut before: Definition<'a>,
+    after: Definition<'a>,
+) -> Vec<(String, Fact, Fact)> {
+    // The instance count is a fact of its own.
+    if let (Definition::Service(.., old), Definition::Service(.., new)) = (&mut before, after) {
+        *old = new;
     }
-
-    /// Returns the document with its URI passwords masked.
-    pub(super) fn masked(self) -> Value {
-        masked(self.document())
+    if before == after {
+        return Vec::new();
     }
-
-    /// Lists the fields that differ, by paths such as `definition.env.PORT`, with their masked values.
-    pub(super) fn differences(self, after: Self) -> Vec<(String, Fact, Fact)> {
-        let mut found = Vec::new();
-        // The instance count is a fact of its own.
-        let before = match (self, after) {
-            (Self::Service(id, spec, _), Self::Service(.., scale)) => {
-                Self::Service(id, spec, scale)
-            }
-            _ => self,
-        };
-        if before != after {
-            compare(DEFINITION, &before.document(), &after.document(), &mut found);
-            compare(DEFINITION, &before.contents(), &after.contents(), &mut found);
-        }
-        found
-    }
-
-    /// Returns the versions of its stored secrets and files, which no document has.
-    fn contents(self) -> Value {
-        let spec = match self {
-            Self::Service(_, spec, _) => spec,
-            Self::Job(_, spec) => &*spec.task,
-        };
-        serde_json::json!(spec.contents(crate::moment::text))
-    }
+    // Keys are user text, and a fact's name is printed as it is.
+    let facts = |Difference { path, from, to }| {
+        (format!("{DEFINITION}.{}", path.escape_debug()), fact(from), fact(to))
+    };
+    before
+        .differences(after, Notation::Dotted, crate::moment::text)
+        .into_iter()
+        .map(facts)
+        .collect()
 }
 
 fn masked(mut value: Value) -> Value {
@@ -69,26 +48,8 @@ fn masked(mut value: Value) -> Value {
     value
 }
 
-fn compare(path: &str, before: &Value, after: &Value, found: &mut Vec<(String, Fact, Fact)>) {
-    match (before, after) {
-        _ if before == after => {}
-        (Value::Object(one), Value::Object(other)) => {
-            for key in one.keys().chain(other.keys()).collect::<BTreeSet<_>>() {
-                compare(&format!("{path}.{key}"), &before[key], &after[key], found);
-            }
-        }
-        (Value::Array(one), Value::Array(other)) if one.len() == other.len() => {
-            for (index, (one, other)) in one.iter().zip(other).enumerate() {
-                compare(&format!("{path}[{index}]"), one, other, found);
-            }
-        }
-        // Keys are user text, and a fact's name is printed as it is.
-        _ => found.push((path.escape_debug().to_string(), fact(before), fact(after))),
-    }
-}
-
-fn fact(value: &Value) -> Fact {
-    Fact::Text(match masked(value.clone()) {
+fn fact(value: Value) -> Fact {
+    Fact::Text(match masked(value) {
         Value::Null => String::new(),
         Value::String(text) => text,
         other => other.to_string(),
@@ -99,9 +60,9 @@ fn fact(value: &Value) -> Fact {
 pub fn definition_of(event: &Event) -> Option<Value> {
     match event {
         Event::ServiceDefined { service, spec, scale, .. } => {
-            Some(Definition::Service(service, spec.as_ref()?, *scale).masked())
+            Some(document(Definition::Service(service, spec.as_ref()?, *scale)))
         }
-        Event::JobDefined { job, spec, .. } => Some(Definition::Job(job, spec).masked()),
+        Event::JobDefined { job, spec, .. } => Some(document(Definition::Job(job, spec))),
         _ => None,
     }
 }

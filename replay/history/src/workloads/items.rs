@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use scheduler::compare::Definition;
 use scheduler_core::model::{Deployment, Job, Run, Scale, Service};
 use serde::{Deserialize, Serialize};
 use statemachine::{Principal, TaskId};
 
-use super::definition::{DEFINITION, Definition};
+use super::definition::{DEFINITION, document};
 use super::summary::{resources, trigger};
 use crate::fact_builder::Builder;
 use crate::facts::{Fact, Facts};
@@ -122,7 +123,7 @@ pub fn rows(states: &States, with_definitions: bool) -> BTreeMap<SchedulerKind, 
         let definition = definition.filter(|_| with_definitions);
         facts
             .0
-            .extend(definition.map(|it| (DEFINITION.into(), Fact::Text(it.masked().to_string()))));
+            .extend(definition.map(|it| (DEFINITION.into(), Fact::Text(document(it).to_string()))));
         rows.entry(kind).or_default().push(facts);
     }
     rows

@@ -7,6 +7,7 @@ mod chronos;
 mod chronos_tasks;
 mod conditions;
 mod data;
+mod differences;
 mod images;
 mod launchable;
 mod marathon;

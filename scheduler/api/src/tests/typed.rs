@@ -30,7 +30,7 @@ fn a_service_is_defined_scaled_rolled_back_and_deleted() {
     assert_eq!(shown["template"]["containers"][0]["command"], json!({"shell": "one"}));
     assert_eq!(
         shown["versions"][0]["changes"],
-        json!([{"path": "/cmd", "from": "two", "to": "one"}])
+        json!([{"path": "command.shell", "from": "two", "to": "one"}])
     );
     client.apply("DELETE /services/prod/web", Value::Null);
     assert_eq!(client.get("/services"), json!({"services": []}));
@@ -51,8 +51,8 @@ fn a_plan_lists_the_changes_that_marathons_format_cannot_express() {
     assert_eq!(
         client.get("/services/web")["versions"][0]["changes"],
         json!([
-            {"path": "/cmd", "from": "one", "to": "two"},
-            {"path": "/template/routes(0)/host", "from": "shop.test", "to": "shpo.test"},
+            {"path": "command.shell", "from": "one", "to": "two"},
+            {"path": "routes[0].host", "from": "shop.test", "to": "shpo.test"},
         ])
     );
 }

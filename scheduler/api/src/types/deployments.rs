@@ -94,7 +94,7 @@ body! {
         pub reason: Option<String>,
     }
 
-    /// A difference between two versions, in the fields of a Marathon app or pod, or else of the template.
+    /// A difference between two versions, in the words of the format that defined both, or else of the typed API.
     pub struct FieldChange {
         pub path: String,
         pub from: Value,

@@ -1,19 +1,18 @@
 //! Renders the differences between definitions, and the results of dry runs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use scheduler::compare::{Definition, Difference, Notation};
 use scheduler_admission::Context;
 use scheduler_admission::json::timestamp;
 use scheduler_core::Event;
 use scheduler_core::jobs::{cron_warnings, split_zone};
-use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Spec, Version, Workload};
+use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Version, Workload};
 use scheduler_core::placement::{Demand, Site, simulate};
 use scheduler_core::preemption::{is_withheld, select};
 use scheduler_core::services::{forecast, resize_obstacle};
-use scheduler_core::template::{Mount, MountSource, Template};
 use scheduler_core::volumes::{list_of, site};
-use serde_json::{Value, json};
 
 use super::deployments::kind;
 use super::jobs::next_runs;
@@ -25,74 +24,10 @@ const FORECASTS_MAX: usize = 100;
 
 /// Lists the fields that differ.
 pub(crate) fn between(id: &Path, before: &Version, after: &Version) -> Vec<FieldChange> {
-    // Documents of different sources spell the same settings differently, so both are described alike.
-    let is_mixed = before.spec.definition.is_empty() != after.spec.definition.is_empty();
-    let document = |version: &Version| {
-        let mut spec = version.spec.clone();
-        if is_mixed {
-            Arc::make_mut(&mut spec).definition.clear();
-        }
-        marathon::with_instances(id, &spec, version.scale)
-    };
-    let mut changes = Vec::new();
-    let documents = [before, after].map(document);
-    diff("", &documents[0], &documents[1], &mut changes);
-    if before.spec.definition.is_empty() || after.spec.definition.is_empty() {
-        changes.extend(beyond_documents([&before.spec, &after.spec], &documents));
-    }
-    diff("/lifecycle", &json!(before.spec.lifecycle), &json!(after.spec.lifecycle), &mut changes);
-    let [before, after] = [before, after].map(|it| it.spec.contents(timestamp));
-    for name in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
-        diff(name, &json!(before.get(name)), &json!(after.get(name)), &mut changes);
-    }
-    changes
-}
-
-/// Lists the differences between templates that Marathon's format cannot express, such as routes and published ports.
-fn beyond_documents(specs: [&Spec; 2], documents: &[Value; 2]) -> Vec<FieldChange> {
-    let compare = |templates: [Template; 2]| {
-        let [before, after] = templates.map(|mut template| {
-            // `Spec::contents` names these.
-            let is_named = |it: &Mount| {
-                matches!(it.source, MountSource::Group(_)) || it.files().next().is_some()
-            };
-            template.containers.iter_mut().for_each(|it| it.mounts.retain(|it| !is_named(it)));
-            json!(template)
-        });
-        let mut changes = Vec::new();
-        diff("/template", &before, &after, &mut changes);
-        changes
-    };
-    let expressed = compare([0, 1].map(|it| {
-        let definition = documents[it].to_string().into();
-        marathon::stored_template(&Spec { definition, ..specs[it].clone() })
-    }));
-    let mut changes = compare(specs.map(|it| Template::clone(&it.template)));
-    changes.retain(|change| !expressed.contains(change));
-    changes
-}
-
-fn diff(path: &str, before: &Value, after: &Value, changes: &mut Vec<FieldChange>) {
-    match (before, after) {
-        _ if before == after => {}
-        (Value::Object(one), Value::Object(other)) => {
-            for key in one.keys().chain(other.keys()).collect::<BTreeSet<_>>() {
-                diff(&format!("{path}/{key}"), &before[key], &after[key], changes);
-            }
-        }
-        (Value::Array(one), Value::Array(other)) if one.len() == other.len() => {
-            for (index, (one, other)) in one.iter().zip(other).enumerate() {
-                diff(&format!("{path}({index})"), one, other, changes);
-            }
-        }
-        _ => {
-            changes.push(FieldChange {
-                path: path.into(),
-                from: before.clone(),
-                to: after.clone(),
-            });
-        }
-    }
+    let [before, after] =
+        [before, after].map(|side| Definition::Service(id, &side.spec, side.scale));
+    let differences = before.differences(after, Notation::Marathon, timestamp).into_iter();
+    differences.map(|Difference { path, from, to }| FieldChange { path, from, to }).collect()
 }
 
 /// Renders what the events of a request would do to services.

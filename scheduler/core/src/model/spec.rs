@@ -9,7 +9,7 @@ use statemachine::Time;
 
 use super::id::Path;
 use super::needs::Needs;
-use crate::template::{Lifecycle, MountSource, Template, is_default};
+use crate::template::{Lifecycle, Template, is_default};
 
 /// A service's definition without its instance count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,16 +58,13 @@ pub struct Spec {
 }
 
 impl Spec {
-    /// Describes each stored secret, uploaded file and group volume by a text that changes with its content, for comparing versions.
+    /// Describes each stored secret and uploaded file by a text that changes with its content, for comparing versions.
     pub fn contents(&self, time: impl Fn(Time) -> String) -> BTreeMap<String, String> {
         let secrets = self.secrets.iter().map(|(name, it)| (format!("secret {name}"), time(*it)));
         let mut contents: BTreeMap<_, _> = secrets.collect();
         for container in &self.template.containers {
             let owner = container.name.as_ref().map(|it| format!("{it}:")).unwrap_or_default();
             for mount in &container.mounts {
-                if let MountSource::Group(volume) = &mount.source {
-                    contents.insert(format!("volume {owner}{}", mount.path), volume.name.clone());
-                }
                 for (path, digest, mode) in mount.files() {
                     let name = format!("file {owner}{}/{path}", mount.path);
                     contents.insert(
