@@ -13,7 +13,6 @@ use images::pack::cluster_name;
 use platform_state::images::{REGISTRY, Reference};
 use platform_state::namespaces::prefix_of;
 use scheduler_api::types::Service;
-use serde_json::Value;
 
 use super::logins;
 use super::project::{ProjectFlags, warn};
@@ -126,26 +125,24 @@ pub(super) async fn resolve(
     policy: Policy,
 ) -> anyhow::Result<()> {
     let mut store = Store::read(leader, project, namespace, policy.flags.builder).await?;
-    let containers = workloads
-        .iter_mut()
-        .filter_map(|it| it.definition["template"]["containers"].as_array_mut());
-    let images: Vec<&mut Value> =
-        containers.flatten().filter_map(|it| it.get_mut("image")).collect();
+    let containers = workloads.iter_mut().map(Workload::container_mut);
+    let images: Vec<_> =
+        containers.filter_map(|container| container.image.as_deref_mut()).collect();
     let (mut built, mut explained) = (BTreeMap::new(), BTreeSet::new());
     for build in project.builds().0 {
-        let Some(image) = images.iter().find(|it| it["name"] == *build.image) else { continue };
+        let Some(image) = images.iter().find(|it| it.name == build.image) else { continue };
         if explained.insert(build.image.clone())
             && let Some(reference) =
-                Box::pin(store.provide(&build, image["forcePull"] == true, policy)).await?
+                Box::pin(store.provide(&build, image.force_pull, policy)).await?
         {
             built.insert(build.image, reference);
         }
     }
     let mut others = Vec::new();
     for image in images {
-        let name = image["name"].as_str().unwrap_or_default();
+        let name = image.name.as_str();
         let is_explicit = Reference::of_image(name).is_some();
-        let pushed = store.find(name).filter(|_| is_explicit || image["forcePull"] != true);
+        let pushed = store.find(name).filter(|_| is_explicit || !image.force_pull);
         let Some(reference) = built.get(name).or(pushed.map(|it| &it.reference)).cloned() else {
             others.push(image);
             continue;
@@ -156,8 +153,8 @@ pub(super) async fn resolve(
                 Reference { id: None, ..Reference::split(&reference) }
             ));
         }
-        image["name"] = reference.into();
-        image["forcePull"] = false.into();
+        image.name = reference;
+        image.force_pull = false;
     }
     let stores = !policy.is_dry_run && !policy.flags.no_registry_login;
     logins::add(leader, &Names::new(namespace, &project.name), others, stores).await?;
@@ -175,13 +172,14 @@ async fn keep_restored(
     workload: &mut Workload,
     unbuilt: &[&Image],
 ) -> anyhow::Result<()> {
-    let name = &mut workload.definition["template"]["containers"][0]["image"]["name"];
+    let (id, name) = (workload.id.clone(), workload.name.clone());
+    let Some(image) = &mut workload.container_mut().image else { return Ok(()) };
     let Some(tagged) =
-        unbuilt.iter().find(|it| *name == it.reference && it.used_by.contains(&workload.id))
+        unbuilt.iter().find(|it| image.name == it.reference && it.used_by.contains(&id))
     else {
         return Ok(());
     };
-    let service: Service = match leader.workloads(&format!("services{}", workload.id)).await {
+    let service: Service = match leader.workloads(&format!("services{id}")).await {
         Err(error) if ServiceError::is_not_found(&error) => return Ok(()),
         found => found?,
     };
@@ -194,10 +192,9 @@ async fn keep_restored(
         is_undone && *it != tagged.reference && Reference::split(it).repository == repository
     }) {
         say(&format!(
-            "{} keeps its image, because the latest build was rolled back; pass --build to replace it",
-            workload.name
+            "{name} keeps its image, because the latest build was rolled back; pass --build to replace it"
         ));
-        *name = current.into();
+        image.name = current;
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use compose::Names;
 use platform_state::images::REGISTRY;
+use scheduler_api::template::Image;
 use scheduler_api::types::Secrets;
 use serde_json::{Value, json};
 
@@ -26,12 +27,12 @@ const DOCKER_HUB: &str = "docker.io";
 pub(super) async fn add(
     leader: &Leader,
     names: &Names,
-    images: Vec<&mut Value>,
+    images: Vec<&mut Image>,
     stores: bool,
 ) -> anyhow::Result<()> {
-    let mut registries: BTreeMap<String, Vec<&mut Value>> = BTreeMap::new();
+    let mut registries: BTreeMap<String, Vec<&mut Image>> = BTreeMap::new();
     for image in images {
-        if let Some(registry) = image["name"].as_str().and_then(private_registry) {
+        if let Some(registry) = private_registry(&image.name) {
             registries.entry(registry).or_default().push(image);
         }
     }
@@ -59,7 +60,7 @@ pub(super) async fn add(
             None => continue,
         }
         for image in images {
-            image["pullSecret"] = name.as_str().into();
+            image.pull_secret = Some(name.clone());
         }
     }
     Ok(())

@@ -5,7 +5,6 @@ use std::path::Path;
 use compose::{Source, Workload};
 use scheduler_api::template::{MountSource, Template};
 use scheduler_api::types::Service;
-use serde_json::json;
 
 use crate::client::{Leader, ServiceError};
 use crate::verbs::definitions::files::Files;
@@ -19,26 +18,23 @@ pub(super) async fn add_seeds(
     files: &mut Files,
 ) -> anyhow::Result<()> {
     let deployed = deployed(leader, workload).await?;
-    let mounts = workload.definition["template"]["containers"][0]["mounts"].as_array_mut();
-    for mount in mounts.into_iter().flatten() {
-        let Some(seed) = workload.seeds.iter().find(|it| mount["path"] == it.target) else {
-            continue;
-        };
+    let seeds = workload.seeds.clone();
+    for mount in &mut workload.container_mut().mounts {
+        let Some(seed) = seeds.iter().find(|seed| mount.path == seed.target) else { continue };
         let Source::Path(path) = &seed.source else { continue };
-        let volume = &mut mount["source"]["group"];
-        let exists = existing
-            .iter()
-            .any(|(group, name)| volume["group"] == *group && volume["name"] == *name);
+        let MountSource::Group(volume) = &mut mount.source else { continue };
+        let exists =
+            existing.iter().any(|(group, name)| volume.group == *group && volume.name == *name);
         let current =
-            deployed.iter().flat_map(Template::group_volumes).find(|it| volume["name"] == it.name);
+            deployed.iter().flat_map(Template::group_volumes).find(|it| volume.name == it.name);
         if let Some(current) = current.filter(|_| exists) {
-            volume["seed"] = json!(current.seed);
+            volume.seed.clone_from(&current.seed);
             continue;
         }
         let mut own = Files::default();
         match own.add(Path::new(path), &seed.target).map(|it| it.source) {
             Ok(MountSource::Directory(seed)) => {
-                volume["seed"] = json!(seed);
+                volume.seed = seed;
                 files.append(own);
             }
             // No task may have started on an existing volume, but it probably has its data.

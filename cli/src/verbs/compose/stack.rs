@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{anyhow, bail};
-use compose::{Project, Secret, Source, Target, Workload};
+use compose::{Definition, Project, Secret, Source, Target, Workload};
 use http::Method;
 use scheduler_api::types::{JobChanges, Plan, Secrets, VolumeState, Volumes};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::images::{self, Policy};
 use super::project::warn;
@@ -111,21 +111,13 @@ impl Stack {
         leader: &Leader,
         remove: &[String],
     ) -> anyhow::Result<(Plan, JobChanges)> {
-        let mut absent: Vec<&str> = self.secrets.iter().map(|(name, _)| name.as_str()).collect();
+        let mut absent: Vec<_> = self.secrets.iter().map(|(name, _)| name.clone()).collect();
         if !absent.is_empty() {
             let Secrets { secrets } = leader.workloads("secrets").await?;
             absent.retain(|name| secrets.iter().all(|it| it.name != *name));
         }
-        let mut workloads = self.workloads.clone();
-        for it in &mut workloads {
-            if let Some(mounts) =
-                it.definition["template"]["containers"][0]["mounts"].as_array_mut()
-            {
-                mounts.retain(|it| {
-                    it["source"]["secret"].as_str().is_none_or(|name| !absent.contains(&name))
-                });
-            }
-        }
+        let workloads: Vec<_> =
+            self.workloads.iter().map(|workload| workload.without_secrets(&absent)).collect();
         let (services, jobs): (Vec<&Workload>, Vec<&Workload>) =
             workloads.iter().partition(|it| it.kind.is_service());
         let plan = self.plan(leader, &services, remove).await?;
@@ -177,39 +169,35 @@ pub(super) async fn delete_job(leader: &Leader, name: &str) -> anyhow::Result<()
     leader.change_workloads::<JobChanges>(Method::DELETE, &path, &()).await.map(drop)
 }
 
-fn definitions<'a>(workloads: &[&'a Workload]) -> Vec<&'a Value> {
+fn definitions<'a>(workloads: &[&'a Workload]) -> Vec<&'a Definition> {
     workloads.iter().map(|it| &it.definition).collect()
 }
 
 /// Replaces the positions in a request, which the master's error names, with places in the Compose file.
 fn locate(error: anyhow::Error, list: &str, workloads: &[&Workload]) -> anyhow::Error {
     let original = error.to_string();
-    let located = workloads.iter().enumerate().fold(original.clone(), |text, (index, it)| {
-        text.replace(&format!("/{list}({index})/"), &it.place.report("").to_string())
-    });
+    let prefix = format!("/{list}(");
+    let place = |detail: &str| {
+        let (index, rest) = detail.split_once(")/")?;
+        let (field, cause) = rest.split_once(": ")?;
+        Some(workloads.get(index.parse::<usize>().ok()?)?.report(field, cause).to_string())
+    };
+    let mut parts = original.split(&prefix);
+    let mut located = parts.next().unwrap_or_default().to_owned();
+    located
+        .extend(parts.map(|detail| place(detail).unwrap_or_else(|| format!("{prefix}{detail}"))));
     if located == original { error } else { anyhow!(located) }
 }
 
 fn add_uploads(workload: &mut Workload, files: &mut Files) -> anyhow::Result<()> {
-    let Some(mounts) = workload.definition["template"]["containers"][0]["mounts"].as_array_mut()
-    else {
-        return Ok(());
-    };
-    for upload in &workload.uploads {
-        let mut mount = match &upload.source {
-            Source::Content(text) => {
-                files.add_content(text.clone().into_bytes(), &upload.target, CONTENT_MODE)
-            }
-            Source::Path(path) => files
-                .add(Path::new(path), &upload.target)
-                .map_err(|it| upload.place.report(format!("{it:#}")))?,
-        };
-        mount.mode = upload.mode.or(mount.mode);
-        mounts.push(json!(mount));
-    }
-    // A directory is mounted before those in it.
-    mounts.sort_by(|first, second| first["path"].as_str().cmp(&second["path"].as_str()));
-    Ok(())
+    workload.mount_uploads(|upload| match &upload.source {
+        Source::Content(text) => {
+            Ok(files.add_content(text.clone().into_bytes(), &upload.target, CONTENT_MODE))
+        }
+        Source::Path(path) => files
+            .add(Path::new(path), &upload.target)
+            .map_err(|error| upload.place.report(format!("{error:#}")).into()),
+    })
 }
 
 fn read_secret(Secret { name, source, place }: Secret) -> anyhow::Result<(String, Vec<u8>)> {

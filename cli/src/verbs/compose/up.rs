@@ -145,7 +145,7 @@ impl Up {
         if self.wait {
             wait_until_healthy(leader, &services, self.timeout.duration()).await?;
         }
-        for it in services.iter().filter(|it| it.definition["template"]["routes"][0].is_object()) {
+        for it in services.iter().filter(|it| !it.template().routes.is_empty()) {
             announce(leader, &it.id).await;
         }
         if !self.wait && !self.detach {

@@ -6,7 +6,7 @@ mod project;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use compose::Workload;
+use compose::{Definition, Workload};
 use scheduler_api::{Api, Error, Request, Response, Upload};
 use serde_json::{Value, json};
 
@@ -109,14 +109,15 @@ impl Client<'_> {
             let mut query: Vec<_> = query(&project.conditions.0);
             query.extend(project.declared.iter().map(|id| ("sharesWith".to_owned(), id.clone())));
             let sent = self.put(path, query, body.to_string().into()).await;
-            response = sent.map_err(|it| locate(it, "services", &project.services))?;
+            response = sent.map_err(|it| locate(it, "services", &project.services, absent))?;
         }
         if !project.jobs.is_empty() {
             let body = json!({"jobs": definitions(&project.jobs, absent)});
             let sent = self
                 .put("jobs".into(), query(&project.conditions.1), body.to_string().into())
                 .await;
-            response["jobs"] = sent.map_err(|it| locate(it, "jobs", &project.jobs))?["jobs"].take();
+            response["jobs"] =
+                sent.map_err(|it| locate(it, "jobs", &project.jobs, absent))?["jobs"].take();
         }
         Ok(response)
     }
@@ -151,31 +152,24 @@ fn parameter(name: &str, value: bool) -> (String, String) {
     (name.to_owned(), value.to_string())
 }
 
-/// Lists definitions without their mounts of `absent` secrets, which a dry run would reject.
-fn definitions(workloads: &[Workload], absent: &[String]) -> Vec<Value> {
-    let definition = |workload: &Workload| {
-        let mut definition = workload.definition.clone();
-        if let Some(Value::Array(mounts)) = definition.pointer_mut("/template/containers/0/mounts")
-        {
-            mounts.retain(|it| absent.iter().all(|name| it["source"]["secret"] != **name));
-        }
-        definition
-    };
-    workloads.iter().map(definition).collect()
+/// Lists definitions without their mounts of `absent` secrets.
+fn definitions(workloads: &[Workload], absent: &[String]) -> Vec<Definition> {
+    workloads.iter().map(|workload| workload.without_secrets(absent).definition).collect()
 }
 
 /// Replaces the positions in a request, which an error names, with places in the Compose file.
-fn locate(response: Response, list: &str, workloads: &[Workload]) -> Response {
+fn locate(response: Response, list: &str, workloads: &[Workload], absent: &[String]) -> Response {
     let mut problem: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     let Some(Value::Array(details)) = problem.get_mut("details") else { return response };
     let prefix = format!("/{list}(");
     for path in details.iter_mut().filter_map(|it| it.get_mut("path")) {
         let position = path.as_str().and_then(|it| it.strip_prefix(&prefix)?.split_once(")/"));
         let located = position.and_then(|(index, field)| {
-            Some(workloads.get(index.parse::<usize>().ok()?)?.place.report(field).to_string())
+            let sent = workloads.get(index.parse::<usize>().ok()?)?.without_secrets(absent);
+            Some(sent.report(field, "").to_string())
         });
         if let Some(located) = located {
-            *path = located.into();
+            *path = located.trim_end_matches(": ").into();
         }
     }
     Response::json(response.status, &problem)

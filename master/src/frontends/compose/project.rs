@@ -6,6 +6,7 @@ use bytes::Bytes;
 use compose::{Diagnostic, Names, Place, Project, Source, Target, Workload};
 use scheduler_api::types::{VolumeState, Volumes};
 use scheduler_api::{Api, Context, Error, Request};
+use scheduler_core::template::{Mount, MountSource};
 use serde::Deserialize;
 use serde_json::json;
 use statemachine::Time;
@@ -94,19 +95,13 @@ fn mount_configs(
     workload: &mut Workload,
     files: &mut BTreeMap<String, Bytes>,
 ) -> Result<(), Error> {
-    let mounts = workload.definition.pointer_mut("/template/containers/0/mounts");
-    let Some(mounts) = mounts.and_then(|it| it.as_array_mut()) else { return Ok(()) };
-    for upload in &workload.uploads {
+    workload.mount_uploads(|upload| {
         let content = content(&upload.source, &upload.place)?;
-        let (digest, mode) = (keyring::digest(&content), upload.mode.unwrap_or(CONTENT_MODE));
-        mounts.push(
-            json!({"path": upload.target, "source": {"file": digest}, "readOnly": true, "mode": mode}),
-        );
-        files.insert(digest, content);
-    }
-    // As in the CLI, a directory is mounted before those in it.
-    mounts.sort_by(|first, second| first["path"].as_str().cmp(&second["path"].as_str()));
-    Ok(())
+        let (path, digest) = (upload.target.clone(), keyring::digest(&content));
+        files.insert(digest.clone(), content);
+        let source = MountSource::File(digest);
+        Ok(Mount { path, source, read_only: true, mode: Some(CONTENT_MODE) })
+    })
 }
 
 fn condition(name: &str, version: Option<Time>) -> String {

@@ -1,5 +1,6 @@
 //! What a translation takes and returns.
 
+use super::workload::Workload;
 use crate::node::{Diagnostic, Place};
 
 /// Where a project is deployed, and which part of it.
@@ -44,21 +45,6 @@ pub struct Application {
     pub warnings: Vec<Diagnostic>,
     /// What becomes of each local bind mount.
     pub notes: Vec<Diagnostic>,
-}
-
-/// A service of the Compose file.
-#[derive(Clone, Debug)]
-pub struct Workload {
-    pub name: String,
-    /// The id of its service, or the name of its job.
-    pub id: String,
-    pub place: Place,
-    pub kind: Kind,
-    /// A service or job of the typed API, without the mounts of `uploads`.
-    pub definition: serde_json::Value,
-    pub uploads: Vec<Upload>,
-    /// The local directories that its new volumes start with. `definition` has their mounts, without the files.
-    pub seeds: Vec<Upload>,
 }
 
 /// How a [`Workload`] runs.

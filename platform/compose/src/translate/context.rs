@@ -1,17 +1,31 @@
 //! The state of a translation: the project, the service at hand, and the diagnostics so far.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
-use serde_json::{Value, json};
+use docker_options::{Flag, Options};
+use scheduler_admission::definition::{JobDefinition, ServiceDefinition};
+use scheduler_core::template::{Container, Image, Mount, MountSource, Parameter, Rule};
 
-use super::application::{Application, Kind, Secret, Target, Upload, Workload};
+use super::application::{Application, Kind, Secret, Target, Upload};
 use super::names::Names;
+use super::workload::Workload;
 use crate::load::Project;
-use crate::node::{Diagnostic, Node};
+use crate::node::{Diagnostic, Node, Place};
 use crate::syntax::units;
 
 /// The key of Mesolith's own settings, in a service, a mount or a volume.
 pub(super) const EXTENSION: &str = "x-mesolith";
+/// The fields of a definition that come from one key.
+const ORIGINS: [(&str, &[&str]); 7] = [
+    ("image/name", &["image"]),
+    ("environment", &["environment"]),
+    ("healthChecks", &["healthcheck"]),
+    ("template/network/cluster/published", &["ports"]),
+    ("template/routes", &[EXTENSION, "ingress"]),
+    ("schedule", &[EXTENSION, "schedule"]),
+    ("schedule/timeZone", &[EXTENSION, "time_zone"]),
+];
 
 pub(super) struct Context<'a> {
     pub(super) project: &'a Project,
@@ -24,7 +38,7 @@ pub(super) struct Context<'a> {
     pub(super) volumes: BTreeMap<String, String>,
     /// The services whose success another one waits for.
     steps: BTreeSet<&'a str>,
-    errors: Vec<Diagnostic>,
+    pub(super) errors: Vec<Diagnostic>,
     pub(super) warnings: Vec<Diagnostic>,
 }
 
@@ -35,11 +49,12 @@ pub(super) struct Draft<'a> {
     pub(super) kind: Kind,
     /// The keys that no part has taken yet.
     pub(super) keys: BTreeMap<&'a str, &'a Node>,
-    pub(super) definition: Value,
-    pub(super) container: Value,
-    /// Flags of `docker run`.
-    pub(super) parameters: Vec<(&'static str, String)>,
-    pub(super) mounts: Vec<Value>,
+    /// A job takes its template, placement and number of instances from here too.
+    pub(super) service: ServiceDefinition,
+    pub(super) job: JobDefinition,
+    pub(super) container: Container,
+    pub(super) image: Image,
+    pub(super) origins: BTreeMap<String, Place>,
     pub(super) uploads: Vec<Upload>,
     pub(super) seeds: Vec<Upload>,
     /// The paths of the agent that may hold data, each with its mount.
@@ -76,6 +91,32 @@ impl<'a> Context<'a> {
 
     pub(super) fn warn(&mut self, node: &Node, message: impl Into<String>) {
         self.warnings.push(node.error(message));
+    }
+
+    /// Converts a number to seconds or an amount, and rejects one that is out of range.
+    pub(super) fn bounded<T: Default + TryFrom<f64, Error = String>>(
+        &mut self,
+        node: &Node,
+        number: f64,
+    ) -> T {
+        T::try_from(number).map_err(|cause| self.error(node, cause)).unwrap_or_default()
+    }
+
+    /// Adds a parameter that agents support. Its spelling is kept, because another would restart the instances.
+    pub(super) fn set(
+        &mut self,
+        draft: &mut Draft<'_>,
+        node: &Node,
+        flag: Flag,
+        value: impl Display,
+    ) {
+        let (key, value) = (flag.key().into(), format!("{value}"));
+        if let Err(cause) = Options::of(flag, &value) {
+            return self.error(node, cause.to_string());
+        }
+        let field = format!("image/parameters({})", draft.image.parameters.len());
+        draft.origins.insert(field, node.place.clone());
+        draft.image.parameters.push(Parameter { key, value });
     }
 
     /// Warns that these keys of a mapping have no effect.
@@ -194,6 +235,10 @@ impl<'a> Context<'a> {
 
 impl<'a> Draft<'a> {
     pub(super) fn new(name: &'a str, node: &'a Node, kind: Kind) -> Self {
+        let origin = |&(field, keys): &(&str, &[&str])| {
+            let found = keys.iter().try_fold(node, |owner, key| owner.get(key))?;
+            Some((field.to_owned(), found.place.clone()))
+        };
         Self {
             name,
             node,
@@ -202,10 +247,11 @@ impl<'a> Draft<'a> {
                 .entries()
                 .filter(|(key, it)| !it.is_null() && !key.starts_with("x-"))
                 .collect(),
-            definition: json!({}),
-            container: json!({}),
-            parameters: Vec::new(),
-            mounts: Vec::new(),
+            service: ServiceDefinition::default(),
+            job: JobDefinition::default(),
+            container: Container::default(),
+            image: Image::default(),
+            origins: ORIGINS.iter().filter_map(origin).collect(),
             uploads: Vec::new(),
             seeds: Vec::new(),
             host_paths: Vec::new(),
@@ -237,24 +283,28 @@ impl<'a> Draft<'a> {
     }
 
     /// Adds a mount of the file, with its source on the cluster.
-    pub(super) fn show(&mut self, mount: &Node, source: &Value) {
-        let (path, is_read_only) = (mount.str_of("target"), mount.is_set("read_only"));
-        self.mounts.push(json!({"path": path, "source": source, "readOnly": is_read_only}));
+    pub(super) fn show(&mut self, mount: &Node, source: MountSource) {
+        let (path, read_only) = (mount.str_of("target").into(), mount.is_set("read_only"));
+        self.mount(mount, Mount { path, source, read_only, mode: None });
     }
 
-    pub(super) fn constrain(&mut self, field: &str, operator: &str, value: &str) {
-        let value = Some(value).filter(|it| !it.is_empty());
-        let rule = json!({"field": field, "operator": operator, "value": value});
-        add(&mut self.definition["placement"]["constraints"], rule);
+    pub(super) fn mount(&mut self, node: &Node, mount: Mount) {
+        self.origins.insert(mount.path.clone(), node.place.clone());
+        self.container.mounts.push(mount);
+    }
+
+    pub(super) fn constrain(&mut self, node: &Node, field: &str, operator: &str, value: &str) {
+        let rules = &mut self.service.placement.constraints;
+        self.origins.insert(format!("placement/constraints({})", rules.len()), node.place.clone());
+        let value = (!value.is_empty()).then(|| value.into());
+        add(rules, Rule { field: field.into(), operator: operator.into(), value });
     }
 }
 
-/// Adds an item to a list that may be absent, unless it has that item.
-pub(super) fn add(list: &mut Value, item: Value) {
-    match list.as_array_mut() {
-        Some(items) if items.contains(&item) => {}
-        Some(items) => items.push(item),
-        None => *list = json!([item]),
+/// Adds an item to a list, unless it has that item.
+pub(super) fn add<T: PartialEq>(list: &mut Vec<T>, item: T) {
+    if !list.contains(&item) {
+        list.push(item);
     }
 }
 

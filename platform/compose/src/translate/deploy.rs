@@ -1,6 +1,6 @@
 //! Translates health checks, placement and update settings.
 
-use serde_json::json;
+use scheduler_core::template::{Command, HealthCheck, Probe, Seconds};
 
 use super::application::Kind;
 use super::context::{Context, Draft, number, seconds};
@@ -28,19 +28,14 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         context.warn(it, format!("ignored: tasks.{} resolves to the instances", draft.name));
     }
     let check = draft.take("healthcheck").filter(|it| !is_disabled(it));
+    draft.service.per_agent = draft.is_global();
+    draft.service.instances = (!draft.is_global()).then(|| draft.instances());
     if draft.kind != Kind::Service {
-        let key = if draft.kind.is_service() { "instances" } else { "count" };
-        draft.definition[key] = draft.instances().into();
         let config = draft.deployed(&["update_config"]).filter(|_| draft.kind != Kind::Step);
         for it in check.into_iter().chain(config) {
             context.warn(it, "ignored: the service runs to completion; remove it");
         }
         return;
-    }
-    if draft.is_global() {
-        draft.definition["perAgent"] = true.into();
-    } else {
-        draft.definition["instances"] = draft.instances().into();
     }
     let startup = check.map_or(0.0, |it| health_check(context, draft, it));
     update(context, draft, startup);
@@ -54,10 +49,10 @@ fn is_disabled(check: &Node) -> bool {
 /// Returns the time after which Docker would call an instance unhealthy that never passes the check.
 fn health_check(context: &mut Context<'_>, draft: &mut Draft<'_>, check: &Node) -> f64 {
     let command = match check.items_of("test").iter().map(Node::as_str).collect::<Vec<_>>()[..] {
-        ["CMD", program, ref arguments @ ..] => {
-            json!({"exec": {"program": program, "arguments": arguments}})
+        ["CMD", ref argv @ ..] if !argv.is_empty() => {
+            Command::of_argv(argv.iter().map(|&word| word.into()).collect())
         }
-        ["CMD-SHELL", text, ..] => json!({"shell": text}),
+        ["CMD-SHELL", text, ..] => Command::Shell(text.into()),
         [] => return 0.0,
         _ => {
             context
@@ -75,14 +70,17 @@ fn health_check(context: &mut Context<'_>, draft: &mut Draft<'_>, check: &Node) 
     } else {
         retries.saturating_add((REPLACEMENT_SECONDS / interval.max(1.0)).ceil() as u32)
     };
-    draft.container["healthChecks"] = json!([{
-        "probe": {"command": command},
-        "startInterval": time("start_interval").unwrap_or(START_INTERVAL_SECONDS),
-        "interval": interval,
-        "timeout": time("timeout").unwrap_or(CHECK_SECONDS),
-        "gracePeriod": start,
-        "maxFailures": failures,
-    }]);
+    let start_interval = time("start_interval").unwrap_or(START_INTERVAL_SECONDS);
+    draft.container.health_checks.push(HealthCheck {
+        probe: Probe::Command(command),
+        delay: Seconds::default(),
+        start_interval: Some(context.bounded(check, start_interval)),
+        interval: context.bounded(check, interval),
+        timeout: context.bounded(check, time("timeout").unwrap_or(CHECK_SECONDS)),
+        grace_period: context.bounded(check, start),
+        max_failures: failures,
+        ignores_informational: false,
+    });
     start + interval * f64::from(retries)
 }
 
@@ -102,10 +100,15 @@ fn placement<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             |it: char| if it.is_alphanumeric() { it.to_string() } else { format!("\\{it}") };
         match (field(name), name.trim(), value.trim()) {
             (Some(field), _, value) if it.as_str().contains("==") => {
-                draft.constrain(field, "IS", value);
+                draft.constrain(it, field, "IS", value);
             }
             (Some(field), _, value) => {
-                draft.constrain(field, "UNLIKE", &value.chars().map(escape).collect::<String>());
+                draft.constrain(
+                    it,
+                    field,
+                    "UNLIKE",
+                    &value.chars().map(escape).collect::<String>(),
+                );
             }
             (None, "node.role" | "node.platform.os", _) => {
                 context.warn(
@@ -118,12 +121,12 @@ fn placement<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     }
     for it in placement.items_of("preferences") {
         match field(it.str_of("spread")) {
-            Some(field) => draft.constrain(field, "GROUP_BY", ""),
+            Some(field) => draft.constrain(it, field, "GROUP_BY", ""),
             None => context.error(it, "not supported; use node.hostname or node.labels.ATTRIBUTE"),
         }
     }
     if let Some(it) = placement.get("max_replicas_per_node") {
-        draft.constrain("hostname", "MAX_PER", it.as_str());
+        draft.constrain(it, "hostname", "MAX_PER", it.as_str());
         // A new instance may find no agent until an old one has stopped.
         draft.is_exclusive = true;
     }
@@ -147,18 +150,17 @@ fn update<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, startup: f64) {
     let share = if batch > 0.0 { (batch / count).min(1.0) } else { 1.0 };
     // The scheduler rounds the minimum up and the surge down, in millionths.
     let share = (share * 1e6).ceil() / 1e6;
-    let update = &mut draft.definition["update"];
-    update["minimumHealthy"] = if stops_first { 1.0 - share } else { 1.0 }.into();
-    update["maximumSurge"] = if stops_first { 0.0 } else { share }.into();
+    let (update, node) = (&mut draft.service.update, config.unwrap_or(draft.node));
+    update.minimum_healthy = Some(if stops_first { 1.0 - share } else { 1.0 });
+    update.maximum_surge = Some(if stops_first { 0.0 } else { share });
     let times = ["delay", "monitor"].into_iter().filter_map(|key| seconds(get(key)?.as_str()));
     let ready = times.reduce(f64::max);
-    if let Some(ready) = ready {
-        update["minimumReady"] = ready.into();
-    }
+    update.minimum_ready = ready.map(|ready| context.bounded(node, ready));
     match get("failure_action").map(|it| (it, it.as_str())) {
         Some((_, action @ ("rollback" | "pause"))) => {
-            update["deadline"] = (DEADLINE_SECONDS + startup + ready.unwrap_or(0.0)).into();
-            update["autoRollback"] = (action == "rollback").into();
+            let deadline = DEADLINE_SECONDS + startup + ready.unwrap_or(0.0);
+            update.deadline = Some(context.bounded(node, deadline));
+            update.auto_rollback = action == "rollback";
         }
         Some((it, _)) => context
             .warn(it, "ignored: an update waits for healthy instances; use pause or rollback"),

@@ -1,6 +1,7 @@
 //! Translates a service's `x-mesolith`, which has the settings that Compose lacks.
 
-use serde_json::json;
+use scheduler_admission::definition::Timetable;
+use scheduler_core::template::{Network, Port, Route, RouteProtocol};
 
 use super::application::Kind;
 use super::context::{Context, Draft, add, seconds};
@@ -22,43 +23,39 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let Some(extension) = context.extension(draft.node, keys) else { return };
     let own = Some(extension);
     context.flag(own, "job");
-    if let Some(it) =
-        context.setting(own, ("priority", "a whole number"), |it| it.parse::<i32>().ok())
+    let priority = context.setting(own, ("priority", "a whole number"), |text| text.parse().ok());
+    let canaries = context.setting(own, ("canaries", "a whole number"), |text| text.parse().ok());
+    draft.service.placement.priority = priority.unwrap_or(0);
+    let update = &mut draft.service.update;
+    update.canaries = canaries.unwrap_or(0);
+    for (key, field) in [("deadline", &mut update.deadline), ("withdrawal", &mut update.withdrawal)]
     {
-        draft.definition["placement"]["priority"] = it.into();
-    }
-    if let Some(it) =
-        context.setting(own, ("canaries", "a whole number"), |it| it.parse::<u32>().ok())
-    {
-        draft.definition["update"]["canaries"] = it.into();
-    }
-    for key in ["deadline", "withdrawal"] {
-        if let Some(it) = context.setting(own, (key, "a duration such as 2m"), seconds) {
-            draft.definition["update"][key] = it.into();
-        }
+        let given = context
+            .setting(own, (key, "a duration such as 2m"), |text| seconds(text)?.try_into().ok());
+        *field = given.or(*field);
     }
     match (extension.get("schedule"), extension.get("time_zone")) {
         (Some(it), zone) => {
-            draft.definition["schedule"] =
-                json!({"expression": it.as_str(), "timeZone": zone.map(Node::as_str)});
+            let time_zone = zone.map(|zone| zone.as_str().into());
+            draft.job.schedule = Some(Timetable { expression: it.as_str().into(), time_zone });
         }
         (None, Some(zone)) => context.error(zone, "it requires `schedule`"),
         (None, None) => {}
     }
     for it in one_or_many(extension, "constraints") {
         match it.as_str().splitn(3, ':').collect::<Vec<_>>()[..] {
-            [field, operator] => draft.constrain(field, operator, ""),
-            [field, operator, value] => draft.constrain(field, operator, value),
+            [field, operator] => draft.constrain(it, field, operator, ""),
+            [field, operator, value] => draft.constrain(it, field, operator, value),
             _ => context.error(it, "expected FIELD:OPERATOR[:VALUE]"),
         }
     }
     for it in one_or_many(extension, "allow") {
-        match draft.definition["template"]["network"].get_mut("cluster") {
-            Some(cluster) if it.as_str().starts_with('/') => {
-                add(&mut cluster["allow"], it.as_str().into());
+        match &mut draft.service.template.network {
+            Network::Cluster(cluster) if it.as_str().starts_with('/') => {
+                add(&mut cluster.allow, it.as_str().into());
             }
-            Some(_) => context.error(it, "expected an id such as /blog or /blog/web"),
-            None => context.error(it, "it cannot be combined with this `network_mode`"),
+            Network::Cluster(_) => context.error(it, "expected an id such as /blog or /blog/web"),
+            _ => context.error(it, "it cannot be combined with this `network_mode`"),
         }
     }
     for it in one_or_many(extension, "ingress") {
@@ -93,18 +90,25 @@ fn route(context: &mut Context<'_>, draft: &mut Draft<'_>, node: &Node) {
             "a route needs `host`, and `port` unless the service has `ports` or `expose`",
         );
     };
-    let known = |it: &str| ["http", "h2c"].into_iter().find(|name| *name == it);
-    let name = format!("port-{port}");
-    let route = json!({
-        "host": host.to_ascii_lowercase(),
-        "path": node.get("path").map(Node::as_str).or(Some(path).filter(|it| !it.is_empty())),
-        "port": name,
-        "protocol": context.setting(own, ("protocol", "http or h2c"), known).unwrap_or("http"),
-        "stripPrefix": context.flag(own, "strip_prefix").unwrap_or(false),
-        "allowHttp": context.flag(own, "allow_http").unwrap_or(false),
-        "canaryPercent": context.setting(own, ("canary_percent", "a number up to 100"), |it| it.parse::<u8>().ok()),
-    });
-    let side = if draft.definition["template"]["network"] == "host" { "host" } else { "container" };
-    add(&mut draft.container["ports"], json!({"name": name, side: port}));
-    add(&mut draft.definition["template"]["routes"], route);
+    let known = |text: &str| match text {
+        "http" => Some(RouteProtocol::Http),
+        "h2c" => Some(RouteProtocol::H2c),
+        _ => None,
+    };
+    let name = Some(format!("port-{port}"));
+    let path = node.get("path").map(Node::as_str).or(Some(path).filter(|it| !it.is_empty()));
+    let route = Route {
+        host: host.to_ascii_lowercase(),
+        path: path.map(Into::into),
+        port: name.clone(),
+        protocol: context.setting(own, ("protocol", "http or h2c"), known).unwrap_or_default(),
+        strip_prefix: context.flag(own, "strip_prefix").unwrap_or(false),
+        allow_http: context.flag(own, "allow_http").unwrap_or(false),
+        canary_percent: context
+            .setting(own, ("canary_percent", "a number up to 100"), |text| text.parse().ok()),
+    };
+    let is_host = draft.service.template.network == Network::Host;
+    let (host, container) = (is_host.then_some(port), (!is_host).then_some(port));
+    add(&mut draft.container.ports, Port { name, host, container, ..Port::default() });
+    add(&mut draft.service.template.routes, route);
 }

@@ -1,8 +1,9 @@
 //! Translates bind mounts of paths on the agent, and keeps their users on the agent that has the files.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use serde_json::json;
+use scheduler_core::template::{GroupVolume, Mount, MountSource};
 
 use super::application::Kind;
 use super::context::{Context, Draft};
@@ -46,13 +47,13 @@ pub(super) fn host(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Nod
         draft.is_exclusive |= !mount.is_set("read_only");
         draft.host_paths.push((path.into(), mount.clone()));
     }
-    draft.show(mount, &json!({"host": path}));
+    draft.show(mount, MountSource::Host(path.into()));
 }
 
 /// Gives a service with paths of the agent a group volume, unless it has its own placement. Otherwise its next instance
 /// could start on another agent, with empty directories.
 pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
-    let is_placed = draft.definition["placement"]["constraints"].is_array() || draft.is_global();
+    let is_placed = !draft.service.placement.constraints.is_empty() || draft.is_global();
     if draft.host_paths.is_empty() || is_placed {
         return;
     }
@@ -74,14 +75,14 @@ pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         context.warn(mount, message);
     }
     if is_anchored {
-        let is_exclusive = writes
+        let exclusive = writes
             && draft.kind == Kind::Service
             && draft.instances() <= 1
-            && draft.definition["update"]["maximumSurge"] == 0.0;
+            && draft.service.update.maximum_surge == Some(0.0);
         let (group, name) = (context.names.group(), format!("host-paths{BIND_SUFFIX}"));
-        let volume = json!({"group": group, "name": name, "size": 1, "exclusive": is_exclusive, "noCopy": true});
-        draft
-            .mounts
-            .push(json!({"path": ANCHOR_PATH, "source": {"group": volume}, "readOnly": true}));
+        let volume =
+            GroupVolume { group, name, size: 1, exclusive, no_copy: true, seed: BTreeMap::new() };
+        let (path, source) = (ANCHOR_PATH.into(), MountSource::Group(Box::new(volume)));
+        draft.container.mounts.push(Mount { path, source, read_only: true, mode: None });
     }
 }

@@ -1,6 +1,6 @@
 //! Translates `image` and `pull_policy`, and turns `build` into the arguments of `docker build`.
 
-use serde_json::json;
+use scheduler_core::template::Runtime;
 
 use super::application::Target;
 use super::context::{Context, Draft};
@@ -97,12 +97,11 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         context.warn(it, "ignored: an agent pulls the images that it lacks; use always or missing");
     }
     let original = context.target.one_off.as_ref().filter(|it| it.name == draft.name);
-    draft.container["image"] = json!({
-        "name": image_name(context.project, original.map_or(draft.name, |it| &it.service), draft.node),
-        "runtime": "docker",
-        "forcePull": policy.is_some_and(|it| it.as_str() == "always"),
-        "privileged": draft.take("privileged").is_some_and(|it| it.as_str() != "false"),
-    });
+    let service = original.map_or(draft.name, |run| &run.service);
+    draft.image.name = image_name(context.project, service, draft.node);
+    draft.image.runtime = Runtime::Docker;
+    draft.image.force_pull = policy.is_some_and(|it| it.as_str() == "always");
+    draft.image.privileged = draft.take("privileged").is_some_and(|it| it.as_str() != "false");
 }
 
 fn flags(

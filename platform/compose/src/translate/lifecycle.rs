@@ -1,6 +1,6 @@
 //! Translates `depends_on`, restart policies and `rollback_config`.
 
-use serde_json::json;
+use scheduler_core::template::{Milestone, Pace, Prerequisite, Restart};
 
 use super::application::Kind;
 use super::context::{Context, Draft, EXTENSION, add, seconds};
@@ -26,10 +26,12 @@ fn dependencies<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         if context.kind(name) == Kind::Scheduled {
             context.error(it, "nothing can wait for a scheduled job; remove the dependency");
         } else if draft.kind.is_service() {
-            let until =
-                if it.str_of("condition") == "service_started" { "started" } else { "deployed" };
-            let prerequisite = json!({"service": label(name), "until": until});
-            add(&mut draft.definition["lifecycle"]["waitsFor"], prerequisite);
+            let is_start = it.str_of("condition") == "service_started";
+            let until = if is_start { Milestone::Started } else { Milestone::Deployed };
+            add(
+                &mut draft.service.lifecycle.waits_for,
+                Prerequisite { service: label(name), until },
+            );
         }
         // A link implies the key.
         if draft.node.get("links").is_none() {
@@ -72,7 +74,7 @@ fn restart<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     // As in Docker, 0 is unlimited.
     let attempts = attempts.filter(|it| *it > 0);
     let (policy, retries) = match (condition, draft.kind) {
-        ("no" | "none" | "false", _) => ("never", None),
+        ("no" | "none" | "false", _) => (Restart::Never, None),
         ("any" | "always" | "unless-stopped", Kind::Service) => {
             if attempts.is_some() {
                 context.warn(
@@ -80,28 +82,30 @@ fn restart<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                     "the service restarts without a limit; use the condition on-failure",
                 );
             }
-            ("always", None)
+            (Restart::Always, None)
         }
-        ("on-failure", Kind::Service) => ("onFailure", attempts),
+        ("on-failure", Kind::Service) => (Restart::OnFailure, attempts),
         ("any" | "always" | "unless-stopped" | "on-failure", _) => {
-            ("onFailure", attempts.or(Some(RETRIES)))
+            (Restart::OnFailure, attempts.or(Some(RETRIES)))
         }
         _ => return context.error(node, "expected no, always, unless-stopped or on-failure"),
     };
     if !draft.kind.is_service() {
-        draft.definition["retries"] = retries.unwrap_or(0).into();
-        draft.definition["retryDelay"] = delay.unwrap_or(1.0).into();
+        draft.job.retries = retries.unwrap_or(0);
+        draft.job.retry_delay = Some(context.bounded(node, delay.unwrap_or(1.0)));
         return;
     }
     if let Some(delay) = delay {
-        draft.definition["backoff"] = json!({"initial": delay, "maximum": delay.max(300.0)});
+        let backoff = &mut draft.service.backoff;
+        backoff.initial = context.bounded(node, delay);
+        backoff.maximum = backoff.maximum.max(backoff.initial);
     }
-    if draft.is_global() && policy != "always" {
+    if draft.is_global() && policy != Restart::Always {
         return context.warn(node, "a global service restarts whenever it exits; use always");
     }
-    let lifecycle = &mut draft.definition["lifecycle"];
-    (lifecycle["restart"], lifecycle["retries"]) = (policy.into(), json!(retries));
-    lifecycle["step"] = (draft.kind == Kind::Step).into();
+    let lifecycle = &mut draft.service.lifecycle;
+    (lifecycle.restart, lifecycle.retries) = (policy, retries);
+    lifecycle.step = draft.kind == Kind::Step;
 }
 
 fn rollback<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
@@ -109,8 +113,7 @@ fn rollback<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         // A failed step undoes the deployment if a failed update of any service would.
         let action = |it: &&'a Node| it.get("deploy")?.get("update_config")?.get("failure_action");
         let mut actions = context.services.values().filter_map(action);
-        draft.definition["update"]["autoRollback"] =
-            actions.any(|it| it.as_str() == "rollback").into();
+        draft.service.update.auto_rollback = actions.any(|it| it.as_str() == "rollback");
     }
     let Some(config) = draft.deployed(&["rollback_config"]) else { return };
     if draft.kind != Kind::Service {
@@ -120,9 +123,11 @@ fn rollback<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     context.ignore(config, &["failure_action", "max_failure_ratio"], reason);
     let ready = ["delay", "monitor"].into_iter().filter_map(|key| seconds(config.str_of(key)));
     let has_check = draft.node.get("healthcheck").is_some_and(|it| it.items_of("test").len() > 1);
-    draft.definition["lifecycle"]["rollback"] = json!({
-        "batch": config.str_of("parallelism").parse::<u32>().unwrap_or(1),
-        "stopsFirst": config.get("order").map_or(draft.is_exclusive, |it| it.as_str() == "stop-first"),
-        "minimumReady": ready.reduce(f64::max).unwrap_or(if has_check { 0.0 } else { READY_SECONDS }),
+    let ready = ready.reduce(f64::max).unwrap_or(if has_check { 0.0 } else { READY_SECONDS });
+    let order = config.get("order").map(Node::as_str);
+    draft.service.lifecycle.rollback = Some(Pace {
+        batch: config.str_of("parallelism").parse().unwrap_or(1),
+        stops_first: order.map_or(draft.is_exclusive, |order| order == "stop-first"),
+        minimum_ready: context.bounded(config, ready),
     });
 }

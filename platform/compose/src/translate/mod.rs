@@ -15,15 +15,19 @@ mod process;
 mod resources;
 mod volumes;
 mod volumes_from;
+mod workload;
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
+use scheduler_admission::definition::{JobDefinition, ServiceDefinition};
+use scheduler_admission::launchable;
+use scheduler_core::template::Container;
 
-pub use self::application::{Application, Kind, OneOff, Secret, Source, Target, Upload, Workload};
+pub use self::application::{Application, Kind, OneOff, Secret, Source, Target, Upload};
 use self::context::{Context, Draft};
 pub use self::image::Build;
 pub use self::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, Names, volume_name};
+pub use self::workload::{Definition, Workload};
 use crate::load::Project;
 use crate::node::{Diagnostic, Node};
 
@@ -121,13 +125,20 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
     for (key, it) in std::mem::take(&mut draft.keys) {
         process::report_remaining(context, key, it);
     }
-    let Draft { kind, mut definition, mut container, parameters, mounts, uploads, seeds, .. } =
-        draft;
-    let parameter = |(key, value): (&str, String)| json!({"key": key, "value": value});
-    container["image"]["parameters"] = parameters.into_iter().map(parameter).collect();
-    container["mounts"] = mounts.into();
-    definition["template"]["containers"] = json!([container]);
+    let Draft { kind, mut service, job, container, image, uploads, seeds, origins, .. } = draft;
+    service.template.containers.push(Container { image: Some(Box::new(image)), ..container });
     let id = if kind.is_service() { context.names.service(name) } else { context.names.job(name) };
-    definition[if kind.is_service() { "id" } else { "name" }] = id.as_str().into();
-    Workload { name: name.into(), id, place: node.place.clone(), kind, definition, uploads, seeds }
+    let definition = if kind.is_service() {
+        Definition::Service(ServiceDefinition { id: id.clone(), ..service })
+    } else {
+        let ServiceDefinition { template, placement, instances: count, .. } = service;
+        Definition::Job(JobDefinition { name: id.clone(), template, placement, count, ..job })
+    };
+    let (name, place) = (name.into(), node.place.clone());
+    let workload = Workload { name, id, place, kind, definition, uploads, seeds, origins };
+    // The master checks this too, but only after the images are built, and not if it is an older release.
+    launchable::check(workload.template(), kind.is_service(), &mut |field, cause| {
+        context.errors.push(workload.report(field, cause));
+    });
+    workload
 }

@@ -1,6 +1,7 @@
 //! Translates volumes, bind mounts, secrets and configs.
 
-use serde_json::json;
+use docker_options::{Flag, Tmpfs};
+use scheduler_core::template::{Mount, MountSource};
 
 use super::application::{Secret, Source, Upload};
 use super::context::{Context, Draft};
@@ -38,7 +39,7 @@ pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                     mount,
                     "its files are deleted with each instance; name the volume to keep them",
                 );
-                draft.parameters.push(("volume", target.into()));
+                context.set(draft, mount, Flag::Volume, target);
             }
             ("volume", Some(name)) => named(context, draft, mount, name.as_str()),
             ("bind", Some(path)) if path.as_str().ends_with("/docker.sock") => {
@@ -51,12 +52,8 @@ pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             ("bind", Some(path)) => host(context, draft, mount, path.as_str()),
             ("tmpfs", _) => {
                 let option = |key| mount.get("tmpfs")?.get(key)?.as_str().parse::<u64>().ok();
-                let options = [
-                    option("size").map(|it| format!("size={it}")),
-                    option("mode").map(|it| format!("mode={it:o}")),
-                ];
-                let options = options.into_iter().flatten().collect::<Vec<_>>().join(",");
-                draft.parameters.push(("tmpfs", format!("{target}:{options}")));
+                let tmpfs = Tmpfs::format(target, option("size"), option("mode"));
+                context.set(draft, mount, Flag::Tmpfs, tmpfs);
             }
             _ => context.error(mount, "the type is not supported; use volume, bind or tmpfs"),
         }
@@ -81,7 +78,8 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             if section == "secrets" {
                 let name =
                     context.names.secret(if source.is_some() { key } else { file.str_of("name") });
-                draft.mounts.push(json!({"path": target, "source": {"secret": name}, "readOnly": true, "mode": mode}));
+                let secret = MountSource::Secret(name.clone());
+                draft.mount(mount, Mount { path: target, source: secret, read_only: true, mode });
                 context.secrets.extend(source.map(|source| {
                     (name.clone(), Secret { name, source, place: file.place.clone() })
                 }));

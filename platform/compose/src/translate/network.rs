@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use scheduler_core::template::{
+    ClusterNetwork, Labels, NamedNetwork, Network, PublishedPort, Transport,
+};
 
 use super::application::Kind;
 use super::context::{Context, Draft, EXTENSION, add};
@@ -18,7 +20,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     match draft.take("network_mode").map(|it| (it, it.as_str())) {
         None => {}
         Some((_, "host")) => {
-            draft.definition["template"]["network"] = "host".into();
+            draft.service.template.network = Network::Host;
             draft.is_exclusive = true;
             return context.ignore(
                 draft.node,
@@ -27,7 +29,8 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             );
         }
         Some((_, "none")) => {
-            draft.definition["template"]["network"] = json!({"named": [{"name": "none"}]});
+            let none = NamedNetwork { name: "none".into(), labels: Labels::new() };
+            draft.service.template.network = Network::Named(vec![none]);
             if let Some(it) = draft.node.get(EXTENSION).and_then(|it| it.get("ingress")) {
                 context.error(it, "it cannot be combined with this `network_mode`");
             }
@@ -44,26 +47,27 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     for (name, attachment) in networks.into_iter().flat_map(Node::entries) {
         check_network(context, name, attachment);
     }
-    let mut cluster = json!({"segments": segments});
     let is_internal = |name: &&str| {
         context.resource("networks", name).is_some_and(|it| it.str_of("internal") == "true")
     };
     let is_internal =
         networks.is_some() && !segments.is_empty() && segments.iter().all(is_internal);
+    let segments = segments.into_iter().map(Into::into).collect();
+    let mut cluster =
+        ClusterNetwork { segments, internal: is_internal, ..ClusterNetwork::default() };
     if is_internal {
-        cluster["internal"] = true.into();
         let reason = "all networks of the service are internal; add one that is not";
         context.ignore(draft.node, &["ports"], reason);
     }
     if draft.kind == Kind::Service {
-        cluster["aliases"] = json!(aliases(context, draft));
+        cluster.aliases.extend(aliases(context, draft));
         for port in ports.iter().filter(|_| !is_internal) {
             publish(context, draft, port, &mut cluster);
         }
     } else {
         context.ignore(draft.node, &["ports"], "a job publishes no ports; remove them");
     }
-    draft.definition["template"]["network"] = json!({"cluster": cluster});
+    draft.service.template.network = Network::Cluster(cluster);
 }
 
 /// Counts the values that contain an address.
@@ -152,7 +156,12 @@ fn aliases<'a>(context: &mut Context<'a>, draft: &Draft<'a>) -> BTreeSet<String>
     aliases
 }
 
-fn publish(context: &mut Context<'_>, draft: &Draft<'_>, port: &Node, cluster: &mut Value) {
+fn publish(
+    context: &mut Context<'_>,
+    draft: &Draft<'_>,
+    port: &Node,
+    cluster: &mut ClusterNetwork,
+) {
     let (published, protocol) = (port.str_of("published"), port.str_of("protocol"));
     let (first, last) = published.split_once('-').unwrap_or((published, published));
     if first.is_empty() || first == "0" {
@@ -164,7 +173,7 @@ fn publish(context: &mut Context<'_>, draft: &Draft<'_>, port: &Node, cluster: &
     else {
         return context.error(port, "expected ports from 1 to 65535");
     };
-    let is_loopback = match port.str_of("host_ip") {
+    let loopback = match port.str_of("host_ip") {
         "" | "0.0.0.0" | "::" => false,
         "127.0.0.1" | "::1" => true,
         _ => {
@@ -174,11 +183,13 @@ fn publish(context: &mut Context<'_>, draft: &Draft<'_>, port: &Node, cluster: &
             );
         }
     };
-    if !["tcp", "udp"].contains(&protocol) {
-        return context.error(port, "the protocol is not supported; use tcp or udp");
-    }
+    let protocol = match protocol {
+        "tcp" => Transport::Tcp,
+        "udp" => Transport::Udp,
+        _ => return context.error(port, "the protocol is not supported; use tcp or udp"),
+    };
     let has_routes = draft.node.get(EXTENSION).is_some_and(|it| it.get("ingress").is_some());
-    if has_routes && protocol == "tcp" && [80, 443].contains(&number) {
+    if has_routes && protocol == Transport::Tcp && [80, 443].contains(&number) {
         return context.warn(port, "not published, because the ingress listens on that port");
     }
     if first != last {
@@ -187,8 +198,5 @@ fn publish(context: &mut Context<'_>, draft: &Draft<'_>, port: &Node, cluster: &
     if let Some(it) = port.get("mode").filter(|it| it.as_str() != "ingress") {
         context.warn(it, "ignored: the port reaches all instances; use `network_mode: host`");
     }
-    add(
-        &mut cluster["published"],
-        json!({"port": number, "target": target, "protocol": protocol, "loopback": is_loopback}),
-    );
+    add(&mut cluster.published, PublishedPort { port: number, target, protocol, loopback });
 }

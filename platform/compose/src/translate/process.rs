@@ -1,6 +1,7 @@
 //! Translates the command and the keys that are flags of `docker run`.
 
-use serde_json::json;
+use docker_options::{DeviceMapping, Flag, LogDriver, LogOptions, Sysctl, Ulimit};
+use scheduler_core::template::{Command, Variable};
 
 use super::context::{Context, Draft, seconds};
 use crate::node::Node;
@@ -10,66 +11,72 @@ const GRACE_SECONDS: f64 = 10.0;
 
 /// The keys whose value, or each of whose items, is the value of a flag.
 #[rustfmt::skip]
-const FLAGS: [(&str, &str); 29] = [
-    ("cap_add", "cap-add"), ("cap_drop", "cap-drop"), ("cpu_period", "cpu-period"),
-    ("cpu_quota", "cpu-quota"), ("cpu_shares", "cpu-shares"), ("cpuset", "cpuset-cpus"),
-    ("dns", "dns"), ("dns_opt", "dns-option"), ("dns_search", "dns-search"),
-    ("domainname", "domainname"), ("group_add", "group-add"), ("hostname", "hostname"),
-    ("init", "init"), ("ipc", "ipc"), ("mem_swappiness", "memory-swappiness"),
-    ("memswap_limit", "memory-swap"), ("oom_score_adj", "oom-score-adj"), ("pid", "pid"),
-    ("pids_limit", "pids-limit"), ("read_only", "read-only"), ("security_opt", "security-opt"),
-    ("shm_size", "shm-size"), ("stdin_open", "interactive"), ("stop_signal", "stop-signal"),
-    ("tmpfs", "tmpfs"), ("tty", "tty"), ("user", "user"), ("uts", "uts"), ("working_dir", "workdir"),
+const FLAGS: [(&str, Flag); 29] = [
+    ("cap_add", Flag::CapAdd), ("cap_drop", Flag::CapDrop), ("cpu_period", Flag::CpuPeriod),
+    ("cpu_quota", Flag::CpuQuota), ("cpu_shares", Flag::CpuShares), ("cpuset", Flag::CpusetCpus),
+    ("dns", Flag::Dns), ("dns_opt", Flag::DnsOption), ("dns_search", Flag::DnsSearch),
+    ("domainname", Flag::Domainname), ("group_add", Flag::GroupAdd), ("hostname", Flag::Hostname),
+    ("init", Flag::Init), ("ipc", Flag::Ipc), ("mem_swappiness", Flag::MemorySwappiness),
+    ("memswap_limit", Flag::MemorySwap), ("oom_score_adj", Flag::OomScoreAdj), ("pid", Flag::Pid),
+    ("pids_limit", Flag::PidsLimit), ("read_only", Flag::ReadOnly), ("security_opt", Flag::SecurityOpt),
+    ("shm_size", Flag::ShmSize), ("stdin_open", Flag::Interactive), ("stop_signal", Flag::StopSignal),
+    ("tmpfs", Flag::Tmpfs), ("tty", Flag::Tty), ("user", Flag::User), ("uts", Flag::Uts), ("working_dir", Flag::Workdir),
 ];
 
-pub(super) fn command<'a>(_: &mut Context<'a>, draft: &mut Draft<'a>) {
+pub(super) fn command<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let mut arguments = Vec::new();
     if let Some(entrypoint) = draft.take("entrypoint") {
         let mut words = entrypoint.items().iter().map(Node::as_str);
-        draft.parameters.push(("entrypoint", words.next().unwrap_or_default().into()));
+        context.set(draft, entrypoint, Flag::Entrypoint, words.next().unwrap_or_default());
         arguments.extend(words);
     }
     arguments.extend(draft.take_items("command").iter().map(Node::as_str));
-    draft.container["command"] = json!({"entrypoint": arguments});
+    draft.container.command = Command::Entrypoint(arguments.into_iter().map(Into::into).collect());
     let labels = draft
         .deployed(&["labels"])
         .into_iter()
         .chain(draft.take("annotations"))
         .chain(draft.take("labels"));
     for (key, it) in labels.flat_map(Node::entries) {
-        draft.container["labels"][key] = it.as_str().into();
+        draft.container.labels.insert(key.into(), it.as_str().into());
     }
     let variables = draft.take("environment").into_iter().flat_map(Node::entries);
     for (name, it) in variables.filter(|(_, it)| !it.is_null()) {
-        draft.container["environment"][name] = it.as_str().into();
+        draft.container.environment.insert(name.into(), Variable::Text(it.as_str().into()));
     }
-    let grace = draft.take("stop_grace_period").and_then(|it| seconds(it.as_str()));
-    draft.container["killGracePeriod"] = grace.unwrap_or(GRACE_SECONDS).into();
+    let node = draft.take("stop_grace_period").unwrap_or(draft.node);
+    let grace = seconds(node.as_str()).unwrap_or(GRACE_SECONDS);
+    draft.container.kill_grace_period = Some(context.bounded(node, grace));
 }
 
 pub(super) fn settings<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     for (key, flag) in FLAGS {
         let Some(node) = draft.take(key) else { continue };
         for it in if node.is_scalar() { std::slice::from_ref(node) } else { node.items() } {
-            match objection(key, it.as_str()) {
-                Some(cause) => context.error(it, cause),
-                None => draft.parameters.push((flag, it.as_str().into())),
+            match (flag, it.as_str().split_once([':', '=']).unwrap_or((it.as_str(), ""))) {
+                // Compose means a local file, but the agent would look for one of its own.
+                (Flag::SecurityOpt, ("seccomp", profile)) if profile != "unconfined" => {
+                    context.error(it, "not supported; use no-new-privileges or seccomp=unconfined");
+                }
+                _ => context.set(draft, it, flag, it.as_str()),
             }
         }
     }
     for (name, it) in draft.take("sysctls").into_iter().flat_map(Node::entries) {
-        draft.parameters.push(("sysctl", format!("{name}={}", it.as_str())));
+        match Sysctl::new(name, it.as_str()) {
+            Ok(sysctl) => context.set(draft, it, Flag::Sysctl, sysctl),
+            Err(cause) => context.error(it, cause.to_string()),
+        }
     }
     for (name, it) in draft.take("ulimits").into_iter().flat_map(Node::entries) {
-        let [soft, hard] = ["soft", "hard"].map(|key| it.get(key).unwrap_or(it).as_str());
-        let [soft, hard] = [soft, hard].map(|it| if it.is_empty() { "0" } else { it });
-        draft.parameters.push(("ulimit", format!("{name}={soft}:{hard}")));
+        let limit = |key| it.get(key).unwrap_or(it).as_str().parse().unwrap_or(0);
+        let ulimit = Ulimit { name: name.into(), soft: limit("soft"), hard: limit("hard") };
+        context.set(draft, it, Flag::Ulimit, ulimit);
     }
     for it in draft.take_items("devices") {
-        let permissions = it.get("permissions").map_or("rwm", Node::as_str);
-        draft
-            .parameters
-            .push(("device", [it.str_of("source"), it.str_of("target"), permissions].join(":")));
+        let [source, target] = ["source", "target"].map(|key| it.str_of(key).into());
+        let access = it.get("permissions").map_or("rwm", Node::as_str).into();
+        context.set(draft, it, Flag::Device, DeviceMapping { source, target, access });
     }
     for it in draft.take_items("extra_hosts") {
         if it.as_str().ends_with("=host-gateway") {
@@ -77,44 +84,24 @@ pub(super) fn settings<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                 "it leads to whichever host runs the instance, and is closed to a namespace";
             context.warn(it, format!("{cause}; constrain the service, or give an address"));
         }
-        draft.parameters.push(("add-host", it.as_str().replacen('=', ":", 1)));
+        context.set(draft, it, Flag::AddHost, it.as_str().replacen('=', ":", 1));
     }
     if let Some(logging) = draft.take("logging") {
         log_driver(context, draft, logging);
     }
 }
 
-/// Returns why the agent would reject the value of a flag.
-fn objection(key: &str, value: &str) -> Option<&'static str> {
-    match (key, value.split_once([':', '=']).unwrap_or((value, ""))) {
-        ("ipc" | "pid" | "uts", ("host" | "private" | "shareable", ""))
-        | (
-            "security_opt",
-            ("no-new-privileges", _)
-            | ("seccomp", "unconfined")
-            | ("apparmor", "unconfined" | "docker-default")
-            | ("label", "disable"),
-        ) => None,
-        ("ipc" | "pid" | "uts", _) => {
-            Some("services cannot share a namespace; use host or private")
-        }
-        ("security_opt", _) => Some("not supported; use no-new-privileges or seccomp=unconfined"),
-        ("working_dir", _) if !value.starts_with('/') => Some("expected an absolute path"),
-        _ => None,
-    }
-}
-
 fn log_driver(context: &mut Context<'_>, draft: &mut Draft<'_>, logging: &Node) {
     if let Some(driver) = logging.get("driver") {
-        if !["json-file", "local", "none", "journald", "syslog"].contains(&driver.as_str()) {
+        if LogDriver::parse(driver.as_str()).is_err() {
             return context
                 .warn(driver, "ignored: the output stays on the agent; use journald or syslog");
         }
-        draft.parameters.push(("log-driver", driver.as_str().into()));
+        context.set(draft, driver, Flag::LogDriver, driver.as_str());
     }
     for (key, it) in logging.entries_of("options") {
-        if ["max-size", "max-file", "tag", "syslog-address", "syslog-facility"].contains(&key) {
-            draft.parameters.push(("log-opt", format!("{key}={}", it.as_str())));
+        if LogOptions::NAMES.contains(&key) {
+            context.set(draft, it, Flag::LogOpt, format!("{key}={}", it.as_str()));
         } else {
             context.warn(it, "ignored: the agent's log drivers lack this option; remove it");
         }

@@ -1,6 +1,7 @@
 //! Translates reservations and limits. A service requests little, and has no limit that Docker would not set.
 
-use serde_json::json;
+use docker_options::Flag;
+use scheduler_core::template::{Container, Limit};
 
 use super::context::{Context, Draft, megabytes, number};
 use crate::node::Node;
@@ -19,9 +20,12 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         draft.take("mem_reservation").or(of(reservations, "memory")),
         draft.take("mem_limit").or(of(limits, "memory")),
     );
-    for (name, (request, limit), default) in
-        [("cpus", cpus, DEFAULT_CPUS), ("mem", memory, DEFAULT_MEGABYTES)]
-    {
+    let Container { resources, limits: ceilings, .. } = &mut draft.container;
+    let ceilings = ceilings.get_or_insert_default();
+    for (name, (request, limit), default, resource, ceiling) in [
+        ("cpus", cpus, DEFAULT_CPUS, &mut resources.cpus, &mut ceilings.cpus),
+        ("mem", memory, DEFAULT_MEGABYTES, &mut resources.mem, &mut ceilings.mem),
+    ] {
         let amount = |node: Option<&Node>| {
             let given = node.map(number).filter(|it| *it > 0.0)?;
             Some(if name == "mem" { megabytes(given) } else { given.max(AMOUNT_MIN) })
@@ -31,12 +35,12 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         if let Some(it) = request.filter(|_| maximum.is_some_and(|it| it < requested)) {
             context.error(it, "it exceeds the limit; lower it");
         }
-        draft.container["resources"][name] = requested.into();
-        draft.container["limits"][name] =
-            maximum.map_or(json!("unlimited"), |it| json!({"atMost": it}));
+        *resource = context.bounded(request.unwrap_or(draft.node), requested);
+        let maximum = limit.zip(maximum).map(|(node, maximum)| context.bounded(node, maximum));
+        *ceiling = Some(maximum.map_or(Limit::Unlimited, Limit::AtMost));
     }
     if let Some(it) = of(limits, "pids").filter(|_| draft.node.get("pids_limit").is_none()) {
-        draft.parameters.push(("pids-limit", it.as_str().into()));
+        context.set(draft, it, Flag::PidsLimit, it.as_str());
     }
     if let Some(it) = reservations {
         context.only(it, &["cpus", "memory", "devices"]);
@@ -61,5 +65,5 @@ fn gpus<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, devices: &'a [Node
         draft.take("runtime");
         count = count.max(1);
     }
-    draft.container["resources"]["gpus"] = count.into();
+    draft.container.resources.gpus = count;
 }

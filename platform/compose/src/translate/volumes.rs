@@ -1,9 +1,10 @@
 //! Decides what a named volume or a bind mount becomes: a group volume, an upload, or something on the agent.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Component, Path};
 
-use serde_json::json;
+use scheduler_core::template::{ExternalVolume, GroupVolume, MountSource};
 
 use super::application::{Kind, Source, Upload};
 use super::context::{Context, Draft, EXTENSION, megabytes};
@@ -215,22 +216,22 @@ pub(super) fn named<'a>(
     let is_named = volume.str_of("name") != format!("{}_{key}", context.project.name);
     context.ignore(volume, &["labels"], "volumes have no labels; remove them");
     if let Some(it) = host {
-        draft.constrain("hostname", "IS", it.as_str());
+        draft.constrain(it, "hostname", "IS", it.as_str());
     }
     if driver != "local" || host.is_some() && volume.get("external").is_some() {
         if context.has_volume(&name) {
             return context.error(mount, format!("it would lack the data of the cluster's volume '{name}'; export and wipe that first"));
         }
         let name = if is_named { volume.str_of("name").into() } else { context.names.volume(key) };
-        let options = volume.get("driver_opts").map_or(json!({}), Node::to_json);
-        let is_shared = draft.kind != Kind::Service
+        let options = volume.entries_of("driver_opts");
+        let options = options.map(|(key, value)| (key.into(), value.as_str().into())).collect();
+        let shared = draft.kind != Kind::Service
             || draft.is_global()
             || draft.instances() > 1
             || users(context, mount).len() > 1;
         draft.is_exclusive |= !mount.is_set("read_only");
-        let external =
-            json!({"name": name, "driver": driver, "options": options, "shared": is_shared});
-        draft.show(mount, &json!({"external": external}));
+        let external = ExternalVolume { name, driver: driver.into(), options, size: None, shared };
+        draft.show(mount, MountSource::External(external));
     } else if let Some(it) = volume.get("external") {
         context.error(it, format!("the cluster has no such volume; remove the key, or name its agent as `host` in {EXTENSION}"));
     } else if let Some(options) = volume.get("driver_opts") {
@@ -289,8 +290,9 @@ fn per_agent(context: &mut Context<'_>, draft: &mut Draft<'_>, mount: &Node, nam
     }
     context
         .warn(mount, "each agent has its own volume, which starts empty and which `down -v` keeps");
-    let external = json!({"name": context.names.volume(name), "driver": "local", "shared": true});
-    draft.show(mount, &json!({"external": external}));
+    let (name, driver, options) = (context.names.volume(name), "local".into(), BTreeMap::new());
+    let external = ExternalVolume { name, driver, options, size: None, shared: true };
+    draft.show(mount, MountSource::External(external));
 }
 
 fn group_volume(
@@ -314,6 +316,7 @@ fn group_volume(
         draft.kind == Kind::Service && draft.instances() <= 1 && !mount.is_set("read_only");
     draft.has_data |= is_exclusive;
     let size = size.map_or(VOLUME_MEGABYTES, |it| megabytes(it as f64)) as u64;
-    let volume = json!({"group": group, "name": name, "size": size, "exclusive": is_exclusive, "noCopy": no_copy});
-    draft.show(mount, &json!({"group": volume}));
+    let (name, seed) = (name.into(), BTreeMap::new());
+    let volume = GroupVolume { group, name, size, exclusive: is_exclusive, no_copy, seed };
+    draft.show(mount, MountSource::Group(Box::new(volume)));
 }

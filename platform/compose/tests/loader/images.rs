@@ -12,7 +12,7 @@ fn load(text: &str) -> Project {
 
 fn container(project: &Project, target: &Target) -> Value {
     let mut workloads = project.translate(target).expect("valid").workloads;
-    workloads.pop().expect("a workload").definition["template"]["containers"][0].take()
+    json!(workloads.pop().expect("a workload").template().containers[0])
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn a_service_without_a_test_has_the_check_of_its_image() {
         let project = load(&format!("services: {{web: {{image: a, {keys}}}}}"));
         container(&project, &Target::default())["healthChecks"][0].clone()
     };
-    assert_eq!(check("")["probe"], json!({"image": {"retries": null}}));
+    assert_eq!(check("")["probe"], json!({"image": {}}));
     let tuned = check("healthcheck: {interval: 2s, retries: 5}");
     assert_eq!((&tuned["probe"]["image"]["retries"], &tuned["interval"]), (&json!(5), &json!(2.0)));
     assert!(check("healthcheck: {test: 'true'}")["probe"]["command"].is_object());

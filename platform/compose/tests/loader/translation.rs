@@ -1,6 +1,7 @@
 //! What the keys of a project become on the cluster.
 
 use compose::{Application, Kind, Names, OneOff, Project, Source, Target};
+use scheduler_admission::definition::ServiceDefinition;
 use serde_json::{Value, json};
 
 use crate::project;
@@ -22,7 +23,7 @@ fn web(keys: &str) -> Result<Application, String> {
 }
 
 fn definition(keys: &str) -> Value {
-    web(keys).expect("valid").workloads.remove(0).definition
+    json!(web(keys).expect("valid").workloads.remove(0).definition)
 }
 
 fn container(keys: &str) -> Value {
@@ -32,10 +33,10 @@ fn container(keys: &str) -> Value {
 #[test]
 fn a_service_requests_little_and_has_only_its_own_limits() {
     let plain = container("");
-    assert_eq!(plain["resources"], json!({"cpus": 0.05, "mem": 64.0, "gpus": 0}));
+    assert_eq!(plain["resources"], json!({"cpus": 0.05, "mem": 64.0}));
     assert_eq!(plain["limits"], json!({"cpus": "unlimited", "mem": "unlimited"}));
     let limited = container("mem_limit: 32m\ndeploy: {resources: {reservations: {cpus: 2}}}");
-    assert_eq!(limited["resources"], json!({"cpus": 2.0, "mem": 32.0, "gpus": 0}));
+    assert_eq!(limited["resources"], json!({"cpus": 2.0, "mem": 32.0}));
     assert_eq!(limited["limits"], json!({"cpus": "unlimited", "mem": {"atMost": 32.0}}));
 }
 
@@ -54,7 +55,7 @@ fn names_networks_and_ports_reach_the_cluster_network() {
                 networks: {back: }";
     let target = Target { namespace: Some("team".into()), ..Target::default() };
     let Application { workloads, warnings, .. } = translate(text, &target).expect("valid");
-    let [db, web] = [0, 1].map(|it| &workloads[it].definition);
+    let [db, web] = [0, 1].map(|it| json!(workloads[it].definition));
     assert_eq!(
         (&db["id"], &web["lifecycle"]["waitsFor"]),
         (&json!("/team/shop/my-db"), &json!([{"service": "my-db", "until": "started"}]))
@@ -63,10 +64,7 @@ fn names_networks_and_ports_reach_the_cluster_network() {
     let expected =
         json!({"aliases": ["my_db", "sql", "store"], "segments": ["back"], "published": published});
     assert_eq!(db["template"]["network"]["cluster"], expected);
-    assert_eq!(
-        web["template"]["network"]["cluster"],
-        json!({"aliases": [], "segments": ["default"]})
-    );
+    assert_eq!(web["template"]["network"]["cluster"], json!({"segments": ["default"]}));
     let route = &web["template"]["routes"][0];
     assert_eq!([&route["host"], &route["path"], &route["port"]], ["a.org", "/b", "port-3000"]);
     assert_eq!(
@@ -82,10 +80,10 @@ fn a_service_is_internal_if_all_its_networks_are() {
                 networks: {back: {internal: true}, front: {internal: false}}";
     let Application { workloads, warnings, .. } =
         translate(text, &Target::default()).expect("valid");
-    let [a, b, c] = [0, 1, 2].map(|it| &workloads[it].definition["template"]["network"]);
-    assert_eq!(a["cluster"], json!({"aliases": [], "segments": ["back"], "internal": true}));
-    assert_eq!(b["cluster"], json!({"aliases": [], "segments": ["back", "front"]}));
-    assert_eq!(*c, json!({"named": [{"name": "none"}]}));
+    let [a, b, c] = [0, 1, 2].map(|it| json!(workloads[it].template().network));
+    assert_eq!(a["cluster"], json!({"segments": ["back"], "internal": true}));
+    assert_eq!(b["cluster"], json!({"segments": ["back", "front"]}));
+    assert_eq!(c, json!({"named": [{"name": "none"}]}));
     assert_eq!(warnings.iter().map(|it| &it.key).collect::<Vec<_>>(), ["services.a.ports"]);
 }
 
@@ -124,7 +122,7 @@ fn a_local_mount_is_uploaded_unless_it_holds_data() {
         let Application { workloads, notes, .. } =
             web(&format!("volumes:\n- {mount}")).expect("valid");
         assert_eq!(workloads[0].uploads.len(), usize::from(is_upload), "{mount}");
-        assert_eq!(volume(&workloads[0].definition).is_null(), is_upload, "{mount}");
+        assert_eq!(volume(&json!(workloads[0].definition)).is_null(), is_upload, "{mount}");
         assert_eq!(workloads[0].seeds.is_empty(), is_upload || mount.contains("absent"), "{mount}");
         assert_eq!(notes[0].message.contains("uploaded"), is_upload, "{mount}");
     }
@@ -144,7 +142,7 @@ fn existing_data_is_never_replaced_by_an_upload_or_an_empty_volume() {
         "services: {web: {image: a, volumes: ['./site:/app:ro']}}",
         &target("/shop", "site.bind"),
     );
-    assert_eq!(volume(&bound.expect("valid").workloads[0].definition)["name"], "site.bind");
+    assert_eq!(volume(&json!(bound.expect("valid").workloads[0].definition))["name"], "site.bind");
     let named = |volume| {
         format!(
             "services: {{web: {{image: a, volumes: ['data:/a']}}}}\nvolumes: {{data: {volume}}}"
@@ -188,7 +186,7 @@ fn only_the_single_writer_of_a_volume_stops_first() {
         ("volumes: ['data:/a']\nscale: 3", false),
     ] {
         let own = definition(keys);
-        assert_eq!(volume(&own)["exclusive"], is_exclusive, "{keys}");
+        assert_eq!(volume(&own)["exclusive"] == true, is_exclusive, "{keys}");
         assert_eq!(own["update"]["maximumSurge"] == 0.0, is_exclusive, "{keys}");
     }
     assert_eq!(
@@ -203,9 +201,10 @@ fn volumes_from_shares_named_and_anonymous_volumes() {
                 c: {image: a, volumes_from: ['b:ro']}\nvolumes: {data: }";
     let workloads = translate(text, &Target::default()).expect("valid").workloads;
     let mounts = |at: usize| {
-        let all = workloads[at].definition["template"]["containers"][0]["mounts"].as_array();
-        let line = |it: &Value| json!([it["path"], it["source"]["group"]["name"], it["readOnly"]]);
-        all.expect("a list").iter().map(line).collect::<Value>()
+        let all = json!(workloads[at].template().containers[0].mounts);
+        let line =
+            |it: &Value| json!([it["path"], it["source"]["group"]["name"], it["readOnly"] == true]);
+        all.as_array().expect("a list").iter().map(line).collect::<Value>()
     };
     assert_eq!(mounts(0), json!([["/x", "a-x.anonymous", false]]));
     assert_eq!(mounts(2), json!([["/y", "data", true], ["/x", "a-x.anonymous", true]]));
@@ -224,7 +223,7 @@ fn the_users_of_written_host_paths_stay_on_one_agent() {
     ] {
         let text = format!("services:\n  web: {{image: a, volumes: ['{mount}']{rest}}}");
         let web = translate(&text, &Target::default()).expect("valid").workloads.pop();
-        let anchor = &web.expect("web").definition["template"]["containers"][0]["mounts"][1];
+        let anchor = &json!(web.expect("web").definition)["template"]["containers"][0]["mounts"][1];
         assert_eq!(anchor["source"]["group"]["name"] == "host-paths.bind", is_anchored, "{text}");
     }
 }
@@ -239,7 +238,7 @@ fn a_target_selects_and_scales_services() {
         ..Target::default()
     };
     let workloads = translate(text, &target("web")).expect("valid").workloads;
-    assert_eq!((workloads.len(), &workloads[0].definition["instances"]), (1, &json!(3)));
+    assert_eq!((workloads.len(), &json!(workloads[0].definition)["instances"]), (1, &json!(3)));
     assert!(translate(text, &target("wb")).expect_err("unknown").contains("no service 'wb'"));
 }
 
@@ -258,7 +257,9 @@ fn restart_policies_become_those_of_the_cluster() {
         ),
     ] {
         let expected = json!({"restart": policy, "retries": retries, "step": false});
-        assert_eq!(definition(keys)["lifecycle"], expected, "{keys}");
+        let service: ServiceDefinition =
+            serde_json::from_value(definition(keys)).expect("a service");
+        assert_eq!(service.lifecycle, serde_json::from_value(expected).expect("valid"), "{keys}");
     }
 }
 
@@ -271,7 +272,7 @@ fn a_text_reaches_no_file() {
         project.and_then(|it| it.translate(&Target::default()))
     };
     let own = load("env_file: [{path: /etc/passwd, required: false}]").expect("valid").workloads;
-    assert_eq!(own[0].definition["template"]["containers"][0]["image"]["name"], "a");
+    assert_eq!(json!(own[0].definition)["template"]["containers"][0]["image"]["name"], "a");
     for keys in [
         "env_file: /etc/passwd",
         "label_file: /etc/passwd",
@@ -293,7 +294,7 @@ fn a_service_that_another_awaits_is_a_step_also_when_selected_alone() {
     let Application { workloads, secrets, .. } = translate(text, &selected).expect("valid");
     let kinds: Vec<_> = workloads.iter().map(|it| (it.id.as_str(), it.kind)).collect();
     assert_eq!(kinds, [("/shop/db", Kind::Service), ("/shop/migrate", Kind::Step)]);
-    assert_eq!(workloads[1].definition["lifecycle"]["retries"], 2);
+    assert_eq!(json!(workloads[1].definition)["lifecycle"]["retries"], 2);
     assert_eq!(
         (secrets[0].name.as_str(), &secrets[0].source),
         ("shop/key", &Source::Content("outer".into()))
@@ -309,7 +310,7 @@ fn a_service_that_another_awaits_is_a_step_also_when_selected_alone() {
         .workloads;
     assert_eq!((once.len(), once[0].id.as_str(), once[0].kind), (1, "shop.run-1", Kind::Run));
     assert_eq!(
-        once[0].definition["template"]["containers"][0]["command"],
+        json!(once[0].definition)["template"]["containers"][0]["command"],
         json!({"entrypoint": ["ls"]})
     );
 }
@@ -337,6 +338,61 @@ fn what_cannot_be_honoured_is_an_error_with_its_line() {
             "{error}"
         );
     }
+}
+
+#[test]
+fn a_value_that_cannot_start_is_reported_at_its_key() {
+    for (keys, line, key) in [
+        ("cap_add:\n- CHOWN\n- NET_ADMN", 6, "cap_add[1]"),
+        ("stop_signal: SIGTREM", 4, "stop_signal"),
+        ("ulimits: {nofiles: 1024}", 4, "ulimits.nofiles"),
+        ("dns: [nonsense]", 4, "dns[0]"),
+        ("sysctls: {vm.max_map_count: 262144}", 4, "sysctls.vm.max_map_count"),
+        ("network_mode: host\nuser: a\nsysctls: {net.a: 1}", 6, "sysctls.net.a"),
+        ("mem_limit: 2g\nmemswap_limit: 1g", 5, "memswap_limit"),
+        ("tmpfs: ['/a:suid']", 4, "tmpfs[0]"),
+        ("security_opt: ['seccomp:own.json']", 4, "security_opt[0]"),
+        ("stop_grace_period: 9000h", 4, "stop_grace_period"),
+    ] {
+        let error = web(keys).expect_err(keys);
+        assert!(
+            error.starts_with(&format!("compose.yaml:{line}: services.web.{key}: ")),
+            "{error}"
+        );
+        assert_eq!(error.lines().count(), 1, "{error}");
+    }
+}
+
+#[test]
+fn an_error_of_the_master_is_traced_to_its_key() {
+    let mut workload =
+        web("volumes: ['data:/b', '/proc:/a']\nports: ['1:2']").expect("valid").workloads.remove(0);
+    workload.mount_uploads(|_| Err(())).expect("no uploads");
+    for (field, expected) in [
+        ("template/containers(0)/mounts(0)", "4: services.web.volumes[1]"),
+        ("template/network/cluster/published(0)", "5: services.web.ports"),
+        ("id", "2: services.web: id"),
+    ] {
+        assert_eq!(
+            workload.report(field, "why").to_string(),
+            format!("compose.yaml:{expected}: why")
+        );
+    }
+}
+
+/// Another order or spelling would restart the instances that release 0.3.0 deployed.
+#[test]
+fn parameters_keep_their_released_order_and_spelling() {
+    let keys = "volumes: [{type: tmpfs, target: /t}, {type: tmpfs, target: /u, tmpfs: {size: 1k, mode: 0o700}}]\n\
+                extra_hosts: ['a:10.0.0.1']\ndevices: [/dev/a]\nulimits: {core: -1}\nsysctls: [net.a=1]\n\
+                stop_signal: quit\ndns_opt: [b]\ncap_add: [cap_chown]";
+    let workload = web(keys).expect("valid").workloads.remove(0);
+    let image = workload.template().containers[0].image.as_ref().expect("an image");
+    let flags: Vec<_> =
+        image.parameters.iter().map(|given| format!("{}={}", given.key, given.value)).collect();
+    let expected = "cap-add=cap_chown dns-option=b stop-signal=quit sysctl=net.a=1 ulimit=core=-1:-1 \
+                    device=/dev/a:/dev/a:rwm add-host=a:10.0.0.1 tmpfs=/t: tmpfs=/u:size=1024,mode=700";
+    assert_eq!(flags.join(" "), expected);
 }
 
 /// Each value must change the result, which includes the diagnostics.

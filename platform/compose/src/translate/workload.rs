@@ -1,0 +1,91 @@
+//! A translated service: its typed definition, and the places in the files that its fields come from.
+
+use std::collections::BTreeMap;
+
+use scheduler_admission::definition::{JobDefinition, ServiceDefinition};
+use scheduler_core::template::{Container, Mount, MountSource, Template};
+use serde::Serialize;
+
+use super::application::{Kind, Upload};
+use crate::node::{Diagnostic, Place};
+
+/// A service of the Compose file.
+#[derive(Clone, Debug)]
+pub struct Workload {
+    pub name: String,
+    /// The id of its service, or the name of its job.
+    pub id: String,
+    pub place: Place,
+    pub kind: Kind,
+    /// It lacks the mounts of `uploads`.
+    pub definition: Definition,
+    pub uploads: Vec<Upload>,
+    /// The local directories that its new volumes start with. `definition` has their mounts, without the files.
+    pub seeds: Vec<Upload>,
+    /// By field, without the prefix of the container. A mount is listed by its path, because its position changes.
+    pub(super) origins: BTreeMap<String, Place>,
+}
+
+/// A service or job of the typed API, with one container.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(untagged)]
+pub enum Definition {
+    Service(ServiceDefinition),
+    Job(JobDefinition),
+}
+
+impl Workload {
+    /// Returns what its instances run.
+    pub fn template(&self) -> &Template {
+        match &self.definition {
+            Definition::Service(service) => &service.template,
+            Definition::Job(job) => &job.template,
+        }
+    }
+
+    /// Returns its only container.
+    pub fn container_mut(&mut self) -> &mut Container {
+        match &mut self.definition {
+            Definition::Service(service) => &mut service.template.containers[0],
+            Definition::Job(job) => &mut job.template.containers[0],
+        }
+    }
+
+    /// Completes the definition with the mount of each upload.
+    pub fn mount_uploads<E>(
+        &mut self,
+        mut store: impl FnMut(&Upload) -> Result<Mount, E>,
+    ) -> Result<(), E> {
+        for upload in self.uploads.clone() {
+            let mount = store(&upload)?;
+            self.origins.insert(mount.path.clone(), upload.place);
+            self.container_mut().mounts.push(Mount { mode: upload.mode.or(mount.mode), ..mount });
+        }
+        // A directory is mounted before those in it.
+        self.container_mut().mounts.sort_by(|first, second| first.path.cmp(&second.path));
+        Ok(())
+    }
+
+    /// Returns a copy without the mounts of secrets that do not exist yet, which a dry run would reject.
+    #[must_use]
+    pub fn without_secrets(&self, absent: &[String]) -> Self {
+        let mut copy = self.clone();
+        let is_absent = |mount: &Mount| matches!(&mount.source, MountSource::Secret(name) if absent.contains(name));
+        copy.container_mut().mounts.retain(|mount| !is_absent(mount));
+        copy
+    }
+
+    /// Reports an error of admission at the key that its `field` comes from, or else at the service.
+    pub fn report(&self, field: &str, cause: &str) -> Diagnostic {
+        let own = field.trim_start_matches("template/containers(0)/");
+        let mount = || {
+            let index: usize = own.strip_prefix("mounts(")?.split_once(')')?.0.parse().ok()?;
+            self.origins.get(&self.template().containers.first()?.mounts.get(index)?.path)
+        };
+        let longest = self.origins.iter().rfind(|(start, _)| own.starts_with(start.as_str()));
+        match mount().or(longest.map(|(_, place)| place)) {
+            Some(place) => place.report(cause),
+            None => self.place.report(format!("{field}: {cause}")),
+        }
+    }
+}
