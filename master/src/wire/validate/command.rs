@@ -59,12 +59,12 @@ fn check_secret(secret: &Secret) -> Result<(), String> {
 }
 
 /// Checks a container.
-pub(crate) fn container(container: &ContainerInfo) -> Result<(), String> {
+pub(crate) fn container(container: &ContainerInfo, allows_name: bool) -> Result<(), String> {
     if container.r#type() == container_info::Type::Docker {
         let Some(docker) = &container.docker else {
             return Err("DockerInfo 'docker' is not set for DOCKER typed ContainerInfo".to_owned());
         };
-        if docker.parameters.iter().any(|parameter| parameter.key == "name") {
+        if !allows_name && docker.parameters.iter().any(|parameter| parameter.key == "name") {
             return Err("Parameter in DockerInfo must not be 'name'".to_owned());
         }
     }

@@ -35,6 +35,8 @@ pub(crate) struct ValidationContext<'a> {
     pub(crate) role: &'a str,
     /// Whether the agent supports task resource limits.
     pub(crate) has_limits: bool,
+    /// Whether a task may have the Docker parameter `name`, which Mesos denies to frameworks.
+    pub(crate) allows_name: bool,
 }
 
 impl<'a> ValidationContext<'a> {
@@ -54,6 +56,7 @@ impl<'a> ValidationContext<'a> {
             user: &framework.description.user,
             role: offer.map_or("", |offer| &offer.role),
             has_limits,
+            allows_name: false,
         }
     }
 }

@@ -88,7 +88,7 @@ pub(super) fn check_container(
     task: &TaskInfo,
     context: ValidationContext<'_>,
 ) -> Result<(), String> {
-    task.container.as_ref().map_or(Ok(()), command::container)?;
+    task.container.as_ref().map_or(Ok(()), |info| command::container(info, context.allows_name))?;
     check_limits(task, context)
 }
 

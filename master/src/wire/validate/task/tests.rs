@@ -12,6 +12,7 @@ pub(crate) const CONTEXT: ValidationContext<'static> = ValidationContext {
     user: "u",
     role: "*",
     has_limits: true,
+    allows_name: false,
 };
 
 const CPU: &str = r#""resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":1}}]"#;
@@ -365,6 +366,8 @@ fn docker_containers_require_valid_docker_info() {
         )
     };
     check(&parameter("name"), "must not be 'name'");
+    let named = format!(r#"{CPU},{RUN},"container":{{{}}}"#, parameter("name"));
+    check_under(ValidationContext { allows_name: true, ..CONTEXT }, &named, "");
     check(&parameter("env"), "");
     check(r#""type":"MESOS","docker":{"image":"x"}"#, ""); // Inconsistent, but accepted.
 }
