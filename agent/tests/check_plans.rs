@@ -12,6 +12,7 @@ use serde_json::json;
 use task_checks::{
     Address, BODY_BYTES_MAX, HealthCheck, Http, Plan, Probe, ReadinessCheck, Report, Timing,
 };
+use task_launch::{Form, LaunchMessage, TaskReport};
 
 use crate::support::busybox::{self, BUSYBOX};
 use crate::support::containers::{in_container, sandbox};
@@ -80,7 +81,10 @@ fn health(probe: Probe) -> HealthCheck {
 }
 
 fn planned(script: &str, plan: &Plan) -> v1::TaskInfo {
-    v1::TaskInfo { data: Some(plan.encode().into()), ..task("t", script) }
+    let mut task = task("t", script);
+    let message = LaunchMessage { checks: Some(plan.clone()), ..LaunchMessage::default() };
+    message.attach(Form::Typed, &mut task, None);
+    task
 }
 
 /// Waits until the latest update has a report that satisfies `is_expected`.
@@ -90,7 +94,7 @@ async fn reported(
 ) -> (v1::TaskStatus, Report) {
     let latest = |received: &Received| {
         let status = received.statuses("t").pop()?;
-        Report::of(&status).filter(&is_expected).map(|report| (status, report))
+        TaskReport::of(&status).checks.filter(&is_expected).map(|report| (status, report))
     };
     master.wait_for("a report", latest).await
 }
@@ -163,7 +167,7 @@ async fn each_health_check_counts_its_own_failures_across_a_restart() {
         (Some(true), Reason::TaskHealthCheckStatusUpdated)
     );
     let updates = master.received.lock().expect("a lock").statuses("t");
-    let mut reports = updates.iter().filter_map(|it| Some((it, Report::of(it)?)));
+    let mut reports = updates.iter().filter_map(|it| Some((it, TaskReport::of(it).checks?)));
     let (recovery, _) =
         reports.find(|(_, it)| it.health[0].is_passing() == Some(true)).expect("one");
     assert_eq!(recovery.reason(), Reason::TaskCheckStatusUpdated, "a success is not a failure");

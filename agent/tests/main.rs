@@ -30,6 +30,7 @@ mod image_volumes;
 mod images;
 mod isolation;
 mod launch_failures;
+mod launch_messages;
 mod metrics;
 mod nested_containers;
 mod networks;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use protocol::v1;
 use serde::{Deserialize, Serialize};
+use task_launch::LaunchMessage;
 
 use crate::allocation::Allocation;
 use crate::exit::Exit;
@@ -33,8 +34,8 @@ pub struct ContainerLaunch {
     pub max_completion: Option<Duration>,
     /// Grace period of a kill that the agent did not order, such as at host shutdown.
     pub grace: Duration,
-    /// Whether the scheduler allows it to run further indexes of its array.
-    pub may_be_slot: bool,
+    /// The launch message of its task.
+    pub message: LaunchMessage,
 }
 
 impl ContainerLaunch {

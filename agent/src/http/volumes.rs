@@ -22,7 +22,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
 use nix::unistd::{Uid, User};
 use protocol::access::Action;
-use task_secrets::GroupVolume;
+use task_launch::{GroupVolume, Mount};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::{block_in_place, spawn_blocking};
@@ -77,13 +77,11 @@ impl Transfer {
 
     fn is_used(&self, state: &State) -> bool {
         let tasks = state.tasks.values().filter(|it| !it.is_terminal());
-        let tasks = tasks.filter_map(|it| it.info.as_ref());
-        let mounts = tasks.clone().flat_map(|it| &it.container).flat_map(|it| &it.volumes);
-        let sources = mounts.filter_map(|it| it.source.as_ref()?.docker_volume.as_ref());
-        if sources.filter_map(GroupVolume::parse).any(|it| it.id == self.volume.id) {
+        let mut mounts = tasks.clone().flat_map(|task| task.message(None).mounts.into_values());
+        if mounts.any(|mount| matches!(mount, Mount::Group(group) if group.id == self.volume.id)) {
             return true;
         }
-        let of_tasks = tasks.flat_map(|it| &it.resources);
+        let of_tasks = tasks.flat_map(|task| &task.info).flat_map(|info| &info.resources);
         let executors = state.executors.values().filter(|it| !it.has_ended);
         let mut resources = of_tasks.chain(executors.flat_map(|it| &it.info.resources));
         resources.any(|it| it.disk.is_some() && Volume::of(it).as_ref() == Some(&self.volume))

@@ -1,13 +1,9 @@
 //! The checks of one task.
 
-use protocol::v1::TaskInfo;
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of health checks of a task, and of its readiness checks.
 pub const CHECKS_MAX: usize = 8;
-
-/// Distinguishes a plan from a framework's own `TaskInfo.data`.
-const PREFIX: &[u8] = b"mesolith.checks\n";
 
 /// All checks of a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,57 +100,8 @@ pub enum Address {
 }
 
 impl Plan {
-    /// Encodes the plan for `TaskInfo.data`.
-    pub fn encode(&self) -> Vec<u8> {
-        [PREFIX, &serde_json::to_vec(self).unwrap_or_default()].concat()
-    }
-
-    /// Returns a task's plan, unless it has none or one that this version cannot run.
-    pub fn of(task: &TaskInfo) -> Option<Self> {
-        let plan: Self = serde_json::from_slice(task.data().strip_prefix(PREFIX)?).ok()?;
-        (plan.health.len().max(plan.readiness.len()) <= CHECKS_MAX).then_some(plan)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const TIMING: &str = r#""timing":{"delay_ms":1,"interval_ms":2,"timeout_ms":3}"#;
-
-    fn decode(text: &str) -> Option<Plan> {
-        Plan::of(&TaskInfo { data: Some(text.to_owned().into()), ..TaskInfo::default() })
-    }
-
-    fn with_probes(probes: &[&str]) -> String {
-        let check = |it: &&str| format!(r#"{{"probe":{it},{TIMING},"grace_period_ms":4,"new":1}}"#);
-        let checks: Vec<_> = probes.iter().map(check).collect();
-        format!("mesolith.checks\n{{\"health\":[{}],\"new\":1}}", checks.join(","))
-    }
-
-    /// Checkpoints and journals contain this encoding.
-    #[test]
-    fn the_encoding_is_stable() {
-        let address = r#"{"task":{"hostname":"a","host_port":31000}}"#;
-        let text = format!(
-            "mesolith.checks\n{{\"health\":[{{\"probe\":{{\"tcp\":{{\"address\":{address},\"port\":80}}}},{TIMING},\
-             \"grace_period_ms\":4,\"ignores_informational\":false}}],\"readiness\":[{{\"request\":{{\"address\":\"loopback\",\
-             \"port\":81,\"uses_tls\":true,\"path\":\"/\"}},{TIMING},\"ready_statuses\":[200],\"preserves_response\":true}}]}}"
-        );
-        assert_eq!(decode(&text).expect("a plan").encode(), text.as_bytes());
-    }
-
-    #[test]
-    fn unknown_fields_are_skipped() {
-        let plan = decode(&with_probes(&[r#"{"shell":"true"}"#])).expect("a plan");
-        assert_eq!(plan.health[0].probe, Probe::Shell("true".to_owned()));
-    }
-
-    #[test]
-    fn other_data_is_not_a_plan() {
-        let too_many = with_probes(&[r#"{"shell":"true"}"#; CHECKS_MAX + 1]);
-        for text in ["", "{}", "mesolith.checks\n{", &with_probes(&[r#"{"grpc":1}"#]), &too_many] {
-            assert_eq!(decode(text), None, "{text}");
-        }
+    /// Returns whether it has at most [`CHECKS_MAX`] checks of each kind.
+    pub fn is_within_limits(&self) -> bool {
+        self.health.len().max(self.readiness.len()) <= CHECKS_MAX
     }
 }

@@ -1,15 +1,11 @@
 //! The results of a task's planned checks.
 
-use protocol::v1::{Label, Labels, TaskStatus};
 use serde::{Deserialize, Serialize};
 
 use crate::Plan;
 
 /// A preserved response body is truncated to this size.
 pub const BODY_BYTES_MAX: usize = 4096;
-
-/// The key of the status label. Unlike `TaskStatus.data`, labels remain in the stored statuses of agents and masters.
-const LABEL: &str = "mesolith.checks";
 
 /// The latest result of each check, in the order of the [`Plan`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,18 +81,6 @@ impl Report {
     pub fn is_ready(&self) -> bool {
         self.readiness.iter().all(|it| it.as_ref().is_some_and(|it| it.is_ready))
     }
-
-    /// Returns the report of a status update, if it has one.
-    pub fn of(status: &TaskStatus) -> Option<Self> {
-        let label = status.labels.as_ref()?.labels.iter().find(|it| it.key == LABEL)?;
-        serde_json::from_str(label.value()).ok()
-    }
-
-    /// Encodes the report as the labels of a status update.
-    pub fn to_labels(&self) -> Labels {
-        let value = serde_json::to_string(self).ok();
-        Labels { labels: vec![Label { key: LABEL.to_owned(), value }] }
-    }
 }
 
 #[cfg(test)]
@@ -118,19 +102,5 @@ mod tests {
             let report = Report { health, readiness: Vec::new() };
             assert_eq!(report.is_healthy(), expected, "{report:?}");
         }
-    }
-
-    /// Checkpoints and journals contain this encoding.
-    #[test]
-    fn the_encoding_is_stable() {
-        let text = concat!(
-            r#"{"health":[{"failures":1,"first_success_ms":2,"last_success_ms":3,"last_failure_ms":4,"cause":"a"}],"#,
-            r#""readiness":[null,{"is_ready":true,"response":{"status":200,"content_type":"b","body":"c"}}]}"#,
-        );
-        let label = Label { key: "mesolith.checks".to_owned(), value: Some(text.to_owned()) };
-        let labels = Labels { labels: vec![label] };
-        let status = TaskStatus { labels: Some(labels.clone()), ..TaskStatus::default() };
-        let report = Report::of(&status).expect("a report");
-        assert_eq!((report.to_labels(), report.is_ready()), (labels, false));
     }
 }

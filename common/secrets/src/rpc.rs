@@ -22,7 +22,7 @@ pub struct Fetch {
     pub framework_id: String,
     #[prost(string, tag = "3")]
     pub task_id: String,
-    /// The name of a [`Reference`](crate::Reference).
+    /// The name of a [`Reference`](task_launch::Reference).
     #[prost(string, tag = "4")]
     pub reference: String,
     /// The digests of the mount's files whose content the agent lacks.

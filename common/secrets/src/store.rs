@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::rpc::{Channel, HEALTH_TOKEN_HEADER};
+use task_launch::Reference;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::metadata::MetadataMap;
@@ -92,11 +93,11 @@ impl Store {
     pub async fn fetch(
         &self,
         (framework_id, task_id): (&str, &str),
-        reference: &str,
+        reference: Reference<'_>,
     ) -> Result<Content, StoreError> {
         let (framework_id, task_id) = (framework_id.to_owned(), task_id.to_owned());
         let request =
-            Fetch { framework_id, task_id, reference: reference.to_owned(), ..Fetch::default() };
+            Fetch { framework_id, task_id, reference: reference.name(), ..Fetch::default() };
         let mut fetched = self.send(&request).await?;
         if !self.complete(&mut fetched).is_empty() {
             let _download = self.0.download.acquire().await;

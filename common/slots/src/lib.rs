@@ -1,8 +1,8 @@
 //! Task slots: one task of an array runs further indexes in its container, for as long as they are short and succeed.
 //!
-//! The scheduler puts [`MARKER`] into `TaskInfo.data`. An agent that ignores it runs only the task's own index. Any other
+//! The launch message allows a task to be a slot. An agent that ignores this runs only the task's own index. Any other
 //! agent sends the slot's [`Progress`] after that index has succeeded, and receives [`Assignment`]s of committed indexes.
-//! Both may be lost: a slot without work exits, and the label [`LABEL`] of its terminal update states how far it got.
+//! Both may be lost: a slot without work exits, and the report in its terminal update states how far it got.
 //!
 //! A *position* counts a slot's indexes from 0, which is the task's own.
 
@@ -12,12 +12,8 @@ mod queue;
 pub use message::{Assignment, Next, Progress, Report, decode, encode};
 pub use queue::{QUEUED_MAX, Queue, SHORT_INDEX, Step};
 
-/// The `TaskInfo.data` of a task that may become a slot.
-pub const MARKER: &[u8] = b"mesolith.slot.v1";
 /// The executor id of the framework messages that carry reports and assignments. No such executor exists.
 pub const EXECUTOR: &str = "mesolith.slots";
-/// The label of a terminal update that has the position of the index that the update is about.
-pub const LABEL: &str = "mesolith.slot.position";
 /// The variable that holds a task's index.
 pub const INDEX_VARIABLE: &str = "MESOLITH_JOB_INDEX";
 

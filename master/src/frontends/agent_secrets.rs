@@ -10,7 +10,7 @@ use scheduler_core::model::Spec;
 use scheduler_core::services::secrets::launched_on;
 use scheduler_core::template::{Mount, MountSource};
 use statemachine::{AgentId, TaskId};
-use task_secrets::Reference;
+use task_launch::Reference;
 use task_secrets::rpc::{Entry, Fetch, Fetched};
 use tonic::{Request, Response, Status};
 

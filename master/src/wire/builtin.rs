@@ -135,7 +135,7 @@ fn validate(
         permissions: &Permissions::default(),
         user: &framework.description.user,
         role,
-        allows_name: true,
+        is_builtin: true,
         has_limits: agent.description.capabilities.has(agent_capability::TASK_RESOURCE_LIMITS),
     };
     convert::operation::read(cluster, context, operation)

@@ -25,8 +25,6 @@ pub const STATUS_TOPIC: &str = "network";
 pub const FINDINGS_TOPIC: &str = "network-findings";
 /// The name of the network in a `NetworkInfo`.
 pub const NAME: &str = "mesolith-cluster";
-/// The label of a `NetworkInfo` that names the container's workload.
-pub const WORKLOAD_LABEL: &str = "mesolith.workload";
 /// The UDP port of the VXLAN tunnels.
 pub const VXLAN_PORT: u16 = 8473;
 /// The UDP port of the `WireGuard` tunnels.

@@ -1,33 +1,32 @@
 //! Renders commands, images, networks and mounts.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use platform_state::secrets::normalize;
 use protocol::v1::container_info::{self, DockerInfo, MesosInfo, docker_info};
 use protocol::v1::volume::{self, source};
 use protocol::v1::{self, ContainerInfo, linux_info, network_info};
+use scheduler_core::model::Spec;
 use scheduler_core::template::{
     CLUSTER_NETWORK, Command, ExternalVolume, Image, Ipc, IpcMode, Labels, Linux, Mount,
     MountSource, NamedNetwork, Network, Runtime, Seccomp, Template,
 };
-use scheduler_core::volumes::group_volume_on;
-use statemachine::Time;
 use statemachine::agent::Agent;
-use task_secrets::{GroupVolume, Reference};
 
 use crate::ports::BoundPort;
 
 /// The agent's default bridge.
 const BRIDGE_NETWORK: &str = "bridge";
-/// The label by which the agent finds the names and the policy of a container on the cluster network.
-const WORKLOAD_LABEL: &str = "mesolith.workload";
 
 /// What all tasks of an instance share.
 pub(crate) struct Shared<'a> {
     pub(crate) template: &'a Template,
-    /// The secrets that the masters store.
-    pub(crate) stored: &'a BTreeMap<Arc<str>, Time>,
+    pub(crate) spec: &'a Spec,
+    /// Whether it was defined without the API of Marathon or Chronos.
+    pub(crate) is_typed: bool,
+    /// The start of its name, which is a confined definition's namespace.
+    pub(crate) prefix: Option<&'a str>,
+    pub(crate) author: Option<&'a str>,
+    /// The user of the tasks that name none.
+    pub(crate) substitute_user: Option<&'a str>,
     pub(crate) ports: Vec<BoundPort<'a>>,
     /// Identifies the service or job on the cluster network.
     pub(crate) workload: String,
@@ -60,12 +59,9 @@ pub(crate) fn labels(labels: &Labels) -> Option<v1::Labels> {
     (!labels.is_empty()).then(|| v1::Labels { labels: labels.iter().map(label).collect() })
 }
 
-/// Builds the reference to a secret. The agent fetches it from the masters, or else from its resolver.
-pub(crate) fn secret(shared: &Shared<'_>, source: &str) -> v1::Secret {
+/// Builds the reference to a secret of the agent's resolver. The launch message replaces that of a stored secret.
+pub(crate) fn secret(source: &str) -> v1::Secret {
     let source = normalize(source);
-    if shared.stored.contains_key(source) {
-        return Reference::Secret(source).encode();
-    }
     let (name, key) =
         source.rsplit_once('/').map_or((source, None), |(name, key)| (name, Some(key.to_owned())));
     v1::Secret {
@@ -134,12 +130,7 @@ fn networks(shared: &Shared<'_>) -> Vec<v1::NetworkInfo> {
     match &shared.template.network {
         Network::Host => Vec::new(),
         Network::Bridge { labels } => vec![network(BRIDGE_NETWORK, labels)],
-        Network::Cluster(_) => {
-            vec![network(
-                CLUSTER_NETWORK,
-                &[(WORKLOAD_LABEL.into(), shared.workload.clone())].into(),
-            )]
-        }
+        Network::Cluster(_) => vec![network(CLUSTER_NETWORK, &Labels::new())],
         Network::Named(all) => {
             all.iter().map(|NamedNetwork { name, labels }| network(name, labels)).collect()
         }
@@ -155,7 +146,7 @@ fn add_image(info: &mut ContainerInfo, image: &Image, shared: &Shared<'_>) {
             r#type: v1::image::Type::Docker as i32,
             docker: Some(v1::image::Docker {
                 name: name.clone(),
-                config: pull_secret.as_deref().map(|it| secret(shared, it)),
+                config: pull_secret.as_deref().map(secret),
                 ..v1::image::Docker::default()
             }),
             cached: Some(!force_pull),
@@ -218,22 +209,12 @@ fn mount(shared: &Shared<'_>, Mount { path, source, read_only, mode: _ }: &Mount
             volume.host_path = Some(path.clone());
             return volume;
         }
-        MountSource::Secret(source) if !shared.stored.contains_key(normalize(source)) => {
+        MountSource::Secret(source) => {
             rendered.set_type(source::Type::Secret);
-            rendered.secret = Some(secret(shared, source));
+            rendered.secret = Some(secret(source));
         }
-        MountSource::Secret(_) | MountSource::File(_) | MountSource::Directory(_) => {
-            volume.set_mode(volume::Mode::Ro);
-            rendered.set_type(source::Type::Secret);
-            rendered.secret = Some(Reference::Mount(path).encode());
-        }
-        // The agent rejects a volume without an id.
-        MountSource::Group(it) => {
-            let id = shared.agent.and_then(|agent| group_volume_on(agent, it)?.volume_id());
-            let (role, id) = id.map_or(("", ""), |(role, id)| (&**role, &**id));
-            rendered.set_type(source::Type::DockerVolume);
-            rendered.docker_volume = Some(GroupVolume { role, id, no_copy: it.no_copy }.encode());
-        }
+        // The launch message has the source.
+        MountSource::File(_) | MountSource::Directory(_) | MountSource::Group(_) => {}
         // The scheduler enforces `shared`.
         MountSource::External(ExternalVolume { name, driver, options, size, shared: _ }) => {
             let mut options: Vec<_> = options.iter().map(|(key, it)| parameter(key, it)).collect();

@@ -12,7 +12,7 @@ use statemachine::{AgentId, State};
 use crate::container::{self, Shared, labels};
 use crate::id::instance_name;
 use crate::ports::bind;
-use crate::{authority, check_plan, environment, task};
+use crate::{check_plan, environment, message, task};
 
 /// Builds the operation that launches an instance. `write` converts resources to their wire form.
 pub fn instance(
@@ -25,52 +25,53 @@ pub fn instance(
     let Template { containers, pod, network: _, volumes: _, routes: _ } = template;
     let shared = Shared {
         template,
-        stored: &launch.version.spec.secrets,
+        spec: &launch.version.spec,
+        is_typed: launch.version.spec.definition.is_empty(),
+        prefix: launch.service.segments().next(),
+        author: launch.author,
+        substitute_user: launch.substitute_user,
         ports: bind(template, &instance.ports),
         workload: launch.service.to_string(),
         agent: cluster.agents.get(&instance.agent).map(AsRef::as_ref),
     };
     let name = launch.service.segments().rev().collect::<Vec<_>>().join(".");
     let host = hostname(cluster, instance.agent);
+    let mut executor = pod.as_deref().zip(launch.executor).map(|(pod, resources)| {
+        let Pod { resources: _, labels: own, linux } = pod;
+        let id = format!("{}.{}", instance_name(launch.service, instance.id), instance.incarnation);
+        v1::ExecutorInfo {
+            r#type: Some(v1::executor_info::Type::Default as i32),
+            executor_id: id.into(),
+            framework_id: cluster.frameworks.get(&launch.framework).map(|it| (*it.wire_id).into()),
+            resources: write(resources),
+            container: container::of_executor(&shared, linux.as_ref()),
+            labels: labels(own),
+            ..v1::ExecutorInfo::default()
+        }
+    });
     let tasks = instance.tasks.iter().zip(launch.tasks).zip(containers).enumerate();
     let tasks = tasks.map(|(index, ((own, resources), container))| {
         let mut generated = environment::common(host, &own.id);
         environment::add_service(&mut generated, launch, &shared, container);
-        let mut rendered =
+        let (mut rendered, mut message) =
             task::render(&shared, &pinned(container, &launch.version.images), &name, generated);
         // Monitoring agents find a Docker container's task by this label of Marathon.
         if let Some(docker) = rendered.container.as_mut().and_then(|it| it.docker.as_mut()) {
             let value = format!("MESOS_TASK_ID={}", own.id);
             docker.parameters.push(v1::Parameter { key: "label".into(), value });
         }
+        message.checks = check_plan::plan(&shared, container, host);
+        message.attach(message::form(cluster, &shared), &mut rendered, executor.as_mut());
         v1::TaskInfo {
             task_id: (*own.id).into(),
             agent_id: cluster.agent_text(instance.agent).into(),
             resources: write(resources),
-            data: check_plan::plan(&shared, container, host).map(|it| it.encode().into()),
             discovery: Some(discovery(&shared, index, name.clone())),
             ..rendered
         }
     });
-    let mut tasks = with_user(tasks.collect(), launch.substitute_user);
-    authority::add(
-        &mut tasks,
-        &launch.version.spec,
-        launch.service.segments().next(),
-        launch.author,
-    );
-    let Some((pod, resources)) = pod.as_deref().zip(launch.executor) else { return single(tasks) };
-    let Pod { resources: _, labels: own, linux } = pod;
-    let id = format!("{}.{}", instance_name(launch.service, instance.id), instance.incarnation);
-    let executor = v1::ExecutorInfo {
-        r#type: Some(v1::executor_info::Type::Default as i32),
-        executor_id: id.into(),
-        framework_id: cluster.frameworks.get(&launch.framework).map(|it| (*it.wire_id).into()),
-        resources: write(resources),
-        container: container::of_executor(&shared, linux.as_ref()),
-        labels: labels(own),
-        ..v1::ExecutorInfo::default()
-    };
+    let tasks = tasks.collect();
+    let Some(executor) = executor else { return single(tasks) };
     let task_group = v1::TaskGroupInfo { tasks };
     offer::Operation {
         r#type: Some(offer::operation::Type::LaunchGroup as i32),
@@ -88,7 +89,11 @@ pub fn attempt(
     let (template, attempt) = (&*launch.spec().task.template, launch.attempt);
     let shared = Shared {
         template,
-        stored: &launch.spec().task.secrets,
+        spec: &launch.spec().task,
+        is_typed: launch.spec().definition.is_empty(),
+        prefix: launch.job.name.split('.').next(),
+        author: launch.job.author_of(launch.run).map(|author| &**author),
+        substitute_user: launch.substitute_user,
         ports: Vec::new(),
         workload: format!("job:{}", launch.job.name),
         agent: cluster.agents.get(&attempt.agent).map(AsRef::as_ref),
@@ -99,28 +104,17 @@ pub fn attempt(
         environment::add_peers(&mut generated, cluster, launch);
         let container = with_arguments(container, launch.run.arguments.as_deref());
         let name = format!("ChronosTask:{}", launch.job.name);
+        let (mut rendered, mut message) = task::render(&shared, &container, &name, generated);
+        (message.is_job, message.may_be_slot) = (true, launch.may_be_slot);
+        message.attach(message::form(cluster, &shared), &mut rendered, None);
         v1::TaskInfo {
             task_id: (*attempt.task).into(),
             agent_id: cluster.agent_text(attempt.agent).into(),
             resources: write(launch.resources),
-            data: launch.may_be_slot.then(|| task_slots::MARKER.into()),
-            ..task::render(&shared, &container, &name, generated)
+            ..rendered
         }
     });
-    let (job, mut tasks) = (launch.job, with_user(tasks.collect(), launch.substitute_user));
-    let author = job.author_of(launch.run).map(|it| &**it);
-    authority::add(&mut tasks, &launch.spec().task, job.name.split('.').next(), author);
-    single(tasks)
-}
-
-/// Sets the user of the tasks that name none.
-fn with_user(mut tasks: Vec<v1::TaskInfo>, user: Option<&str>) -> Vec<v1::TaskInfo> {
-    for command in tasks.iter_mut().filter_map(|it| it.command.as_mut()) {
-        if user.is_some() && command.user().is_empty() {
-            command.user = user.map(str::to_owned);
-        }
-    }
-    tasks
+    single(tasks.collect())
 }
 
 fn single(task_infos: Vec<v1::TaskInfo>) -> offer::Operation {

@@ -6,24 +6,24 @@
 
 #![forbid(unsafe_code)]
 
-mod authority;
 mod check_plan;
 mod checks;
 mod container;
 mod environment;
 mod id;
 mod launch;
+mod message;
 mod ports;
 mod recover;
 mod status;
 mod task;
 
-pub use authority::is_confined;
 pub use environment::timestamp;
 pub use id::{
     instance_name, parse_instance, reservation_instance, reservation_labels, volume_mount,
 };
 pub use launch::{attempt, instance};
+pub use message::is_confined;
 pub use ports::{BoundPort, bind};
 pub use recover::{Recovered, recover};
 pub use status::{agent_status, check_report, image_digest, is_ready, slot_position};

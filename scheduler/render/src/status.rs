@@ -5,6 +5,7 @@ use protocol::v1;
 use scheduler_core::model::Spec;
 use statemachine::task::Task;
 use task_checks::Report;
+use task_launch::TaskReport;
 
 /// Decodes the latest status that a task's agent sent.
 pub fn agent_status(task: &Task) -> v1::TaskStatus {
@@ -14,7 +15,7 @@ pub fn agent_status(task: &Task) -> v1::TaskStatus {
 
 /// Returns the result of each check of a task, if its agent runs a check plan.
 pub fn check_report(task: &Task) -> Option<Report> {
-    Report::of(&agent_status(task))
+    TaskReport::of(&agent_status(task)).checks
 }
 
 /// Returns whether a task has passed the readiness checks of `spec`. Without a check plan, only the first one runs.
@@ -24,7 +25,7 @@ pub fn is_ready(spec: &Spec, task: &Task) -> bool {
     else {
         return false;
     };
-    if let Some(report) = Report::of(&status) {
+    if let Some(report) = TaskReport::of(&status).checks {
         return report.is_ready();
     }
     let result = status.check_status.unwrap_or_default();
@@ -36,11 +37,10 @@ pub fn is_ready(spec: &Spec, task: &Task) -> bool {
 /// Returns the digest that the tag of a task's image resolved to, if the update reports it.
 pub fn image_digest(status: &statemachine::Status) -> Option<std::sync::Arc<str>> {
     let status = v1::TaskStatus::decode(&*status.payload).ok()?;
-    task_checks::image_digest(&status).map(Into::into)
+    TaskReport::of(&status).image_digest.map(Into::into)
 }
 
 /// Returns the position of the index that a task slot's terminal update is about.
 pub fn slot_position(status: &statemachine::Status) -> Option<u32> {
-    let labels = v1::TaskStatus::decode(&*status.payload).ok()?.labels?.labels;
-    labels.iter().find(|it| it.key == task_slots::LABEL)?.value().parse().ok()
+    TaskReport::of(&v1::TaskStatus::decode(&*status.payload).ok()?).slot_position
 }

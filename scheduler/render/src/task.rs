@@ -3,10 +3,11 @@
 use protocol::v1::environment::variable;
 use protocol::v1::{self, command_info};
 use scheduler_core::template::{Artifact, Container, Limit, Limits, Variable};
+use task_launch::LaunchMessage;
 
-use crate::checks;
 use crate::container::{self, Shared, invocation, labels, secret};
 use crate::environment::Variables;
+use crate::{checks, message};
 
 /// Renders a container. Its own name replaces `name`, and its own variables replace those in `generated`.
 pub(crate) fn render(
@@ -14,7 +15,7 @@ pub(crate) fn render(
     of: &Container,
     name: &str,
     mut generated: Variables,
-) -> v1::TaskInfo {
+) -> (v1::TaskInfo, LaunchMessage) {
     let Container {
         name: own_name,
         command,
@@ -42,20 +43,22 @@ pub(crate) fn render(
     if shared.template.network.cluster().is_some() {
         generated.remove("HOST");
     }
+    let message = message::of(shared, of, &generated);
+    let substitute = shared.substitute_user.filter(|_| user.as_deref().is_none_or(str::is_empty));
     let generated = generated.into_iter().map(|(name, value)| plain(name, value));
-    let variables = generated.chain(environment.iter().map(|it| variable(shared, it))).collect();
+    let variables = generated.chain(environment.iter().map(variable)).collect();
     let limit = |(name, limit): (&str, Limit)| {
         let value = if let Limit::AtMost(amount) = limit { amount.into() } else { f64::INFINITY };
         (name.to_owned(), v1::value::Scalar { value })
     };
     let grace_period =
         kill_grace_period.map(|it| v1::DurationInfo { nanoseconds: it.ms as i64 * 1_000_000 });
-    v1::TaskInfo {
+    let task = v1::TaskInfo {
         name: own_name.as_deref().unwrap_or(name).to_owned(),
         command: Some(v1::CommandInfo {
             uris: artifacts.iter().map(uri).collect(),
             environment: Some(v1::Environment { variables }),
-            user: user.clone(),
+            user: substitute.or(user.as_deref()).map(str::to_owned),
             ..invocation(command, of.is_docker())
         }),
         container: container::of_task(shared, image.as_deref(), mounts, linux.as_ref(), *tty),
@@ -65,20 +68,21 @@ pub(crate) fn render(
         labels: labels(own_labels),
         limits: limits.iter().copied().flat_map(Limits::named).map(limit).collect(),
         ..v1::TaskInfo::default()
-    }
+    };
+    (task, message)
 }
 
 fn plain(name: String, value: String) -> v1::environment::Variable {
     v1::environment::Variable { name, value: Some(value), ..v1::environment::Variable::default() }
 }
 
-fn variable(shared: &Shared<'_>, (name, value): (&String, &Variable)) -> v1::environment::Variable {
+fn variable((name, value): (&String, &Variable)) -> v1::environment::Variable {
     match value {
         Variable::Text(text) => plain(name.clone(), text.clone()),
         Variable::Secret { secret: source } => v1::environment::Variable {
             name: name.clone(),
             r#type: Some(variable::Type::Secret as i32),
-            secret: Some(secret(shared, source)),
+            secret: Some(secret(source)),
             value: None,
         },
     }

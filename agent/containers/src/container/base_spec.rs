@@ -72,6 +72,18 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
     }
 }
 
+/// Removes the scheduler's default of each variable that the image sets. It precedes the value of an `env` parameter.
+pub(crate) fn drop_default_variables(container: &mut Container, image: &Runtime) {
+    let Some(v1::Environment { variables }) = &mut container.command.environment else { return };
+    for (name, _) in image.environment() {
+        if container.message.default_variables.remove(&name)
+            && let Some(index) = variables.iter().position(|variable| variable.name == name)
+        {
+            variables.remove(index);
+        }
+    }
+}
+
 /// Overrides an image's settings with Docker parameters and defaults.
 fn with_parameters(image: &Runtime, options: &ProcessOptions) -> Runtime {
     let mut runtime = image.clone();
@@ -168,6 +180,26 @@ mod tests {
     fn check(line: Result<CommandLine, IsolateError>, expected: &str) {
         let line = line.map(|(program, arguments)| [vec![program], arguments].concat());
         assert_eq!(line.unwrap_or_default(), words(expected));
+    }
+
+    #[test]
+    fn an_image_replaces_only_default_variables() {
+        let variables =
+            words("HOST=agent PORT=1 PORT0=1 OWN=task PORT=parameter").into_iter().map(|text| {
+                let (name, value) = text.split_once('=').expect("a variable");
+                let (name, value) = (name.to_owned(), Some(value.to_owned()));
+                v1::environment::Variable { name, value, ..Default::default() }
+            });
+        let mut container = Container::default();
+        container.command.environment = Some(v1::Environment { variables: variables.collect() });
+        container.message.default_variables.extend(words("HOST PORT PORT0"));
+        let image =
+            Runtime { env: words("HOST=0.0.0.0 PORT=2 PORT=3 OWN=image"), ..Runtime::default() };
+        drop_default_variables(&mut container, &image);
+        let merged = environment::merge(image.environment().collect(), &container.command);
+        let merged = merged.expect("variables").into_iter();
+        let merged: Vec<_> = merged.map(|(name, value)| format!("{name}={value}")).collect();
+        assert_eq!(merged, words("HOST=0.0.0.0 PORT0=1 OWN=task PORT=parameter"));
     }
 
     #[test]

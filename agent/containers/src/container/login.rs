@@ -9,8 +9,6 @@ use nix::unistd::{Uid, User};
 
 use super::Container;
 
-/// The built-in scheduler sets this in every task of a job.
-const JOB_VARIABLE: &str = "MESOLITH_JOB_RUN";
 /// Lifetime of a cached lookup. Tasks launch by the hundred, and each lookup may query a directory service.
 const CACHE_TTL: Duration = Duration::from_secs(1);
 /// The home directory of accounts that have none, by Debian's policy.
@@ -28,7 +26,7 @@ struct Account {
 /// Adds `HOME`, `LOGNAME`, `USER` and `SHELL` unless the task has them. A user without a home gets the sandbox.
 pub(crate) fn add_variables(container: &Container, spec: &mut Spec) {
     let has = |spec: &Spec, name: &str| spec.environment.iter().any(|(it, _)| it == name);
-    if container.image.is_some() || !has(spec, JOB_VARIABLE) {
+    if container.image.is_some() || !container.message.is_job {
         return;
     }
     let id = spec.user.as_ref().map_or_else(Uid::effective, |it| Uid::from_raw(it.user));

@@ -22,6 +22,7 @@ use agent_shim::container::image_root::SANDBOX;
 use agent_shim::container::spec::Spec;
 use agent_sys::impersonate::Credentials;
 use protocol::v1;
+use task_launch::{LaunchMessage, legacy};
 
 use crate::fetcher::FetchError;
 use crate::images::{Image, ImageError, ImageRequest};
@@ -65,8 +66,8 @@ pub struct Container {
     pub max_completion: Option<Duration>,
     /// Grace period of a kill that the agent did not request, as at host shutdown.
     pub grace: Duration,
-    /// Whether the scheduler allows it to run further indexes of its array.
-    pub may_be_slot: bool,
+    /// The launch message of its task.
+    pub message: LaunchMessage,
 }
 
 impl Container {
@@ -126,11 +127,9 @@ impl Container {
         self.info.as_ref().is_some_and(|info| info.r#type() == v1::container_info::Type::Docker)
     }
 
-    /// Returns whether it requests Docker's isolation without raw sockets, whatever its type and `--isolation` are. The
-    /// request is a seccomp profile that has no name and is not `unconfined`.
+    /// Returns whether it requests Docker's isolation without raw sockets, whatever its type and `--isolation` are.
     pub(crate) fn is_confined(&self) -> bool {
-        let seccomp = self.linux().and_then(|it| it.seccomp.as_ref());
-        seccomp.is_some_and(|it| it.profile_name.is_none() && it.unconfined == Some(false))
+        self.message.is_confined || self.info.as_ref().is_some_and(legacy::is_confined)
     }
 
     /// Returns the requested root filesystem image.
@@ -211,7 +210,7 @@ impl From<ContainerLaunch> for Container {
             environment: launch.environment,
             max_completion: launch.max_completion,
             grace: launch.grace,
-            may_be_slot: launch.may_be_slot,
+            message: launch.message,
             ..Self::default()
         }
     }

@@ -1,7 +1,8 @@
 //! Resolves the secret references in a container's environment, volumes and images.
 
 use protocol::v1;
-use task_secrets::{Content, Reference, Store};
+use task_launch::{Mount, Reference};
+use task_secrets::{Content, Store};
 
 use super::{Container, LaunchError};
 use crate::storage::secret_resolver::{SecretError, SecretResolver};
@@ -18,36 +19,40 @@ pub(crate) async fn resolve(
 
 /// Fetches the secrets and files that the masters store.
 async fn fetch_stored(container: &mut Container, store: &Store) -> Result<(), LaunchError> {
-    let Some(task) = container.task.clone() else { return Ok(()) };
+    let Container { task: Some(task), message, command, info, contents, .. } = container else {
+        return Ok(());
+    };
     let task = (task.framework_id.as_str(), task.task_id.as_str());
-    let is_stored = |it: &mut v1::secret::Reference| Reference::parse(&it.name).is_some();
-    for (index, volume) in container.info.iter_mut().flat_map(|it| &mut it.volumes).enumerate() {
-        let secret = volume.source.as_mut().and_then(|it| it.secret.as_mut());
-        let Some(reference) = secret.and_then(|it| it.reference.take_if(is_stored)) else {
-            continue;
-        };
-        let fetched = store.fetch(task, &reference.name).await;
-        container
-            .contents
-            .insert(index, fetched.map_err(|it| failure(&reference.name, it.into()))?);
+    for (index, volume) in info.iter_mut().flat_map(|info| &mut info.volumes).enumerate() {
+        let secret = volume.source.as_mut().and_then(|source| source.secret.as_mut());
+        if let (Some(secret), Some(Mount::Stored)) = (secret, message.mounts.get(&index)) {
+            secret.reference = None;
+            let path = &volume.container_path;
+            let fetched = store.fetch(task, Reference::Mount(path)).await;
+            contents.insert(index, fetched.map_err(|error| failure(path, error.into()))?);
+        }
     }
-    for secret in all_secrets(container).collect::<Vec<_>>() {
-        let Some(reference) = secret.reference.take_if(is_stored) else { continue };
-        let fetched = store.fetch(task, &reference.name).await;
-        if let Content::File(file) = fetched.map_err(|it| failure(&reference.name, it.into()))? {
-            secret.r#type = Some(v1::secret::Type::Value.into());
-            secret.value = Some(v1::secret::Value { data: file.bytes.to_vec() });
+    let login = info.as_mut().and_then(|info| login(info.mesos.as_mut()?.image.as_mut()?));
+    let mut stored = Vec::from_iter(login.zip(message.pull_secret.as_ref()));
+    for variable in command.environment.iter_mut().flat_map(|all| &mut all.variables) {
+        stored.extend(variable.secret.as_mut().zip(message.secret_variables.get(&variable.name)));
+    }
+    for (secret, name) in stored {
+        let fetched = store.fetch(task, Reference::Secret(name)).await;
+        if let Content::File(file) = fetched.map_err(|error| failure(name, error.into()))? {
+            *secret = value(file.bytes.to_vec());
         }
     }
     Ok(())
 }
 
-fn failure(reference: &str, source: SecretError) -> LaunchError {
-    let name = match Reference::parse(reference) {
-        Some(Reference::Secret(name) | Reference::Mount(name) | Reference::Image(name)) => name,
-        None => reference,
-    };
+fn failure(name: &str, source: SecretError) -> LaunchError {
     LaunchError::Secret { name: name.to_owned(), source }
+}
+
+fn value(data: Vec<u8>) -> v1::Secret {
+    let r#type = Some(v1::secret::Type::Value.into());
+    v1::Secret { r#type, reference: None, value: Some(v1::secret::Value { data }) }
 }
 
 /// Returns whether any variable of a command is a secret.
@@ -74,9 +79,7 @@ async fn resolve_all(
             return Err(failure(&name, SecretError::NoTask));
         }
         let found = resolver.resolve(reference).await;
-        let data = found.map_err(|source| LaunchError::Secret { name, source })?;
-        secret.r#type = Some(v1::secret::Type::Value.into());
-        secret.value = Some(v1::secret::Value { data });
+        *secret = value(found.map_err(|error| failure(&name, error))?);
     }
     Ok(())
 }

@@ -12,7 +12,8 @@ use images::api::Location;
 use images::archive::{Blob, DOCUMENT_BYTES_MAX};
 use images::{Key, Node};
 use protocol::tls::Tls;
-use task_secrets::{Content, Reference, Store};
+use task_launch::Reference;
+use task_secrets::{Content, Store};
 use tokio::sync::Semaphore;
 
 use super::store::{Digest, PulledImage};
@@ -46,8 +47,8 @@ pub(crate) struct Requester<'a> {
 impl Requester<'_> {
     /// Fails unless the task's definition names the image.
     pub(super) async fn locate(self, name: &str) -> Result<Location, ImageError> {
-        let reference = Reference::Image(name).name();
-        match self.leader.fetch((self.framework_id, self.task_id), &reference).await {
+        let reference = Reference::Image(name);
+        match self.leader.fetch((self.framework_id, self.task_id), reference).await {
             Ok(Content::File(file)) => Ok(serde_json::from_slice(&file.bytes)?),
             Ok(Content::Directory(_)) => {
                 Err(ImageError::Fetch("the leader's response is invalid".into()))

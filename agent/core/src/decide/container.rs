@@ -101,6 +101,7 @@ impl Transition<'_> {
         }
         let limit =
             task.filter(|_| task_key.is_some()).and_then(|task| task.max_completion_time.as_ref());
+        let own = task_key.as_ref().and_then(|task| self.state.tasks.get(task));
         Some(ContainerLaunch {
             id: container_id.to_owned(),
             sandbox,
@@ -114,7 +115,7 @@ impl Transition<'_> {
             environment,
             max_completion: limit.copied().map(duration),
             grace: task.map_or(DEFAULT_KILL_GRACE, |it| kill_grace(it, self.settings)),
-            may_be_slot: self.may_be_slot(key),
+            message: own.map(|task| task.message(Some(&executor.info))).unwrap_or_default(),
         })
     }
 

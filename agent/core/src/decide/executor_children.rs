@@ -10,6 +10,7 @@ use agent_model::launch::{ContainerLaunch, ParentExecutor};
 use agent_model::{container_id, environment, sandbox_layout};
 use protocol::access::user_of;
 use protocol::v1::agent::call::LaunchContainer;
+use task_launch::LaunchMessage;
 
 use super::Transition;
 use super::client_container::own_allocation;
@@ -46,7 +47,11 @@ impl Transition<'_> {
         };
         let sandbox = sandbox_layout::nested(&parent.sandbox, id);
         let user = user_of(launch.command.as_ref()).or(user_of(executor.info.command.as_ref()));
+        // It may be the first container to join the pod's network.
+        let mut tasks = self.tasks_of(key).into_iter();
+        let workload = tasks.find_map(|(_, task)| task.message(Some(&executor.info)).workload);
         Some(ContainerLaunch {
+            message: LaunchMessage { workload, ..LaunchMessage::default() },
             id: id.to_owned(),
             environment: environment::of_standalone(&self.settings.address, &sandbox),
             sandbox,

@@ -8,6 +8,7 @@ use protocol::access::Rights;
 use protocol::agents::Launch;
 use protocol::v1;
 use protocol::v1::task_status::Reason;
+use task_launch::LaunchMessage;
 
 use super::container::UNKNOWN_STATUS;
 use super::live::LiveExecutor;
@@ -18,9 +19,6 @@ use crate::state::apply::framework_id;
 use crate::state::event::{Event, TaskLaunched};
 use crate::state::wire::Wire;
 
-/// Names the author of a task of the built-in scheduler. It counts only for a framework without a principal, which is
-/// not authenticated and could have claimed any.
-const PRINCIPAL_LABEL: &str = "mesolith.principal";
 /// Maximum length of the command in an executor's name. A longer one is truncated.
 const COMMAND_CHARS_MAX: usize = 15;
 
@@ -125,10 +123,13 @@ impl Transition<'_> {
                 "The task, executor or framework ID is not a valid path component",
             ));
         }
-        let labels =
-            request.tasks.iter().take(1).flat_map(|it| &it.labels).flat_map(|it| &it.labels);
-        let author =
-            labels.filter(|it| it.key == PRINCIPAL_LABEL).find_map(|it| it.value.as_deref());
+        let messages = request.tasks.iter().map(|task| LaunchMessage::of(task, None));
+        let messages = match messages.collect::<Result<Vec<_>, _>>() {
+            Ok(messages) => messages,
+            Err(problem) => return Some((Reason::TaskInvalid, problem)),
+        };
+        // A framework without a principal is not authenticated, and could have claimed any.
+        let author = messages.first().and_then(|message| message.principal.as_deref());
         let principal = request.framework.principal.as_deref().or(author).map(Into::into);
         let acls = self.live.launch_acls.as_ref().or(self.settings.acls.as_ref());
         let rights = Rights::new(acls.cloned(), principal);
@@ -417,6 +418,28 @@ mod tests {
             };
             let expected = (!is_accepted).then_some((Reason::GcError, NO_LIMITS));
             assert_eq!(transition.rejection(&request), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_launch_message_of_a_later_version_is_rejected() {
+        let (mut state, mut live, settings) = (State::default(), LiveState::default(), settings());
+        let transition = Transition::new(&mut state, &mut live, &settings, Instant::now(), 0.0);
+        let tasks = [1, 2].map(|version| v1::TaskInfo {
+            task_id: "t".into(),
+            data: Some(format!("mesolith.launch.v{version}\n{{}}").into()),
+            ..Default::default()
+        });
+        for (count, expected) in [(1, None), (2, Some(Reason::TaskInvalid))] {
+            let request = LaunchRequest {
+                framework: &v1::FrameworkInfo::default(),
+                executor: &v1::ExecutorInfo::default(),
+                key: ExecutorKey { framework_id: "f".into(), executor_id: "e".into() },
+                kind: Kind::Default,
+                tasks: tasks.iter().take(count).collect(),
+                starts_executor: None,
+            };
+            assert_eq!(transition.rejection(&request).map(|(reason, _)| reason), expected);
         }
     }
 

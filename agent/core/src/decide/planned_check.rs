@@ -27,8 +27,12 @@ pub(super) struct PlannedChecks {
 impl PlannedChecks {
     /// Reads a task's plan, and its results from before an agent restart.
     pub(super) fn of(task: &Task) -> Option<Self> {
-        let plan = Plan::of(task.info.as_ref()?)?;
-        let report = task.statuses.iter().rev().find_map(|status| Report::of(status));
+        let plan = task.message(None).checks?;
+        let report = task
+            .statuses
+            .iter()
+            .rev()
+            .find_map(|status| task_launch::TaskReport::of(status).checks);
         Some(Self { report: report.unwrap_or_default().sized_for(&plan), plan })
     }
 

@@ -46,15 +46,15 @@ impl Transition<'_> {
         // For a known agent id, the master's resources are authoritative.
         let checkpointed = self.state.total.iter().filter(|_| agent_id.is_empty());
         let checkpointed_resources = checkpointed.map(|resource| resource.0.clone()).collect();
-        let capability =
-            |kind: &Capability| v1::agent_info::Capability { r#type: Some((*kind).into()) };
+        let capabilities = CAPABILITIES.map(i32::from).into_iter().chain([task_launch::CAPABILITY]);
+        let capability = |number| v1::agent_info::Capability { r#type: Some(number) };
         Hello {
             version: rpc::VERSION,
             cluster_id,
             agent_id,
             info: self.state.info.as_ref().map(|info| info.0.clone()),
             agent_version: env!("CARGO_PKG_VERSION").to_owned(),
-            capabilities: CAPABILITIES.iter().map(capability).collect(),
+            capabilities: capabilities.map(capability).collect(),
             tasks: self.task_reports(),
             executors: self.executor_reports(),
             last_launch_index: self.state.last_launch_index,

@@ -2,24 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use agent_model::keys::{ExecutorKey, TaskKey};
+use agent_model::keys::ExecutorKey;
 use protocol::agents::{ExecutorMessage, from_agent};
-use task_slots::{Assignment, EXECUTOR, MARKER, Progress, Report};
+use task_slots::{Assignment, EXECUTOR, Progress, Report};
 
 use super::{Effect, Transition};
 
 impl Transition<'_> {
-    /// Returns whether an executor is a command task that may run further indexes.
-    pub(super) fn may_be_slot(&self, key: &ExecutorKey) -> bool {
-        let (framework_id, task_id) = (key.framework_id.clone(), key.executor_id.clone());
-        let task = self.state.tasks.get(&TaskKey { framework_id, task_id });
-        let info = task.filter(|it| it.is_command).and_then(|it| it.info.as_deref());
-        info.is_some_and(|it| it.data.as_deref() == Some(MARKER))
-    }
-
     /// Follows the progress of a container that has started, if it may be a slot.
     pub(super) fn watch_slot(&mut self, key: &ExecutorKey, container_id: &str) {
-        if self.may_be_slot(key) {
+        let task =
+            self.state.task_in(key, container_id).and_then(|task| self.state.tasks.get(&task));
+        if task.is_some_and(|task| task.is_command && task.message(None).may_be_slot) {
             self.effect(Effect::WatchSlot(key.clone(), container_id.to_owned()));
         }
     }

@@ -7,6 +7,7 @@ use protocol::agents::{Update, from_agent};
 use protocol::v1;
 use protocol::v1::network_info::Protocol;
 use protocol::v1::task_status::{Reason, Source};
+use task_launch::{Form, TaskReport};
 
 use super::live::{Termination, UPDATE_RETRY_FIRST};
 use super::{Timer, Transition};
@@ -72,6 +73,7 @@ impl Transition<'_> {
         };
         status.source = Some(update.source.into());
         status.agent_id = Some(self.state.agent_id().into());
+        let mut report = TaskReport { slot_position: update.position, ..TaskReport::default() };
         if update.source == Source::Executor
             && let Some(executor_id) = executor_id
         {
@@ -86,10 +88,8 @@ impl Transition<'_> {
                 status.healthy = live.checked.healthy;
                 status.check_status.clone_from(&live.checked.check_status);
                 let planned = live.checked.planned.as_ref().filter(|_| !update.state.is_terminal());
-                status.labels = planned.map(|planned| planned.report.to_labels());
-                if let Some(digest) = &live.image_digest {
-                    task_checks::attach_image_digest(&mut status, digest);
-                }
+                report.checks = planned.map(|planned| planned.report.clone());
+                report.image_digest.clone_from(&live.image_digest);
             } else if let Some(last) = self.state.tasks.get(task).and_then(|it| it.statuses.last())
             {
                 // The task terminated while the agent was down.
@@ -98,10 +98,8 @@ impl Transition<'_> {
             // A terminal task must not look healthy to load balancers.
             status.healthy.take_if(|is_healthy| *is_healthy && update.state.is_terminal());
         }
-        if let Some(position) = update.position {
-            let (key, value) = (task_slots::LABEL.to_owned(), Some(position.to_string()));
-            status.labels.get_or_insert_default().labels.push(v1::Label { key, value });
-        }
+        let info = self.state.tasks.get(task).and_then(|known| known.info.as_deref());
+        status.labels = report.to_labels(info.map_or(Form::Legacy, Form::of));
         self.store(&task.framework_id, status);
     }
 

@@ -7,7 +7,7 @@ use agent_model::keys::{ExecutorKey, TaskKey};
 use agent_model::volume::Volume;
 use protocol::v1;
 use protocol::v1::task_status::{Reason, Source};
-use task_checks::Report;
+use task_launch::TaskReport;
 
 use super::event::{ClientContainerChange, Event, GroupLaunched, TaskLaunched};
 use super::wire::Wire;
@@ -287,8 +287,8 @@ fn store(state: &mut State, framework_id: &str, status: &Wire<v1::TaskStatus>) {
     brief.data = None;
     brief.message = brief.message.take().map(shorten);
     if let Some(previous) = task.statuses.last_mut()
-        && Report::of(previous).is_some()
-        && Report::of(status).is_some()
+        && TaskReport::of(previous).checks.is_some()
+        && TaskReport::of(status).checks.is_some()
     {
         // Only the latest report of check results is needed.
         previous.labels = None;

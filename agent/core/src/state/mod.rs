@@ -14,6 +14,7 @@ use protocol::v1;
 use protocol::v1::agent::call::LaunchContainer;
 use protocol::v1::agent::response::WaitContainer;
 use serde::{Deserialize, Serialize};
+use task_launch::LaunchMessage;
 
 use self::unacknowledged::Unacknowledged;
 use self::wire::Wire;
@@ -163,6 +164,12 @@ pub struct Task {
 pub(crate) const STATUS_LIMIT: usize = 32;
 
 impl Task {
+    /// Returns its launch message. That of a later release reads as empty.
+    pub fn message(&self, executor: Option<&v1::ExecutorInfo>) -> LaunchMessage {
+        let info = self.info.as_ref();
+        info.and_then(|info| LaunchMessage::of(info, executor).ok()).unwrap_or_default()
+    }
+
     /// Returns the latest state.
     pub fn state(&self) -> v1::TaskState {
         self.statuses.last().map_or(v1::TaskState::TaskStaging, |status| status.state())

@@ -5,7 +5,6 @@ use protocol::agents::Hello;
 use protocol::resource::ResourceError;
 use protocol::rpc::VERSION;
 use protocol::v1::{self, AgentInfo, agent_info};
-use scheduler_core::model::Feature;
 use statemachine::adoption::AdmitAgent;
 use statemachine::agent::{
     Agent, Attribute, Description, Domain, Drain, DrainState, ExecutorReport, Register, TaskReport,
@@ -223,11 +222,11 @@ pub(crate) fn pid(agent: &Agent) -> String {
     format!("slave(1)@{}", protocol::address::join(host, port as u16))
 }
 
-/// Returns the agent's capabilities in numeric order.
+/// Returns the agent's Mesos capabilities in numeric order.
 pub(crate) fn capabilities(agent: &Agent) -> Vec<agent_info::Capability> {
     (0..64)
         .filter(|number| agent.description.capabilities.has(*number))
-        .filter(|number| Feature::ALL.iter().all(|it| it.absence_bit() != *number))
+        .filter(|number| agent_info::capability::Type::try_from(*number).is_ok())
         .map(|number| agent_info::Capability { r#type: Some(number) })
         .collect()
 }

@@ -59,12 +59,15 @@ fn check_secret(secret: &Secret) -> Result<(), String> {
 }
 
 /// Checks a container.
-pub(crate) fn container(container: &ContainerInfo, allows_name: bool) -> Result<(), String> {
+pub(crate) fn container(container: &ContainerInfo, is_builtin: bool) -> Result<(), String> {
+    if let Some(workload) = task_launch::legacy::workload(container).filter(|_| !is_builtin) {
+        return Err(format!("Only the built-in scheduler can join a network as '{workload}'"));
+    }
     if container.r#type() == container_info::Type::Docker {
         let Some(docker) = &container.docker else {
             return Err("DockerInfo 'docker' is not set for DOCKER typed ContainerInfo".to_owned());
         };
-        if !allows_name && docker.parameters.iter().any(|parameter| parameter.key == "name") {
+        if !is_builtin && docker.parameters.iter().any(|parameter| parameter.key == "name") {
             return Err("Parameter in DockerInfo must not be 'name'".to_owned());
         }
     }

@@ -94,7 +94,10 @@ fn check_rest(executor: &ExecutorInfo, context: ValidationContext<'_>) -> Result
     }
     let grace_period = executor.shutdown_grace_period.as_ref();
     not_negative("Executor", "shutdown_grace_period", grace_period)?;
-    executor.container.as_ref().map_or(Ok(()), |info| command::container(info, false))?;
+    executor
+        .container
+        .as_ref()
+        .map_or(Ok(()), |info| command::container(info, context.is_builtin))?;
     check_each("Executor", &executor.resources, context)?;
     if executor.resources.iter().any(|resource| resource.shared.is_some()) {
         return Err("Executor uses shared resources".to_owned());

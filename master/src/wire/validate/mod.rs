@@ -35,8 +35,8 @@ pub(crate) struct ValidationContext<'a> {
     pub(crate) role: &'a str,
     /// Whether the agent supports task resource limits.
     pub(crate) has_limits: bool,
-    /// Whether a task may have the Docker parameter `name`, which Mesos denies to frameworks.
-    pub(crate) allows_name: bool,
+    /// Whether the built-in scheduler rendered the operation.
+    pub(crate) is_builtin: bool,
 }
 
 impl<'a> ValidationContext<'a> {
@@ -56,7 +56,7 @@ impl<'a> ValidationContext<'a> {
             user: &framework.description.user,
             role: offer.map_or("", |offer| &offer.role),
             has_limits,
-            allows_name: false,
+            is_builtin: false,
         }
     }
 }

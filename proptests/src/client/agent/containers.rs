@@ -182,7 +182,9 @@ impl Agent {
             self.schedule(id, CRASH_MS_MAX, exit(1 << 8, None), env);
         } else if program.as_ref().is_some_and(|it| it.workload == SHORT_ARRAY) {
             // Some agents ignore the marker.
-            if task.data.as_deref() == Some(task_slots::MARKER) && env.rng.chance(900) {
+            if task_launch::LaunchMessage::of(task, None).is_ok_and(|message| message.may_be_slot)
+                && env.rng.chance(900)
+            {
                 self.open_slot(id, task_id, env);
             } else {
                 self.schedule(id, CRASH_MS_MAX, exit(0, None), env);

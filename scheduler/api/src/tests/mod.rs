@@ -9,6 +9,7 @@ mod conditions;
 mod data;
 mod differences;
 mod images;
+mod launch_message;
 mod launchable;
 mod marathon;
 mod marathon_clients;

@@ -8,7 +8,8 @@ use scheduler_render::{agent_status, check_report, instance_name, is_ready};
 use serde_json::{Value, json};
 use statemachine::task::Task;
 use statemachine::{TaskState, Time};
-use task_checks::{HealthResult, ReadinessResult, Report};
+use task_checks::{HealthResult, ReadinessResult};
+use task_launch::TaskReport;
 
 /// Renders the `healthCheckResults` of an app's instance: none before the first result, and then one per check.
 pub(crate) fn health_results(
@@ -101,7 +102,7 @@ pub(crate) fn readiness_results(context: Context<'_>, service: &Service) -> Valu
             continue;
         };
         let status = agent_status(task);
-        let results = Report::of(&status).map_or_else(
+        let results = TaskReport::of(&status).checks.map_or_else(
             || {
                 // An agent without check plans runs only the first check, and an adopted task has none.
                 let is_ready = instance.ready_at.is_some() || is_ready(&target.spec, task);

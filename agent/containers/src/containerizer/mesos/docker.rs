@@ -12,7 +12,7 @@ use agent_shim::container::spec::Spec;
 use agent_sys::impersonate::Credentials;
 use agent_sys::passwd;
 use agent_sys::root::Root;
-use task_secrets::GroupVolume;
+use task_launch::Mount;
 use tokio::task::block_in_place;
 
 use super::Components;
@@ -153,7 +153,8 @@ impl Components {
         container: &mut Container,
     ) -> Result<(), LaunchError> {
         let (mut acquired, mut directories) = (Vec::new(), HashMap::<_, PathBuf>::new());
-        for mount in container.info.as_ref().map_or(&[][..], |info| &info.volumes) {
+        let mounts = container.info.as_ref().map_or(&[][..], |info| &info.volumes);
+        for (index, mount) in mounts.iter().enumerate() {
             let Some(source) = volume::named_by(mount) else { continue };
             let support = self
                 .isolation
@@ -166,20 +167,20 @@ impl Components {
                         .into(),
                 )
             })?;
-            let unavailable =
-                |error| rejected(format!("cannot mount volume '{}': {error}", source.name));
-            if let Some(volume) = GroupVolume::parse(source) {
+            if let Some(Mount::Group(volume)) = container.message.mounts.get(&index) {
                 let directory =
                     self.acquire_group_volume((container, support), mount, volume).await;
-                acquired.push((mount.clone(), directory.map_err(unavailable)?));
+                acquired.push((mount.clone(), directory.map_err(unavailable(&volume.id))?));
                 continue;
             }
             let key = (source.driver(), &source.name);
             let directory = match directories.get(&key) {
                 Some(directory) => directory.clone(),
-                None => {
-                    support.volumes.acquire(&container.id, source).await.map_err(unavailable)?
-                }
+                None => support
+                    .volumes
+                    .acquire(&container.id, source)
+                    .await
+                    .map_err(unavailable(&source.name))?,
             };
             let path = Path::new(&mount.container_path);
             if let Some(image) = &container.image
@@ -188,7 +189,7 @@ impl Components {
                 && !container.docker.mounts.no_copy.contains(&mount.container_path)
             {
                 block_in_place(|| self.images.seed_volume(image, path, &directory))
-                    .map_err(unavailable)?;
+                    .map_err(unavailable(&source.name))?;
             }
             directories.insert(key, directory.clone());
             acquired.push((mount.clone(), directory));
@@ -206,6 +207,10 @@ pub(super) fn load_env_files(container: &Container, spec: &mut Spec) -> Result<(
         return Ok(());
     }
     block_in_place(|| docker::environment::load_files(container, spec)).map_err(rejected)
+}
+
+fn unavailable(volume: &str) -> impl FnOnce(std::io::Error) -> LaunchError {
+    move |error| rejected(format!("cannot mount volume '{volume}': {error}"))
 }
 
 fn failed(source: IsolateError) -> LaunchError {

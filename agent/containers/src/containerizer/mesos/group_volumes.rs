@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use agent_model::container_id::is_name;
 use agent_model::volume::{DiskSource, Volume};
 use protocol::v1;
-use task_secrets::{Content, GroupVolume, Reference};
+use task_launch::{GroupVolume, Reference};
+use task_secrets::Content;
 use tokio::task::block_in_place;
 
 use super::Components;
@@ -21,7 +22,7 @@ impl Components {
         &self,
         (container, support): (&Container, &DockerSupport),
         mount: &v1::Volume,
-        GroupVolume { role, id, no_copy }: GroupVolume<'_>,
+        GroupVolume { role, id, no_copy }: &GroupVolume,
     ) -> io::Result<PathBuf> {
         let path = &mount.container_path;
         // The leader authorizes the path, so no other mount may have it.
@@ -31,8 +32,8 @@ impl Components {
         if !is_name(id) || !role.split('/').all(is_name) {
             return Err(io::Error::other("it is not on this agent"));
         }
-        let reference = Reference::Mount(path).encode().reference.unwrap_or_default().name;
-        let fetched = self.store.fetch((&task.framework_id, &task.task_id), &reference).await;
+        let reference = Reference::Mount(path);
+        let fetched = self.store.fetch((&task.framework_id, &task.task_id), reference).await;
         let files = match fetched.map_err(io::Error::other)? {
             Content::Directory(files) => files,
             Content::File(_) => BTreeMap::new(),

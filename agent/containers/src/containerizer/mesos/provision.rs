@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Components;
 use super::docker_config::is_named_like_config;
-use crate::container::{Container, ImageVolume, LaunchError, secrets};
+use crate::container::{Container, ImageVolume, LaunchError, base_spec, secrets};
 use crate::images::pushed::{Requester, is_pushed};
 use crate::images::{Image, ImageError, ImageRequest};
 use crate::isolators::volume::image;
@@ -46,7 +46,7 @@ impl Components {
     }
 
     /// Provisions the container's root filesystem image, if it requests one.
-    async fn with_image(&self, container: Container) -> Result<Container, LaunchError> {
+    async fn with_image(&self, mut container: Container) -> Result<Container, LaunchError> {
         let Some(request) = container.requested_image() else { return Ok(container) };
         let failed = |source| LaunchError::Image { name: request.name.to_owned(), source };
         // Other URIs are searched for credentials only after the registry has rejected the agent.
@@ -79,6 +79,7 @@ impl Components {
             None => block_in_place(|| self.images.user(&image)).map_err(failed)?,
             Some(_) => None,
         };
+        base_spec::drop_default_variables(&mut container, &image.runtime);
         Ok(Container { image: Some(image), image_user, ..container })
     }
 

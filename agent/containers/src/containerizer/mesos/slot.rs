@@ -15,7 +15,7 @@ const OUTPUT_FILES: usize = 2;
 impl Components {
     /// Returns whether the shim alone can set up a further index as this container was set up.
     pub(super) fn allows_slot(&self, container: &Container, spec: &Spec) -> bool {
-        container.may_be_slot
+        container.message.may_be_slot
             && container.parent.is_none()
             && container.command.uris.is_empty()
             && spec.streams.is_none()

@@ -70,6 +70,9 @@ pub(super) fn shares_cgroups(task: &TaskInfo) -> bool {
 
 fn check(task: &TaskInfo, context: ValidationContext<'_>) -> Result<(), String> {
     super::size::message("TaskInfo", task, super::size::MESSAGE_BYTES_MAX)?;
+    if !context.is_builtin && task_launch::Form::of(task) == task_launch::Form::Typed {
+        return Err("Only the built-in scheduler can put a launch message into 'data'".to_owned());
+    }
     check_kill_policy(task.kill_policy.as_ref())?;
     not_negative("Task", "max_completion_time", task.max_completion_time.as_ref())?;
     let invalid = |kind: &str, cause: &str| format!("Task uses invalid {kind}: {cause}");
@@ -88,7 +91,7 @@ pub(super) fn check_container(
     task: &TaskInfo,
     context: ValidationContext<'_>,
 ) -> Result<(), String> {
-    task.container.as_ref().map_or(Ok(()), |info| command::container(info, context.allows_name))?;
+    task.container.as_ref().map_or(Ok(()), |info| command::container(info, context.is_builtin))?;
     check_limits(task, context)
 }
 

@@ -12,7 +12,7 @@ pub(crate) const CONTEXT: ValidationContext<'static> = ValidationContext {
     user: "u",
     role: "*",
     has_limits: true,
-    allows_name: false,
+    is_builtin: false,
 };
 
 const CPU: &str = r#""resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":1}}]"#;
@@ -367,7 +367,21 @@ fn docker_containers_require_valid_docker_info() {
     };
     check(&parameter("name"), "must not be 'name'");
     let named = format!(r#"{CPU},{RUN},"container":{{{}}}"#, parameter("name"));
-    check_under(ValidationContext { allows_name: true, ..CONTEXT }, &named, "");
+    check_under(ValidationContext { is_builtin: true, ..CONTEXT }, &named, "");
     check(&parameter("env"), "");
     check(r#""type":"MESOS","docker":{"image":"x"}"#, ""); // Inconsistent, but accepted.
+}
+
+#[test]
+fn only_the_builtin_scheduler_sends_a_launch_message_or_a_workload() {
+    // `mesolith.launch.v1\n{}`
+    let message = r#""data":"bWVzb2xpdGgubGF1bmNoLnYxCnt9""#;
+    let workload = r#""container":{"type":"MESOS","network_infos":[
+        {"name":"mesolith-cluster","labels":{"labels":[{"key":"mesolith.workload","value":"/db"}]}}]}"#;
+    for part in [message, workload] {
+        check_with(part, "Only the built-in scheduler");
+        let context = ValidationContext { is_builtin: true, ..CONTEXT };
+        check_under(context, &format!("{CPU},{RUN},{part}"), "");
+    }
+    check_executor(&format!("{RUN},{workload}"), "Only the built-in scheduler");
 }

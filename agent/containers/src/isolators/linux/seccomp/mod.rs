@@ -68,7 +68,11 @@ impl Isolator for Seccomp {
         let requested = container.linux().and_then(|linux| linux.seccomp.as_ref());
         spec.seccomp_profile = match requested {
             None => None,
-            Some(_) if container.is_confined() && container.image.is_some() => None,
+            Some(SeccompInfo { profile_name: None, .. })
+                if container.is_confined() && container.image.is_some() =>
+            {
+                None
+            }
             Some(SeccompInfo { profile_name: None, unconfined: Some(true) }) => return Ok(()),
             Some(SeccompInfo { profile_name: Some(name), unconfined: None | Some(false) }) => {
                 Some(name.clone())

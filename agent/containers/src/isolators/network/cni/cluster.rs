@@ -4,9 +4,8 @@ use std::io;
 use std::net::IpAddr;
 
 use network::host::{Attached, Container};
-use network::model::{NAME, WORKLOAD_LABEL};
+use network::model::NAME;
 use network::names::SEARCH_DOMAIN;
-use protocol::v1;
 use serde_json::{Value, json};
 
 use super::config::Network;
@@ -15,9 +14,8 @@ use crate::isolators::network::resolver;
 pub(super) const PLUGIN: &str = "mesolith-cluster";
 
 /// Describes the network for one container.
-pub(super) fn network(info: &v1::NetworkInfo, container: &crate::container::Container) -> Network {
-    let mut labels = info.labels.iter().flat_map(|it| &it.labels);
-    let workload = labels.find(|it| it.key == WORKLOAD_LABEL).map(v1::Label::value);
+pub(super) fn network(container: &crate::container::Container) -> Network {
+    let workload = &container.message.workload;
     let servers = &container.docker.network.dns.nameservers;
     let plugins = vec![json!({ "type": PLUGIN, "workload": workload, "nameServers": servers })];
     Network { name: NAME.to_owned(), version: "1.0.0".to_owned(), plugins }

@@ -186,7 +186,7 @@ impl Networks {
         let mut named = BTreeSet::new();
         for (number, info) in requested.iter().enumerate() {
             let network = match self.find(info.name()) {
-                _ if info.name() == network::model::NAME => cluster::network(info, container),
+                _ if info.name() == network::model::NAME => cluster::network(container),
                 Err(_) if info.name() == bridge::NETWORK => self.default_bridge()?,
                 Err(_) if info.name() == NONE && info.port_mappings.is_empty() => continue,
                 found => found?,

@@ -1,0 +1,129 @@
+//! Puts a launch message into a task and a report into a status update, and reads them back.
+
+use protocol::v1::volume::{Source, source};
+use protocol::v1::{self, ExecutorInfo, SeccompInfo, TaskInfo, TaskStatus};
+use task_checks::Plan;
+
+use crate::legacy::{self, label, value_of};
+use crate::message::{LaunchMessage, Mount, Reference, TaskReport};
+
+/// The capability of an agent that reads version 1. Neither Mesos nor an agent's policy uses this number.
+pub const CAPABILITY: i32 = 19;
+
+/// Starts `TaskInfo.data`. The version and JSON follow.
+const PREFIX: &[u8] = b"mesolith.launch.v";
+const VERSION: &[u8] = b"1\n";
+/// Unlike `TaskStatus.data`, labels remain in the stored statuses of agents and masters.
+const REPORT_LABEL: &str = "mesolith.report";
+/// A secret name that is neither a file name nor an argument, so that the agents' resolvers reject it.
+const UNRESOLVABLE: &str = "-/";
+const SHA256_DIGITS: usize = 64;
+
+/// The encoding of a launch message. An agent reports in the form of the task's launch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    Typed,
+    /// The [forms of release 0.3.0](legacy).
+    Legacy,
+}
+
+impl Form {
+    pub fn of(task: &TaskInfo) -> Self {
+        if task.data().starts_with(PREFIX) { Self::Typed } else { Self::Legacy }
+    }
+}
+
+impl LaunchMessage {
+    /// Reads a task's message in either form. Only the workload of a pod's task needs its `executor`.
+    pub fn of(task: &TaskInfo, executor: Option<&ExecutorInfo>) -> Result<Self, &'static str> {
+        let Some(rest) = task.data().strip_prefix(PREFIX) else {
+            return Ok(legacy::read(task, executor));
+        };
+        let body = rest.strip_prefix(VERSION).ok_or(
+            "The agent does not support this version of the launch message; upgrade the agent",
+        )?;
+        let message = serde_json::from_slice::<Self>(body).ok();
+        message
+            .filter(|message| message.checks.as_ref().is_none_or(Plan::is_within_limits))
+            .ok_or("The launch message is invalid")
+    }
+
+    /// Adds the message to a task, and to the `executor` of its pod.
+    ///
+    /// The typed form leaves an invalid value in the place of each secret, each volume and the confinement. An agent that
+    /// is downgraded during the launch therefore fails the task, instead of running it without them.
+    pub fn attach(&self, form: Form, task: &mut TaskInfo, executor: Option<&mut ExecutorInfo>) {
+        let is_legacy = form == Form::Legacy;
+        legacy::remove_principal(task);
+        if is_legacy {
+            legacy::write(self, task, executor);
+        } else {
+            let body = serde_json::to_vec(self).unwrap_or_default();
+            task.data = Some([PREFIX, VERSION, &body].concat().into());
+        }
+        let secret = |reference: Reference<'_>| v1::Secret {
+            r#type: Some(v1::secret::Type::Reference.into()),
+            reference: Some(v1::secret::Reference {
+                name: if is_legacy { reference.name() } else { UNRESOLVABLE.into() },
+                key: None,
+            }),
+            value: None,
+        };
+        let environment = task.command.iter_mut().flat_map(|command| &mut command.environment);
+        for variable in environment.flat_map(|environment| &mut environment.variables) {
+            if let Some(name) = self.secret_variables.get(&variable.name) {
+                variable.secret = Some(secret(Reference::Secret(name)));
+            }
+        }
+        let Some(container) = &mut task.container else { return };
+        if self.is_confined {
+            let profile = if is_legacy { legacy::CONFINED } else { SeccompInfo::default() };
+            container.linux_info.get_or_insert_default().seccomp = Some(profile);
+        }
+        let image =
+            container.mesos.as_mut().and_then(|mesos| mesos.image.as_mut()?.docker.as_mut());
+        if let Some((image, name)) = image.zip(self.pull_secret.as_ref()) {
+            image.config = Some(secret(Reference::Secret(name)));
+        }
+        for (index, volume) in container.volumes.iter_mut().enumerate() {
+            let Some(mount) = self.mounts.get(&index) else { continue };
+            let source = volume.source.insert(Source::default());
+            if let Mount::Group(group) = mount {
+                source.set_type(source::Type::DockerVolume);
+                let unnamed = source::DockerVolume::default();
+                source.docker_volume =
+                    Some(if is_legacy { legacy::volume(group) } else { unnamed });
+            } else {
+                source.set_type(source::Type::Secret);
+                source.secret = Some(secret(Reference::Mount(&volume.container_path)));
+                volume.set_mode(v1::volume::Mode::Ro);
+            }
+        }
+    }
+}
+
+impl TaskReport {
+    /// Reads the report of a status update in either form, without an invalid digest.
+    pub fn of(status: &TaskStatus) -> Self {
+        let labels = status.labels.as_ref();
+        let mut report = match value_of(labels, REPORT_LABEL) {
+            Some(text) => serde_json::from_str(text).unwrap_or_default(),
+            None => legacy::read_report(labels),
+        };
+        report.image_digest.take_if(|digest| {
+            let digits = digest.strip_prefix("sha256:").unwrap_or_default();
+            digits.len() != SHA256_DIGITS || !digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+        });
+        report
+    }
+
+    /// Encodes the report as the labels of a status update.
+    pub fn to_labels(&self, form: Form) -> Option<v1::Labels> {
+        let labels = match form {
+            _ if *self == Self::default() => return None,
+            Form::Typed => vec![label(REPORT_LABEL, serde_json::to_string(self).ok()?)],
+            Form::Legacy => legacy::write_report(self),
+        };
+        Some(v1::Labels { labels })
+    }
+}

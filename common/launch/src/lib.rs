@@ -1,0 +1,15 @@
+//! What the built-in scheduler and an agent exchange about a task that Mesos's messages have no fields for: a
+//! [`LaunchMessage`] with the task, and a [`TaskReport`] with its status updates.
+//!
+//! Both can grow. A reader skips unknown fields, so a field that an agent must not ignore needs a new version and a new
+//! [`CAPABILITY`]. Only [`legacy`] knows the forms of release 0.3.0.
+#![forbid(unsafe_code)]
+
+mod codec;
+pub mod legacy;
+mod message;
+#[cfg(test)]
+mod tests;
+
+pub use codec::{CAPABILITY, Form};
+pub use message::{GroupVolume, LaunchMessage, Mount, Reference, TaskReport};

@@ -1,0 +1,97 @@
+//! The contents of a launch message and of a report.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use task_checks::{Plan, Report};
+
+/// The settings of a task beyond its `TaskInfo`. It grants no secret or volume: the leader authorizes each [`Reference`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LaunchMessage {
+    /// The principal that the agent's ACLs apply to, if the framework has none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub principal: Option<String>,
+    /// Whether it gets Docker's isolation without raw sockets, whatever its type and `--isolation` are.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_confined: bool,
+    /// The service or job whose names and policy it has on the cluster network.
+    #[serde(skip_serializing_if = "is_default")]
+    pub workload: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_job: bool,
+    /// Whether a job's task may run further indexes of its array.
+    #[serde(skip_serializing_if = "is_default")]
+    pub may_be_slot: bool,
+    /// Replaces the `health_check` and `check` of a service's task.
+    #[serde(skip_serializing_if = "is_default")]
+    pub checks: Option<Plan>,
+    /// The command's variables that apply only if the image does not set them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub default_variables: BTreeSet<String>,
+    /// The names of stored secrets, by the command's variable that receives each.
+    #[serde(skip_serializing_if = "is_default")]
+    pub secret_variables: BTreeMap<String, String>,
+    /// The stored secret with the login for the image's registry.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pull_secret: Option<String>,
+    /// The sources of volumes, by their index in `ContainerInfo.volumes`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub mounts: BTreeMap<usize, Mount>,
+}
+
+/// A source that the leader resolves by the path at which it is mounted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Mount {
+    /// A secret, file or directory that the masters store.
+    Stored,
+    Group(GroupVolume),
+}
+
+/// A persistent volume on the task's agent that is not among the task's resources.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupVolume {
+    pub role: String,
+    /// The persistence id.
+    pub id: String,
+    /// Whether it starts with the files that the leader sends, instead of the image's.
+    pub no_copy: bool,
+}
+
+impl GroupVolume {
+    /// Returns whether a persistence id has the form that the scheduler gives a group volume.
+    pub fn has_id(id: &str) -> bool {
+        id.split('#').nth(2) == Some("group")
+    }
+}
+
+/// A part of a task's definition, which its agent requests from the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reference<'a> {
+    /// The secret with this name, in the version that the definition pins.
+    Secret(&'a str),
+    /// The content of the [`Mount`] at this path.
+    Mount(&'a str),
+    /// The location of the pushed image with this name.
+    Image(&'a str),
+}
+
+/// What a status update reports beyond its `TaskStatus`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TaskReport {
+    /// The results of [`LaunchMessage::checks`], until the task is terminal.
+    #[serde(skip_serializing_if = "is_default")]
+    pub checks: Option<Report>,
+    /// The digest that the tag of the task's image resolved to.
+    #[serde(skip_serializing_if = "is_default")]
+    pub image_digest: Option<String>,
+    /// The position of the index that a task slot's terminal update is about.
+    #[serde(skip_serializing_if = "is_default")]
+    pub slot_position: Option<u32>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

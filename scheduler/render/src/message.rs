@@ -1,0 +1,74 @@
+//! Builds the launch message of a task, and chooses the form that its agent reads.
+
+use platform_state::namespaces::principal_of;
+use platform_state::secrets::normalize;
+use prost::Message;
+use protocol::v1;
+use scheduler_core::template::{Container, MountSource, Variable};
+use scheduler_core::volumes::group_volume_on;
+use statemachine::State;
+use statemachine::cluster::FeatureLevel;
+use task_launch::{CAPABILITY, Form, GroupVolume, LaunchMessage, Mount};
+
+use crate::container::Shared;
+use crate::environment::Variables;
+
+/// Returns the form that the agent and every master read.
+pub(crate) fn form(cluster: &State, shared: &Shared<'_>) -> Form {
+    let is_read = cluster.cluster.feature_level >= FeatureLevel::TYPED_LAUNCH
+        && shared.agent.is_some_and(|agent| agent.description.capabilities.has(CAPABILITY));
+    if is_read { Form::Typed } else { Form::Legacy }
+}
+
+/// Builds the parts that services and jobs have in common. `generated` has the scheduler's own variables.
+pub(crate) fn of(
+    shared: &Shared<'_>,
+    container: &Container,
+    generated: &Variables,
+) -> LaunchMessage {
+    let stored = |source: &str| {
+        shared.spec.secrets.get_key_value(normalize(source)).map(|(name, _)| name.to_string())
+    };
+    let secret_variables = container.environment.iter().filter_map(|(name, value)| match value {
+        Variable::Secret { secret } => Some((name.clone(), stored(secret)?)),
+        Variable::Text(_) => None,
+    });
+    let mount = |source: &MountSource| match source {
+        MountSource::Secret(name) => stored(name).map(|_| Mount::Stored),
+        MountSource::File(_) | MountSource::Directory(_) => Some(Mount::Stored),
+        // The agent rejects a volume without an id.
+        MountSource::Group(volume) => {
+            let id = shared.agent.and_then(|agent| group_volume_on(agent, volume)?.volume_id());
+            let (role, id) =
+                id.map(|(role, id)| (role.to_string(), id.to_string())).unwrap_or_default();
+            Some(Mount::Group(GroupVolume { role, id, no_copy: volume.no_copy }))
+        }
+        _ => None,
+    };
+    let mounts = container.mounts.iter().enumerate();
+    // No image may change what identifies the task.
+    let is_default = |name: &&String| !name.starts_with("MESOLITH_") && *name != "MESOS_TASK_ID";
+    let yields = shared.is_typed && container.image.is_some();
+    let namespace = shared.prefix.filter(|_| shared.spec.is_confined);
+    LaunchMessage {
+        principal: namespace.map(principal_of).or_else(|| shared.author.map(str::to_owned)),
+        is_confined: shared.spec.is_confined,
+        workload: shared.template.network.cluster().map(|_| shared.workload.clone()),
+        default_variables: generated
+            .keys()
+            .filter(|name| yields && is_default(name))
+            .cloned()
+            .collect(),
+        secret_variables: secret_variables.collect(),
+        pull_secret: container.image.as_ref().and_then(|image| stored(image.pull_secret.as_ref()?)),
+        mounts: mounts.filter_map(|(index, own)| Some((index, mount(&own.source)?))).collect(),
+        ..LaunchMessage::default()
+    }
+}
+
+/// Returns whether an encoded task of the built-in scheduler is confined to its namespace.
+pub fn is_confined(payload: &[u8]) -> bool {
+    let task = v1::TaskInfo::decode(payload).unwrap_or_default();
+    let message = LaunchMessage::of(&task, None).unwrap_or_default();
+    message.is_confined && message.principal.is_some_and(|name| name.starts_with(&principal_of("")))
+}
