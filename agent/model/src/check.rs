@@ -1,10 +1,9 @@
 //! Definitions and results of health checks and general checks.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
 
-use protocol::v1::network_info::Protocol;
-use protocol::v1::{self, CheckInfo, CommandInfo, HealthCheck, check_info, health_check};
+use task_checks::{Plan, Probe, Timing};
 
 /// Maximum delay, interval or timeout, which keeps deadlines from overflowing.
 pub const LONGEST: Duration = Duration::from_secs(365 * 86_400);
@@ -12,12 +11,10 @@ pub const LONGEST: Duration = Duration::from_secs(365 * 86_400);
 /// Which of a task's checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckKind {
-    /// `TaskInfo.health_check`: enough failures kill the task.
-    Health,
     /// `TaskInfo.check`: results are only reported.
     General,
     /// The health check with this index in the task's plan.
-    PlannedHealth(usize),
+    Health(usize),
     /// The readiness check with this index in the task's plan.
     Readiness(usize),
 }
@@ -61,6 +58,9 @@ impl CheckResult {
 pub struct Check {
     pub kind: CheckKind,
     pub probe: Probe,
+    pub ip: TaskIp,
+    /// Whether the result includes the HTTP response.
+    pub reads_body: bool,
     pub delay: Duration,
     pub interval: Duration,
     pub timeout: Duration,
@@ -68,31 +68,34 @@ pub struct Check {
     pub start_interval: Option<Duration>,
 }
 
+/// The IP address of a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TaskIp {
+    Container(IpAddr),
+    /// The task shares the agent's addresses.
+    Agent(IpAddr),
+}
+
 impl Check {
-    /// Returns the checks of a task, or the reason why one is invalid.
-    pub fn all_of(task: &v1::TaskInfo) -> Result<Vec<Self>, &'static str> {
-        let mut checks = Vec::new();
-        if let Some(health) = &task.health_check {
-            checks.push(Self {
-                kind: CheckKind::Health,
-                probe: Probe::of_health_check(health)?,
-                delay: seconds(health.delay_seconds()),
-                interval: seconds(health.interval_seconds()),
-                timeout: seconds(health.timeout_seconds()),
-                start_interval: None,
-            });
-        }
-        if let Some(check) = &task.check {
-            checks.push(Self {
-                kind: CheckKind::General,
-                probe: Probe::of_check(check)?,
-                delay: seconds(check.delay_seconds()),
-                interval: seconds(check.interval_seconds()),
-                timeout: seconds(check.timeout_seconds()),
-                start_interval: None,
-            });
-        }
-        Ok(checks)
+    /// Returns all checks of a plan.
+    pub fn all_of(plan: &Plan, ip: TaskIp) -> Vec<Self> {
+        let time = |ms| Duration::from_millis(ms).min(LONGEST);
+        let check = |kind, probe, Timing { delay_ms, interval_ms, timeout_ms }| {
+            let [delay, interval, timeout] = [delay_ms, interval_ms, timeout_ms].map(time);
+            let (reads_body, start_interval) = (false, None);
+            Self { kind, probe, ip, reads_body, delay, interval, timeout, start_interval }
+        };
+        let health = plan.health.iter().enumerate().map(|(index, own)| Self {
+            start_interval: own.start_interval_ms.map(time),
+            ..check(CheckKind::Health(index), own.probe.clone(), own.timing)
+        });
+        let readiness = plan.readiness.iter().enumerate().map(|(index, own)| Self {
+            reads_body: own.preserves_response,
+            ..check(CheckKind::Readiness(index), Probe::Http(own.request.clone()), own.timing)
+        });
+        let general = plan.general.as_deref().cloned();
+        let general = general.map(|(probe, timing)| check(CheckKind::General, probe, timing));
+        health.chain(readiness).chain(general).collect()
     }
 }
 
@@ -102,109 +105,6 @@ pub fn seconds(seconds: f64) -> Duration {
         return LONGEST;
     }
     Duration::try_from_secs_f64(seconds).unwrap_or_default()
-}
-
-/// The target of a check.
-#[derive(Debug, Clone)]
-pub enum Probe {
-    Command(Box<CommandInfo>),
-    /// A GET.
-    Http {
-        /// `http` or `https`.
-        scheme: &'static str,
-        address: SocketAddr,
-        path: String,
-    },
-    Tcp(SocketAddr),
-    /// A GET at the task's address, which follows no redirect.
-    TaskHttp(TaskRequest),
-    /// A connection to the task's address.
-    TaskTcp(TaskAddress),
-    /// The image's `HEALTHCHECK`.
-    Image {
-        retries: Option<u32>,
-    },
-}
-
-/// The address at which a task serves its clients.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TaskAddress {
-    pub socket: SocketAddr,
-    /// A name whose addresses are tried if `socket` does not accept.
-    pub hostname: Option<String>,
-}
-
-/// A GET at a task's address.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TaskRequest {
-    pub address: TaskAddress,
-    /// `http` or `https`.
-    pub scheme: &'static str,
-    /// The value of the `Host` header.
-    pub authority: String,
-    pub path: String,
-    pub reads_body: bool,
-}
-
-impl Probe {
-    /// Builds the probe of a health check. A missing type is inferred from the other fields.
-    pub fn of_health_check(check: &HealthCheck) -> Result<Self, ValidationError> {
-        let inferred = if check.command.is_some() {
-            health_check::Type::Command
-        } else {
-            health_check::Type::Http
-        };
-        let kind = if check.r#type.is_some() { check.r#type() } else { inferred };
-        match (kind, &check.command, &check.http, &check.tcp) {
-            (health_check::Type::Command, Some(command), ..) => {
-                Ok(Self::Command(Box::new(command.clone())))
-            }
-            (health_check::Type::Http, _, Some(http), _) => {
-                let scheme = if http.scheme() == "https" { "https" } else { "http" };
-                Ok(Self::http(scheme, own_address(http.protocol(), http.port)?, http.path()))
-            }
-            (health_check::Type::Tcp, .., Some(tcp)) => {
-                own_address(tcp.protocol(), tcp.port).map(Self::Tcp)
-            }
-            _ => Err(NO_TYPE),
-        }
-    }
-
-    pub fn of_check(check: &CheckInfo) -> Result<Self, ValidationError> {
-        match (check.r#type(), &check.command, &check.http, &check.tcp) {
-            (check_info::Type::Command, Some(command), ..) => {
-                Ok(Self::Command(Box::new(command.command.clone())))
-            }
-            (check_info::Type::Http, _, Some(http), _) => {
-                Ok(Self::http("http", own_address(Protocol::IPv4, http.port)?, http.path()))
-            }
-            (check_info::Type::Tcp, .., Some(tcp)) => {
-                own_address(Protocol::IPv4, tcp.port).map(Self::Tcp)
-            }
-            _ => Err(NO_TYPE),
-        }
-    }
-
-    pub fn http(scheme: &'static str, address: SocketAddr, path: &str) -> Self {
-        let path = if path.is_empty() { "/" } else { path };
-        Self::Http { scheme, address, path: path.to_owned() }
-    }
-}
-
-type ValidationError = &'static str;
-
-const NO_TYPE: ValidationError = "the check lacks a type, or the field that its type requires";
-
-pub const NO_PORT: ValidationError = "the check's port is not between 1 and 65535";
-
-/// Returns the loopback address, on which a server in the container is always reachable.
-fn own_address(protocol: Protocol, port: u32) -> Result<SocketAddr, ValidationError> {
-    let port = u16::try_from(port).ok().filter(|port| *port > 0).ok_or(NO_PORT)?;
-    let ip: IpAddr = match protocol {
-        Protocol::IPv4 => Ipv4Addr::LOCALHOST.into(),
-        Protocol::IPv6 => Ipv6Addr::LOCALHOST.into(),
-    };
-    Ok((ip, port).into())
 }
 
 #[cfg(test)]

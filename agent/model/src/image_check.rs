@@ -1,7 +1,7 @@
 //! The `HEALTHCHECK` of an image.
 
-use protocol::v1::CommandInfo;
 use serde::{Deserialize, Serialize};
+use task_checks::Probe;
 
 /// The `Healthcheck` of an image's config. Times are in nanoseconds, and 0 stands for the default.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -16,18 +16,12 @@ pub struct ImageCheck {
 
 impl ImageCheck {
     /// Returns the command, unless the check is disabled.
-    pub fn command(&self) -> Option<CommandInfo> {
+    pub fn command(&self) -> Option<Probe> {
         let (kind, words) = self.test.as_deref()?.split_first()?;
-        let (shell, value, arguments) = match kind.as_str() {
-            "CMD" => (false, words.first()?.clone(), words.to_vec()),
-            "CMD-SHELL" => (true, words.first()?.clone(), Vec::new()),
-            _ => return None,
-        };
-        Some(CommandInfo {
-            shell: Some(shell),
-            value: Some(value),
-            arguments,
-            ..CommandInfo::default()
-        })
+        match (kind.as_str(), words.first()?) {
+            ("CMD", _) => Some(Probe::Exec(words.to_vec())),
+            ("CMD-SHELL", line) => Some(Probe::Shell(line.clone())),
+            _ => None,
+        }
     }
 }

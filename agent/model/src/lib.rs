@@ -2,7 +2,6 @@
 
 pub mod allocation;
 pub mod check;
-pub mod check_plan;
 pub mod container_id;
 pub mod environment;
 pub mod error_text;

@@ -1,7 +1,9 @@
 //! The checks of a task as one [`Plan`], and the [`Report`] of their results.
 //!
-//! The built-in scheduler sends a plan in its launch message. Checkpoints and journals contain both types as JSON.
+//! The built-in scheduler sends a plan in its launch message, and the agent converts the checks of any other task to
+//! one. Checkpoints and journals contain both types as JSON.
 
+mod mesos;
 mod plan;
 mod report;
 

@@ -1,22 +1,26 @@
 //! The checks of one task.
 
+use protocol::v1::CommandInfo;
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of health checks of a task, and of its readiness checks.
 pub const CHECKS_MAX: usize = 8;
 
 /// All checks of a task.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Plan {
     /// The task is healthy while all of them pass.
     pub health: Vec<HealthCheck>,
     /// Each runs until it first passes.
     pub readiness: Vec<ReadinessCheck>,
+    /// Mesos's `check`, whose results are only reported.
+    #[serde(skip)]
+    pub general: Option<Box<(Probe, Timing)>>,
 }
 
 /// A check that runs as long as its task.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HealthCheck {
     pub probe: Probe,
     pub timing: Timing,
@@ -50,14 +54,17 @@ pub struct Timing {
     pub timeout_ms: u64,
 }
 
-/// What one attempt does. A command has no variables of its own, so a plan cannot refer to secrets.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// What one attempt does.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Probe {
     /// Runs a shell command in the container.
     Shell(String),
     /// Runs a program in the container. The first argument names it.
     Exec(Vec<String>),
+    /// Runs the command of a Mesos check. It has no encoding, so a plan in a message cannot refer to secrets.
+    #[serde(skip)]
+    Command(Box<CommandInfo>),
     Http(Http),
     /// Opens a connection.
     Tcp {

@@ -24,6 +24,7 @@ pub(crate) fn plan(shared: &Shared<'_>, of: &Container, hostname: &str) -> Optio
     is_needed.then(|| Plan {
         health: checks.iter().map(|it| target.health(it)).collect(),
         readiness: of.readiness_checks.iter().map(|it| target.readiness(it)).collect(),
+        general: None,
     })
 }
 

@@ -1,10 +1,11 @@
 //! Opens TCP connections from inside a container's network namespace.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
-use agent_model::check::TaskAddress;
+use agent_model::check::TaskIp;
+use task_checks::Address;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 
 use crate::container::namespaces::in_network;
@@ -21,19 +22,36 @@ pub async fn connect(network: Option<PathBuf>, address: SocketAddr) -> io::Resul
     socket.connect(address).await
 }
 
-/// Connects to a task's IP address, or else to an address of its host name: a task may listen on `$HOST` alone.
-pub(super) async fn connect_to_task(
-    network: Option<PathBuf>,
-    TaskAddress { socket, hostname }: &TaskAddress,
-) -> io::Result<TcpStream> {
-    let first = connect(network.clone(), *socket).await;
-    let (Err(_), Some(hostname)) = (&first, hostname) else { return first };
-    let others = lookup_host((hostname.as_str(), socket.port())).await;
-    let others: Vec<_> = others.into_iter().flatten().filter(|it| it != socket).collect();
-    for other in others {
-        if let Ok(stream) = connect(network.clone(), other).await {
-            return Ok(stream);
-        }
+/// Where a check connects to.
+#[derive(Clone)]
+pub(super) struct Target {
+    pub(super) network: Option<PathBuf>,
+    pub(super) socket: SocketAddr,
+    hostname: Option<String>,
+}
+
+impl Target {
+    pub(super) fn new(network: Option<PathBuf>, ip: TaskIp, address: &Address, port: u16) -> Self {
+        let (ip, hostname) = match (address, ip) {
+            (Address::Loopback, _) => (Ipv4Addr::LOCALHOST.into(), None),
+            (Address::LoopbackV6, _) => (Ipv6Addr::LOCALHOST.into(), None),
+            (Address::Task { .. }, TaskIp::Container(ip)) => (ip, None),
+            (Address::Task { hostname, .. }, TaskIp::Agent(ip)) => (ip, Some(hostname.clone())),
+        };
+        Self { network, socket: SocketAddr::new(ip, port), hostname }
     }
-    first
+
+    /// Connects to the IP address, or else to an address of the host name: a task may listen on `$HOST` alone.
+    pub(super) async fn connect(self) -> io::Result<TcpStream> {
+        let Self { network, socket, hostname } = self;
+        let first = connect(network.clone(), socket).await;
+        let (Err(_), Some(hostname)) = (&first, hostname) else { return first };
+        let others = lookup_host((hostname, socket.port())).await.into_iter().flatten();
+        for other in others.filter(|other| *other != socket).collect::<Vec<_>>() {
+            if let Ok(stream) = connect(network.clone(), other).await {
+                return Ok(stream);
+            }
+        }
+        first
+    }
 }

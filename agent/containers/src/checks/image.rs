@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult, LONGEST, Probe};
+use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult, LONGEST};
 use tokio::time::sleep;
 
 use super::{INTERVAL_MIN, START_INTERVAL_DIVISOR, probe};
@@ -39,11 +39,11 @@ pub(super) async fn run<T: Future<Output = bool>>(
     let retries = retries.filter(|it| *it > 0).unwrap_or(DEFAULT_RETRIES);
     let startup = time(Duration::ZERO, image.start_period).unwrap_or_default();
     let startup = startup.saturating_add(interval.saturating_mul(retries));
-    let (command, began) = (Probe::Command(Box::new(command)), Instant::now());
+    let (command, began) = (Check { probe: command, timeout, ..check.clone() }, Instant::now());
     // Unset before the first success.
     let mut failures = None;
     loop {
-        let (result, details) = probe::attempt(&command, context, timeout).await;
+        let (result, details) = probe::attempt(&command, context).await;
         failures = if result.is_healthy() {
             Some(0)
         } else {

@@ -5,11 +5,11 @@ mod http;
 mod image;
 mod output;
 mod probe;
-mod task_http;
 
 use std::time::Duration;
 
-use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult, LONGEST, Probe};
+use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult};
+use task_checks::Probe;
 use tokio::time::{Instant, sleep};
 
 pub use self::connect::connect;
@@ -46,9 +46,7 @@ pub async fn run<T: Future<Output = bool>>(
     let (interval, mut start_interval) = (check.interval.max(INTERVAL_MIN), check.start_interval);
     let (began, mut reported_at) = (Instant::now(), Instant::now());
     loop {
-        // As in Mesos, a zero timeout is unlimited.
-        let limit = if check.timeout.is_zero() { LONGEST } else { check.timeout };
-        let (result, details) = probe::attempt(&check.probe, &context, limit).await;
+        let (result, details) = probe::attempt(&check, &context).await;
         start_interval = start_interval.filter(|_| !result.is_healthy());
         if start_interval.is_none() || reported_at.elapsed() >= interval {
             if !report(check.kind, result, details).await {

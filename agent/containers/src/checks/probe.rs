@@ -1,25 +1,24 @@
 //! Runs one check attempt: a command, an HTTP request or a TCP connection.
 
 use std::ffi::OsString;
-use std::io;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use agent_model::check::{CheckResult, Probe};
+use agent_model::check::{Check, CheckResult, LONGEST};
 use agent_model::environment;
 use agent_model::error_text::error_chain;
 use agent_shim::exec_in_container;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use protocol::v1::CommandInfo;
-use tokio::net::TcpStream;
+use task_checks::Probe;
 use tokio::process::Child;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::connect::{connect, connect_to_task};
+use super::connect::Target;
 use super::output::OutputTail;
-use super::{Attempt, described, http, task_http, timed_out};
+use super::{Attempt, described, http, timed_out};
 use crate::container::base_spec::command_line;
 use crate::container::{CheckContext, secrets};
 
@@ -81,13 +80,9 @@ async fn run_command(info: &CommandInfo, context: &CheckContext, limit: Duration
     )
 }
 
-async fn run_connect(
-    port: u16,
-    connecting: impl Future<Output = io::Result<TcpStream>>,
-    limit: Duration,
-) -> Attempt {
-    let subject = format!("connection to port {port}");
-    let (result, description) = match timeout(limit, connecting).await {
+async fn run_connect(target: Target, limit: Duration) -> Attempt {
+    let subject = format!("connection to port {}", target.socket.port());
+    let (result, description) = match timeout(limit, target.connect()).await {
         Ok(Ok(_)) => (CheckResult::Connected(true), format!("{subject} succeeded")),
         Ok(Err(error)) => (CheckResult::Connected(false), format!("{subject} failed: {error}")),
         Err(_) => (CheckResult::Nothing, timed_out(&subject, limit)),
@@ -95,46 +90,58 @@ async fn run_connect(
     described(result, description)
 }
 
-/// Runs one attempt within the time `limit`.
-pub(super) async fn attempt(probe: &Probe, context: &CheckContext, limit: Duration) -> Attempt {
-    let network = context.network.clone();
-    match probe {
+/// Runs one attempt.
+pub(super) async fn attempt(check: &Check, context: &CheckContext) -> Attempt {
+    // As in Mesos, a zero timeout is unlimited.
+    let limit = if check.timeout.is_zero() { LONGEST } else { check.timeout };
+    let target = |address, port| Target::new(context.network.clone(), check.ip, address, port);
+    let command = |shell, value: Option<&String>, arguments: &[String]| {
+        let (value, arguments) = (value.cloned(), arguments.to_vec());
+        CommandInfo { shell: Some(shell), value, arguments, ..CommandInfo::default() }
+    };
+    match &check.probe {
         Probe::Command(command) => run_command(command, context, limit).await,
+        Probe::Shell(line) => run_command(&command(true, Some(line), &[]), context, limit).await,
+        Probe::Exec(argv) => run_command(&command(false, argv.first(), argv), context, limit).await,
         Probe::Image { .. } => {
             described(CheckResult::Nothing, "the image's check is unresolved".into())
         }
-        Probe::Http { scheme, address, path } => {
-            let subject = format!("GET {path:.100} on port {}", address.port());
-            let (result, description) =
-                match timeout(limit, http::get(scheme, network, *address, path)).await {
-                    Ok(Ok(status)) => (
-                        CheckResult::Status(status.as_u16()),
-                        format!("{subject} returned {status}"),
-                    ),
-                    Ok(Err(cause)) => (CheckResult::Nothing, format!("{subject} failed: {cause}")),
-                    Err(_) => (CheckResult::Nothing, timed_out(&subject, limit)),
-                };
-            described(result, description)
+        Probe::Http(request) => {
+            let target = target(&request.address, request.port);
+            http::attempt(request, target, check.reads_body, limit).await
         }
-        Probe::Tcp(address) => run_connect(address.port(), connect(network, *address), limit).await,
-        Probe::TaskHttp(request) => task_http::attempt(request, network, limit).await,
-        Probe::TaskTcp(address) => {
-            run_connect(address.socket.port(), connect_to_task(network, address), limit).await
-        }
+        Probe::Tcp { address, port } => run_connect(target(address, *port), limit).await,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use agent_model::check::{NO_PORT, TaskAddress, TaskRequest};
+    use agent_model::check::{CheckKind, TaskIp};
     use protocol::tls::{Tls, TlsFlags};
-    use protocol::v1::{CheckInfo, HealthCheck, health_check};
+    use task_checks::{Address, Http};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
+    fn check(probe: Probe) -> Check {
+        Check {
+            kind: CheckKind::General,
+            probe,
+            ip: TaskIp::Container([127, 0, 0, 1].into()),
+            reads_body: true,
+            delay: Duration::ZERO,
+            interval: Duration::ZERO,
+            timeout: Duration::from_secs(600),
+            start_interval: None,
+        }
+    }
+
     async fn run(probe: &Probe, context: &CheckContext) -> CheckResult {
-        attempt(probe, context, Duration::from_secs(600)).await.0
+        attempt(&check(probe.clone()), context).await.0
+    }
+
+    fn get(port: u16, path: &str) -> Http {
+        Http { address: Address::Loopback, port, uses_tls: false, path: path.to_owned() }
     }
 
     fn context() -> CheckContext {
@@ -155,10 +162,11 @@ mod tests {
     async fn tcp_checks_report_whether_the_port_accepts() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
-        assert_eq!(run(&Probe::Tcp(address), &context()).await, CheckResult::Connected(true));
+        let tcp = Probe::Tcp { address: Address::Loopback, port: address.port() };
+        assert_eq!(run(&tcp, &context()).await, CheckResult::Connected(true));
         drop(listener);
-        assert_eq!(run(&Probe::Tcp(address), &context()).await, CheckResult::Connected(false));
-        let http = Probe::Http { scheme: "http", address, path: "/".to_owned() };
+        assert_eq!(run(&tcp, &context()).await, CheckResult::Connected(false));
+        let http = Probe::Http(get(address.port(), "/"));
         assert_eq!(run(&http, &context()).await, CheckResult::Nothing);
     }
 
@@ -189,7 +197,7 @@ mod tests {
             ("http://localhost:1/", CheckResult::Status(302)),
             ("circle", CheckResult::Nothing),
         ] {
-            let probe = Probe::http("http", address, &format!("/?{next}"));
+            let probe = Probe::Http(get(address.port(), &format!("/?{next}")));
             assert_eq!(run(&probe, &context()).await, expected, "{next}");
         }
     }
@@ -219,40 +227,21 @@ mod tests {
                 let _ = stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await;
             }
         });
-        for scheme in ["http", "https"] {
-            let http = health_check::HttpCheckInfo {
-                port: port.into(),
-                scheme: Some(scheme.to_owned()),
-                ..Default::default()
-            };
-            let check = HealthCheck { http: Some(http), ..Default::default() };
-            let probe = Probe::of_health_check(&check).expect("a check");
-            assert_eq!(run(&probe, &context()).await, CheckResult::Status(204), "{scheme}");
-            let probe = Probe::TaskHttp(TaskRequest {
-                address: TaskAddress { socket: ([127, 0, 0, 1], port).into(), hostname: None },
-                scheme,
-                authority: "agent_1.example:31000".to_owned(),
-                path: "/".to_owned(),
-                reads_body: true,
-            });
-            assert_eq!(run(&probe, &context()).await, CheckResult::Status(204), "{scheme}");
+        for uses_tls in [false, true] {
+            let of_task =
+                Address::Task { hostname: "agent_1.example".to_owned(), host_port: Some(31_000) };
+            for address in [Address::Loopback, of_task] {
+                let probe = Probe::Http(Http { address, uses_tls, ..get(port, "") });
+                assert_eq!(run(&probe, &context()).await, CheckResult::Status(204), "{probe:?}");
+            }
         }
-    }
-
-    #[test]
-    fn incomplete_checks_are_rejected() {
-        assert!(Probe::of_check(&CheckInfo::default()).is_err());
-        assert!(Probe::of_health_check(&HealthCheck::default()).is_err());
-        let http = health_check::HttpCheckInfo { port: 70_000, ..Default::default() };
-        let check = HealthCheck { http: Some(http), ..Default::default() };
-        assert_eq!(Probe::of_health_check(&check).err(), Some(NO_PORT));
     }
 
     #[tokio::test]
     async fn a_failed_command_is_described_by_the_end_of_its_output() {
         let value = Some("seq 100000; printf 'db\\n\\033unreachable' >&2; exit 7".to_owned());
         let probe = Probe::Command(Box::new(CommandInfo { value, ..Default::default() }));
-        let description = attempt(&probe, &context(), Duration::from_secs(600)).await.1.description;
+        let description = attempt(&check(probe), &context()).await.1.description;
         assert!(description.starts_with("command exited with status 7: ..."), "{description}");
         assert!(
             description.ends_with("99999 100000 db unreachable") && description.len() < 250,

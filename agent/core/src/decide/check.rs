@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult, seconds};
+use agent_model::check::{CheckDetails, CheckKind, CheckResult, seconds};
 use agent_model::keys::{ExecutorKey, TaskKey};
 use futures::channel::oneshot;
 use protocol::v1;
@@ -25,7 +25,7 @@ pub struct CheckState {
     pub(super) healthy: Option<bool>,
     pub(super) check_status: Option<v1::CheckStatusInfo>,
     pub(super) started_at: Option<Instant>,
-    /// Set if the task has a check plan.
+    /// Set if the task has checks.
     pub(super) planned: Option<Box<PlannedChecks>>,
 }
 
@@ -60,16 +60,10 @@ impl Transition<'_> {
         let Some(known) = self.state.tasks.get(task) else { return };
         let Some(info) = &known.info else { return };
         let mut checked = CheckState::from_statuses(known, self.now, self.clock);
-        let checks = match &checked.planned {
-            Some(planned) => planned.remaining(self.task_ip(container_id)),
-            // A task with an unsupported check was rejected at launch.
-            None => Check::all_of(info).unwrap_or_default(),
-        };
+        let Some(planned) = &checked.planned else { return };
+        let checks = planned.remaining(self.task_ip(container_id));
         let general =
             info.check.as_ref().map(|check| status_of(check.r#type(), CheckResult::Nothing));
-        if checks.is_empty() && checked.planned.is_none() {
-            return;
-        }
         checked.check_status = checked.check_status.or(general);
         let exceeded_failures = exceeded_failures(known);
         self.live.containers.entry(container_id.to_owned()).or_default().checked = checked;
@@ -97,12 +91,9 @@ impl Transition<'_> {
         if let Some(task) = task.filter(|_| continues) {
             let subject = Subject { key, task: &task, container_id };
             match kind {
-                CheckKind::Health => {
-                    self.apply_health_result(subject, result.is_healthy(), &details.description);
-                }
                 CheckKind::General => self.apply_general_result(subject, result),
-                CheckKind::PlannedHealth(index) => {
-                    self.apply_planned_health_result(subject, index, result, details);
+                CheckKind::Health(index) => {
+                    self.apply_health_result(subject, index, result, details);
                 }
                 CheckKind::Readiness(index) => {
                     continues = !self.apply_readiness_result(subject, index, result, details);
@@ -110,31 +101,6 @@ impl Transition<'_> {
             }
         }
         self.effect(Effect::ConfirmCheck(reply, continues));
-    }
-
-    /// Applies a health check result. Failures before the first success are ignored during the grace period.
-    fn apply_health_result(&mut self, subject: Subject<'_>, is_healthy: bool, description: &str) {
-        let Subject { key, task, container_id } = subject;
-        let info = self.state.tasks.get(task).and_then(|task| task.info.as_ref());
-        let Some(info) = info.cloned() else { return };
-        let Some(health) = &info.health_check else { return };
-        let now = self.now;
-        let live = self.live.containers.entry(container_id.to_owned()).or_default();
-        let checked = &mut live.checked;
-        let age = checked.started_at.map(|started_at| now.saturating_duration_since(started_at));
-        let in_grace_period = age.is_some_and(|age| age < seconds(health.grace_period_seconds()));
-        if !is_healthy && in_grace_period && checked.healthy.is_none() {
-            return;
-        }
-        let has_changed = checked.healthy != Some(is_healthy);
-        checked.healthy = Some(is_healthy);
-        if has_changed || !is_healthy {
-            let message = (!is_healthy).then(|| format!("{FAILED}{description}"));
-            self.report_check(key, task, Reason::TaskHealthCheckStatusUpdated, message);
-        }
-        if self.state.tasks.get(task).is_some_and(exceeded_failures) {
-            self.kill_emulated(task, key, None);
-        }
     }
 
     /// Applies a general check result, which is reported only when it changes.

@@ -1,6 +1,5 @@
 //! Validates and accepts task launches.
 
-use agent_model::check::Check;
 use agent_model::container_id::is_name;
 use agent_model::error_text::shorten;
 use agent_model::keys::{ExecutorKey, TaskKey};
@@ -8,6 +7,7 @@ use protocol::access::Rights;
 use protocol::agents::Launch;
 use protocol::v1;
 use protocol::v1::task_status::Reason;
+use task_checks::Plan;
 use task_launch::LaunchMessage;
 
 use super::container::UNKNOWN_STATUS;
@@ -156,7 +156,7 @@ impl Transition<'_> {
             ));
         }
         if request.kind != Kind::Custom
-            && let Some(problem) = request.tasks.iter().find_map(|task| Check::all_of(task).err())
+            && let Some(problem) = request.tasks.iter().find_map(|task| Plan::of_mesos(task).err())
         {
             return Some((Reason::TaskInvalid, problem));
         }

@@ -3,12 +3,12 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult};
-use agent_model::check_plan::{TaskIp, checks_of};
+use agent_model::check::{Check, CheckDetails, CheckKind, CheckResult, TaskIp};
 use agent_model::error_text::shorten;
 use protocol::v1::check_info::Type;
 use protocol::v1::task_status::Reason;
-use task_checks::{Plan, ReadinessResult, Report, Response};
+use task_checks::{HealthResult, Plan, ReadinessResult, Report, Response};
+use task_launch::TaskReport;
 
 use super::Transition;
 use super::check::{FAILED, Subject, exceeded_failures, status_of};
@@ -21,24 +21,39 @@ const GATEWAY_TIMEOUT: u16 = 504;
 #[derive(Debug)]
 pub(super) struct PlannedChecks {
     plan: Plan,
-    pub(super) report: Report,
+    report: Report,
+    /// Whether the plan was converted from Mesos's checks.
+    is_converted: bool,
 }
 
 impl PlannedChecks {
     /// Reads a task's plan, and its results from before an agent restart.
     pub(super) fn of(task: &Task) -> Option<Self> {
-        let plan = task.message(None).checks?;
-        let report = task
-            .statuses
-            .iter()
-            .rev()
-            .find_map(|status| task_launch::TaskReport::of(status).checks);
-        Some(Self { report: report.unwrap_or_default().sized_for(&plan), plan })
+        let own = task.message(None).checks;
+        let is_converted = own.is_none();
+        // A task with an invalid check was rejected at launch.
+        let plan = own.or_else(|| Plan::of_mesos(task.info.as_ref()?).ok())?;
+        let report = if is_converted {
+            task.statuses.last().and_then(|status| status.healthy).map(|passes| {
+                let (failures, first_success_ms) = ((!passes).into(), passes.then_some(0));
+                let result = HealthResult { failures, first_success_ms, ..HealthResult::default() };
+                Report { health: vec![result], readiness: Vec::new() }
+            })
+        } else {
+            task.statuses.iter().rev().find_map(|status| TaskReport::of(status).checks)
+        };
+        let report = report.unwrap_or_default().sized_for(&plan);
+        (plan != Plan::default()).then_some(Self { plan, report, is_converted })
+    }
+
+    /// Returns the report for a status update. Mesos's own fields hold the results of its checks.
+    pub(super) fn to_report(&self) -> Option<Report> {
+        (!self.is_converted).then(|| self.report.clone())
     }
 
     /// Returns the checks to run: all but the readiness checks that have passed.
     pub(super) fn remaining(&self, ip: TaskIp) -> Vec<Check> {
-        let mut checks = checks_of(&self.plan, ip);
+        let mut checks = Check::all_of(&self.plan, ip);
         checks.retain(|check| match check.kind {
             CheckKind::Readiness(index) => {
                 !self.report.readiness[index].as_ref().is_some_and(|it| it.is_ready)
@@ -61,7 +76,7 @@ impl Transition<'_> {
     }
 
     /// Applies the result of one health check. Each failure is reported, and a success only if it is a change.
-    pub(super) fn apply_planned_health_result(
+    pub(super) fn apply_health_result(
         &mut self,
         Subject { key, task, container_id }: Subject<'_>,
         index: usize,
@@ -71,7 +86,9 @@ impl Transition<'_> {
         let (now, clock_ms) = (self.now, (self.clock * 1000.0) as u64);
         let Some(live) = self.live.containers.get_mut(container_id) else { return };
         let checked = &mut live.checked;
-        let Some(PlannedChecks { plan, report }) = checked.planned.as_deref_mut() else { return };
+        let Some(PlannedChecks { plan, report, .. }) = checked.planned.as_deref_mut() else {
+            return;
+        };
         let Some((check, own)) = plan.health.get(index).zip(report.health.get_mut(index)) else {
             return;
         };
@@ -118,7 +135,7 @@ impl Transition<'_> {
     ) -> bool {
         let Some(live) = self.live.containers.get_mut(container_id) else { return false };
         let checked = &mut live.checked;
-        let Some(PlannedChecks { plan, report }) = checked.planned.as_deref_mut() else {
+        let Some(PlannedChecks { plan, report, .. }) = checked.planned.as_deref_mut() else {
             return false;
         };
         let Some((check, own)) = plan.readiness.get(index).zip(report.readiness.get_mut(index))

@@ -88,7 +88,7 @@ impl Transition<'_> {
                 status.healthy = live.checked.healthy;
                 status.check_status.clone_from(&live.checked.check_status);
                 let planned = live.checked.planned.as_ref().filter(|_| !update.state.is_terminal());
-                report.checks = planned.map(|planned| planned.report.clone());
+                report.checks = planned.and_then(|planned| planned.to_report());
                 report.image_digest.clone_from(&live.image_digest);
             } else if let Some(last) = self.state.tasks.get(task).and_then(|it| it.statuses.last())
             {

@@ -80,7 +80,7 @@ impl Agent {
             executor: container.executor.clone(),
             container_id: id.to_owned(),
             result: (
-                CheckKind::Health,
+                CheckKind::Health(0),
                 CheckResult::Connected(is_healthy),
                 CheckDetails::default(),
             ),

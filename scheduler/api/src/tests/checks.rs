@@ -48,7 +48,7 @@ fn all_checks_are_planned_and_the_first_ones_are_the_fallback() {
             {"protocol": "HTTPS", "portName": "http", "preserveLastResponse": true, "httpStatusCodesForReady": []},
         ],
     }));
-    let Plan { health, readiness } =
+    let Plan { health, readiness, .. } =
         task_launch::LaunchMessage::of(&task, None).expect("a message").checks.expect("a plan");
     let Probe::Http(first) = &health[0].probe else { panic!("{health:?}") };
     assert!(matches!(first.address, Address::Task { host_port: Some(31_007), .. }), "{first:?}");

@@ -191,18 +191,18 @@ fn health_failures_in_the_grace_period_are_ignored() {
     for was_healthy in [true, false] {
         let mut world = checked();
         for _ in 0..5 {
-            assert_eq!(world.find(CheckKind::Health, CheckResult::Exit(1)), 0);
+            assert_eq!(world.find(CheckKind::Health(0), CheckResult::Exit(1)), 0);
         }
         if was_healthy {
-            assert_eq!(world.find(CheckKind::Health, CheckResult::Exit(0)), 1);
+            assert_eq!(world.find(CheckKind::Health(0), CheckResult::Exit(0)), 1);
         } else {
             world.now += Duration::from_secs(10);
         }
         for _ in 0..2 {
-            assert_eq!(world.find(CheckKind::Health, CheckResult::Exit(1)), 1);
+            assert_eq!(world.find(CheckKind::Health(0), CheckResult::Exit(1)), 1);
         }
         assert!(world.killed.is_empty(), "the third failure kills");
-        world.find(CheckKind::Health, CheckResult::Exit(1));
+        world.find(CheckKind::Health(0), CheckResult::Exit(1));
         assert_eq!((world.killed.len(), world.newest("t").healthy), (1, Some(false)));
     }
 }
@@ -210,7 +210,7 @@ fn health_failures_in_the_grace_period_are_ignored() {
 #[test]
 fn the_latest_update_is_repeated_on_request_once_it_is_acknowledged() {
     let mut world = checked();
-    world.find(CheckKind::Health, CheckResult::Exit(0));
+    world.find(CheckKind::Health(0), CheckResult::Exit(0));
     let reconcile = |world: &mut World| {
         world.direct(to_agent::Message::Reconcile(agents::Reconcile {
             tasks: vec![v1::TaskStatus { task_id: "t".into(), ..Default::default() }],
@@ -233,10 +233,21 @@ fn the_latest_update_is_repeated_on_request_once_it_is_acknowledged() {
 }
 
 #[test]
+fn a_mesos_check_adds_no_label_and_repeats_no_success_after_a_restart() {
+    let mut world = checked();
+    for (code, updates) in [(0, 1), (0, 0), (1, 1), (0, 1)] {
+        assert_eq!(world.find(CheckKind::Health(0), CheckResult::Exit(code)), updates);
+        let newest = world.newest("t");
+        assert_eq!((newest.healthy, &newest.labels), (Some(code == 0), &None));
+        world.run(&Step::Restart);
+    }
+}
+
+#[test]
 fn check_results_survive_an_agent_restart() {
     let mut world = checked();
     world.find(CheckKind::General, CheckResult::Exit(4));
-    world.find(CheckKind::Health, CheckResult::Exit(0));
+    world.find(CheckKind::Health(0), CheckResult::Exit(0));
     for _ in 0..3 {
         assert!(world.killed.is_empty());
         world.run(&Step::Restart);
@@ -246,7 +257,7 @@ fn check_results_survive_an_agent_restart() {
             "the result is unchanged"
         );
         assert_eq!(
-            world.find(CheckKind::Health, CheckResult::Exit(1)),
+            world.find(CheckKind::Health(0), CheckResult::Exit(1)),
             1,
             "the grace period has ended"
         );
