@@ -83,7 +83,7 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .text("instance", retained.instance.id)
             .text("agent_id", names.agent(retained.instance.agent))
             .list("volumes", retained.volumes.iter())
-            .maybe("owner", retained.owner.as_ref())
+            .maybe("owner", retained.principal.as_ref())
             .text("discarded", retained.is_discarded),
         Event::OwnerAssigned { owner, .. } => it.text("owner", owner),
         Event::RestoreDetected { at } => it.text("restored_at", moment::text(*at)),

@@ -360,7 +360,7 @@ fn authorize_events(context: Context<'_>, events: &[Event]) -> Result<(), Error>
                 let earlier = state.retained.get(&retained.instance.id).unwrap_or(retained);
                 if !operates(&earlier.service) || !operates(&retained.service) {
                     check(Action::RegisterFrameworks, &retained.role)?;
-                    may_destroy_of(earlier.owner.as_ref())?;
+                    may_destroy_of(earlier.principal.as_ref())?;
                 }
             }
             Event::InstanceWithdrawn { service, stopping, .. }

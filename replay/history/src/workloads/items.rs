@@ -90,7 +90,7 @@ pub(super) fn items(states: &States) -> Items<'_> {
             .text("agent_id", states.cluster.agent_text(it.instance.agent))
             .text("role", &it.role)
             .text("volumes", it.volumes.join(","))
-            .text("owner", author(it.owner.as_ref()))
+            .text("owner", author(it.principal.as_ref()))
             .text("state", if it.is_discarded { "DISCARDED" } else { "RETAINED" });
         add(SchedulerKind::Retained, id.to_string(), 0, facts, None, Vec::new());
     }

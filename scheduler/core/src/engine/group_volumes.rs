@@ -9,14 +9,16 @@ use statemachine::{AgentId, Principal, Time};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{DiskType, Instance, Needs, Path, Retained, Spec, Uuid, Volume};
+use crate::model::{
+    DiskType, Instance, Needs, Path, Spec, Uuid, Volume, VolumeOwner, VolumeRecord,
+};
 use crate::placement::{
     Allocation, Demand, Site, Source, available, available_quantities, is_eligible,
 };
 use crate::queue::eventual_copies;
 use crate::services::volume_owner;
-use crate::volumes::group::{agent_of, companions, group_of, missing, users};
-use crate::volumes::{group_volume_id, group_volume_on, site};
+use crate::volumes::group::{agent_of, companions, group_of, missing, records, users};
+use crate::volumes::{group_volume_on, site};
 
 /// The interval at which a workload that waits looks for its volumes again. They can move with any agent.
 const RECHECK_MS: u64 = 1000;
@@ -58,7 +60,11 @@ impl Step<'_> {
             };
             let (volumes, accepts_unreserved) = (vec![volume], true);
             let needs = Needs { accepts_unreserved, volumes, ..Needs::clone(&spec.needs) };
-            if self.create_volume(agent, (&group, owner.as_ref()), &needs).is_none() {
+            let (seed, now) = (self.host.random(), self.now());
+            let place = Instance::new(Uuid::new(seed, now), agent, Time(0), now);
+            let record =
+                VolumeRecord::new(VolumeOwner::Group, &group, owner.as_ref(), &needs, &place);
+            if self.create_volume(record, &needs).is_none() {
                 return;
             }
         }
@@ -70,8 +76,8 @@ impl Step<'_> {
         let (state, view) = (&self.scheduler.state, self.host.view());
         let (_, others) = companions(state, group, &spec.template);
         let lacking = missing(state, group, &spec.template);
-        let own = state.retained.values().filter(|it| it.is_group && it.service == *group);
-        let homes: Vec<AgentId> = own.filter_map(|it| agent_of(view, it)).collect();
+        let homes: Vec<AgentId> =
+            records(state, group).filter_map(|it| agent_of(view, it)).collect();
         let suits = |agent: &&Arc<Agent>| {
             // A discarded volume of the same name is destroyed first.
             let mut new =
@@ -100,23 +106,13 @@ impl Step<'_> {
         view.cluster.agents.values().filter(suits).max_by_key(rank).map(|it| it.id)
     }
 
-    /// Creates the only volume of `needs`.
-    fn create_volume(
-        &mut self,
-        agent: AgentId,
-        (group, owner): (&Path, Option<&Principal>),
-        needs: &Needs,
-    ) -> Option<()> {
-        let (seed, framework) = (self.host.random(), self.framework());
-        let (view, volume) = (self.host.view(), needs.volumes.first()?);
-        let (id, now) = (Uuid::new(seed, view.now), view.now);
-        let wire_id = framework.as_ref().map_or("", |it| &it.wire_id);
-        let labels = view.wire.reservation_labels(wire_id, group, id);
+    /// Creates the only volume of a record.
+    fn create_volume(&mut self, mut record: VolumeRecord, needs: &Needs) -> Option<()> {
+        let (view, agent) = (self.host.view(), record.instance.agent);
         let mut pool = available(view.cluster.agents.get(&agent)?);
-        let space = Source::Common(view.wire).take_disk(needs, &mut pool, volume).ok()?;
-        let principal = framework.as_ref().and_then(|it| it.description.principal.as_ref());
-        let (reserved, created) = Allocation { volumes: vec![space], ..Allocation::default() }
-            .reserve(needs, &labels, principal.or(owner), |it| group_volume_id(group, id, it));
+        let space = Source::Common(view.wire).take_disk(needs, &mut pool, needs.volumes.first()?);
+        let mut allocation = Allocation { volumes: vec![space.ok()?], ..Allocation::default() };
+        let (labels, reserved, created) = self.reserve(&record, needs, &mut allocation);
         if !self.operate(agent, Request::Reserve(Ok(reserved.clone()))) {
             return None;
         }
@@ -124,19 +120,8 @@ impl Step<'_> {
             self.operate(agent, Request::Unreserve(Ok(reserved)));
             return None;
         }
-        let instance =
-            Instance { reservation: Some(labels), ..Instance::new(id, agent, Time(0), now) };
-        let retained = Arc::new(Retained {
-            service: group.clone(),
-            owner: owner.cloned(),
-            role: needs.role.clone(),
-            volumes: vec![volume.name.clone()],
-            instance,
-            is_found: false,
-            is_discarded: false,
-            is_group: true,
-        });
-        self.record(&Event::VolumesRetained { retained });
+        record.instance.reservation = Some(labels);
+        self.record(&Event::VolumesRetained { retained: Arc::new(record) });
         Some(())
     }
 }

@@ -8,9 +8,11 @@ use statemachine::{Reason, Status, TaskId, TaskState};
 use super::Step;
 use crate::event::Event;
 use crate::host::Launch;
-use crate::model::{Instance, InstanceTask, Path, Uuid, Version, Workload};
+use crate::model::{
+    Instance, InstanceTask, Path, Uuid, Version, VolumeOwner, VolumeRecord, Workload,
+};
 use crate::placement::Allocation;
-use crate::volumes::{free_index, persistence_id};
+use crate::volumes::free_index;
 
 /// An instance, or a job's task, that was matched with an offer.
 pub(super) struct Placement {
@@ -96,18 +98,12 @@ impl Step<'_> {
         let mut reservation = earlier.and_then(|it| it.reservation.clone());
         let (mut conversions, mut index) = (Vec::new(), earlier.and_then(|it| it.index));
         if spec.needs.is_stateful() && reservation.is_none() {
-            let framework = view.cluster.frameworks.get(&offer.framework);
-            let principal = framework.and_then(|it| it.description.principal.as_ref());
-            // A framework with a principal can reserve only as that principal.
-            let principal = principal.or(known.and_then(|it| it.owner.as_ref()));
-            index = known
-                .filter(|_| self.host.view().has_workloads_level())
-                .and_then(|it| free_index(it));
-            let volume_id = |volume: &str| persistence_id(service, id, volume, index);
-            let wire_id = framework.map_or("", |it| &it.wire_id);
-            let labels = view.wire.reservation_labels(wire_id, service, id);
-            let (reserved, volumes) =
-                allocation.reserve(&spec.needs, &labels, principal, volume_id);
+            index = known.filter(|_| view.has_workloads_level()).and_then(|it| free_index(it));
+            let principal = known.and_then(|it| it.owner.as_ref());
+            let new = Instance { index, ..Instance::new(id, offer.agent, version.at, view.now) };
+            let record =
+                VolumeRecord::new(VolumeOwner::Instance, service, principal, &spec.needs, &new);
+            let (labels, reserved, volumes) = self.reserve(&record, &spec.needs, &mut allocation);
             conversions = vec![Operation::reserve(Ok(reserved)), Operation::create(Ok(volumes))];
             reservation = Some(labels);
         }

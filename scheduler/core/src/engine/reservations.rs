@@ -1,7 +1,8 @@
-//! Destroys the volumes that an operator gave up, and releases reservations that no instance needs.
+//! Reserves new volumes, destroys those that an operator gave up, and releases reservations that no instance needs.
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use statemachine::AgentId;
 use statemachine::agent::Agent;
 use statemachine::operation::Request;
@@ -9,12 +10,32 @@ use statemachine::resources::Resources;
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Release, Retained, Uuid};
-use crate::placement::reserved_by;
-use crate::volumes::Holding;
+use crate::model::{Needs, Release, Uuid, VolumeRecord};
+use crate::placement::{Allocation, reserved_by};
 use crate::volumes::group::writers;
+use crate::volumes::{Holding, volume_id};
 
 impl Step<'_> {
+    /// Moves an allocation into the new reservation of a record. Returns its labels, the resources to reserve and the
+    /// volumes to create.
+    pub(super) fn reserve(
+        &self,
+        record: &VolumeRecord,
+        needs: &Needs,
+        allocation: &mut Allocation,
+    ) -> (Bytes, Resources, Resources) {
+        let framework = self.framework();
+        let wire_id = framework.as_ref().map_or("", |own| &own.wire_id);
+        let labels =
+            self.host.view().wire.reservation_labels(wire_id, &record.service, record.instance.id);
+        // A framework with a principal can reserve only as that principal.
+        let principal = framework.as_ref().and_then(|own| own.description.principal.as_ref());
+        let principal = principal.or(record.principal.as_ref());
+        let (reserved, volumes) =
+            allocation.reserve(needs, &labels, principal, |name| volume_id(record, name));
+        (labels, reserved, volumes)
+    }
+
     /// Retries the releases on agents that changed.
     pub(super) fn release_reservations(&mut self, agents: &BTreeSet<AgentId>) {
         if agents.is_empty() {
@@ -29,9 +50,7 @@ impl Step<'_> {
             if agents.contains(&release.agent) {
                 self.trim_retained(retained, &release);
             }
-            let is_mounted =
-                || retained.is_group && !writers(&self.scheduler.state, retained).is_empty();
-            if retained.is_discarded && !is_mounted() {
+            if retained.is_discarded && writers(&self.scheduler.state, retained).is_empty() {
                 self.try_release(*id, &release, agents);
             }
         }
@@ -58,7 +77,7 @@ impl Step<'_> {
     }
 
     /// Frees the CPUs, memory and ports of a removed service, and kills the tasks on discarded volumes.
-    fn trim_retained(&mut self, retained: &Retained, release: &Release) {
+    fn trim_retained(&mut self, retained: &VolumeRecord, release: &Release) {
         let cluster = self.host.view().cluster;
         let agent = cluster.agents.get(&release.agent).filter(|it| it.connection.is_connected());
         let Some(holding) = agent.and_then(|it| Holding::on(it, &release.labels)) else { return };

@@ -8,7 +8,7 @@ use statemachine::task::Acknowledge;
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Instance, JobTask, Retained, Workload};
+use crate::model::{Instance, JobTask, VolumeRecord, Workload};
 use crate::volumes::{former_frameworks, found_on, instance_of_task, locate, resembles};
 
 impl Step<'_> {
@@ -112,13 +112,16 @@ impl Step<'_> {
                         continue;
                     };
                     let instance = Instance { agent, ..known.instance.clone() };
-                    Retained { instance, ..Retained::clone(known) }
+                    VolumeRecord { instance, ..VolumeRecord::clone(known) }
                 }
                 (None, None) if state.releases.contains_key(&id) => continue,
                 (None, None) => {
                     // An adopted framework reserves with its own principal.
                     let own = self.framework().and_then(|it| it.description.principal.clone());
-                    Retained { owner: found.owner.filter(|it| Some(it) != own.as_ref()), ..found }
+                    VolumeRecord {
+                        principal: found.principal.filter(|it| Some(it) != own.as_ref()),
+                        ..found
+                    }
                 }
             };
             self.record(&Event::VolumesRetained { retained: Arc::new(retained) });

@@ -18,8 +18,8 @@ use statemachine::{AgentId, FrameworkId, Principal, Role, TaskId, TaskState, Tim
 pub use self::apply::apply;
 use crate::model::{
     Action, Advance, Attempt, AttemptEnd, Backoff, Eviction, Exits, FailedUpdate, Failure, Fault,
-    Images, Input, Instance, JobName, JobSpec, Outcome, Path, Receipt, Retained, Round, RunCause,
-    RunOutcome, Scale, Silence, Skip, Spec, Stopping, Uuid, Workload,
+    Images, Input, Instance, JobName, JobSpec, Outcome, Path, Receipt, Round, RunCause, RunOutcome,
+    Scale, Silence, Skip, Spec, Stopping, Uuid, VolumeRecord, Workload,
 };
 
 macro_rules! events {
@@ -140,7 +140,7 @@ events! {
     /// A stateful instance was removed without its volumes, which are retained next.
     InstanceDetached { service: Path, instance: Uuid },
     /// Volumes without an instance were kept, found, moved, assigned or discarded.
-    VolumesRetained { retained: Arc<Retained> },
+    VolumesRetained { retained: Arc<VolumeRecord> },
     /// A principal defined a stateful service that had no owner.
     OwnerAssigned { service: Path, owner: Principal },
     /// The journal resumed from a backup at this time.

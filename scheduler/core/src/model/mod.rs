@@ -16,7 +16,6 @@ mod job;
 mod job_task;
 mod needs;
 mod receipt;
-mod retained;
 mod round;
 mod run;
 mod service;
@@ -25,6 +24,7 @@ mod state;
 mod takeover;
 mod task_slot;
 mod trail;
+mod volume_record;
 
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
 pub use eviction::{EVICTIONS_MAX, Eviction, PREEMPTED, Victim, Workload};
@@ -42,7 +42,6 @@ pub use job::{
 pub use job_task::JobTask;
 pub use needs::{Amounts, Constraint, DiskType, Field, Needs, Operator, Port, Volume};
 pub use receipt::{RECEIPT_BYTES_MAX, RECEIPTS_MAX, Receipt, Receipts, Reply};
-pub use retained::{Mismatch, Retained};
 pub use round::{ARRIVALS_MAX, Parameters, Round, Rounds};
 pub use run::{ArchivedRun, Input, Revision, RunPolicy, Selection};
 pub use service::{
@@ -54,3 +53,4 @@ pub use state::{FINISHED_DEPLOYMENTS_MAX, Group, Owner, Release, State};
 pub use takeover::{Feature, ImportedAgents, Mark, Takeover};
 pub use task_slot::{Advance, TaskSlot};
 pub use trail::Trail;
+pub use volume_record::{Mismatch, VolumeOwner, VolumeRecord};

@@ -19,10 +19,10 @@ use super::id::{Path, Uuid, children_prefix};
 use super::job::{Job, JobName, JobSpec};
 use super::job_task::JobTask;
 use super::receipt::Receipts;
-use super::retained::Retained;
 use super::service::{Instance, Service};
 use super::spec::Spec;
 use super::takeover::Takeover;
+use super::volume_record::VolumeRecord;
 
 /// The number of ended deployments whose outcome is retained.
 pub const FINISHED_DEPLOYMENTS_MAX: usize = 1000;
@@ -67,7 +67,7 @@ pub struct State {
     pub takeover: Option<Takeover>,
     /// The volumes that belong to no instance, by the instance that they belonged to.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
-    pub retained: OrdMap<Uuid, Arc<Retained>>,
+    pub retained: OrdMap<Uuid, Arc<VolumeRecord>>,
     /// The removed services that a rollback can restore.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub archive: OrdMap<Path, Archived>,

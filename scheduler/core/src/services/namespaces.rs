@@ -5,7 +5,7 @@ use platform_state::namespaces::{Command, prefix_of, prefix_of_job, principal_of
 use statemachine::Principal;
 
 use super::command::Rejection;
-use crate::model::{Path, State};
+use crate::model::{Path, State, VolumeOwner};
 
 /// Rejects a new namespace whose name or role is in use outside it, and the deletion of one that is not empty.
 pub(super) fn check(state: &State, command: &platform_state::Command) -> Result<(), Rejection> {
@@ -64,7 +64,8 @@ fn objects(state: &State) -> impl Iterator<Item = Object<'_>> {
     });
     let retained = retained.map(|it| {
         let object = at("a retained volume of", &it.service, &it.role);
-        Object { prefix: object.prefix.or(it.is_group.then(|| prefix_of(object.name))), ..object }
+        let own = (it.owner == VolumeOwner::Group).then(|| prefix_of(object.name));
+        Object { prefix: object.prefix.or(own), ..object }
     });
     services.chain(retained).chain(jobs)
 }
@@ -73,6 +74,6 @@ fn objects(state: &State) -> impl Iterator<Item = Object<'_>> {
 pub(crate) fn owner(state: &State, id: &Path) -> Option<Principal> {
     let namespace = state.platform.namespaces.namespace_of(id.as_str())?;
     let earlier =
-        state.retained.values().filter(|it| it.is_for(id)).find_map(|it| it.owner.clone());
+        state.retained.values().filter(|it| it.is_for(id)).find_map(|it| it.principal.clone());
     Some(earlier.unwrap_or_else(|| principal_of(namespace).as_str().into()))
 }

@@ -9,7 +9,7 @@ use statemachine::{Principal, Time};
 use super::command::{Command, Rejection};
 use super::stop::withdrawal;
 use crate::event::Event;
-use crate::model::{Needs, Path, Retained, Service, State, StopCause, Uuid, Volume};
+use crate::model::{Needs, Path, Service, State, StopCause, Uuid, Volume, VolumeRecord};
 use crate::volumes::group::writers;
 
 /// Gives up the data of instances, or retained volumes.
@@ -21,8 +21,7 @@ pub(super) fn wipe(
     let wipe = |(id, instance): &(Path, Uuid)| {
         let own = state.services.get(id).and_then(|it| Some((it, it.instances.get(instance)?)));
         let retained = state.retained.get(instance).filter(|it| it.service == *id);
-        let mut users =
-            retained.filter(|it| it.is_group).into_iter().flat_map(|it| writers(state, it));
+        let mut users = retained.into_iter().flat_map(|it| writers(state, it));
         if let Some((user, _)) = users.find(|(_, is_removed)| !is_removed) {
             return Err(Rejection::Conflict(format!("{user} uses the volume; stop that first")));
         }
@@ -33,9 +32,9 @@ pub(super) fn wipe(
     instances.iter().collect::<BTreeSet<_>>().into_iter().map(wipe).collect()
 }
 
-fn discard(retained: &Retained) -> Event {
+fn discard(retained: &VolumeRecord) -> Event {
     Event::VolumesRetained {
-        retained: Arc::new(Retained { is_discarded: true, ..retained.clone() }),
+        retained: Arc::new(VolumeRecord { is_discarded: true, ..retained.clone() }),
     }
 }
 
@@ -66,11 +65,11 @@ pub(super) fn assign(
             return Err(Rejection::Conflict(format!("{to} has instances or volumes already")));
         }
     }
-    let assigned = |it: &Arc<Retained>| {
-        let retained = Retained {
+    let assigned = |it: &Arc<VolumeRecord>| {
+        let retained = VolumeRecord {
             service: to.clone(),
-            owner: owner.or(it.owner.as_ref()).cloned(),
-            ..Retained::clone(it)
+            principal: owner.or(it.principal.as_ref()).cloned(),
+            ..VolumeRecord::clone(it)
         };
         Event::VolumesRetained { retained: Arc::new(retained) }
     };

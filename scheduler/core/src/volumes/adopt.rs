@@ -13,12 +13,16 @@ use super::name::{instance_of_task, instance_of_volume, is_group_volume};
 use super::resize::host_ports;
 use crate::event::Event;
 use crate::model::{
-    Health, Instance, InstanceTask, Path, Retained, Scale, Service, State, StopCause, Uuid, Version,
+    Health, Instance, InstanceTask, Path, Scale, Service, State, StopCause, Uuid, Version,
+    VolumeOwner, VolumeRecord,
 };
 use crate::placement::volume_name;
 
 /// Describes every reservation that the scheduler made on an agent, as if it belonged to no instance.
-pub(crate) fn found_on(cluster: &statemachine::State, agent: &Agent) -> BTreeMap<Uuid, Retained> {
+pub(crate) fn found_on(
+    cluster: &statemachine::State,
+    agent: &Agent,
+) -> BTreeMap<Uuid, VolumeRecord> {
     let mut found = BTreeMap::new();
     for volume in &agent.total {
         let named = volume.volume_id().and_then(|(_, id)| instance_of_volume(id));
@@ -32,9 +36,9 @@ pub(crate) fn found_on(cluster: &statemachine::State, agent: &Agent) -> BTreeMap
         }
         // A volume keeps its id when a service with another name takes it up.
         let user = holding.tasks(cluster).find_map(|it| instance_of_task(&it.key.task));
-        let retained = Retained {
+        let retained = VolumeRecord {
             service: user.map_or(created_by, |(service, ..)| service),
-            owner: reservation.principal.clone(),
+            principal: reservation.principal.clone(),
             role: reservation.role.clone(),
             volumes: holding.volumes().map(|it| volume_name(it).into()).collect(),
             instance: Instance {
@@ -44,7 +48,7 @@ pub(crate) fn found_on(cluster: &statemachine::State, agent: &Agent) -> BTreeMap
             },
             is_found: true,
             is_discarded: false,
-            is_group: volume.volume_id().is_some_and(|(_, id)| is_group_volume(id)),
+            owner: volume.volume_id().is_some_and(|(_, id)| is_group_volume(id)).into(),
         };
         found.insert(id, retained);
     }
@@ -54,16 +58,13 @@ pub(crate) fn found_on(cluster: &statemachine::State, agent: &Agent) -> BTreeMap
 /// Returns the events that remove a stateful instance and keep its volumes.
 pub(crate) fn retention(service: &Service, instance: &Instance) -> [Event; 2] {
     let needs = &service.version_of(instance).spec.needs;
-    let retained = Retained {
-        service: service.id.clone(),
-        owner: service.owner.clone(),
-        role: needs.role.clone(),
-        volumes: needs.volumes.iter().map(|it| it.name.clone()).collect(),
-        instance: Instance { tasks: Vec::new(), ready_at: None, ..instance.clone() },
-        is_found: false,
-        is_discarded: false,
-        is_group: false,
-    };
+    let retained = VolumeRecord::new(
+        VolumeOwner::Service,
+        &service.id,
+        service.owner.as_ref(),
+        needs,
+        instance,
+    );
     [
         Event::InstanceDetached { service: service.id.clone(), instance: instance.id },
         Event::VolumesRetained { retained: Arc::new(retained) },
@@ -153,7 +154,7 @@ fn take_up(
     target: &Version,
 ) -> Vec<Event> {
     let Scale::Count(desired) = target.scale else { return Vec::new() };
-    let suits = |it: &&Arc<Retained>| {
+    let suits = |it: &&Arc<VolumeRecord>| {
         it.is_for(&service.id) && it.mismatch(&target.spec.needs, service.owner.as_ref()).is_none()
     };
     let is_used = |it: &Instance| locate(cluster, it).is_some_and(Holding::is_used);

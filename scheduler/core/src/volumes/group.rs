@@ -1,7 +1,4 @@
 //! Group volumes: persistent volumes that belong to a group, and that its services and jobs mount by name.
-//!
-//! Each is a [`Retained`] record whose `service` is the group, so it is listed, destroyed and found after a restore
-//! like the volumes of a removed service.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,8 +11,8 @@ use super::holding::locate;
 use super::name::{instance_of_volume, is_group_volume};
 use crate::host::View;
 use crate::model::{
-    Amounts, Job, JobName, Needs, Path, Retained, Scale, Service, Spec, State, Workload,
-    children_prefix,
+    Amounts, Job, JobName, Needs, Path, Scale, Service, Spec, State, VolumeOwner, VolumeRecord,
+    Workload, children_prefix,
 };
 use crate::placement::{Demand, Site, exceeded_limit, is_eligible, volume_name};
 use crate::template::{GroupVolume, Template};
@@ -25,10 +22,25 @@ pub(crate) fn group_of(template: &Template) -> Option<Path> {
     template.group_volumes().next()?.group.parse().ok()
 }
 
+/// Iterates over the volumes of a group.
+pub(crate) fn records<'a>(
+    state: &'a State,
+    group: &Path,
+) -> impl Iterator<Item = &'a Arc<VolumeRecord>> {
+    state
+        .retained
+        .values()
+        .filter(move |record| record.owner == VolumeOwner::Group && record.service == *group)
+}
+
 /// Finds a volume that is not discarded. One that the journal knew goes before one that an agent has brought back.
-pub(crate) fn find<'a>(state: &'a State, group: &Path, name: &str) -> Option<&'a Arc<Retained>> {
-    let own = state.retained.values().filter(|it| it.is_group && it.service == *group);
-    own.filter(|it| !it.is_discarded && it.volumes.iter().any(|it| **it == *name))
+pub(crate) fn find<'a>(
+    state: &'a State,
+    group: &Path,
+    name: &str,
+) -> Option<&'a Arc<VolumeRecord>> {
+    records(state, group)
+        .filter(|it| !it.is_discarded && it.volumes.iter().any(|it| **it == *name))
         .min_by_key(|it| it.is_found)
 }
 
@@ -76,19 +88,21 @@ pub(crate) fn users<'a>(state: &'a State, group: &Path) -> Vec<(Workload, &'a Sp
     all.filter(|(_, spec, _)| group_of(&spec.template).as_ref() == Some(group)).collect()
 }
 
-fn mounts(spec: &Spec, volume: &Retained) -> bool {
-    spec.template.group_volumes().any(|it| {
-        it.group == volume.service.as_str() && volume.volumes.iter().any(|name| **name == it.name)
-    })
+fn mounts(spec: &Spec, volume: &VolumeRecord) -> bool {
+    volume.owner == VolumeOwner::Group
+        && spec.template.group_volumes().any(|it| {
+            it.group == volume.service.as_str()
+                && volume.volumes.iter().any(|name| **name == it.name)
+        })
 }
 
 /// Returns whether the definition of a service or job mounts a volume.
-pub(crate) fn is_wanted(state: &State, volume: &Retained) -> bool {
+pub(crate) fn is_wanted(state: &State, volume: &VolumeRecord) -> bool {
     users(state, &volume.service).iter().any(|(_, spec, _)| mounts(spec, volume))
 }
 
-/// Lists the workloads that have a task with a volume mounted, each with whether it is removed.
-pub(crate) fn writers(state: &State, volume: &Retained) -> Vec<(Workload, bool)> {
+/// Lists the workloads that have a task with a group volume mounted, each with whether it is removed.
+pub(crate) fn writers(state: &State, volume: &VolumeRecord) -> Vec<(Workload, bool)> {
     let agent = volume.instance.agent;
     let services = services(state, &volume.service).filter(|service| {
         let mut there = service.instances.values().filter(|it| it.agent == agent);
@@ -181,7 +195,7 @@ fn decide(state: &State, view: View<'_>, group: &Path, spec: &Spec) -> Result<Si
 }
 
 /// Returns the agent that has a volume, unless it is lost.
-pub(crate) fn agent_of(view: View<'_>, volume: &Retained) -> Option<AgentId> {
+pub(crate) fn agent_of(view: View<'_>, volume: &VolumeRecord) -> Option<AgentId> {
     locate(view.cluster, &volume.instance).map(|it| it.agent.id)
 }
 
@@ -189,7 +203,7 @@ pub(crate) fn agent_of(view: View<'_>, volume: &Retained) -> Option<AgentId> {
 fn holder<'a>(
     state: &State,
     view: View<'a>,
-    (volume, name): (&Retained, &str),
+    (volume, name): (&VolumeRecord, &str),
     needs: &Needs,
 ) -> Result<&'a Agent, String> {
     let group = &volume.service;

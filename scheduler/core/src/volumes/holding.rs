@@ -9,7 +9,7 @@ use statemachine::agent::Agent;
 use statemachine::resources::{Resource, Resources};
 use statemachine::task::Task;
 
-use crate::model::{Instance, Service};
+use crate::model::{Instance, Needs, Service};
 use crate::placement::{match_volumes, reserved_by};
 
 /// One instance's reservation on one agent. It has at least one volume.
@@ -83,10 +83,20 @@ pub(crate) fn is_lost(
     instance: &Instance,
 ) -> bool {
     instance.reservation.is_some()
-        && locate(cluster, instance).is_none_or(|holding| {
-            let needs = &service.version_of(instance).spec.needs;
-            !instance.is_adopted && match_volumes(needs, holding.volumes()).contains(&None)
-        })
+        && !lost_volumes(cluster, &service.version_of(instance).spec.needs, instance).is_empty()
+}
+
+/// Lists the volumes of `needs` that an instance lacks. An adopted one may never have had all of them.
+pub(super) fn lost_volumes(
+    cluster: &statemachine::State,
+    needs: &Needs,
+    instance: &Instance,
+) -> Vec<Arc<str>> {
+    let holding = locate(cluster, instance);
+    let held = match_volumes(needs, holding.into_iter().flat_map(Holding::volumes));
+    let had_all = holding.is_none() || !instance.is_adopted;
+    let lost = needs.volumes.iter().zip(held).filter(|(_, held)| had_all && held.is_none());
+    lost.map(|(volume, _)| volume.name.clone()).collect()
 }
 
 /// Iterates over the indexes that no instance of a service has, lowest first.

@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use statemachine::resources::{Resource, Scalar};
+use statemachine::resources::Scalar;
 use statemachine::task::Task;
 use statemachine::{AgentId, Principal, Role};
 
 use super::former::former_frameworks;
 use super::group::{is_wanted, writers};
-use super::holding::locate;
+use super::holding::{locate, lost_volumes};
 use super::name::instance_of_task;
 use crate::host::View;
-use crate::model::{Instance, Needs, Path, Retained, Service, State, StopCause, Uuid, Workload};
+use crate::model::{
+    Instance, Needs, Path, Service, State, StopCause, Uuid, VolumeOwner, VolumeRecord, Workload,
+};
 use crate::placement::{match_volumes, size, volume_name};
 
 /// One persistent volume.
@@ -101,97 +103,71 @@ pub fn stray_tasks<'a>(state: &State, view: View<'a>) -> Vec<Stray<'a>> {
 fn collect<'a>(
     (state, cluster): (&State, &statemachine::State),
     services: impl Iterator<Item = &'a Arc<Service>>,
-    retained: impl Iterator<Item = &'a Arc<Retained>>,
+    retained: impl Iterator<Item = &'a Arc<VolumeRecord>>,
 ) -> Vec<Listed> {
     let mut listed = Vec::new();
     for service in services.filter(|it| it.current.spec.needs.is_stateful()) {
         for instance in service.instances.values() {
             let needs = &service.version_of(instance).spec.needs;
-            let held = locate(cluster, instance).into_iter().flat_map(super::Holding::volumes);
-            let matched = needs.volumes.iter().zip(match_volumes(needs, held));
-            let missing = matched.filter(|(_, held)| held.is_none()).map(|(it, _)| &it.name);
-            let is_discarded = instance.is_stopped_for(StopCause::Wiped)
+            let principal = service.owner.as_ref();
+            let mut record =
+                VolumeRecord::new(VolumeOwner::Instance, &service.id, principal, needs, instance);
+            record.is_discarded = instance.is_stopped_for(StopCause::Wiped)
                 || service.is_removed && !service.keeps_volumes;
-            let state = if is_discarded { VolumeState::Destroying } else { VolumeState::Idle };
-            let blank = blank(&service.id, service.owner.as_ref(), &needs.role, instance, state);
-            add(&mut listed, cluster, instance, &blank, missing);
+            let lost = lost_volumes(cluster, needs, instance);
+            listed.extend(describe(state, cluster, &record, &lost));
         }
     }
-    for it in retained {
-        let is_held = locate(cluster, &it.instance).is_some();
-        let missing = it.volumes.iter().filter(|_| !is_held && !it.is_discarded);
-        let (is_group, is_retained) = (it.is_group, !it.is_group || !is_wanted(state, it));
-        let usage = match is_retained {
-            _ if it.is_discarded => VolumeState::Destroying,
-            _ if is_group && !writers(state, it).is_empty() => VolumeState::InUse,
-            true => VolumeState::Retained,
-            false => VolumeState::Idle,
-        };
-        let blank = blank(&it.service, it.owner.as_ref(), &it.role, &it.instance, usage);
-        add(
-            &mut listed,
+    for record in retained {
+        let is_lost = !record.is_discarded && locate(cluster, &record.instance).is_none();
+        listed.extend(describe(
+            state,
             cluster,
-            &it.instance,
-            &Listed { is_retained, is_group, ..blank },
-            missing,
-        );
+            record,
+            if is_lost { &record.volumes } else { &[] },
+        ));
     }
     listed.sort_by_cached_key(|it| (it.service.clone(), it.index, it.is_retained, it.name.clone()));
     listed
 }
 
-/// Fills in what an instance's volumes have in common. `state` is that of an unused volume.
-fn blank(
-    service: &Path,
-    owner: Option<&Principal>,
-    role: &Role,
-    instance: &Instance,
-    state: VolumeState,
-) -> Listed {
-    Listed {
-        name: Arc::default(),
-        owner: owner.cloned(),
-        role: role.clone(),
-        service: service.clone(),
-        instance: instance.id,
-        index: instance.index,
-        agent: instance.agent,
+/// Lists the `lost` volumes of a record, and those that an agent has.
+fn describe(
+    state: &State,
+    cluster: &statemachine::State,
+    record: &VolumeRecord,
+    lost: &[Arc<str>],
+) -> Vec<Listed> {
+    let is_retained = record.owner != VolumeOwner::Instance && !is_wanted(state, record);
+    let named = |name| Listed {
+        name,
+        owner: record.principal.clone(),
+        role: record.role.clone(),
+        service: record.service.clone(),
+        instance: record.instance.id,
+        index: record.instance.index,
+        agent: record.instance.agent,
         persistence_id: None,
         size: None,
-        state,
-        is_retained: false,
-        is_group: false,
-    }
-}
-
-fn add<'a>(
-    listed: &mut Vec<Listed>,
-    cluster: &statemachine::State,
-    instance: &Instance,
-    blank: &Listed,
-    missing: impl Iterator<Item = &'a Arc<str>>,
-) {
-    let holding = locate(cluster, instance);
-    // An adopted instance may never have had all volumes of the definition.
-    let missing = missing.filter(|_| holding.is_none() || !instance.is_adopted);
-    listed.extend(missing.map(|it| Listed {
-        name: it.clone(),
         state: VolumeState::Lost,
-        ..blank.clone()
-    }));
-    let Some(holding) = holding else { return };
-    let state = |volume: &Resource| match blank.state {
-        VolumeState::Destroying => VolumeState::Destroying,
-        _ if !holding.agent.connection.is_connected() => VolumeState::Unreachable,
-        _ if holding.agent.used.iter().any(|it| it == volume) => VolumeState::InUse,
-        unused => unused,
+        is_retained,
+        is_group: record.owner == VolumeOwner::Group,
     };
-    listed.extend(holding.volumes().map(|it| Listed {
-        name: volume_name(it).into(),
+    let lost = lost.iter().cloned().map(named);
+    let Some(holding) = locate(cluster, &record.instance) else { return lost.collect() };
+    let held = holding.volumes().map(|volume| Listed {
         agent: holding.agent.id,
-        persistence_id: it.volume_id().map(|(_, id)| id.clone()),
-        size: Some(size(it)),
-        state: state(it),
-        ..blank.clone()
-    }));
+        persistence_id: volume.volume_id().map(|(_, id)| id.clone()),
+        size: Some(size(volume)),
+        state: match is_retained {
+            _ if record.is_discarded => VolumeState::Destroying,
+            _ if !holding.agent.connection.is_connected() => VolumeState::Unreachable,
+            _ if holding.agent.used.iter().any(|used| used == volume) => VolumeState::InUse,
+            _ if !writers(state, record).is_empty() => VolumeState::InUse,
+            true => VolumeState::Retained,
+            false => VolumeState::Idle,
+        },
+        ..named(volume_name(volume).into())
+    });
+    lost.chain(held).collect()
 }

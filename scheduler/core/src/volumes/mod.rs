@@ -1,4 +1,4 @@
-//! The persistent volumes of stateful instances, as pure functions of the two states.
+//! The persistent volumes of instances, services and groups, as pure functions of the two states.
 //!
 //! A volume's id names its service, instance and index, so the agents' resources suffice to rebuild what a restore
 //! removed from the journal.
@@ -19,7 +19,7 @@ pub(crate) use former::{former_frameworks, former_tasks, resembles};
 pub use group::{group_volume_on, site};
 pub(crate) use holding::{Holding, free_index, is_lost, locate};
 pub use listing::{Listed, Stray, VolumeState, list, list_of, persistence_ids, stray_tasks};
-pub(crate) use name::{group_volume_id, instance_of_task, persistence_id};
+pub(crate) use name::{instance_of_task, volume_id};
 pub use resize::Lack;
 pub(crate) use resize::{Resize, excess, host_ports};
 pub(crate) use restore::{doubtful_until, unreported};

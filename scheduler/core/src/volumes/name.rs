@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::model::{Path, Uuid};
+use crate::model::{Path, Uuid, VolumeOwner, VolumeRecord};
 
 const INSTANCE: &str = ".instance-";
 /// Takes the place of the index in the id of a group volume.
@@ -10,7 +10,7 @@ const GROUP: &str = "group";
 const UUID_BYTES: usize = 36;
 
 /// Formats the id of a volume, such as `prod_db.instance-<uuid>#data#0`. Release 0.2.0 has no index.
-pub(crate) fn persistence_id(
+pub(super) fn persistence_id(
     service: &Path,
     instance: Uuid,
     name: &str,
@@ -20,9 +20,10 @@ pub(crate) fn persistence_id(
     format!("{}{instance}#{name}{index}", service.task_prefix()).into()
 }
 
-/// Formats the id of a group volume, such as `shop.instance-<uuid>#data#group`.
-pub(crate) fn group_volume_id(group: &Path, id: Uuid, name: &str) -> Arc<str> {
-    format!("{}#{GROUP}", persistence_id(group, id, name, None)).into()
+/// Formats the id of one of a record's volumes. That of a group is like `shop.instance-<uuid>#data#group`.
+pub(crate) fn volume_id(record: &VolumeRecord, name: &str) -> Arc<str> {
+    let id = persistence_id(&record.service, record.instance.id, name, record.instance.index);
+    if record.owner == VolumeOwner::Group { format!("{id}#{GROUP}").into() } else { id }
 }
 
 /// Returns whether an id of the scheduler is that of a group volume.
