@@ -101,7 +101,6 @@ fn act(world: &mut World, action: Action) {
         | Action::RemoveMaster { .. }
         | Action::ReplaceMaster { .. }
         | Action::HandOver { .. } => {
-            allow_inherited_step(world, &action);
             world.quorum_operator.act(action, &mut world.quorum, &mut world.env);
         }
         Action::DrainAgent { .. }
@@ -193,28 +192,12 @@ fn step_clock(world: &mut World, pick: u8, offset_s: i32, for_ms: u64) {
     }
     let step_ms = i64::from(offset_s) * 1000;
     // A single master accepts a lasting step. The invariants assume that the journal is never behind.
-    if step_ms < 0 && voters.len() == 1 && world.quorum.change.is_some() {
-        return;
-    }
     let for_ms = if step_ms < 0 { for_ms.min(IGNORED_STEP_MS) } else { for_ms };
-    // A master that is joining it inherits even a short one.
-    if voters.len() == 1 && (for_ms > IGNORED_STEP_MS || world.quorum.change.is_some()) {
+    if voters.len() == 1 && for_ms > IGNORED_STEP_MS {
         env.oracle.time.allow_ahead(step_ms.unsigned_abs());
     }
     env.executor.faults(id).step_ms = step_ms;
     env.after(for_ms, SimEvent::CorrectClock(id));
-}
-
-/// A master that joins a single voter takes that voter's clock for the majority's, even during a step that the voter ignores.
-fn allow_inherited_step(world: &mut World, action: &Action) {
-    if let [voter] = world.quorum.voters[..]
-        && !matches!(action, Action::HandOver { .. })
-    {
-        // A step back ends here, because the invariants assume that the journal is never behind.
-        let step_ms = world.env.executor.faults(voter).step_ms.max(0);
-        world.env.executor.faults(voter).step_ms = step_ms;
-        world.env.oracle.time.allow_ahead(step_ms.unsigned_abs());
-    }
 }
 
 /// Applies a fault to the leader or to all masters.

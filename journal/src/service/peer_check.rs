@@ -27,10 +27,14 @@ const ANCHOR_PRECISION: Duration = Duration::from_secs(1);
 
 /// Builds the response to a peer's check.
 pub(super) fn response(core: &JournalContext, run: &RaftInstance) -> PeerResponse {
-    let since_epoch = runtime::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let micros = |time: SystemTime| {
+        let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+        since_epoch.as_micros().try_into().unwrap_or(u64::MAX)
+    };
     PeerResponse::Check {
         node: core.config.node,
-        time_us: since_epoch.as_micros().try_into().unwrap_or(u64::MAX),
+        time_us: micros(runtime::wall_clock()),
+        agreed_us: core.clock.agreed().map(micros),
         fingerprint: Fingerprint::committed(core, run).map(|it| it.to_string()),
     }
 }
@@ -60,8 +64,8 @@ struct PeerChecker {
 
 /// The result of checking one member.
 enum PeerClock {
-    /// The member's time, and when it was requested.
-    Read(SystemTime, Instant),
+    /// The member's system clock, its estimate of the true time, and when they were requested.
+    Read { time: SystemTime, agreed: Option<SystemTime>, at: Instant },
     /// The member runs a release that does not report its clock.
     Unsupported,
     Unreachable,
@@ -83,8 +87,8 @@ impl PeerChecker {
         if core.superseded.borrow().is_some() {
             return;
         }
-        clocks
-            .insert(0, (core.config.node, PeerClock::Read(runtime::wall_clock(), runtime::now())));
+        let own = PeerClock::Read { time: runtime::wall_clock(), agreed: None, at: runtime::now() };
+        clocks.insert(0, (core.config.node, own));
         let mut estimator = core.clock.estimator();
         update(&mut estimator, membership, &clocks);
         core.clock.publish(estimator.clone());
@@ -111,7 +115,7 @@ impl PeerChecker {
         let own = estimator.reading(runtime::wall_clock(), runtime::now());
         let reference = estimator.agreed().unwrap_or(own);
         for (node, clock) in clocks {
-            let PeerClock::Read(time, at) = clock else { continue };
+            let PeerClock::Read { time, at, .. } = clock else { continue };
             let reading = estimator.reading(*time, *at);
             let address = membership.membership().get_node(node).map(|it| it.address.as_str());
             if reading.distance(reference) <= TOLERANCE {
@@ -162,14 +166,15 @@ async fn check_peer(
 ) -> PeerClock {
     let sent = runtime::now();
     match runtime::timeout(TIMEOUT, connection.check()).await {
-        Ok(Ok(PeerResponse::Check { node: responder, time_us, fingerprint })) => {
+        Ok(Ok(PeerResponse::Check { node: responder, time_us, agreed_us, fingerprint })) => {
             if let Some(fingerprint) = fingerprint {
                 fingerprint::compare(core, run, &member.address, &fingerprint);
             }
             // The timeout does not fire if this process was paused while the response arrived.
             let is_valid = responder == node && runtime::elapsed(sent) <= TIMEOUT;
-            let time = UNIX_EPOCH.checked_add(Duration::from_micros(time_us)).filter(|_| is_valid);
-            time.map_or(PeerClock::Unreachable, |time| PeerClock::Read(time, sent))
+            let parse = |micros| UNIX_EPOCH.checked_add(Duration::from_micros(micros));
+            let (time, agreed) = (parse(time_us).filter(|_| is_valid), agreed_us.and_then(parse));
+            time.map_or(PeerClock::Unreachable, |time| PeerClock::Read { time, agreed, at: sent })
         }
         Ok(Ok(PeerResponse::Refused(cause))) if cause.starts_with(MALFORMED) => {
             PeerClock::Unsupported
@@ -188,7 +193,11 @@ fn update(
     let (mut readings, mut responded, mut unsupported) = (Vec::new(), BTreeSet::new(), 0);
     for (node, clock) in clocks.iter().filter(|(node, _)| voters.contains(node)) {
         match clock {
-            PeerClock::Read(time, at) => readings.push(estimator.reading(*time, *at)),
+            PeerClock::Read { time, agreed, at } => {
+                // A member without an estimate starts from the voters', because they may be ignoring a step.
+                let inherited = agreed.filter(|_| estimator.agreed().is_none());
+                readings.push(estimator.reading(inherited.unwrap_or(*time), *at));
+            }
             PeerClock::Unsupported => unsupported += 1,
             PeerClock::Unreachable => continue,
         }

@@ -52,3 +52,16 @@ fn a_leader_that_trusts_its_own_clock_is_detected() {
     let caught = Hunt { bug: Bug::OwnClockTrusted, seed: 0, seeds: 3 }.catch().expect("detected");
     assert!(caught.is_expected(Bug::OwnClockTrusted), "{}", caught.violation);
 }
+
+#[test]
+fn a_master_that_joins_a_single_voter_ignores_the_same_step() {
+    for offset_s in [MONTH_S, -MONTH_S] {
+        let steps = [
+            (2_000, Action::StepClock { pick: 0, offset_s, for_ms: 60_000 }),
+            (1_000, Action::AddMaster),
+            (10_000, Action::HandOver { pick: 1 }),
+            (10_000, Action::Reconcile { pick: 0 }),
+        ];
+        check(1, &steps, &["master 1 decides", "is committed", "calm"]);
+    }
+}

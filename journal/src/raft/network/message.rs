@@ -65,6 +65,9 @@ pub(crate) enum PeerResponse {
         node: u64,
         /// The system clock, as Unix time.
         time_us: u64,
+        /// The member's estimate of the true time. Release 0.3.0 sends none.
+        #[serde(default)]
+        agreed_us: Option<u64>,
         fingerprint: Option<String>,
     },
     /// The request was rejected, for the given reason.
