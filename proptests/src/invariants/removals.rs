@@ -26,11 +26,6 @@ impl Removals {
                 self.agents.insert(gone.id);
                 false
             }
-            // Restored masters cannot tell a forgotten agent from one that their backup lacks.
-            Event::AgentForgotten(forgotten) if !transition.before.cluster.epochs.is_empty() => {
-                self.agents.remove(&forgotten.id);
-                false
-            }
             Event::FrameworkSubscribed(it) => self.frameworks.contains(&it.wire_id),
             Event::AgentRegistered(it) => self.agents.contains(&it.id),
             Event::AgentReregistered(it) => self.agents.contains(&it.id),

@@ -1,7 +1,7 @@
 //! Tests of restore detection, id uniqueness and the conflicts that adoption resolves.
 
 use crate::adoption::AdmitAgent;
-use crate::agent::DrainAgent;
+use crate::agent::{DrainAgent, MarkGone};
 use crate::cluster::{FeatureLevel, RaiseFeatureLevel};
 use crate::framework::Disconnect;
 use crate::offer::Operation;
@@ -312,4 +312,17 @@ fn an_invalid_inventory_is_rejected_without_dismissing_the_agent() {
     assert!(
         matches!(world.ask(hello), Err(Rejection::Invalid(why)) if why.contains("do not cover"))
     );
+}
+
+#[test]
+fn a_gone_agent_is_not_adopted_after_the_retention_period() {
+    let mut world = cluster();
+    let other = world.agent(TOTAL);
+    let restore = lose_history(&mut world);
+    let hello = restore.hello(&mut world, other);
+    world.must(hello);
+    world.must(MarkGone { agent: AGENT });
+    world.pass_ms(100 * world.settings.agent_memory_ms);
+    let hello = restore.hello(&mut world, AGENT);
+    assert_eq!(world.ask(hello), Err(Rejection::AgentGone("c-S0".into())));
 }

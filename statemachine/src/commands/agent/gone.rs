@@ -23,6 +23,10 @@ const GONE: Termination = Termination {
     message: "Agent has been marked gone",
 };
 
+/// How long restored masters retain a gone agent: a century. They adopt any agent that is ahead of their journal, so only
+/// the mark keeps this one and its volumes out.
+const RESTORED_MEMORY_MS: u64 = 36_525 * 86_400_000;
+
 impl Decide for MarkGone {
     fn decide(&self, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
         let state = draft.state();
@@ -40,7 +44,10 @@ impl Decide for MarkGone {
 /// Terminates the agent's tasks and prevents it from re-registering.
 pub(crate) fn mark_agent_gone(draft: &mut Draft<'_>, id: AgentId) {
     end_tasks(draft, id, &GONE);
-    let until = draft.context().now.after_ms(draft.context().settings.agent_memory_ms);
+    let is_restored = !draft.state().cluster.epochs.is_empty();
+    let memory_ms =
+        if is_restored { RESTORED_MEMORY_MS } else { draft.context().settings.agent_memory_ms };
+    let until = draft.context().now.after_ms(memory_ms);
     draft.record(AgentGone { id, until });
     trim_gone(draft);
 }
