@@ -18,6 +18,8 @@ pub(super) struct Clock {
     slew: Slew,
     /// When `slew` began.
     since: Instant,
+    /// The monotonic time that this clock has lost by running slowly.
+    pub(super) lag: Duration,
 }
 
 impl Clock {
@@ -27,7 +29,7 @@ impl Clock {
         let target = since_epoch(cluster.wait(UNIX_EPOCH + journal).await);
         let slew = Slew { time: journal.max(target), target };
         slew.log_change(false);
-        Self { cluster, slew, since: runtime::now() }
+        Self { cluster, slew, since: runtime::now(), lag: Duration::ZERO }
     }
 
     pub(super) fn now(&self) -> Time {
@@ -38,10 +40,12 @@ impl Clock {
     /// start again, because only its first decision keeps a jump from expiring timeouts.
     pub(super) fn adjust(&mut self) -> bool {
         let now = runtime::now();
-        let time = self.slew.after(now.saturating_duration_since(self.since));
+        let elapsed = now.saturating_duration_since(self.since);
+        let time = self.slew.after(elapsed);
         let Some(target) = self.cluster.now(UNIX_EPOCH + time).map(since_epoch) else {
             return true;
         };
+        self.lag += (self.slew.time + elapsed).saturating_sub(time);
         let was_ahead = self.slew.is_ahead();
         (self.slew, self.since) = (Slew { time, target }, now);
         self.slew.log_change(was_ahead);

@@ -360,6 +360,7 @@ impl LeaderTerm {
 
     /// Runs an iteration if a deadline or a deferred reconciliation is due.
     async fn decide_due(&mut self, deferred: &mut DeferredReconciliations) -> Result<(), Closed> {
+        self.core.report_lag(self.clock.lag.as_millis() as u64);
         let due = deferred.take_due(self.core.state(), self.clock.now());
         if due.is_empty() && !self.core.is_due(self.clock.now()) {
             return Ok(());

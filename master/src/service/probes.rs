@@ -30,13 +30,18 @@ pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
                 (hosts, probed) = (Hosts::default(), 0);
                 continue;
             };
-            hosts.update(&master.committed.machines().scheduler);
-            let mut agents = hosts.agents.clone();
+            let machines = master.committed.machines();
+            hosts.update(&machines.scheduler);
+            let mut serving = hosts.agents.clone();
+            // An adopted agent may run a service that the restore has lost.
+            let all = machines.scheduler.restored_at.iter().flat_map(|_| &machines.cluster.state.agents);
+            serving.extend(all.filter_map(|(id, agent)| agent.adoption.map(|_| *id)));
+            let mut agents = serving.clone();
             agents.extend(master.ingress.lock().agents.keys());
             probed = agents.len() as u32;
             let mut silent = probe(&master, &agents);
             master.feed.silent.send_replace(silent.keys().copied().collect());
-            silent.retain(|agent, _| hosts.agents.contains(agent));
+            silent.retain(|agent, _| serving.contains(agent));
             if silent != reported && report(&master, term, silent.clone()).await {
                 for agent in silent.keys().filter(|it| !reported.contains_key(*it)) {
                     let agent = master.committed.state().agent_text(*agent);

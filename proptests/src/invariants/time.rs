@@ -20,11 +20,6 @@ impl JournalTime {
         self.allowed_ms = self.allowed_ms.max(ahead_ms);
     }
 
-    /// Returns whether the journal is ahead. Its time then runs slowly, and so do the masters' timers.
-    pub(super) fn is_ahead(&self) -> bool {
-        self.is_ahead
-    }
-
     /// Checks the time of an entry that was committed at the true time `now`. Returns a line for the trace if the
     /// journal has become wrong or correct.
     pub fn committed(&mut self, at: Time, now: Time) -> Result<Option<&'static str>, Violation> {

@@ -87,6 +87,9 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .text("discarded", retained.is_discarded),
         Event::OwnerAssigned { owner, .. } => it.text("owner", owner),
         Event::RestoreDetected { at } => it.text("restored_at", moment::text(*at)),
+        Event::StrayContactChanged { agent, absent } => {
+            it.text("agent_id", names.agent(*agent)).list("absent", absent.iter())
+        }
         Event::InstanceLaunched { instance, .. } | Event::InstanceAdopted { instance, .. } => it
             .text("instance", instance.id)
             .text("version", moment::text(instance.version))

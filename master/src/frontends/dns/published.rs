@@ -1,7 +1,11 @@
 //! Decides which tasks receive traffic.
 
+use protocol::v1::{FrameworkInfo, TaskInfo};
+use statemachine::framework::Framework;
 use statemachine::task::Task;
-use statemachine::{ExecutorKey, State, TaskState};
+use statemachine::{ExecutorKey, State, TaskKey, TaskState};
+
+use crate::wire::convert::decode_own;
 
 /// Returns whether a task appears in DNS answers: it is running, healthy, and not being killed. An unreachable instance
 /// stays while no other instance of its service serves.
@@ -19,6 +23,29 @@ pub(crate) fn is_published(
         && is_healthy(task, has_health_check)
         && !is_stopping(state, task)
         && !is_withdrawn(state, scheduler, task)
+        && !(is_absent_stray(scheduler, task) && has_serving_peer(state, scheduler, task))
+}
+
+fn is_absent_stray(scheduler: &scheduler_core::State, task: &Task) -> bool {
+    scheduler.absent_strays.get(&task.agent).is_some_and(|tasks| tasks.contains(&task.key.task))
+}
+
+/// Returns whether a task of the same service is published and in contact. After a restore, the scheduler's tasks can
+/// be in several frameworks of one name.
+fn has_serving_peer(state: &State, scheduler: &scheduler_core::State, task: &Task) -> bool {
+    let Some((service, _)) = task.key.task.rsplit_once(".instance-") else { return false };
+    let name = |of: &Framework| decode_own::<FrameworkInfo>(&of.description.payload).name;
+    let own = state.frameworks.get(&task.key.framework).map(|framework| name(framework));
+    state.frameworks.values().any(|framework| {
+        let key = |end| TaskKey { framework: framework.id, task: format!("{service}{end}").into() };
+        state.tasks.range(key(".instance-")..key(".instance.")).any(|(key, peer)| {
+            let is_checked = || decode_own::<TaskInfo>(&peer.payload).health_check.is_some();
+            !is_absent_stray(scheduler, peer)
+                && !scheduler.is_last_resort(key)
+                && own == Some(name(framework))
+                && is_published(state, scheduler, peer, is_checked())
+        })
+    })
 }
 
 /// Returns whether a task is running, or was when its agent became unreachable. The state can be ahead of the status

@@ -186,6 +186,11 @@ impl<T> Core<T> {
         self.proposed - self.committed >= WINDOW_BATCHES as u64 || bytes >= WINDOW_BYTES
     }
 
+    /// Passes on how far the journal's time has fallen behind the monotonic clock in this term.
+    pub(super) fn report_lag(&mut self, lag_ms: u64) {
+        self.scheduler.report_lag(&self.state, lag_ms);
+    }
+
     /// Checks whether an iteration without inputs has work to do.
     pub fn is_due(&self, now: Time) -> bool {
         self.next_allocation <= now

@@ -33,9 +33,7 @@ pub(super) fn check(
         let others_serve = published.iter().any(|it| it.serves() && it.is_presumed_alive[1]);
         let is_overdue = |process: &&&Process| {
             let since = process.missed_since.zip(settled_since);
-            // The task of a service that a restore has lost is published like that of any other framework.
             others_serve
-                && scheduler.instance_of(&process.task.as_str().into()).is_some()
                 && since.is_some_and(|(missed, settled)| now > missed.max(settled) + WITHDRAWAL_MS)
         };
         let dead = published.iter().find(is_overdue).map(|it| &it.task);

@@ -132,7 +132,6 @@ impl Oracle {
     pub fn discover(&mut self, settled_since: Option<u64>, now: u64) {
         let states = States { cluster: self.agreement.state(), scheduler: self.services.state() };
         if states.tracks_contact() {
-            let settled_since = settled_since.filter(|_| !self.time.is_ahead());
             let finding = discovery::check(&self.workloads, states, settled_since, now);
             self.record(finding);
         }

@@ -90,7 +90,7 @@ impl Agenda {
     pub(super) fn is_due(&self, now: Time) -> bool {
         self.subscription
             || self.roles
-            || self.survey.is_due()
+            || self.survey.is_due(now)
             || !self.tasks.is_empty()
             || !self.deployments.is_empty()
             || !self.workloads.is_empty()

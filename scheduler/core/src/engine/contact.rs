@@ -3,13 +3,34 @@
 use std::collections::BTreeMap;
 
 use statemachine::agent::TaskReport;
+use statemachine::cluster::FeatureLevel;
 use statemachine::{AgentId, FrameworkId, Session, TaskId, TaskKey, TaskState, Time};
 
 use super::{Scheduler, Step};
+use crate::event::Event;
 use crate::model::{Path, Workload};
 use crate::placement::Demand;
+use crate::volumes::{former_frameworks, instance_of_task};
+
+/// A smaller growth of the lag is not worth a scan of the agents.
+const LAG_STEP_MS: u64 = 250;
 
 impl Scheduler {
+    /// Notes how far the journal's time has fallen behind the monotonic clock since the election, so that a slow
+    /// journal does not keep a dead host in discovery.
+    pub fn report_lag(&mut self, cluster: &statemachine::State, lag_ms: u64) {
+        if lag_ms < self.contacts.lag_ms + LAG_STEP_MS || self.state.is_unused() {
+            return;
+        }
+        for agent in cluster.agents.values() {
+            if self.contacts.absent_from(cluster, agent, false) > Some(cluster.cluster.now) {
+                self.agenda.note_agent(&self.state, cluster, agent.id);
+                self.agenda.survey.agents.extend(agent.adoption.map(|_| agent.id));
+            }
+        }
+        self.contacts.lag_ms = lag_ms;
+    }
+
     /// Replaces the agents that do not respond on their open session. The master closes such a session only after
     /// the ping timeouts, which is too late for discovery.
     pub fn report_silence(
@@ -22,6 +43,7 @@ impl Scheduler {
         let agents = earlier.keys().chain(silent.keys());
         for agent in agents.filter(|it| earlier.get(it) != silent.get(it)) {
             self.agenda.note_agent(&self.state, cluster, *agent);
+            self.agenda.survey.agents.extend(self.state.restored_at.map(|_| *agent));
         }
         self.agenda.search_all();
     }
@@ -61,6 +83,34 @@ impl Step<'_> {
             self.record(event);
         }
         wake
+    }
+
+    /// Records whether an agent's tasks of services that a restore has lost are out of contact.
+    pub(super) fn review_strays(&mut self, id: AgentId) {
+        let (Scheduler { state, contacts, agenda, .. }, view) =
+            (&mut *self.scheduler, self.host.view());
+        if view.cluster.cluster.feature_level < FeatureLevel::TYPED_LAUNCH {
+            return;
+        }
+        let (earlier, mut tasks) = (state.absent_strays.get(&id), Vec::new());
+        if let Some(agent) = view.cluster.agents.get(&id).filter(|agent| agent.adoption.is_some())
+            && let Some(deadline) = contacts.absent_from(view.cluster, agent, earlier.is_some())
+        {
+            let former = former_frameworks(state, view);
+            let strays = agent.tasks.iter().filter(|key| {
+                (Some(key.framework) == state.framework || former.contains(&key.framework))
+                    && !state.owners.contains_key(&key.task)
+                    && instance_of_task(&key.task).is_some()
+            });
+            tasks.extend(strays.map(|key| key.task.clone()));
+            if deadline > view.now && !tasks.is_empty() {
+                agenda.survey.postponed.insert((deadline, id));
+                return;
+            }
+        }
+        if earlier.map_or(&[][..], Vec::as_slice) != tasks {
+            self.record(&Event::StrayContactChanged { agent: id, absent: tasks });
+        }
     }
 
     /// Adds the agents that a workload avoids to its demand.

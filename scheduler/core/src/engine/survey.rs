@@ -19,7 +19,11 @@ impl Step<'_> {
         if is_complete {
             agenda.survey.agents.extend(cluster.agents.keys());
         }
+        while agenda.survey.postponed.first().is_some_and(|(at, _)| *at <= self.host.view().now) {
+            agenda.survey.agents.extend(agenda.survey.postponed.pop_first().map(|(_, id)| id));
+        }
         if std::mem::take(&mut agenda.survey.has_removals) || is_complete {
+            agenda.survey.agents.extend(state.absent_strays.keys());
             let unknown = state.owners.keys().filter(|it| state.task(cluster, it).is_none());
             agenda.tasks.extend(unknown.cloned());
             agenda.workloads.extend(state.stateful.values().cloned().map(Workload::Service));
@@ -40,6 +44,7 @@ impl Step<'_> {
                 self.survey_volumes(&agent);
                 self.release_orphans(&agent);
             }
+            self.review_strays(id);
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use statemachine::agent::Agent;
-use statemachine::{AgentId, Event as ClusterEvent};
+use statemachine::{AgentId, Event as ClusterEvent, Time};
 
 use crate::model::State;
 
@@ -13,6 +13,8 @@ use crate::model::State;
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent reason to survey")]
 pub(super) struct Survey {
     pub(super) agents: BTreeSet<AgentId>,
+    /// The agents that are surveyed again when their time to reconnect ends.
+    pub(super) postponed: BTreeSet<(Time, AgentId)>,
     /// Whether all agents must be surveyed.
     pub(super) is_complete: bool,
     /// Whether an agent was removed, possibly without updates of its tasks.
@@ -28,8 +30,9 @@ impl Survey {
         Self { is_complete: !state.is_unused(), ..Self::default() }
     }
 
-    pub(super) fn is_due(&self) -> bool {
-        self.is_complete || self.has_removals || !self.agents.is_empty()
+    pub(super) fn is_due(&self, now: Time) -> bool {
+        let has_expired = self.postponed.first().is_some_and(|(at, _)| *at <= now);
+        self.is_complete || self.has_removals || !self.agents.is_empty() || has_expired
     }
 
     pub(super) fn note_restore(&mut self) {

@@ -138,6 +138,10 @@ impl State {
                 self.service_mut(service)?.owner = Some(owner.clone());
             }
             Event::RestoreDetected { at } => self.note_restore(*at),
+            Event::StrayContactChanged { agent, absent } => {
+                self.absent_strays.remove(agent);
+                self.absent_strays.extend((!absent.is_empty()).then(|| (*agent, absent.clone())));
+            }
             Event::JobDefined { job, spec, next, author } => {
                 self.define_job(job, at, spec, *next);
                 self.job_mut(job)?.author.clone_from(author);

@@ -145,6 +145,8 @@ events! {
     OwnerAssigned { service: Path, owner: Principal },
     /// The journal resumed from a backup at this time.
     RestoreDetected { at: Time },
+    /// These tasks of services that a restore has lost are out of contact. None are once their agent has returned.
+    StrayContactChanged { agent: AgentId, absent: Vec<TaskId> },
     /// A job was created or changed. `next` is its next slot.
     JobDefined {
         job: JobName,

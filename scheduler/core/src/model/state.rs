@@ -74,6 +74,9 @@ pub struct State {
     /// When the journal last resumed from a backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<Time>,
+    /// The tasks of services that a restore has lost, on each agent that is out of contact.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub absent_strays: OrdMap<AgentId, Vec<TaskId>>,
     /// Nodes, people, namespaces, secrets, the network and the ingress.
     #[serde(skip_serializing_if = "platform_state::State::is_empty")]
     pub platform: platform_state::State,

@@ -25,6 +25,9 @@ const HEARTBEAT_AGENTS_MAX: usize = 1000;
 pub(crate) struct Contacts {
     /// The sessions that are open, but do not respond.
     pub(crate) silent: BTreeMap<AgentId, Session>,
+    /// How far the journal's time has fallen behind the monotonic clock since the election.
+    pub(crate) lag_ms: u64,
+    /// In monotonic time: the journal's time plus the lag.
     disconnected_at: BTreeMap<AgentId, Time>,
 }
 
@@ -41,7 +44,7 @@ impl Contacts {
     pub(crate) fn note(&mut self, event: &ClusterEvent, at: Time) {
         let agent = match event {
             ClusterEvent::AgentDisconnected(it) => {
-                self.disconnected_at.entry(it.id).or_insert(at);
+                self.disconnected_at.entry(it.id).or_insert(at.after_ms(self.lag_ms));
                 return;
             }
             ClusterEvent::AgentReregistered(it) => it.id,
@@ -117,29 +120,34 @@ impl Contacts {
         timer: &mut Timer,
     ) -> Contact {
         let Some(agent) = view.cluster.agents.get(&instance.agent) else { return Contact::Absent };
-        let deadline = match agent.connection {
-            Connection::Connected(_) => {
-                // A task that ended while its agent was unreachable keeps that state until its update arrives.
-                let is_unreachable = instance.silence.is_some()
-                    && matches!(
-                        condition(state, view.cluster, instance),
-                        Condition::Unreachable(_)
-                    );
-                let is_absent = is_unreachable || self.is_silent(agent);
-                return if is_absent { Contact::Absent } else { Contact::Present };
+        // A task that ended while its agent was unreachable keeps that state until its update arrives.
+        let is_unreachable = instance.silence.is_some()
+            && matches!(condition(state, view.cluster, instance), Condition::Unreachable(_));
+        match self.absent_from(view.cluster, agent, instance.silence.is_some()) {
+            None if !is_unreachable => Contact::Present,
+            Some(deadline) if !timer.reached(deadline) => Contact::Interrupted,
+            _ => Contact::Absent,
+        }
+    }
+
+    /// Returns the journal time from which an agent is out of contact, or `None` while it responds.
+    pub(crate) fn absent_from(
+        &self,
+        cluster: &statemachine::State,
+        agent: &Agent,
+        was_absent: bool,
+    ) -> Option<Time> {
+        let grace_ms = match agent.connection {
+            Connection::Connected(_) => return self.is_silent(agent).then_some(Time(0)),
+            _ if was_absent || agent.unreachable_since.is_some() => return Some(Time(0)),
+            Connection::Awaited { .. } if cluster.agents.len() > HEARTBEAT_AGENTS_MAX => {
+                SLOW_RECONNECT_GRACE_MS
             }
-            _ if instance.silence.is_some() || agent.unreachable_since.is_some() => {
-                return Contact::Absent;
-            }
-            Connection::Awaited { .. } if view.cluster.agents.len() > HEARTBEAT_AGENTS_MAX => {
-                view.timeout(Time(0), SLOW_RECONNECT_GRACE_MS)
-            }
-            Connection::Awaited { .. } | Connection::Disconnected { .. } => {
-                let since = self.disconnected_at.get(&agent.id).copied().unwrap_or_default();
-                view.timeout(since, RECONNECT_GRACE_MS)
-            }
+            Connection::Awaited { .. } | Connection::Disconnected { .. } => RECONNECT_GRACE_MS,
         };
-        if timer.reached(deadline) { Contact::Absent } else { Contact::Interrupted }
+        let since = self.disconnected_at.get(&agent.id).copied().unwrap_or_default();
+        let deadline = since.max(cluster.cluster.elected_at).after_ms(grace_ms);
+        Some(Time(deadline.0.saturating_sub(self.lag_ms)))
     }
 }
 

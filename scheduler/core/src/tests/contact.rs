@@ -293,3 +293,43 @@ fn reason_names_the_agent_that_is_out_of_contact() {
         assert_eq!(reason(&harness, "web"), None);
     }
 }
+
+#[test]
+fn the_time_to_reconnect_follows_the_monotonic_clock() {
+    let mut harness = running(spec(1), 3, Scale::Count(3));
+    let lag = |harness: &mut Harness, lag_ms| {
+        harness.commit(|scheduler, host| scheduler.report_lag(&host.world.state, lag_ms));
+    };
+    lag(&mut harness, 60_000);
+    disconnect(&mut harness, AGENTS[0], Cause::Closed);
+    harness.pass_ms(RECONNECT_GRACE_MS / 2 - 1);
+    lag(&mut harness, 60_000 + RECONNECT_GRACE_MS / 2);
+    assert_eq!(published(&harness), [0, 1, 2]);
+    harness.pass_ms(1);
+    assert_eq!(published(&harness), [1, 2]);
+}
+
+#[test]
+fn tasks_whose_service_a_restore_has_lost_go_out_of_contact_and_return() {
+    let mut harness = Harness::new(&[AGENT; 3]);
+    let backup = harness.backup();
+    harness.deploy("web", spec(1), Scale::Count(3));
+    harness.run(1, |_| ());
+    let restore = harness.restore(&backup, true);
+    super::restore::reconnect(&mut harness, &restore, 0..3);
+    let absent = |harness: &Harness| -> Vec<u32> {
+        harness.state().absent_strays.keys().map(|agent| agent.0).collect()
+    };
+    disconnect(&mut harness, AGENTS[0], Cause::Closed);
+    report_silence(&mut harness, &AGENTS[2..]);
+    harness.pass_ms(RECONNECT_GRACE_MS - 1);
+    assert_eq!(absent(&harness), [2]);
+    harness.pass_ms(1);
+    assert_eq!(absent(&harness), [0, 2]);
+    elect(&mut harness, 1000);
+    assert_eq!(absent(&harness), [0, 2]);
+    reconnect(&mut harness, AGENTS[0]);
+    assert_eq!(absent(&harness), [2]);
+    harness.call(statemachine::agent::MarkGone { agent: AGENTS[2] });
+    assert!(absent(&harness).is_empty());
+}
