@@ -142,7 +142,7 @@ bugs! {
     StoppedTooEarly: "no agent runs more than it has";
     // the built-in scheduler: services
     /// An update stops all old instances at once.
-    MinimumCapacityIgnored: "a serving instance is stopped only";
+    MinimumCapacityIgnored: "an update keeps its minimum" | "a serving instance is stopped only";
     /// An update launches one instance more than its surge allows.
     SurgeExceeded: "an update stays within";
     /// An instance is ready before its health check has passed.

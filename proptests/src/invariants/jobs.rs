@@ -1,6 +1,6 @@
 //! Every slot of a schedule runs once or is recorded as skipped, and every eviction is allowed and makes room.
 
-use scheduler_core::jobs::{COUNTED_SLOTS_MAX, parse_duration_ms};
+use scheduler_core::jobs::COUNTED_SLOTS_MAX;
 use scheduler_core::model::{Eviction, Job, Recurrence, RunCause, Schedule, Trigger};
 use scheduler_core::{Event, State};
 use statemachine::Time;
@@ -47,7 +47,9 @@ fn slots(
     else {
         return Ok(());
     };
-    let period_ms = parse_duration_ms(period).unwrap_or_default();
+    // The simulated user writes every period in seconds.
+    let seconds = period.trim_start_matches("PT").trim_end_matches('S');
+    let period_ms = 1000 * seconds.parse::<u64>().unwrap_or_default();
     let end = repetitions.map(|it| start.after_ms(period_ms * it));
     let expected = Some(first.after_ms(period_ms * u64::from(count)))
         .filter(|it| end.is_none_or(|end| *it < end));

@@ -1,11 +1,12 @@
 //! The platform's state is consistent after every entry, and keeps what the masters have acknowledged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use platform_state::Sealed;
+use platform_state::images::REGISTRY;
 use scheduler_core::State;
-use scheduler_core::services::{host_owner, may_serve, pushed, secrets};
+use scheduler_core::model::Spec;
 
 use super::{Violation, require};
 
@@ -86,7 +87,7 @@ pub(super) fn consistent(state: &State) -> Result<(), Violation> {
         ("a token gives no more than its parent", platform.people.check()),
         ("members belong to existing namespaces", platform.namespaces.check()),
         ("nodes are distinct", nodes(&platform.nodes)),
-        ("a definition in use has its secrets", secrets::check(state)),
+        ("a definition in use has its secrets", secrets(state)),
         ("a retained version has its pushed images", images(state)),
         ("a route has one service, and a host one namespace", routes(state)),
     ];
@@ -95,12 +96,43 @@ pub(super) fn consistent(state: &State) -> Result<(), Violation> {
         .try_for_each(|(invariant, it)| it.map_err(|text| Violation { invariant, text }))
 }
 
+/// Iterates over the definitions of jobs, and those that the rollback of a running deployment restores.
+fn pending(state: &State) -> impl Iterator<Item = &Spec> {
+    let actions = state.deployments.values().flat_map(|deployment| deployment.actions());
+    let previous = actions.filter_map(|action| Some(&*action.previous.as_ref()?.spec));
+    let jobs = state.jobs.values().filter(|job| !job.is_removed).flat_map(|job| job.specs());
+    previous.chain(jobs.map(|spec| &*spec.task))
+}
+
+fn secrets(state: &State) -> Result<(), String> {
+    let services = state.services.values().filter(|service| !service.is_removed);
+    let versions = services.flat_map(|service| {
+        let previous = service.rollout.and_then(|rollout| rollout.previous);
+        let named = [Some(service.current.at), service.target, service.stable, previous];
+        let running = service.instances.values().map(|instance| instance.version);
+        running.chain(named.into_iter().flatten()).filter_map(|at| service.versions.get(&at))
+    });
+    let specs = versions.map(|version| &*version.spec).chain(pending(state));
+    for (name, version) in specs.flat_map(|spec| spec.secrets.iter()) {
+        let stored = state.platform.secrets.secrets.get(name);
+        if !stored.is_some_and(|secret| secret.values.contains_key(version)) {
+            return Err(format!("version {version} of {name} is not stored"));
+        }
+    }
+    Ok(())
+}
+
+/// The administrator names each pushed image by its id.
 fn images(state: &State) -> Result<(), String> {
-    let lost = pushed::retained(state)
-        .find(|(_, it)| it.id.is_some() && state.platform.images.resolve(*it).is_none());
-    lost.map_or(Ok(()), |(workload, image)| {
-        Err(format!("{workload} runs {image}, which was deleted"))
-    })
+    let stored = state.platform.images.all().map(|(name, id, _)| format!("{REGISTRY}/{name}@{id}"));
+    let stored: BTreeSet<String> = stored.collect();
+    let versions = state.services.values().flat_map(|service| service.versions.values());
+    let versions = versions.chain(state.archive.values().map(|archived| &archived.version));
+    let specs = versions.map(|version| &*version.spec).chain(pending(state));
+    let images = specs.flat_map(|spec| &spec.template.containers).flat_map(|container| &container.image);
+    let mut pushed = images.filter(|image| image.name.starts_with(REGISTRY));
+    let lost = pushed.find(|image| !stored.contains(&image.name));
+    lost.map_or(Ok(()), |image| Err(format!("{} was deleted", image.name)))
 }
 
 fn nodes(state: &platform_state::nodes::State) -> Result<(), String> {
@@ -116,22 +148,36 @@ fn nodes(state: &platform_state::nodes::State) -> Result<(), String> {
 /// Groups that are not namespaces may share a host name, and a route stops being served when its group or the name's
 /// owner becomes a namespace.
 fn routes(state: &State) -> Result<(), String> {
-    let (platform, mut defined, mut groups) = (&state.platform, BTreeSet::new(), BTreeMap::new());
+    let (platform, mut defined) = (&state.platform, BTreeSet::new());
     for service in state.services.values().filter(|it| !it.is_removed) {
-        let group = host_owner(&service.id);
+        let group = service.id.as_str()[1..].split_once('/').map_or("", |(group, _)| group);
         for route in &service.current.spec.template.routes {
             let host = route.host.as_str();
-            let is_shared_with_namespace = may_serve(state, &service.id, host) && {
-                let first: &str = groups.entry(host).or_insert(group);
-                first != group && [first, group].iter().any(|it| platform.namespaces.contains(it))
-            };
-            if is_shared_with_namespace
+            let mut owners = platform.ingress.hosts.iter().filter(|(name, _)| overlap(name, host));
+            let is_excluded = owners.any(|(_, owner)| {
+                let groups = [group, &*owner.namespace];
+                let is_namespace = groups.iter().any(|name| platform.namespaces.contains(name));
+                groups[0] != groups[1] && (owner.is_reserved || is_namespace)
+            });
+            // The product's answer is what the ingress serves: it is the subject of this check.
+            let is_served = scheduler_core::services::may_serve(state, &service.id, host);
+            if is_served == is_excluded
                 || !platform.ingress.hosts.contains_key(host)
                 || !defined.insert((host, route.path.as_deref()))
             {
-                return Err(format!("{} serves {route:?}", service.id));
+                return Err(format!("{} has {route:?}; served: {is_served}", service.id));
             }
         }
     }
     Ok(())
+}
+
+/// Returns whether two host names are equal, or one is a wildcard that covers the other.
+fn overlap(first: &str, second: &str) -> bool {
+    match (first.split_once('.'), second.split_once('.')) {
+        (Some(("*", domain)), Some((_, other))) | (Some((_, other)), Some(("*", domain))) => {
+            domain == other
+        }
+        _ => first == second,
+    }
 }

@@ -4,15 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scheduler_core::jobs::{blocking_stray, head};
 use scheduler_core::model::{
-    Attempt, CapacityHold, Job, JobName, JobSpec, Owner, Verdict, Workload,
+    Attempt, CapacityHold, Job, JobName, JobSpec, JobTask, Owner, Run, Verdict, Workload,
 };
 use scheduler_core::{Event, State};
 use statemachine::agent::Agent;
 use statemachine::cluster::FeatureLevel;
 use statemachine::resources::{Name, Resources, amount_of};
-use statemachine::{AgentId, Time};
+use statemachine::{AgentId, TaskState, Time};
 
 use super::{Violation, require};
 
@@ -93,7 +92,7 @@ impl Queue {
             return Ok(());
         }
         // A job that waits for its own task from before a restore does not wait for capacity.
-        let wants_capacity = |it: &Job| blocking_stray(state, cluster, it).is_none();
+        let wants_capacity = |it: &Job| lost_runs(state, cluster, it) < it.spec.concurrency();
         for job in state.jobs.values().filter(|it| it.name != *name && wants_capacity(it)) {
             // A retry can avoid the agents where it failed.
             let Some(run) = head(job, at).filter(|it| it.retries.is_empty()) else { continue };
@@ -118,6 +117,30 @@ impl Queue {
         }
         Ok(())
     }
+}
+
+/// Returns the oldest run that may start a task now.
+fn head(job: &Job, now: Time) -> Option<&Run> {
+    job.active.values().take(job.spec.concurrency()).map(AsRef::as_ref).find(|run| {
+        let has_task = run.fresh_count() > 0 || run.retries.keys().any(|(due, _)| *due <= now);
+        let has_room = run.running.len() < job.spec_of(run).parallelism as usize;
+        has_task && has_room && run.stopping.is_none() && !run.is_interrupted
+    })
+}
+
+/// Counts the runs of a job that have a live task of which the job has no record.
+fn lost_runs(state: &State, cluster: &statemachine::State, job: &Job) -> usize {
+    let attempts = || job.active.values().flat_map(|run| run.running.values());
+    let lost = cluster.tasks.values().filter(|task| {
+        state.restored_at.is_some()
+            && Some(task.key.framework) == state.framework
+            && !task.state.is_terminal()
+            && task.state != TaskState::Unreachable
+            && attempts().all(|attempt| attempt.task != task.key.task)
+    });
+    let ids = lost.filter_map(|task| JobTask::parse(&task.key.task));
+    let own = ids.filter(|id| *id.job == *job.name && Some(id.due) < state.restored_at);
+    own.map(|id| id.run).collect::<BTreeSet<_>>().len()
 }
 
 /// Returns whether a run would fit once the tasks of all jobs have ended.

@@ -134,8 +134,13 @@ fn limits(service: &Service) -> Option<(usize, usize)> {
     let target = service.active_rollout().and(service.target())?;
     let Scale::Count(count) = target.scale else { return None };
     let (update, is_stateful) = (target.spec.update, target.spec.needs.is_stateful());
-    let (floor, _) = update.limits(count as usize, is_stateful || target.spec.is_exclusive);
-    Some((floor, update.limits(count as usize, is_stateful).1))
+    let count = count as usize;
+    let healthy = (count * update.minimum_healthy_ppm as usize).div_ceil(1_000_000);
+    let surge = count * update.maximum_surge_ppm as usize / 1_000_000;
+    // An update needs room for one instance: below the count if it has a volume, and otherwise above the minimum.
+    let has_volume = is_stateful || target.spec.is_exclusive;
+    let floor = if has_volume { healthy.min(count.saturating_sub(1)) } else { healthy };
+    Some((floor, if is_stateful { count } else { (count + surge).max(healthy + 1) }))
 }
 
 /// Returns the number of instances beside unpromoted canaries, or 0 without any.
