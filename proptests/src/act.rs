@@ -65,6 +65,9 @@ fn act(world: &mut World, action: Action) {
         Action::ChangeJob { pick, change } => {
             job_owner::change(pick, change, &world.quorum, &mut world.env);
         }
+        Action::ChangeProject { change } => {
+            world.project.change(change, &world.quorum, &mut world.env);
+        }
         Action::Administer { subject } => {
             administrator::change(subject, &world.quorum, &mut world.env);
         }

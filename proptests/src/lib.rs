@@ -24,7 +24,7 @@ pub mod world;
 pub use bug::Bug;
 pub use invariants::Violation;
 pub use plan::{
-    Action, Definition, JobChange, Kind, Plan, PlanError, Release, STEPS_MAX, ServiceChange, Shape,
+    Action, Definition, JobChange, Kind, Plan, PlanError, ProjectChange, Release, Revision, STEPS_MAX, ServiceChange, Shape,
     Step, Subject,
 };
 pub use rng::Rng;

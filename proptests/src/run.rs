@@ -162,6 +162,7 @@ fn unfinished_workload(world: &World) -> Option<String> {
     absent
         .map(|it| format!("agent {} is not registered", it.number))
         .or_else(|| world.deployer.unfinished(&world.env.oracle))
+        .or_else(|| world.project.unfinished(&world.env.oracle))
         .or_else(|| job_owner::unfinished(scheduler, cluster))
         .or_else(|| administrator::undelivered(scheduler))
 }

@@ -6,7 +6,7 @@ use statemachine::cluster::FeatureLevel;
 use crate::act;
 use crate::bug::Bug;
 use crate::client::{
-    Agent, Deployer, Operator, QuorumOperator, Scheduler, administrator, job_owner, remedies,
+    Agent, Deployer, Operator, Project, QuorumOperator, Scheduler, administrator, job_owner, remedies,
 };
 use crate::cluster::{AGENT_TIMEOUT_MS, OFFER_TIMEOUT_MS, Quorum, RECONNECT_TIMEOUT_MS};
 use crate::environment::Environment;
@@ -31,6 +31,8 @@ pub struct World {
     pub quorum_operator: QuorumOperator,
     /// The user of the services.
     pub deployer: Deployer,
+    /// The user of the Compose project.
+    pub project: Project,
     pub(crate) plan: Plan,
 }
 
@@ -56,6 +58,7 @@ impl World {
             operator: Operator::default(),
             quorum_operator: QuorumOperator::default(),
             deployer: Deployer::default(),
+            project: Project::default(),
             plan: plan.clone(),
         };
         world.start_all();
@@ -167,6 +170,7 @@ impl World {
             self.deployer.tick(is_leaving, &self.quorum, env);
             if self.agents.iter().all(|it| it.session().is_some()) {
                 remedies::release_held_instances(&self.agents, &self.quorum, env);
+                self.project.tick(is_leaving, &self.agents, &self.quorum, env);
             }
             if is_leaving {
                 job_owner::remove_all(&self.quorum, env);

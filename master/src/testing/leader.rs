@@ -140,13 +140,23 @@ impl LeaderLoop {
         decided.await.unwrap_or(false)
     }
 
+    /// Returns the body of the response to a GET of the typed API.
+    pub fn read_workloads(&self, path: &str) -> Vec<u8> {
+        let request = Request { method: "GET".into(), path: path.into(), ..Request::default() };
+        self.with_context(|context| scheduler_api::read(context, Api::Workloads, request).body)
+    }
+
     fn prepare(&self, call: Call<'_>) -> Option<Box<scheduler_api::Prepared>> {
+        self.with_context(|context| scheduler_api::prepare(context, call, &self.ports).ok())
+    }
+
+    fn with_context<R>(&self, handle: impl FnOnce(Context<'_>) -> R) -> R {
         let (machines, options) = (self.committed.machines(), &scheduler_api::Options::default());
         let (cluster, settings) = (&machines.cluster.state, &*self.settings);
         let view = View { cluster, settings, now: cluster.cluster.now, wire: &BuiltinWire };
         let context =
             Context { state: &machines.scheduler, view, permissions: &Rights::ALL, options };
-        scheduler_api::prepare(context, call, &self.ports).ok()
+        handle(context)
     }
 }
 

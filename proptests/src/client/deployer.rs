@@ -151,7 +151,7 @@ impl Deployer {
     }
 }
 
-fn service<'a>(oracle: &'a Oracle, id: &str) -> Option<&'a Service> {
+pub(super) fn service<'a>(oracle: &'a Oracle, id: &str) -> Option<&'a Service> {
     let mut services = oracle.services.state().services.values();
     services.find(|it| it.id.as_str() == id).map(AsRef::as_ref)
 }

@@ -2,6 +2,7 @@
 
 pub mod administrator;
 mod agent;
+pub mod compose_file;
 mod connection;
 pub(crate) mod container;
 pub mod definition;
@@ -10,6 +11,7 @@ pub mod job_owner;
 mod operator;
 mod pipeline;
 mod program;
+mod project;
 mod quorum_operator;
 pub mod remedies;
 mod scheduler;
@@ -22,5 +24,6 @@ pub use deployer::Deployer;
 pub use operator::Operator;
 pub(crate) use operator::repeat_teardowns;
 pub use program::{GANG, Program};
+pub use project::Project;
 pub use quorum_operator::QuorumOperator;
 pub use scheduler::{Behavior, Scheduler};

@@ -4,6 +4,7 @@ use scheduler_core::model::{Instance, Service};
 use serde_json::json;
 
 use super::Agent;
+use super::compose_file::GROUP;
 use crate::cluster::Quorum;
 use crate::environment::Environment;
 use crate::sim_event::UserRequest;
@@ -35,6 +36,9 @@ pub fn wipe_retained(quorum: &Quorum, env: &mut Environment) {
     let scheduler = env.oracle.services.state().clone();
     for retained in scheduler.retained.values().filter(|it| !it.is_discarded) {
         let id = retained.service.as_str();
+        if id == GROUP {
+            continue;
+        }
         let request = UserRequest::new(id, "POST", format!("/mesolith/services{id}/wipe"), env);
         request.body(json!({})).destroying(true).send(quorum, env);
     }

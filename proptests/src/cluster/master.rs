@@ -229,6 +229,11 @@ impl Master {
         });
     }
 
+    /// Returns the body of its response to a GET of the typed API.
+    pub fn read_workloads(&self, path: &str) -> Option<Vec<u8>> {
+        Some(self.services.as_ref()?.leader.read_workloads(path))
+    }
+
     /// Queues an administrator's command, if this master leads. `fact` must hold once it is acknowledged.
     pub fn administer(&self, command: Command, fact: Option<Fact>, env: &Environment) {
         let Some((term, services)) = self.term().zip(self.services.clone()) else { return };

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Definition, Subject};
+use super::{Definition, Revision, Subject};
 
 /// A request of Marathon's API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +28,19 @@ pub enum ServiceChange {
     RollBack,
     /// Deletes the service.
     Remove,
+}
+
+/// The requests of a Compose command to the typed API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProjectChange {
+    /// Deploys new commands.
+    Up(Revision),
+    /// Undoes the running or latest deployment.
+    RollBack,
+    /// Removes the services, and keeps the volumes.
+    Down,
+    /// Destroys the volumes that no definition mounts.
+    Wipe,
 }
 
 /// A request of Chronos's API.
@@ -68,6 +81,11 @@ pub enum Action {
         pick: u8,
         /// The request.
         change: JobChange,
+    },
+    /// A user changes the Compose project.
+    ChangeProject {
+        /// The command.
+        change: ProjectChange,
     },
     /// A user changes a service of the built-in scheduler.
     ChangeService {
@@ -400,6 +418,7 @@ impl Action {
             Self::RetireAgent { .. }
             | Self::ChangeService { .. }
             | Self::ChangeJob { .. }
+            | Self::ChangeProject { .. }
             | Self::Administer { .. }
             | Self::SetFlag { .. }
             | Self::CrashExecutor { .. }

@@ -68,6 +68,20 @@ pub struct Definition {
     pub has_secret: bool,
 }
 
+/// The variable parts of a Compose project with a database, a step that waits for it, and servers that wait for the step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Revision {
+    /// Selects the name of the database's service. Its volume keeps its name.
+    pub database: u8,
+    /// The behavior of the step.
+    pub step: Release,
+    /// Whether `--remove-orphans` is missing.
+    pub keeps_orphans: bool,
+    /// Whether a failed step undoes the deployment.
+    pub rolls_back: bool,
+}
+
 impl Kind {
     pub(super) fn generate(rng: &mut Rng) -> Self {
         match rng.below(12) {

@@ -5,12 +5,13 @@ mod definition;
 mod file;
 mod generate;
 mod platform;
+mod project;
 mod services;
 
 use serde::{Deserialize, Serialize};
 
-pub use action::{Action, Flag, JobChange, ServiceChange};
-pub use definition::{Definition, Kind, Release};
+pub use action::{Action, Flag, JobChange, ProjectChange, ServiceChange};
+pub use definition::{Definition, Kind, Release, Revision};
 pub use file::{PlanError, STEPS_MAX};
 pub use platform::Subject;
 

@@ -5,6 +5,7 @@ mod determinism;
 mod faults;
 mod members;
 mod mutations;
+mod project;
 mod regressions;
 mod seeds;
 mod services;

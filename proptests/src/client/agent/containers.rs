@@ -15,6 +15,7 @@ use statemachine::resources::Scalar;
 
 use super::Agent;
 use super::settings::NullOutlet;
+use crate::client::compose_file::STEP;
 use crate::client::container::{Awaited, SERVICE};
 use crate::client::job_owner::SHORT_ARRAY;
 use crate::client::{Container, ContainerEvent, ProcessState, Program};
@@ -24,6 +25,7 @@ use crate::sim_event::SimEvent;
 
 pub(super) const PROCESS: Process = Process { pid: 2, start_time_ticks: 1 };
 const TASK_MS_MAX: u64 = 8_000;
+const STEP_MS_MAX: u64 = 3_000;
 const CRASH_MS_MAX: u64 = 300;
 
 impl Agent {
@@ -189,6 +191,8 @@ impl Agent {
             } else {
                 self.schedule(id, CRASH_MS_MAX, exit(0, None), env);
             }
+        } else if program.as_ref().is_some_and(|program| program.workload == STEP) {
+            self.schedule(id, STEP_MS_MAX, exit(0, None), env);
         } else if !program.as_ref().map_or(task.name.ends_with(SERVICE), Program::is_service) {
             self.schedule(id, TASK_MS_MAX, end, env);
         }

@@ -25,6 +25,11 @@ impl Agent {
         reservations.filter_map(|it| it.labels.as_ref()).any(|it| it.encode_to_vec() == labels)
     }
 
+    /// Returns whether its disk has a volume whose id contains this UUID.
+    pub fn has_volume(&self, uuid: &str) -> bool {
+        self.volumes.keys().any(|volume| volume.id.contains(uuid))
+    }
+
     pub(super) fn run_program(
         &mut self,
         id: &str,
@@ -43,6 +48,8 @@ impl Agent {
         container.healthy_at = (!crashes && !is_unhealthy).then_some(env.now + startup_ms);
         let mounts = task.container.iter().flat_map(|it| &it.volumes);
         let external = mounts.filter_map(|it| it.source.as_ref()?.docker_volume.as_ref());
+        let (mut shared, external): (Vec<_>, Vec<_>) =
+            external.map(|volume| volume.name.clone()).partition(|id| id.ends_with("#group"));
         let image = task.container.as_ref().and_then(|it| it.mesos.as_ref()?.image.as_ref());
         let name = image.and_then(|it| it.docker.as_ref()).map(|it| it.name.as_str());
         let pinned = name.and_then(|it| it.split_once('@')).map(|it| it.1.to_owned());
@@ -56,7 +63,8 @@ impl Agent {
             agent: self.state.agent_id().to_owned(),
             program,
             volumes: task.resources.iter().filter_map(Volume::of).map(|it| it.id).collect(),
-            external: external.map(|it| it.name.clone()).collect(),
+            shared: shared.pop(),
+            external,
             is_root: matches!(container.user.as_str(), "" | "root"),
             is_checked,
             will_fail: crashes || is_unhealthy,

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::process::Process;
+use crate::client::compose_file::{DATA, volume_of};
 use crate::invariants::{Violation, require};
 
 /// The contents of a persistent volume, from the first process that mounted it.
 #[derive(Debug)]
 struct Contents {
+    /// The id of its service, or the name of a group volume.
     service: String,
     /// When the user wrote the definition of that process.
     written_at: u64,
@@ -98,10 +100,18 @@ impl Data {
     /// Checks that a process gets an empty volume only while its service has fewer with data than `largest`.
     pub(super) fn mounted(&mut self, process: &Process, largest: usize) -> Result<(), Violation> {
         let start = &process.start;
-        let Some(id) = start.volumes.iter().find(|id| self.find(start.host, id).is_none()) else {
+        let shared = volume_of(&start.program.workload);
+        let name = start.shared.as_ref().and_then(|id| id.split('#').nth(1));
+        require(name == shared, "a process mounts the volume of its definition", || {
+            format!("{} has {:?}", process.task, start.shared)
+        })?;
+        let mut ids = start.volumes.iter().chain(&start.shared);
+        let Some(id) = ids.find(|id| self.find(start.host, id).is_none()) else {
             return Ok(());
         };
-        let service = start.program.workload.clone();
+        // All users of a group volume have the same one, whatever their names.
+        let service = shared.unwrap_or(&start.program.workload).to_owned();
+        let largest = if shared.is_some() { 1 } else { largest };
         let traceable = self.contents.iter().filter(|it| it.place.is_some() || !it.is_unknown);
         let wanted = traceable.filter(|it| it.service == service && self.is_wanted(it)).count();
         self.contents.push(Contents {
@@ -125,11 +135,13 @@ impl Data {
         all: impl Iterator<Item = &'a Process>,
     ) -> Result<(), Violation> {
         let new = &process.start;
+        let is_exclusive = volume_of(&new.program.workload) == Some(DATA);
         let mut running = all.filter(|it| it.end.is_none());
         let writer = running.find(|Process { start: old, is_fenced, .. }| {
             let is_fenced =
                 *is_fenced || self.gone.contains(&old.agent) || self.down.contains(&old.agent);
             !is_fenced && old.external.iter().any(|it| new.external.contains(it))
+                || is_exclusive && old.host == new.host && old.shared == new.shared
                 || old.host == new.host && old.volumes.iter().any(|it| new.volumes.contains(it))
         });
         require(writer.is_none(), "a volume has at most one writer", || {

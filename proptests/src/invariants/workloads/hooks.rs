@@ -28,6 +28,7 @@ impl Oracle {
             all.data.alone(&process, all.processes.values()),
             all.data.mounted(&process, largest),
             all.retries.started(&process, record.map(|it| it.launched_at), largest, now),
+            all.order.started(&process),
             all.runs.started(&process),
             if process.start.program.is_service() {
                 Ok(())

@@ -8,6 +8,7 @@ mod discovery;
 mod hooks;
 mod images;
 mod indexes;
+mod order;
 mod outages;
 mod process;
 mod retries;
@@ -21,6 +22,7 @@ use statemachine::cluster::FeatureLevel;
 
 use self::process::Process;
 pub use self::process::Start;
+use crate::client::Program;
 
 /// The committed states of both state machines.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +56,7 @@ pub struct Workloads {
     /// The highest instance count that was ever requested for each service.
     largest: BTreeMap<String, usize>,
     images: images::Images,
+    order: order::Order,
     retries: retries::Retries,
     runs: runs::Runs,
 }
@@ -83,6 +86,7 @@ impl Workloads {
         if let Some(process) = self.processes.get_mut(task) {
             process.is_healthy = is_healthy;
             process.was_healthy |= is_healthy;
+            self.order.note(process);
         }
     }
 
@@ -91,6 +95,7 @@ impl Workloads {
         if let Some(process) = self.processes.get_mut(task) {
             process.end =
                 Some(if is_success { process::End::Success } else { process::End::Failure });
+            self.order.note(process);
         }
     }
 
@@ -105,6 +110,12 @@ impl Workloads {
     pub fn count(&self, service: &str) -> (usize, usize) {
         let running = || self.of(service).filter(|it| it.end.is_none());
         (running().count(), running().filter(|it| it.serves()).count())
+    }
+
+    /// Iterates over the commands of the running processes, in the order of their task ids.
+    pub fn programs(&self) -> impl Iterator<Item = &Program> {
+        let running = self.processes.values().filter(|process| process.end.is_none());
+        running.map(|process| &process.start.program)
     }
 
     fn of<'a>(&'a self, workload: &'a str) -> impl Iterator<Item = &'a Process> {

@@ -9,6 +9,7 @@ use statemachine::{State, TaskKey, TaskState, Time};
 
 use super::States;
 use crate::client::Program;
+use crate::client::compose_file::STEP;
 
 /// A process as its host starts it.
 #[derive(Clone, Debug)]
@@ -25,6 +26,8 @@ pub struct Start {
     pub digest: Option<String>,
     /// The ids of its persistent volumes.
     pub volumes: Vec<String>,
+    /// The id of its group volume.
+    pub shared: Option<String>,
     /// The names of its external volumes.
     pub external: Vec<String>,
     /// Whether it runs as root.
@@ -92,7 +95,7 @@ impl Process {
     }
 
     pub(super) fn serves(&self) -> bool {
-        self.end.is_none() && self.is_healthy && !self.is_signalled
+        self.start.program.workload != STEP && self.end.is_none() && self.is_healthy && !self.is_signalled
     }
 
     /// Returns the masters' record of its task, unless that is terminal.

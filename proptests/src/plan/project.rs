@@ -1,0 +1,49 @@
+//! Adds the deployments of a Compose project to a plan.
+
+use super::{Action, Plan, ProjectChange, Release, Revision, Step};
+use crate::rng::Rng;
+
+impl Plan {
+    /// Adds a project to every second plan. It has its own random stream, and the other steps keep their times.
+    pub(super) fn add_project(&mut self) {
+        let mut rng = Rng::new(self.seed ^ 0xc0_4905e);
+        if rng.chance(500) {
+            return;
+        }
+        let end_ms = self.steps.iter().map(|step| step.after_ms).sum();
+        let mut at_ms = 4_000;
+        self.insert_at(at_ms, ProjectChange::Up(Revision::default()));
+        for _ in 0..rng.between(3, 10) {
+            // Some changes interrupt the deployment of the previous one.
+            at_ms = if rng.chance(300) { at_ms + rng.below(3_000) } else { rng.between(4_000, end_ms) };
+            self.insert_at(at_ms, change(&mut rng));
+        }
+    }
+
+    fn insert_at(&mut self, mut after_ms: u64, change: ProjectChange) {
+        let mut index = 0;
+        for step in &mut self.steps {
+            if step.after_ms > after_ms {
+                step.after_ms -= after_ms;
+                break;
+            }
+            after_ms -= step.after_ms;
+            index += 1;
+        }
+        self.steps.insert(index, Step { after_ms, action: Action::ChangeProject { change } });
+    }
+}
+
+fn change(rng: &mut Rng) -> ProjectChange {
+    match rng.below(10) {
+        0 | 1 => ProjectChange::RollBack,
+        2 => ProjectChange::Down,
+        3 => ProjectChange::Wipe,
+        _ => ProjectChange::Up(Revision {
+            database: rng.below(3) as u8,
+            step: if rng.chance(250) { Release::Crashing } else { Release::Good },
+            keeps_orphans: rng.chance(250),
+            rolls_back: rng.chance(500),
+        }),
+    }
+}
