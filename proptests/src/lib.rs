@@ -24,8 +24,8 @@ pub mod world;
 pub use bug::Bug;
 pub use invariants::Violation;
 pub use plan::{
-    Action, Definition, JobChange, Kind, Plan, PlanError, ProjectChange, Release, Revision, STEPS_MAX, ServiceChange, Shape,
-    Step, Subject,
+    Action, Definition, JobChange, Kind, Plan, PlanError, ProjectChange, Release, Revision,
+    STEPS_MAX, ServiceChange, Shape, Step, Subject,
 };
 pub use rng::Rng;
 pub use run::{Outcome, run, violations};

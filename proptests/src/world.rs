@@ -6,7 +6,8 @@ use statemachine::cluster::FeatureLevel;
 use crate::act;
 use crate::bug::Bug;
 use crate::client::{
-    Agent, Deployer, Operator, Project, QuorumOperator, Scheduler, administrator, job_owner, remedies,
+    Agent, Deployer, Operator, Project, QuorumOperator, Scheduler, administrator, job_owner,
+    remedies,
 };
 use crate::cluster::{AGENT_TIMEOUT_MS, OFFER_TIMEOUT_MS, Quorum, RECONNECT_TIMEOUT_MS};
 use crate::environment::Environment;

@@ -65,7 +65,11 @@ struct PeerChecker {
 /// The result of checking one member.
 enum PeerClock {
     /// The member's system clock, its estimate of the true time, and when they were requested.
-    Read { time: SystemTime, agreed: Option<SystemTime>, at: Instant },
+    Read {
+        time: SystemTime,
+        agreed: Option<SystemTime>,
+        at: Instant,
+    },
     /// The member runs a release that does not report its clock.
     Unsupported,
     Unreachable,

@@ -34,7 +34,8 @@ pub(crate) fn spawn(master: Arc<Master>) -> AbortOnDropHandle<()> {
             hosts.update(&machines.scheduler);
             let mut serving = hosts.agents.clone();
             // An adopted agent may run a service that the restore has lost.
-            let all = machines.scheduler.restored_at.iter().flat_map(|_| &machines.cluster.state.agents);
+            let all =
+                machines.scheduler.restored_at.iter().flat_map(|_| &machines.cluster.state.agents);
             serving.extend(all.filter_map(|(id, agent)| agent.adoption.map(|_| *id)));
             let mut agents = serving.clone();
             agents.extend(master.ingress.lock().agents.keys());

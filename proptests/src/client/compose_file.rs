@@ -40,7 +40,8 @@ pub(super) fn services(revision: Revision, written_at: u64) -> [Value; 3] {
         "interval": 2, "timeout": 1, "gracePeriod": 2, "maxFailures": 0,
     }]);
     let mut step = service(STEP, revision.step, written_at);
-    step["lifecycle"] = json!({"step": true, "restart": "never", "waitsFor": after(database(revision))});
+    step["lifecycle"] =
+        json!({"step": true, "restart": "never", "waitsFor": after(database(revision))});
     step["update"]["autoRollback"] = revision.rolls_back.into();
     let mut web = service(WEB, Release::Good, written_at);
     (web["instances"], web["lifecycle"]) = (REPLICAS.into(), json!({"waitsFor": after(STEP)}));

@@ -37,7 +37,9 @@ impl Project {
                 }
                 let mut remove = DATABASES.to_vec();
                 remove.retain(|id| {
-                    !revision.keeps_orphans && *id != database(revision) && is_defined(&env.oracle, id)
+                    !revision.keeps_orphans
+                        && *id != database(revision)
+                        && is_defined(&env.oracle, id)
                 });
                 let body = json!({"services": services(revision, env.now), "remove": remove});
                 typed(STEP, "PUT", path, env).body(body)
@@ -56,7 +58,13 @@ impl Project {
 
     /// Gives up the volumes that no host has, and deploys a working revision, once the faults have ended. If
     /// `is_leaving`, it removes the project and its volumes instead.
-    pub fn tick(&mut self, is_leaving: bool, hosts: &[Agent], quorum: &Quorum, env: &mut Environment) {
+    pub fn tick(
+        &mut self,
+        is_leaving: bool,
+        hosts: &[Agent],
+        quorum: &Quorum,
+        env: &mut Environment,
+    ) {
         let Some((latest, sent_at)) = self.latest else { return };
         for volume in volumes(quorum).filter(|volume| volume.state == VolumeState::Lost) {
             if !hosts.iter().any(|host| host.has_volume(&volume.instance)) {
@@ -76,7 +84,8 @@ impl Project {
         let lost = lost.map(|(number, _)| number).filter(|_| env.oracle.workloads.restores > 0);
         let is_pending = lost.is_some() || !is_accepted(&env.oracle, sent_at);
         if !self.is_final || is_pending && env.now >= sent_at + RESEND_MS {
-            let revision = Revision { database: lost.unwrap_or(latest.database), ..Revision::default() };
+            let revision =
+                Revision { database: lost.unwrap_or(latest.database), ..Revision::default() };
             self.change(ProjectChange::Up(revision), quorum, env);
         }
     }
@@ -84,8 +93,10 @@ impl Project {
     /// Describes the project's processes, unless they are exactly those of the final revision.
     pub fn unfinished(&self, oracle: &Oracle) -> Option<String> {
         let (revision, sent_at) = self.latest?;
-        let running = oracle.workloads.programs().filter(|program| program.workload.starts_with(GROUP));
-        let running: Vec<_> = running.map(|program| (&*program.workload, program.written_at)).collect();
+        let running =
+            oracle.workloads.programs().filter(|program| program.workload.starts_with(GROUP));
+        let running: Vec<_> =
+            running.map(|program| (&*program.workload, program.written_at)).collect();
         let expected = [database(revision), WEB, WEB].map(|id| (id, sent_at));
         let is_deployed = service(oracle, WEB).is_some_and(|web| web.rollout.is_none());
         (!self.is_final || !is_deployed || running != expected)
@@ -100,14 +111,17 @@ fn is_defined(oracle: &Oracle, id: &str) -> bool {
 /// Returns whether the masters have the revision that was written at this time.
 fn is_accepted(oracle: &Oracle, written_at: u64) -> bool {
     let [.., expected] = services(Revision::default(), written_at);
-    let container = service(oracle, WEB).and_then(|web| web.current.spec.template.containers.first());
-    container.is_some_and(|own| json!(own.command) == expected["template"]["containers"][0]["command"])
+    let container =
+        service(oracle, WEB).and_then(|web| web.current.spec.template.containers.first());
+    container
+        .is_some_and(|own| json!(own.command) == expected["template"]["containers"][0]["command"])
 }
 
 /// Lists the project's volumes as the leader reports them.
 fn volumes(quorum: &Quorum) -> impl Iterator<Item = Volume> {
     let body = quorum.leader().and_then(|leader| leader.read_workloads("volumes"));
-    let listed = body.map(|body| serde_json::from_slice::<Volumes>(&body).expect("a list of volumes"));
+    let listed =
+        body.map(|body| serde_json::from_slice::<Volumes>(&body).expect("a list of volumes"));
     let all = listed.into_iter().flat_map(|listed| listed.volumes);
     all.filter(|volume| volume.service == GROUP && volume.state != VolumeState::Destroying)
 }

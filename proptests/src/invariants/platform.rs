@@ -129,7 +129,8 @@ fn images(state: &State) -> Result<(), String> {
     let versions = state.services.values().flat_map(|service| service.versions.values());
     let versions = versions.chain(state.archive.values().map(|archived| &archived.version));
     let specs = versions.map(|version| &*version.spec).chain(pending(state));
-    let images = specs.flat_map(|spec| &spec.template.containers).flat_map(|container| &container.image);
+    let images =
+        specs.flat_map(|spec| &spec.template.containers).flat_map(|container| &container.image);
     let mut pushed = images.filter(|image| image.name.starts_with(REGISTRY));
     let lost = pushed.find(|image| !stored.contains(&image.name));
     lost.map_or(Ok(()), |image| Err(format!("{} was deleted", image.name)))

@@ -15,7 +15,8 @@ impl Plan {
         self.insert_at(at_ms, ProjectChange::Up(Revision::default()));
         for _ in 0..rng.between(3, 10) {
             // Some changes interrupt the deployment of the previous one.
-            at_ms = if rng.chance(300) { at_ms + rng.below(3_000) } else { rng.between(4_000, end_ms) };
+            at_ms =
+                if rng.chance(300) { at_ms + rng.below(3_000) } else { rng.between(4_000, end_ms) };
             self.insert_at(at_ms, change(&mut rng));
         }
     }

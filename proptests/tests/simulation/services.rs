@@ -76,13 +76,16 @@ fn a_dead_host_leaves_discovery_while_the_journal_is_ahead_or_lacks_its_service(
     let change = ServiceChange::Deploy(Definition::of(Kind::Unique, 3));
     let deploy = (4_000, Action::ChangeService { pick: 0, change });
     let clock = |after_ms, ahead_ms| (after_ms, Action::SetClock { pick: 0, ahead_ms });
-    let ahead = vec![deploy, clock(0, 25_000), (0, Action::CrashMasters { down_ms: 100 }), clock(3_000, 0)];
+    let ahead =
+        vec![deploy, clock(0, 25_000), (0, Action::CrashMasters { down_ms: 100 }), clock(3_000, 0)];
     let restored = vec![(4_000, Action::Restore { after_ms: 7_000 }), deploy];
-    for (mut steps, event) in [(ahead, "InstanceContactChanged"), (restored, "StrayContactChanged")] {
+    for (mut steps, event) in [(ahead, "InstanceContactChanged"), (restored, "StrayContactChanged")]
+    {
         steps.push((10_000, Action::RebootAgent { pick: 0, down_ms: 20_000 }));
         steps.push((12_000, Action::Reconcile { pick: 0 }));
         let steps = steps.into_iter().map(|(after_ms, action)| Step { after_ms, action }).collect();
-        let outcome = run(&Plan { seed: 1, shape: Shape { masters: 1, ..SHAPE }, steps }, None, true);
+        let outcome =
+            run(&Plan { seed: 1, shape: Shape { masters: 1, ..SHAPE }, steps }, None, true);
         assert_eq!(outcome.violation, None);
         assert!(outcome.trace.iter().any(|line| line.contains(event)), "no {event}");
     }

@@ -31,8 +31,15 @@ impl Order {
             WEB => &self.migrated,
             _ => return Ok(()),
         };
-        require(ready.contains(&program.written_at), "a service starts after its prerequisites", || {
-            format!("{} of revision {} starts after only {ready:?}", process.task, program.written_at)
-        })
+        require(
+            ready.contains(&program.written_at),
+            "a service starts after its prerequisites",
+            || {
+                format!(
+                    "{} of revision {} starts after only {ready:?}",
+                    process.task, program.written_at
+                )
+            },
+        )
     }
 }

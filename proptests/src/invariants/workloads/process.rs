@@ -95,7 +95,10 @@ impl Process {
     }
 
     pub(super) fn serves(&self) -> bool {
-        self.start.program.workload != STEP && self.end.is_none() && self.is_healthy && !self.is_signalled
+        self.start.program.workload != STEP
+            && self.end.is_none()
+            && self.is_healthy
+            && !self.is_signalled
     }
 
     /// Returns the masters' record of its task, unless that is terminal.

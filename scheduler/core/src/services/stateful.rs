@@ -9,7 +9,7 @@ use crate::event::Event;
 use crate::host::View;
 use crate::model::{Instance, Mismatch, Service, State, StopCause, Uuid, Version};
 use crate::placement::Pinned;
-use crate::volumes::group::former_writer;
+use crate::volumes::group::{former_writer, lost_writer};
 use crate::volumes::{
     Lack, Resize, former_tasks, host_ports, is_lost, is_taken, locate, strays, unreported,
 };
@@ -283,7 +283,8 @@ fn fresh_hold(
 ) -> Option<DataHold> {
     let (spec, owner) = (&version.spec, service.owner.as_ref());
     if spec.is_exclusive {
-        if let Some(agent) = former_writer(state, &spec.template) {
+        let lost = || lost_writer(state, view, &spec.template);
+        if let Some(agent) = former_writer(state, &spec.template).or_else(lost) {
             return Some(DataHold::Writer { instance: None, agent });
         }
         // The kill of an unreachable task means that an operator has fenced it.

@@ -8,7 +8,7 @@ use statemachine::agent::Agent;
 use statemachine::resources::{Resource, Scalar};
 
 use super::holding::locate;
-use super::name::{instance_of_volume, is_group_volume};
+use super::name::{instance_of_task, instance_of_volume, is_group_volume};
 use crate::host::View;
 use crate::model::{
     Amounts, Job, JobName, Needs, Path, Scale, Service, Spec, State, VolumeOwner, VolumeRecord,
@@ -126,6 +126,26 @@ pub(crate) fn former_writer(state: &State, template: &Template) -> Option<AgentI
             there.any(|instance| other.version_of(instance).spec.template.is_exclusive_on(volume))
         });
         is_written.then_some(agent)
+    })
+}
+
+/// Returns the agent on which a service that a restore has lost uses one of a template's exclusive volumes. It may be
+/// the same database under a later name.
+pub(crate) fn lost_writer(state: &State, view: View<'_>, template: &Template) -> Option<AgentId> {
+    let group = state.restored_at.and_then(|_| group_of(template))?;
+    template.group_volumes().filter(|volume| volume.exclusive).find_map(|volume| {
+        let agent = locate(view.cluster, &find(state, &group, &volume.name)?.instance)?.agent;
+        let id = group_volume_on(agent, volume)?.volume_id()?.1.as_bytes();
+        let mut tasks = agent.tasks.iter().filter_map(|key| view.cluster.tasks.get(key));
+        let is_used = tasks.any(|task| {
+            let service = instance_of_task(&task.key.task).map(|(service, ..)| service);
+            // Only its launch describes such a task. Every form of that has the volume's unique id.
+            service.is_some_and(|service| state.service(&service).is_none())
+                && !state.owners.contains_key(&task.key.task)
+                && !task.state.is_terminal()
+                && task.payload.windows(id.len()).any(|bytes| bytes == id)
+        });
+        is_used.then_some(agent.id)
     })
 }
 
