@@ -1,5 +1,7 @@
 //! The released view of the scheduler agrees with its live state, and release 0.2.0 can follow at its feature level.
 
+use std::sync::Arc;
+
 use scheduler::view;
 use scheduler_core::{Record, State};
 use statemachine::Time;
@@ -45,6 +47,7 @@ impl ReleasedView {
             return Ok(());
         }
         let expected = view::state(live).map_err(failed)?;
+        self.follow_prerequisites(live, &expected);
         require(expected == self.0, AGREES, || {
             let (expected, actual) = (format!("{expected:?}"), format!("{:?}", self.0));
             let same = expected.chars().zip(actual.chars()).take_while(|(a, b)| a == b).count();
@@ -57,5 +60,19 @@ impl ReleasedView {
                 near(&actual)
             )
         })
+    }
+
+    /// Copies when the rollouts of services with prerequisites have started, which no released event can express.
+    fn follow_prerequisites(&mut self, live: &State, expected: &scheduler::State) {
+        for (service, (id, viewed)) in live.services.values().zip(&expected.services) {
+            if !service.current.spec.lifecycle.waits_for.is_empty()
+                && let Some(own) = self.0.services.get_mut(id).map(Arc::make_mut)
+            {
+                own.target = viewed.target;
+                if let Some((own, viewed)) = own.rollout.as_mut().zip(viewed.rollout.as_ref()) {
+                    (own.phase, own.progress_at) = (viewed.phase, viewed.progress_at);
+                }
+            }
+        }
     }
 }

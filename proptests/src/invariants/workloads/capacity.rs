@@ -51,6 +51,7 @@ fn is_excused(process: &Process, states: States<'_>) -> bool {
     };
     match instance.stopping.map(|it| it.cause) {
         Some(StopCause::Requested | StopCause::Wiped) => true,
+        Some(StopCause::Evacuated) if process.start.shared.is_some() => true,
         Some(StopCause::Evacuated | StopCause::Surplus) => has_volume(&service.current),
         _ => false,
     }

@@ -6,6 +6,7 @@ use scheduler_core::Event;
 use scheduler_core::model::{Outcome, Uuid};
 use statemachine::Time;
 
+use crate::client::compose_file::STEP;
 use crate::client::definition::DEADLINE_MS;
 use crate::invariants::{Violation, require};
 
@@ -46,6 +47,10 @@ impl Outages {
             match event {
                 Event::DeploymentStarted { deployment, .. } => {
                     self.started.insert(*deployment, at);
+                }
+                // The project's deployments have no deadline. They fail with their step.
+                Event::ServiceDefined { service, deployment, .. } if service.as_str() == STEP => {
+                    self.started.remove(deployment);
                 }
                 Event::DeploymentEnded { deployment, outcome: Outcome::Failed { .. } } => {
                     let led_ms =
