@@ -105,6 +105,11 @@ fn simulate(world: &mut World, end_ms: u64) -> Option<()> {
     }
     if !phase(world, FINISH_MS + work_ms(world.plan.shape), &is_finished)? {
         let text = unfinished(world);
+        for path in ["services", "volumes", "undefined"] {
+            let body = world.quorum.leader().and_then(|leader| leader.read_workloads(path));
+            let body = body.unwrap_or_default();
+            world.env.note(format_args!("GET {path}: {}", String::from_utf8_lossy(&body)));
+        }
         world.env.oracle.fail("everything finishes once all faults are over", text);
     }
     for scheduler in &mut world.schedulers {
