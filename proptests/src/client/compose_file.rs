@@ -59,7 +59,8 @@ fn service(id: &str, release: Release, written_at: u64) -> Value {
         "mounts": [{"path": "/srv", "source": {"group": volume}}],
     });
     json!({
-        "id": id, "instances": 1, "placement": {"role": ROLE}, "template": {"containers": [container]},
+        "id": id, "instances": 1, "placement": {"role": ROLE},
+        "template": {"containers": [container], "network": "host"},
         "update": {"minimumHealthy": 1, "maximumSurge": 1},
         "backoff": {"initial": BACKOFF_MS / 1000, "maximum": 5},
     })

@@ -47,9 +47,9 @@ impl ReleasedView {
             return Ok(());
         }
         let expected = view::state(live).map_err(failed)?;
-        self.follow_prerequisites(live, &expected);
-        require(expected == self.0, AGREES, || {
-            let (expected, actual) = (format!("{expected:?}"), format!("{:?}", self.0));
+        let actual = self.with_prerequisites(live, &expected);
+        require(expected == actual, AGREES, || {
+            let (expected, actual) = (format!("{expected:?}"), format!("{actual:?}"));
             let same = expected.chars().zip(actual.chars()).take_while(|(a, b)| a == b).count();
             let near = |text: &str| {
                 text.chars().skip(same.saturating_sub(100)).take(200).collect::<String>()
@@ -63,10 +63,11 @@ impl ReleasedView {
     }
 
     /// Copies when the rollouts of services with prerequisites have started, which no released event can express.
-    fn follow_prerequisites(&mut self, live: &State, expected: &scheduler::State) {
+    fn with_prerequisites(&self, live: &State, expected: &scheduler::State) -> scheduler::State {
+        let mut actual = self.0.clone();
         for (service, (id, viewed)) in live.services.values().zip(&expected.services) {
             if !service.current.spec.lifecycle.waits_for.is_empty()
-                && let Some(own) = self.0.services.get_mut(id).map(Arc::make_mut)
+                && let Some(own) = actual.services.get_mut(id).map(Arc::make_mut)
             {
                 own.target = viewed.target;
                 if let Some((own, viewed)) = own.rollout.as_mut().zip(viewed.rollout.as_ref()) {
@@ -74,5 +75,6 @@ impl ReleasedView {
                 }
             }
         }
+        actual
     }
 }

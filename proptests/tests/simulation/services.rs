@@ -76,8 +76,12 @@ fn a_dead_host_leaves_discovery_while_the_journal_is_ahead_or_lacks_its_service(
     let change = ServiceChange::Deploy(Definition::of(Kind::Unique, 3));
     let deploy = (4_000, Action::ChangeService { pick: 0, change });
     let clock = |after_ms, ahead_ms| (after_ms, Action::SetClock { pick: 0, ahead_ms });
-    let ahead =
-        vec![deploy, clock(2_000, 25_000), (0, Action::CrashMasters { down_ms: 100 }), clock(3_000, 0)];
+    let ahead = vec![
+        deploy,
+        clock(2_000, 25_000),
+        (0, Action::CrashMasters { down_ms: 100 }),
+        clock(3_000, 0),
+    ];
     let restored = vec![(4_000, Action::Restore { after_ms: 7_000 }), deploy];
     for (mut steps, event) in [(ahead, "InstanceContactChanged"), (restored, "StrayContactChanged")]
     {
