@@ -6,6 +6,7 @@ use agent_model::volume::Volume;
 use futures::channel::oneshot;
 use prost::Message;
 use protocol::v1;
+use task_launch::{LaunchMessage, Mount};
 
 use super::Agent;
 use crate::client::{ContainerEvent, Program};
@@ -46,10 +47,15 @@ impl Agent {
             task.health_check.as_ref().is_some_and(|it| it.grace_period_seconds() > 0.0);
         let startup_ms = if is_patient { env.rng.below(2_000) } else { 0 };
         container.healthy_at = (!crashes && !is_unhealthy).then_some(env.now + startup_ms);
-        let mounts = task.container.iter().flat_map(|it| &it.volumes);
-        let external = mounts.filter_map(|it| it.source.as_ref()?.docker_volume.as_ref());
-        let (mut shared, external): (Vec<_>, Vec<_>) =
-            external.map(|volume| volume.name.clone()).partition(|id| id.ends_with("#group"));
+        let message = LaunchMessage::of(task, None).unwrap_or_default();
+        let shared = message.mounts.values().find_map(|mount| match mount {
+            Mount::Group(volume) => Some(volume.id.clone()),
+            Mount::Stored => None,
+        });
+        let mounts = task.container.iter().flat_map(|it| &it.volumes).enumerate();
+        let external = mounts
+            .filter(|(index, _)| !message.mounts.contains_key(index))
+            .filter_map(|(_, mount)| mount.source.as_ref()?.docker_volume.as_ref());
         let image = task.container.as_ref().and_then(|it| it.mesos.as_ref()?.image.as_ref());
         let name = image.and_then(|it| it.docker.as_ref()).map(|it| it.name.as_str());
         let pinned = name.and_then(|it| it.split_once('@')).map(|it| it.1.to_owned());
@@ -63,8 +69,8 @@ impl Agent {
             agent: self.state.agent_id().to_owned(),
             program,
             volumes: task.resources.iter().filter_map(Volume::of).map(|it| it.id).collect(),
-            shared: shared.pop(),
-            external,
+            shared,
+            external: external.map(|it| it.name.clone()).collect(),
             is_root: matches!(container.user.as_str(), "" | "root"),
             is_checked,
             will_fail: crashes || is_unhealthy,
