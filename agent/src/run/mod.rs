@@ -21,7 +21,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use agent_config::Flags;
-use agent_containers::containerizer::Containerizer;
 use agent_containers::isolators::registry::Isolation;
 use agent_core::decide::{Input, Settings, StopReason};
 use agent_shim::cgroups::Cgroups;
@@ -105,7 +104,7 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
             tokens: tokens.clone(),
             speaks_tls: tls.is_some(),
             socket: socket_path,
-            ..startup::settings(&config, address, containerizer.limited())
+            ..startup::settings(&config, address, &containerizer)
         },
         log,
         modules: modules.clone(),

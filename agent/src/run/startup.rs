@@ -9,6 +9,7 @@ use std::sync::Arc;
 use agent_config::Config;
 use agent_config::Flags;
 use agent_containers::container::user::SwitchUser;
+use agent_containers::containerizer::Containerizer;
 use agent_containers::containerizer::mesos::MesosContainerizer;
 use agent_containers::download::client::HttpClient;
 use agent_containers::fetcher::{Fetcher, Hadoop, Sources};
@@ -29,6 +30,7 @@ use agent_sys::rlimit::Limit;
 use agent_sys::{directory_id, kernel, open_files};
 use nix::sys::stat::{Mode, umask};
 use protocol_server::security::Sources as SecuritySources;
+use task_preparation::{Permission, Policy};
 use uuid::Uuid;
 
 use super::error::RunError;
@@ -118,10 +120,13 @@ pub(super) fn tokens(config: &Config) -> Result<Option<Tokens>, RunError> {
 pub(super) fn settings(
     config: &Config,
     address: SocketAddr,
-    limited: Vec<&'static str>,
+    containerizer: &MesosContainerizer,
 ) -> Settings {
+    let no_resolver =
+        config.secrets.secret_resolver.is_none().then_some(Permission::SecretResolver);
     Settings {
-        limited,
+        limited: containerizer.limited(),
+        policy: Policy::denying(containerizer.denied().into_iter().chain(no_resolver)),
         work_dir: config.work_dir.clone(),
         ip: address.ip().to_string(),
         address: address.to_string(),

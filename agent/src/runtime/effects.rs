@@ -12,13 +12,14 @@ use agent_core::decide::live::Stream;
 use agent_core::decide::{Effect, Input, StopReason};
 use agent_core::outlet::Outlet;
 use agent_model::check::Check;
+use agent_model::error_text::error_chain;
 use agent_model::keys::ExecutorKey;
-use agent_model::launch::{LaunchFailure, Process};
+use agent_model::launch::{ContainerLaunch, LaunchFailure, Process};
 use agent_model::volume::VolumeGenerations;
 use agent_sys::remove::remove;
 use futures::FutureExt;
 use futures::channel::oneshot;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use protocol::agents::{FromAgent, from_agent};
 use protocol::v1::executor;
 use task_slots::{Assignment, Next};
@@ -102,6 +103,13 @@ impl Effects {
             Effect::Launch(executor, container) => {
                 let container_id = container.id.clone();
                 self.start(executor, container_id, self.containerizer.launch((*container).into()));
+            }
+            Effect::Prepare(preparation, containers) => {
+                let validate = |launch: ContainerLaunch| self.containerizer.validate(launch.into());
+                self.submit(join_all(containers.into_iter().map(validate)).map(|results| {
+                    let error = results.into_iter().find_map(Result::err);
+                    Input::Prepared { preparation, error: error.map(|error| error_chain(&error)) }
+                }));
             }
             Effect::AwaitStart(executor, container_id) => {
                 let started = self.containerizer.wait_for_start(&container_id, true);

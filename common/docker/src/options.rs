@@ -72,3 +72,20 @@ pub struct LimitOptions {
     pub cpuset_mems: Option<String>,
     pub pids: Option<i64>,
 }
+
+impl Options {
+    /// Returns the first of its parameters that only a task with root's authority may use.
+    pub fn root_parameter(&self) -> Option<&'static str> {
+        let restricted = [
+            ("user", self.process.user.is_some()),
+            ("group-add", !self.process.groups.is_empty()),
+            ("env-file", !self.process.env_files.is_empty()),
+            ("oom-score-adj", self.process.oom_score.is_some_and(|score| score < 0)),
+            ("privileged", self.security.is_privileged),
+            ("cap-add", self.security.cap_add != 0),
+            ("device", !self.security.devices.is_empty()),
+            ("sysctl", !self.sysctls.is_empty()),
+        ];
+        restricted.into_iter().find_map(|(key, is_set)| is_set.then_some(key))
+    }
+}

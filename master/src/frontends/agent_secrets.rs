@@ -7,6 +7,7 @@ use bytes::Bytes;
 use platform_state::images;
 use platform_state::secrets::{Command, context, normalize};
 use scheduler_core::model::Spec;
+use scheduler_core::services::prepared_on;
 use scheduler_core::services::secrets::launched_on;
 use scheduler_core::template::{Mount, MountSource};
 use statemachine::{AgentId, TaskId};
@@ -19,7 +20,7 @@ use super::transport::GrpcUpload;
 use crate::leader::Caller;
 use crate::quorum::leadership::LeaderStatus;
 use crate::quorum::replica::Machines;
-use crate::service::builtin::decide_platform;
+use crate::service::builtin::{Snapshot, decide_platform};
 use crate::service::images::locate;
 use crate::service::master::Master;
 
@@ -53,7 +54,7 @@ async fn respond(master: &Master, request: Fetch) -> Result<Fetched, Status> {
     }
 }
 
-/// Looks a reference up in the definition that the task was launched from. The task's own message is not trusted.
+/// Looks a reference up in the definition that the task is launched or prepared from. The task's own message is not trusted.
 fn deliver(
     master: &Master,
     machines: &Machines,
@@ -69,7 +70,9 @@ fn deliver(
     let framework = state.framework.and_then(|it| cluster.frameworks.get(&it));
     framework.filter(|it| *it.wire_id == *request.framework_id).ok_or_else(denied)?;
     let task = TaskId::from(request.task_id.as_str());
-    let (spec, container) = launched_on((state, cluster), agent, &task).ok_or_else(denied)?;
+    let (spec, container) = launched_on((state, cluster), agent, &task)
+        .or_else(|| prepared_on((state, Snapshot::latest(master).view()), agent, &task))
+        .ok_or_else(denied)?;
     let mount = match Reference::parse(&request.reference).ok_or_else(denied)? {
         Reference::Secret(name) if container.secrets().any(|it| it == name) => {
             return secret(master, machines, spec, (name, Mount::SECRET_MODE));

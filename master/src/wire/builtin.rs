@@ -1,6 +1,7 @@
 //! Reads and writes Mesos messages for the built-in scheduler. Its tasks pass the same validation as any framework's.
 
 use bytes::Bytes;
+use protocol::agents::LaunchGroup;
 use protocol::v1::framework_info::{Capability, capability::Type};
 use protocol::v1::{self, FrameworkInfo};
 use scheduler_core::model::{Path, Spec, Uuid};
@@ -89,10 +90,20 @@ impl Wire for BuiltinWire {
 
     fn launch(&self, cluster: &State, launch: &Launch<'_>) -> Result<Operation, String> {
         let role = &launch.version.spec.needs.role;
-        let operation = scheduler_render::instance(cluster, launch, |it| {
-            convert::resources::write(it, Some(role))
-        });
-        validate(cluster, (launch.framework, launch.instance.agent), role, operation)
+        validate(cluster, (launch.framework, launch.instance.agent), role, render(cluster, launch))
+    }
+
+    fn preparation(&self, cluster: &State, launch: &Launch<'_>) -> Bytes {
+        let operation = render(cluster, launch);
+        let (executor, tasks) = match operation.launch_group {
+            Some(group) => (Some(group.executor), group.task_group.tasks),
+            None => (None, operation.launch.unwrap_or_default().task_infos),
+        };
+        let framework = cluster.frameworks.get(&launch.framework);
+        let framework = framework.map(|framework| convert::framework::write(framework));
+        let index = launch.version.at.0;
+        let request = LaunchGroup { index, framework, executor, tasks, starts_executor: true };
+        prost::Message::encode_to_vec(&request).into()
     }
 
     fn launch_job(&self, cluster: &State, launch: &JobLaunch<'_>) -> Result<Operation, String> {
@@ -119,6 +130,11 @@ impl Wire for BuiltinWire {
         let report = scheduler_render::check_report(task)?;
         Some(report.health.iter().map(|it| it.failures).collect())
     }
+}
+
+fn render(cluster: &State, launch: &Launch<'_>) -> v1::offer::Operation {
+    let role = &launch.version.spec.needs.role;
+    scheduler_render::instance(cluster, launch, |it| convert::resources::write(it, Some(role)))
 }
 
 fn validate(

@@ -64,6 +64,9 @@ pub enum ContainerEvent {
     Finish(String, v1::TaskState),
 }
 
+/// The error with which an agent rejects a preparation.
+pub const PULL_FAILURE: &str = "the registry is unavailable";
+
 /// What the agent waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Awaited {

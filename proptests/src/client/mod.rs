@@ -19,7 +19,7 @@ mod user;
 
 pub use agent::Agent;
 pub use connection::Connection;
-pub use container::{Container, ContainerEvent, Containers, ProcessState};
+pub use container::{Container, ContainerEvent, Containers, PULL_FAILURE, ProcessState};
 pub use deployer::Deployer;
 pub use operator::Operator;
 pub(crate) use operator::repeat_teardowns;

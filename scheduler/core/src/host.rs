@@ -113,6 +113,9 @@ pub trait Wire: Debug + Sync {
         launch: &Launch<'_>,
     ) -> Result<Operation, String>;
 
+    /// Encodes the request to [prepare](task_preparation) an instance.
+    fn preparation(&self, cluster: &statemachine::State, launch: &Launch<'_>) -> Bytes;
+
     /// Builds the LAUNCH of a job's task, or returns why its definition is unusable.
     fn launch_job(
         &self,

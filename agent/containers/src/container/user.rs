@@ -19,7 +19,7 @@ const NOBODY: u32 = 65_534;
 /// Runs each container as its requested user. Disabled unless the agent is root.
 #[derive(Debug, Default)]
 pub struct SwitchUser {
-    is_enabled: bool,
+    pub(crate) is_enabled: bool,
     /// The most recent lookup and its expiry.
     last: Mutex<Option<(String, Credentials, Instant)>>,
 }

@@ -27,6 +27,8 @@ use crate::images::ImageError;
 pub trait Containerizer: fmt::Debug + Send + Sync {
     /// Launches a container, and returns its init process.
     fn launch(&self, container: Container) -> BoxFuture<'static, Result<Process, LaunchError>>;
+    /// Pulls a container's images, and fails if its launch would be rejected. Creates nothing else.
+    fn validate(&self, container: Container) -> BoxFuture<'static, Result<(), LaunchError>>;
     /// Launches a client container next to a default executor's tasks. With an `owner` connection, it is a session.
     fn launch_executor_child(
         &self,

@@ -60,6 +60,16 @@ pub trait Isolator: fmt::Debug + Send + Sync {
     /// Registers a container before anything is created for it, including its sandbox.
     fn register(&self, _container: &Container) {}
 
+    /// Lists what it denies to every container.
+    fn denied(&self) -> Vec<task_preparation::Permission> {
+        Vec::new()
+    }
+
+    /// Rejects what [`Self::prepare`] would, as far as that is known without changing the host. The spec is discarded.
+    fn validate(&self, _container: &Container, _spec: &mut Spec) -> Result<(), IsolateError> {
+        Ok(())
+    }
+
     /// Creates what the container needs and extends its spec, before it starts.
     fn prepare(&self, _container: &Container, _spec: &mut Spec) -> Result<(), IsolateError> {
         Ok(())

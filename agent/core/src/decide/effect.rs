@@ -41,6 +41,8 @@ pub enum Effect {
     Greet(oneshot::Sender<Box<protocol::agents::Hello>>, Box<protocol::agents::Hello>),
     ConfirmWelcome(oneshot::Sender<bool>, bool),
     Launch(ExecutorKey, Box<ContainerLaunch>),
+    /// Validate containers and pull their images, without starting them.
+    Prepare(super::Preparation, Vec<ContainerLaunch>),
     /// Run these checks for a container's task.
     Check(ExecutorKey, Box<ContainerLaunch>, Vec<Check>),
     ConfirmCheck(oneshot::Sender<bool>, bool),

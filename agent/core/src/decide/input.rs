@@ -44,6 +44,11 @@ pub enum Input {
         /// The digest that the tag of its image resolved to.
         image_digest: Option<String>,
     },
+    /// The containers of a launch are validated and have their images, unless there is an error.
+    Prepared {
+        preparation: super::Preparation,
+        error: Option<String>,
+    },
     /// A container could not be launched.
     NotLaunched {
         executor: ExecutorKey,

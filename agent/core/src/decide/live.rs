@@ -47,6 +47,8 @@ pub struct LiveState {
     pub(super) relaunches: BTreeMap<String, Vec<Relaunch>>,
     /// Killed client containers whose termination a default executor is waiting for.
     pub(super) awaited_children: BTreeMap<String, ExecutorKey>,
+    /// The launches that are being prepared.
+    pub(super) preparations: BTreeSet<super::Preparation>,
     /// Executors whose resources changed in this transition.
     pub resized: BTreeSet<ExecutorKey>,
     /// The current estimate of revocable resources.

@@ -22,6 +22,7 @@ mod leave;
 pub mod live;
 mod oversubscribe;
 mod planned_check;
+mod preparation;
 mod reconcile;
 mod recover;
 mod resources;
@@ -54,6 +55,7 @@ pub use self::effect::{Effect, StopReason};
 pub use self::input::{Correction, Input, Shortage};
 use self::live::LiveState;
 pub(crate) use self::live::Timer;
+pub use self::preparation::Preparation;
 pub use self::session::CAPABILITIES;
 use crate::state::State;
 use crate::state::apply::{PrunedEntries, apply};
@@ -87,6 +89,8 @@ pub struct Settings {
     pub session_id: String,
     /// Resources whose limits an isolator enforces. Tasks may set limits only for these.
     pub limited: Vec<&'static str>,
+    /// What it allows containers to do.
+    pub policy: task_preparation::Policy,
     /// Signs executor authentication tokens, if a key is configured.
     pub tokens: Option<Tokens>,
     /// The ACLs that authorize `run_tasks`, if any.
@@ -163,6 +167,7 @@ impl<'a> Transition<'a> {
             Input::ClientExited { container_id, exit } => {
                 self.client_container_exited(&container_id, &exit);
             }
+            Input::Prepared { preparation, error } => self.prepared(preparation, error),
             Input::SlotsProgressed(slots) => self.report_slots(slots),
             Input::Discarded { container_id } => self.discarded(&container_id),
             Input::Unsubscribed { executor, stream } => self.unsubscribed(&executor, stream),

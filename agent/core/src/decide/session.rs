@@ -47,6 +47,7 @@ impl Transition<'_> {
         let checkpointed = self.state.total.iter().filter(|_| agent_id.is_empty());
         let checkpointed_resources = checkpointed.map(|resource| resource.0.clone()).collect();
         let capabilities = CAPABILITIES.map(i32::from).into_iter().chain([task_launch::CAPABILITY]);
+        let capabilities = capabilities.chain(self.settings.policy.numbers());
         let capability = |number| v1::agent_info::Capability { r#type: Some(number) };
         Hello {
             version: rpc::VERSION,

@@ -17,7 +17,7 @@ use crate::client::Leader;
 use crate::plain::plain;
 use crate::say::say;
 use crate::verbs::ingress::report::announce;
-use crate::verbs::service::{WaitFlags, print_prediction};
+use crate::verbs::service::{WaitFlags, ensure_allowed, print_prediction};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -111,6 +111,7 @@ impl Up {
         let (old_services, old_jobs) = self.obsolete(&stack, &deployed);
         let (services, jobs) = (stack.services(), stack.jobs());
         let (mut plan, mut changes) = stack.validate(leader, &old_services).await?;
+        ensure_allowed(&plan.services, &changes.jobs)?;
         if self.dry_run {
             print_plan(&stack, &plan, &changes, &old_jobs)?;
             return Ok(ExitCode::SUCCESS);
@@ -180,7 +181,7 @@ fn print_plan(
     plan: &Plan,
     changes: &JobChanges,
     old_jobs: &[String],
-) -> io::Result<()> {
+) -> anyhow::Result<()> {
     print_prediction(plan)?;
     let jobs = changes.jobs.iter().map(|it| format!("job {}: {}", it.name, it.action));
     let removed = old_jobs.iter().map(|it| format!("job {it}: removed"));
@@ -188,7 +189,10 @@ fn print_plan(
         .secrets
         .iter()
         .map(|(it, _)| format!("secret {it}: a new value restarts its services"));
-    jobs.chain(removed).chain(secrets).try_for_each(|it| writeln!(io::stdout(), "{}", plain(&it)))
+    jobs.chain(removed)
+        .chain(secrets)
+        .try_for_each(|it| writeln!(io::stdout(), "{}", plain(&it)))?;
+    Ok(())
 }
 
 async fn wait_until_healthy(

@@ -76,5 +76,6 @@ pub(super) fn print(changes: &JobChanges) -> anyhow::Result<ExitCode> {
         lines.extend(evictions(job.evicts.as_deref().unwrap_or_default()));
         lines.iter().try_for_each(|line| writeln!(io::stdout(), "{}", plain(line)))?;
     }
+    crate::verbs::service::ensure_allowed(&[], &changes.jobs)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 use http::Method;
-use scheduler_api::types::{Plan, Started};
+use scheduler_api::types::{JobChange, Plan, PlannedService, Started};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -101,8 +101,8 @@ impl DeployFlags {
     }
 }
 
-/// Prints the plan of a dry run.
-pub(crate) fn print_prediction(plan: &Plan) -> io::Result<()> {
+/// Prints the plan of a dry run, and fails if no agent allows one of its services.
+pub(crate) fn print_prediction(plan: &Plan) -> anyhow::Result<()> {
     let mut out = io::stdout();
     if plan.services.is_empty() {
         writeln!(out, "no changes")?;
@@ -121,6 +121,20 @@ pub(crate) fn print_prediction(plan: &Plan) -> io::Result<()> {
             service.destroys_volumes.then(|| "  destroys its persistent volumes".to_owned()),
         );
         lines.iter().try_for_each(|line| writeln!(out, "{}", plain(line)))?;
+    }
+    ensure_allowed(&plan.services, &[])
+}
+
+/// Fails if no agent allows one of the services or jobs of a dry run.
+pub(crate) fn ensure_allowed(
+    services: &[PlannedService],
+    jobs: &[JobChange],
+) -> anyhow::Result<()> {
+    let services = services.iter().map(|service| (&service.id, &service.forbidden));
+    for (name, forbidden) in services.chain(jobs.iter().map(|job| (&job.name, &job.forbidden))) {
+        if let Some(reason) = forbidden {
+            anyhow::bail!("cannot start {}: {}", plain(name), plain(reason));
+        }
     }
     Ok(())
 }

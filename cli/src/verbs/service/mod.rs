@@ -22,7 +22,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 
-pub(super) use self::deploy::{DeployFlags, Submission, print_prediction};
+pub(super) use self::deploy::{DeployFlags, Submission, ensure_allowed, print_prediction};
 pub(super) use self::exec::Exec;
 pub(super) use self::follow::WaitFlags;
 pub(super) use self::logs::task_ids;

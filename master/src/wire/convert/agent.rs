@@ -10,6 +10,7 @@ use statemachine::agent::{
     Agent, Attribute, Description, Domain, Drain, DrainState, ExecutorReport, Register, TaskReport,
 };
 use statemachine::{Capabilities, Command, EventNumber, Session, State, TaskState};
+use task_preparation::Policy;
 
 use super::{decode_own, inventory, resources};
 use crate::config::Config;
@@ -139,10 +140,10 @@ pub(crate) fn command(
 
 fn describe(hello: &Hello) -> Result<Description, HelloError> {
     let info = hello.info.as_ref().ok_or(HelloError::NoInfo)?;
-    let capabilities = hello
-        .capabilities
-        .iter()
-        .fold(Capabilities::default(), |all, capability| all.with(capability.r#type.unwrap_or(0)));
+    let capabilities =
+        hello.capabilities.iter().fold(Capabilities::default(), |all, capability| {
+            all.with(Policy::bit_of(capability.r#type.unwrap_or(0)))
+        });
     let host = if hello.ip.is_empty() { &info.hostname } else { &hello.ip };
     let payload = AgentInfo { id: None, resources: Vec::new(), ..info.clone() };
     Ok(Description {

@@ -4,13 +4,17 @@ use agent_core::decide::{Effect, Input};
 use agent_core::state::event::Event;
 use agent_model::keys::TaskKey;
 use protocol::agents::from_agent;
+use protocol::v1;
 use statemachine::UpdateId;
 
 use super::Agent;
 use crate::client::container::Awaited;
-use crate::client::{ContainerEvent, ProcessState};
+use crate::client::{ContainerEvent, PULL_FAILURE, ProcessState, Program};
 use crate::environment::Environment;
 use crate::sim_event::{Endpoint, SimEvent};
+
+/// How often a broken release already fails its preparation.
+const PULL_FAILURE_PERMILLE: u64 = 500;
 
 impl Agent {
     pub(super) fn persist(&mut self, event: &Event, env: &mut Environment) {
@@ -54,6 +58,15 @@ impl Agent {
             }
             Effect::ConfirmWelcome(_, false) => self.connection.close_stream(env),
             Effect::Launch(executor, container) => self.launch(executor, &container, env),
+            Effect::Prepare(preparation, containers) => {
+                let command = containers.first().map(|container| container.command.clone());
+                let program = Program::of(&v1::TaskInfo { command, ..v1::TaskInfo::default() });
+                let is_broken =
+                    program.is_some_and(|program| program.crashes(self.number, env.healed));
+                let fails = is_broken && env.rng.chance(PULL_FAILURE_PERMILLE);
+                let error = fails.then(|| PULL_FAILURE.to_owned());
+                self.inputs.push_back(Input::Prepared { preparation, error });
+            }
             Effect::Check(_, container, _) => {
                 self.schedule(&container.id, 100, ContainerEvent::Probe(self.generation), env);
             }

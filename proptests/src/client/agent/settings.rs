@@ -6,6 +6,7 @@ use std::time::Duration;
 use agent_core::decide::{Settings, UuidSource};
 use agent_core::outlet::Outlet;
 use journal::runtime;
+use task_preparation::Policy;
 use uuid::Uuid;
 
 use crate::sim_event::Generation;
@@ -25,6 +26,8 @@ pub(super) fn settings(number: u8, generation: Generation, subnet: u8) -> Settin
         host_environment: Vec::new(),
         session_id: format!("{number}.{generation}"),
         limited: Vec::new(),
+        // Every fourth host stands for an earlier release.
+        policy: if number % 4 == 3 { Policy::default() } else { Policy::denying([]) },
         docker_stop_timeout: Duration::ZERO,
         ignores_stop_timeout: false,
         default_container: None,

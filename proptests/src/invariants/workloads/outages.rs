@@ -6,6 +6,7 @@ use scheduler_core::Event;
 use scheduler_core::model::{Outcome, Uuid};
 use statemachine::Time;
 
+use crate::client::PULL_FAILURE;
 use crate::client::compose_file::STEP;
 use crate::client::definition::DEADLINE_MS;
 use crate::invariants::{Violation, require};
@@ -52,6 +53,9 @@ impl Outages {
                 Event::ServiceDefined { service, deployment, .. } if service.as_str() == STEP => {
                     self.started.remove(deployment);
                 }
+                // An agent's rejection does not wait for the deadline.
+                Event::DeploymentEnded { outcome: Outcome::Failed { cause, .. }, .. }
+                    if cause.ends_with(PULL_FAILURE) => {}
                 Event::DeploymentEnded { deployment, outcome: Outcome::Failed { .. } } => {
                     let led_ms =
                         self.started.remove(deployment).map_or(u64::MAX, |it| at.since_ms(it));

@@ -89,6 +89,9 @@ body! {
         /// Those of them that fit now.
         pub fitting: usize,
         pub evicts: Vec<Victim>,
+        /// The permission that all eligible agents deny, with the flag that grants it.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub forbidden: Option<String>,
         /// Why the others do not fit.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub reason: Option<String>,

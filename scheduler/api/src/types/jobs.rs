@@ -229,5 +229,8 @@ body! {
         pub fitting: Option<usize>,
         #[serde(skip_serializing_if = "Option::is_none")]
         pub evicts: Option<Vec<Victim>>,
+        /// In a dry run, the permission that all eligible agents deny, with the flag that grants it.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub forbidden: Option<String>,
     }
 }

@@ -9,7 +9,7 @@ use scheduler_admission::json::timestamp;
 use scheduler_core::Event;
 use scheduler_core::jobs::{cron_warnings, split_zone};
 use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Version, Workload};
-use scheduler_core::placement::{Demand, Site, simulate};
+use scheduler_core::placement::{Demand, Site, prohibition, simulate};
 use scheduler_core::preemption::{is_withheld, select};
 use scheduler_core::services::{forecast, resize_obstacle};
 use scheduler_core::volumes::{list_of, site};
@@ -73,8 +73,14 @@ pub(crate) fn of_services(
         let obstacle = after.service(id).and_then(|it| resize_obstacle(context.view, it));
         planned.reason = obstacle.map(|it| it.describe(context.view)).or(planned.reason);
         let site = after.service(id).and_then(|it| site(&after, context.view, &it.current.spec));
-        if let Some(Site::Nowhere(reason)) = site {
+        if let Some(Site::Nowhere(reason)) = &site {
             planned.reason = Some(reason.to_string());
+        }
+        if matches!(action.kind, ActionKind::Start | ActionKind::Restart) && planned.desired > 0 {
+            let spec = after.service(id).map(|service| &service.current.spec);
+            planned.forbidden =
+                spec.and_then(|spec| prohibition(context.view, spec, site.as_ref()));
+            planned.reason = planned.reason.or_else(|| planned.forbidden.clone());
         }
         planned
     });
@@ -123,8 +129,9 @@ fn predict(context: Context<'_>, name: &JobName, spec: &JobSpec, change: &mut Jo
     let (is_gang, count) = (spec.policy.is_gang, spec.parallelism.min(spec.count) as usize);
     let count = if is_gang { count } else { count.min(FORECASTS_MAX) };
     let mut demand = Demand::new(spec.task.needs.clone(), spec.task.priority, count);
-    demand.requirements = scheduler_core::placement::Requirement::of(&spec.task.template);
+    demand.requirements = scheduler_core::placement::Requirement::of(&spec.task);
     demand.site = site(state, view, &spec.task);
+    change.forbidden = prohibition(view, &spec.task, demand.site.as_ref());
     let is_withheld = is_withheld(state, view, &demand);
     let gang = Demand { is_gang, ..demand.clone() };
     let mut fitting =

@@ -16,6 +16,7 @@ mod launch;
 mod lifecycle;
 mod matcher;
 mod offers;
+mod preparation;
 mod queue;
 mod reservations;
 mod search;
@@ -82,6 +83,7 @@ pub struct Scheduler {
     contacts: Contacts,
     failures: Failures,
     reports: task_slots::Reports,
+    preparations: preparation::Preparations,
     /// The services that wait for each prerequisite.
     followers: BTreeMap<Path, BTreeSet<Path>>,
     /// Whether a registered agent may have a mark from Mesos that is not applied yet.
@@ -98,6 +100,7 @@ impl Scheduler {
             contacts,
             failures,
             reports: task_slots::Reports::new(),
+            preparations: BTreeMap::new(),
             followers: BTreeMap::new(),
             state,
             options,
@@ -175,8 +178,8 @@ impl Scheduler {
         }
     }
 
-    /// Rejects a client's command that would take over or remove the scheduler's framework while it is in use, or that
-    /// would admit an agent that Mesos marked gone.
+    /// Rejects a client's command that would take over or remove the scheduler's framework while it is in use, pose
+    /// as its request to an agent, or admit an agent that Mesos marked gone.
     pub fn protect(
         &self,
         cluster: &statemachine::State,
@@ -184,9 +187,20 @@ impl Scheduler {
     ) -> Result<(), statemachine::Rejection> {
         use statemachine::{Command, Rejection};
         self.reject_gone(command)?;
+        if let Command::Guarded(guarded) = command {
+            return self.protect(cluster, &guarded.command);
+        }
+        if let Command::MessageExecutor(message) = command
+            && *message.executor == *task_preparation::EXECUTOR
+            && cluster.frameworks.get(&message.framework).and_then(|sender| sender.session())
+                != Some(SESSION)
+        {
+            return Err(Rejection::Conflict(
+                "the executor id belongs to the built-in scheduler".into(),
+            ));
+        }
         let Some(own) = self.framework(cluster) else { return Ok(()) };
         match command {
-            Command::Guarded(guarded) => self.protect(cluster, &guarded.command),
             Command::Subscribe(it) if it.wire_id.as_ref() == Some(&own.wire_id) => {
                 Err(Rejection::FrameworkInvalid(
                     "the framework id belongs to the built-in scheduler".into(),

@@ -41,6 +41,7 @@ impl Step<'_> {
             agenda.set_waiting(key, None, now);
             agenda.set_timer(key, None);
             agenda.per_agent.remove(id);
+            self.scheduler.preparations.remove(id);
             // The events of a group volume name its group.
             return self.wake_volume_users(id);
         };
@@ -55,8 +56,14 @@ impl Step<'_> {
         }
         let is_blocked = agenda.waiting.is_blocked(key);
         let mut plan = plan(state, self.host.view(), &service, is_blocked);
+        if let Err(rejection) = self.await_preparation(&service, &mut plan)
+            && let Some(rollout) = service.active_rollout()
+        {
+            return self.fail_deployment(&service, rollout.deployment, &rejection);
+        }
         let launch = plan.launch.take().and_then(|(version, mut demand)| {
             self.steer(key, &mut demand);
+            demand.avoidance.prepared = self.scheduler.prepared_agents(id);
             let (demand, recheck) =
                 self.provide_volumes((&version.spec, version.author.as_ref()), demand);
             plan.wake = plan.wake.into_iter().chain(recheck).min();
@@ -156,7 +163,7 @@ impl Step<'_> {
             return None;
         }
         if plan.ended.failed > 0 {
-            self.fail_deployment(service, deployment, None);
+            self.fail_deployment(service, deployment, &self.failure_cause(service, None));
             return None;
         }
         let deadline_ms = service.current.spec.update.deadline_ms?;
@@ -177,15 +184,13 @@ impl Step<'_> {
         if deadline > view.now {
             return Some(deadline);
         }
-        self.fail_deployment(service, deployment, Some(deadline_ms));
+        self.fail_deployment(service, deployment, &self.failure_cause(service, Some(deadline_ms)));
         None
     }
 
-    /// Fails a deployment at its deadline or, without one, because an instance has failed and stays stopped.
-    fn fail_deployment(&mut self, service: &Service, id: Uuid, deadline_ms: Option<u64>) {
-        let seed = self.host.random();
+    /// Describes a failure at the deadline or, without one, that of an instance which stays stopped.
+    fn failure_cause(&self, service: &Service, deadline_ms: Option<u64>) -> String {
         let (state, view) = (&self.scheduler.state, self.host.view());
-        let Some(deployment) = state.deployments.get(&id) else { return };
         let status = status(state, view, service);
         let mut cause =
             match (deadline_ms.map(|it| it as f64 / 1000.0), service.current.spec.lifecycle.step) {
@@ -210,15 +215,23 @@ impl Step<'_> {
             .find_map(|it| it.health.as_ref()?.cause.as_deref());
         let is_explained = status.demand.is_some()
             || status.volume_obstacle.is_some()
-            || matches!(status.hold, Some(Hold::Data(_)));
+            || matches!(status.hold, Some(Hold::Data(_) | Hold::Preparation(_)));
         let detail =
             (is_explained && deadline_ms.is_some()).then(|| status.reason(state, view)).flatten();
         if let Some(detail) = detail.as_deref().or(failure.map(|it| &*it.message)).or(unhealthy) {
             let _ = write!(cause, ": {detail}");
         }
+        cause
+    }
+
+    /// Ends a deployment as failed, and rolls it back if the service's policy says so.
+    fn fail_deployment(&mut self, service: &Service, id: Uuid, cause: &str) {
+        let seed = self.host.random();
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let Some(deployment) = state.deployments.get(&id) else { return };
         let failed = |rollback| Outcome::Failed {
             service: service.id.clone(),
-            cause: cause.as_str().into(),
+            cause: cause.into(),
             rollback,
         };
         let is_reversible = service.current.spec.update.rolls_back
@@ -232,7 +245,7 @@ impl Step<'_> {
             _ => vec![Event::DeploymentEnded { deployment: id, outcome: failed(None) }],
         };
         events.extend(self.stalled_task(service));
-        events.extend(self.failed_updates(deployment, &service.id, &cause));
+        events.extend(self.failed_updates(deployment, &service.id, cause));
         for event in &events {
             self.record(event);
         }

@@ -60,13 +60,15 @@ impl Latest<'_> {
 }
 
 impl Scheduler {
-    /// Notes a message from an agent, if it has reports of this scheduler's slots.
+    /// Notes a message from an agent, if it has reports of this scheduler's slots, or a verdict.
     pub fn receive(&mut self, cluster: &statemachine::State, message: &MessageFramework) {
         let is_own = self.framework(cluster).is_some_and(|it| it.wire_id == message.framework);
         if is_own && *message.executor == *EXECUTOR {
             let reports = task_slots::decode::<Report>(&message.data).into_iter();
             let known = self.reports.entry(message.agent).or_default();
             known.extend(reports.map(|it| (it.task, it.progress)));
+        } else if is_own && *message.executor == *task_preparation::EXECUTOR {
+            self.receive_verdict(message);
         }
     }
 }

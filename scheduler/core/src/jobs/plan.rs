@@ -171,7 +171,7 @@ fn places_alike(one: &JobSpec, other: &JobSpec) -> bool {
             && one.policy.is_gang == other.policy.is_gang
             && a.template.network == b.template.network
             && a.template.group_volumes().eq(b.template.group_volumes())
-            && Requirement::of(&a.template) == Requirement::of(&b.template)
+            && Requirement::of(a) == Requirement::of(b)
 }
 
 /// Returns the tasks of a job that wait for an agent: those of its [`head`], and of the following runs that are alike.
@@ -198,7 +198,7 @@ pub(crate) fn demand_of(
     let mut demand = Demand::new(task.needs.clone(), task.priority, count);
     demand.workload = Some(Workload::Job(job.name.clone()));
     (demand.is_gang, demand.duration_ms) = (spec.policy.is_gang, spec.duration_ms());
-    demand.requirements = Requirement::of(&task.template);
+    demand.requirements = Requirement::of(task);
     demand.require_network(state, &task.template);
     demand.site = crate::volumes::site(state, view, task);
     if !task.needs.constraints.is_empty() {

@@ -16,6 +16,8 @@ pub struct Avoidance {
     pub(crate) latest: Option<AgentId>,
     /// The agents that the next launch must not use.
     pub(crate) excluded: BTreeSet<AgentId>,
+    /// The agents that have prepared the update. If there are any, they win a tie with the others.
+    pub(crate) prepared: BTreeSet<AgentId>,
 }
 
 impl Avoidance {
@@ -23,7 +25,8 @@ impl Avoidance {
         if self.latest == Some(agent) {
             2 * FAILURE_PENALTY
         } else {
-            u32::from(self.failed.contains(&agent)) * FAILURE_PENALTY
+            let is_unprepared = !self.prepared.is_empty() && !self.prepared.contains(&agent);
+            u32::from(self.failed.contains(&agent)) * FAILURE_PENALTY + u32::from(is_unprepared)
         }
     }
 }

@@ -78,7 +78,7 @@ pub enum Obstacle {
     RemoteRegion,
     Constraint(Constraint),
     Shortage(Shortage),
-    /// It is an Apache Mesos agent that lacks this.
+    /// It lacks or denies this.
     Lacks(Requirement),
     /// It has not joined the cluster network.
     OffNetwork,
@@ -138,6 +138,7 @@ impl Demand {
         let mut shape = Self { count: self.count.min(self.together()), ..self.clone() };
         shape.workload.take_if(|it| matches!(it, Workload::Job(_)));
         shape.avoidance.failed.clear();
+        shape.avoidance.prepared.clear();
         shape.avoidance.latest = None;
         shape
     }

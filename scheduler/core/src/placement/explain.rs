@@ -251,7 +251,7 @@ impl fmt::Display for Obstacle {
                 f.write_str("not on the cluster network; see `mesolith network show`")
             }
             Self::Volume(objection) => f.write_str(objection),
-            Self::Lacks(requirement) => write!(f, "running Apache Mesos without {requirement}"),
+            Self::Lacks(requirement) => requirement.fmt(f),
             Self::Constraint(constraint) => write!(f, "excluded by constraint {constraint}"),
             Self::Shortage(Shortage::Amount { name, needed, available }) => {
                 let unit = if matches!(name, Name::Mem | Name::Disk) { " MB" } else { "" };

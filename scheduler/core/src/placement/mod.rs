@@ -6,6 +6,7 @@ mod backfill;
 mod demand;
 mod explain;
 mod fit;
+mod permissions;
 mod requirement;
 mod site;
 mod spread;
@@ -23,6 +24,8 @@ pub(crate) use fit::{
     Allocation, Source, into_volume, match_volumes, reserved_by, size, volume_name,
 };
 pub use fit::{Shortage, accepts_any};
+pub(crate) use permissions::policy;
+pub use permissions::prohibition;
 pub use requirement::Requirement;
 pub use site::Site;
 pub use spread::Spread;

@@ -1,25 +1,29 @@
-//! What a workload needs that an Apache Mesos agent may lack.
+//! What a workload needs that an agent may lack.
 
 use std::fmt;
 
 use statemachine::agent::Agent;
+use task_preparation::Permission;
 
-use crate::model::Feature;
-use crate::template::{Container, Runtime, Template};
+use super::permissions;
+use crate::model::{Feature, Spec};
+use crate::template::{Container, Runtime};
 
-/// Something that every Mesolith agent has.
+/// Something that only some agents have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Requirement {
     /// A feature that depends on a Mesos agent's flags.
     Feature(Feature),
     /// Checks that the one health check and the one general check of Mesos cannot stand in for.
     Checks,
+    /// Something that a Mesolith agent can deny.
+    Permission(Permission),
 }
 
 impl Requirement {
-    /// Lists the requirements of a template.
-    pub fn of(template: &Template) -> Vec<Self> {
-        let any = |test: fn(&Container) -> bool| template.containers.iter().any(test);
+    /// Lists the requirements of a definition.
+    pub fn of(spec: &Spec) -> Vec<Self> {
+        let any = |test: fn(&Container) -> bool| spec.template.containers.iter().any(test);
         let all = [
             (
                 Self::Feature(Feature::DockerContainerizer),
@@ -32,10 +36,14 @@ impl Requirement {
             (Self::Feature(Feature::Images), any(|it| runtime(it) == Some(Runtime::Mesos))),
             (Self::Checks, any(has_own_checks)),
         ];
-        all.into_iter().filter_map(|(it, is_needed)| is_needed.then_some(it)).collect()
+        let features = all.into_iter().filter_map(|(it, is_needed)| is_needed.then_some(it));
+        features.chain(permissions::needed(spec).into_iter().map(Self::Permission)).collect()
     }
 
-    pub(super) fn is_met(self, agent: &Agent) -> bool {
+    pub(crate) fn is_met(self, agent: &Agent) -> bool {
+        if let Self::Permission(permission) = self {
+            return permissions::policy(agent).allows(permission);
+        }
         let description = &agent.description;
         !description.is_apache_mesos()
             || matches!(self, Self::Feature(it) if !description.capabilities.has(it.absence_bit()))
@@ -54,14 +62,18 @@ fn has_own_checks(container: &Container) -> bool {
         || readiness.iter().any(|it| it.tls)
 }
 
+/// Describes an agent that does not meet it.
 impl fmt::Display for Requirement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Feature(feature) => {
                 let (flag, value) = feature.flag();
-                write!(f, "'{value}' in --{flag}")
+                write!(f, "running Apache Mesos without '{value}' in --{flag}")
             }
-            Self::Checks => f.write_str("support for these health or readiness checks"),
+            Self::Checks => f.write_str(
+                "running Apache Mesos without support for these health or readiness checks",
+            ),
+            Self::Permission(permission) => f.write_str(&permissions::denial(*permission)),
         }
     }
 }

@@ -19,7 +19,7 @@ pub enum Site {
 
 impl Site {
     /// Returns why tasks cannot run on an agent.
-    pub(super) fn objection(&self, candidate: AgentId) -> Option<Arc<str>> {
+    pub(crate) fn objection(&self, candidate: AgentId) -> Option<Arc<str>> {
         match self {
             Self::Agent { agent, volume } if *agent != candidate => {
                 Some(format!("without the volume '{volume}'").into())

@@ -9,6 +9,7 @@ use statemachine::{AgentId, Time};
 
 use super::capacity::{Capacity, has_other_tasks, unreplaced};
 use super::exits::Tally;
+use super::preparation::preparer;
 use super::prerequisites::awaited;
 use super::stateful::{self, DataHold, Launches};
 use super::surplus::{awaits_contact, sort_for_stopping};
@@ -18,7 +19,7 @@ use super::survey::{
 use super::versions::{is_replacing, is_rescaled, launched_version, was_deployed};
 use crate::host::View;
 use crate::model::{Scale, Service, State, StopCause, Uuid, Version, Workload};
-use crate::placement::{Demand, Site, is_eligible};
+use crate::placement::{Demand, Site, is_eligible, policy};
 use crate::volumes::{doubtful_until, site};
 
 /// The next steps for one service.
@@ -27,6 +28,8 @@ pub(crate) struct Plan {
     /// The instances to launch, with their version.
     pub(crate) launch: Option<(Arc<Version>, Demand)>,
     pub(crate) withdraw: Vec<(Uuid, StopCause)>,
+    /// Those of `withdraw` that keep running until an agent has prepared their replacement, with that agent if any suits.
+    pub(crate) preparers: Vec<(Uuid, Option<AgentId>)>,
     /// The withdrawn instances whose delay has passed.
     pub(crate) kill: Vec<Uuid>,
     /// The instances to forget, killing any tasks that return.
@@ -67,6 +70,8 @@ pub enum Hold {
     Ceiling(usize),
     /// Starting or restarting an instance would endanger its data.
     Data(DataHold),
+    /// An old instance keeps running until this agent has prepared its replacement. With `None`, no agent suits.
+    Preparation(Option<AgentId>),
 }
 
 /// Plans one service. `is_blocked` says that no agent can take its waiting instances.
@@ -200,10 +205,10 @@ impl<'a> Planner<'a> {
         if lacks_volumes {
             self.timer.reached(self.view.now.after_ms(stateful::RECHECK_MS));
         } else {
-            self.replace_outdated(floor, canaries);
+            self.replace_outdated(desired, floor, canaries);
         }
         self.plan_launches(desired, ceiling, canaries, vacant);
-        if lacks_volumes {
+        if lacks_volumes || self.plan.preparers.iter().any(|(_, agent)| agent.is_none()) {
             self.plan.waiting = self.plan.waiting.max(self.standing(Standing::Outdated));
         }
         self.replace_displaced(desired, floor);
@@ -306,7 +311,7 @@ impl<'a> Planner<'a> {
         self.withdraw(&outdated[..surplus], StopCause::Surplus);
     }
 
-    fn replace_outdated(&mut self, floor: usize, canaries: Option<usize>) {
+    fn replace_outdated(&mut self, desired: usize, floor: usize, canaries: Option<usize>) {
         let mut allowed = match canaries {
             None => usize::MAX,
             Some(canaries) if is_replaced_in_place(self.target) => {
@@ -329,6 +334,7 @@ impl<'a> Planner<'a> {
         let updated = self.count(|it| it.is_new && it.is_healthy);
         let keeps_absent = absent > 0 && (updated == 0 || updated + absent < self.members.len());
         let mut capacity = Capacity::new(&self.members, floor.saturating_sub(absent));
+        let mut full = Capacity::new(&self.members, desired);
         for member in self.select(|it| it.standing == Standing::Outdated) {
             if allowed == 0 || !capacity.can_spare(&member) || keeps_absent && is_absent(&member) {
                 continue;
@@ -341,6 +347,28 @@ impl<'a> Planner<'a> {
             allowed -= 1;
             capacity.remove(&member);
             self.withdraw(&[member], StopCause::Outdated);
+            if is_replaced_in_place(self.target) || !full.can_spare(&member) {
+                self.require_preparation(&member);
+            }
+            full.remove(&member);
+        }
+    }
+
+    /// Makes the withdrawal of an instance that has served depend on its replacement, if the agents can prepare that.
+    fn require_preparation(&mut self, member: &Member<'a>) {
+        let (instance, agents) = (member.instance, &self.view.cluster.agents);
+        let has_served = member.condition == Condition::Running && instance.ready_at.is_some();
+        let is_withdrawn = self.plan.withdraw.last().is_some_and(|(id, _)| *id == instance.id);
+        if has_served
+            && is_withdrawn
+            && !instance.is_adopted
+            && self.target.scale != Scale::Count(0)
+        {
+            let chosen = preparer((self.state, self.view), self.target, instance);
+            let own = agents.get(&instance.agent).map(AsRef::as_ref);
+            if chosen.or(own).is_some_and(|agent| policy(agent).prepares()) {
+                self.plan.preparers.push((instance.id, chosen.map(|agent| agent.id)));
+            }
         }
     }
 
@@ -469,7 +497,7 @@ impl<'a> Planner<'a> {
         (demand.pinned, demand.agents) = (launches.pinned, agents);
         demand.workload = Some(Workload::Service(self.service.id.clone()));
         demand.is_replacement = is_replacing(self.service, version);
-        demand.requirements = crate::placement::Requirement::of(&version.spec.template);
+        demand.requirements = crate::placement::Requirement::of(&version.spec);
         demand.require_network(self.state, &version.spec.template);
         demand.site = site(self.state, self.view, &version.spec);
         // As in Marathon, instances of other definitions do not constrain the placement.

@@ -83,7 +83,7 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
         healthy: plan.healthy,
         waiting: plan.waiting,
         evacuating: plan.evacuating,
-        hold: plan.hold,
+        hold: plan.preparers.first().map(|(_, agent)| Hold::Preparation(*agent)).or(plan.hold),
         demand: plan.launch.map(|(_, demand)| demand),
     }
 }
@@ -111,9 +111,7 @@ impl Status {
         }
         let Some(hold) = self.hold else {
             if let Some((id, stays)) = self.absent.filter(|_| self.serving < self.desired) {
-                let host =
-                    view.cluster.agents.get(&id).map(|it| it.description.hostname.to_string());
-                let host = host.unwrap_or_else(|| view.cluster.agent_text(id));
+                let host = hostname(view, id);
                 let outlook = if stays {
                     "its instance cannot move, and waits for it"
                 } else {
@@ -136,12 +134,24 @@ impl Status {
                 )
             }
             Hold::Data(hold) => hold.describe(view),
+            Hold::Preparation(Some(agent)) => format!(
+                "waiting for agent {} to validate the new version and pull its images",
+                hostname(view, agent)
+            ),
+            Hold::Preparation(None) => {
+                "no agent satisfies the constraints of the new version".into()
+            }
             Hold::Promotion => "the canaries are healthy, and wait for promotion".into(),
             Hold::Ceiling(ceiling) => {
                 format!("the update allows at most {ceiling} instances at a time")
             }
         })
     }
+}
+
+fn hostname(view: View<'_>, id: AgentId) -> String {
+    let known = view.cluster.agents.get(&id).map(|agent| agent.description.hostname.to_string());
+    known.unwrap_or_else(|| view.cluster.agent_text(id))
 }
 
 /// Returns whether agents are short of a resource that none of them would have if it were empty.

@@ -33,6 +33,8 @@ pub struct TestHost {
     pub events: Vec<Event>,
     /// The principal of the following requests.
     pub author: Option<statemachine::Principal>,
+    /// The scheduler's messages to agents.
+    pub messages: Vec<statemachine::task::MessageExecutor>,
     writer: EntryWriter,
     counter: u64,
 }
@@ -52,6 +54,9 @@ impl Host for TestHost {
         &mut self,
         command: Command,
     ) -> Result<(statemachine::Reply, Vec<statemachine::Event>), statemachine::Rejection> {
+        if let Command::MessageExecutor(message) = &command {
+            self.messages.push(message.clone());
+        }
         let before = self.world.events.len();
         let reply = self.world.ask(command)?;
         Ok((reply, self.world.events[before..].to_vec()))
@@ -108,6 +113,7 @@ impl Harness {
             world,
             events: Vec::new(),
             author: None,
+            messages: Vec::new(),
             writer: EntryWriter::default(),
             counter: 0,
         };

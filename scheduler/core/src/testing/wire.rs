@@ -89,6 +89,12 @@ impl Wire for PlainWire {
         Ok(Operation::LaunchGroup(GroupSpec { executor, tasks, fault: None }))
     }
 
+    /// Encodes the verdict that accepts the launch.
+    fn preparation(&self, _cluster: &statemachine::State, launch: &Launch<'_>) -> Bytes {
+        let (task, version) = (launch.instance.tasks[0].id.to_string(), launch.version.at.0);
+        task_preparation::Verdict { task, version, error: None }.encode().into()
+    }
+
     fn launch_job(
         &self,
         _cluster: &statemachine::State,

@@ -21,13 +21,13 @@ fn running(spec: Spec, agents: usize, scale: Scale) -> Harness {
     harness
 }
 
-fn disconnect(harness: &mut Harness, agent: AgentId, cause: Cause) {
+pub(super) fn disconnect(harness: &mut Harness, agent: AgentId, cause: Cause) {
     let session = harness.cluster().agents[&agent].session().expect("connected");
     harness.call(Disconnect { agent, session, cause });
 }
 
 /// Registers an agent again, with all its tasks running.
-fn reconnect(harness: &mut Harness, agent: AgentId) {
+pub(super) fn reconnect(harness: &mut Harness, agent: AgentId) {
     let mut hello = harness.host.world.hello(Some(agent), AGENT);
     let cluster = harness.cluster();
     hello.description.clone_from(&cluster.agents[&agent].description);

@@ -16,6 +16,7 @@ mod lifecycle;
 mod notices;
 mod placement;
 mod preemption;
+mod preparation;
 mod queue;
 mod reasons;
 mod releases;

@@ -37,18 +37,8 @@ impl Components {
                 .map_err(failed)?
                 .is_none_or(|it| it.user == 0);
         let options = &container.docker;
-        let restricted = [
-            ("user", options.process.user.is_some()),
-            ("group-add", !options.process.groups.is_empty()),
-            ("env-file", !options.process.env_files.is_empty()),
-            ("oom-score-adj", options.process.oom_score.is_some_and(|score| score < 0)),
-            ("privileged", options.security.is_privileged),
-            ("cap-add", options.security.cap_add != 0),
-            ("device", !options.security.devices.is_empty()),
-            ("sysctl", !options.sysctls.is_empty()),
-        ];
-        match restricted.into_iter().find(|(_, is_set)| *is_set && !options.has_root_authority) {
-            Some((key, _)) => Err(rejected(parameter_error(
+        match options.root_parameter().filter(|_| !options.has_root_authority) {
+            Some(key) => Err(rejected(parameter_error(
                 key,
                 "requires the task user root, or --docker-user=image",
             ))),

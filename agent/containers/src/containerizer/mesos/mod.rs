@@ -16,6 +16,7 @@ mod launch;
 mod provision;
 mod resize;
 mod slot;
+mod validate;
 mod volumes;
 mod wait;
 
@@ -158,6 +159,10 @@ impl MesosContainerizer {
 impl Containerizer for MesosContainerizer {
     fn launch(&self, container: Container) -> BoxFuture<'static, Result<Process, LaunchError>> {
         self.start(container, None)
+    }
+
+    fn validate(&self, container: Container) -> BoxFuture<'static, Result<(), LaunchError>> {
+        Arc::clone(&self.parts).validate(container).boxed()
     }
 
     fn launch_executor_child(

@@ -23,16 +23,18 @@ use crate::isolators::volume::image;
 
 impl Components {
     /// Resolves the container's secrets, and provisions its images and Docker volumes.
-    pub(super) async fn complete(
-        &self,
-        mut container: Container,
-    ) -> Result<Container, LaunchError> {
+    pub(super) async fn complete(&self, container: Container) -> Result<Container, LaunchError> {
+        let mut container = self.resolve(container).await?;
+        self.acquire_docker_volumes(&mut container).await?;
+        Ok(container)
+    }
+
+    /// Resolves the container's parameters, secrets and images. A running container can share all of these.
+    pub(super) async fn resolve(&self, mut container: Container) -> Result<Container, LaunchError> {
         self.translate_docker(&mut container)?;
         secrets::resolve(&mut container, &self.store, self.secrets.as_ref()).await?;
         self.get_image_volumes(&mut container).await?;
-        let mut container = self.with_image(container).await?;
-        self.acquire_docker_volumes(&mut container).await?;
-        Ok(container)
+        self.with_image(container).await
     }
 
     async fn get_image_volumes(&self, container: &mut Container) -> Result<(), LaunchError> {

@@ -19,7 +19,7 @@ const ALL_ACCESS: u32 = MAKE_NODE | READ | WRITE;
 
 /// Allows some kinds of access to block or character devices.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Rule {
+pub(crate) struct Rule {
     is_block: bool,
     /// `None` matches any.
     major: Option<u32>,

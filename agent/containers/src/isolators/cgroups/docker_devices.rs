@@ -60,12 +60,12 @@ impl DockerDevices {
         self.filter.get_or_init(create).as_ref()
     }
 
-    /// Grants the requested devices, and returns whether a filter denies the others.
-    pub(crate) fn prepare(
+    /// Adds the requested devices to the spec, if they are allowed. Returns the rules that the filter lacks for them.
+    pub(crate) fn authorize(
         &self,
         container: &Container,
         spec: &mut Spec,
-    ) -> Result<bool, IsolateError> {
+    ) -> Result<Vec<Rule>, IsolateError> {
         let options = &container.docker.security;
         let filter = self.filter().filter(|_| container.parent_sandbox().is_none());
         let (mut nodes, mut rules) = (Vec::new(), Vec::new());
@@ -98,6 +98,17 @@ impl DockerDevices {
             ));
         }
         spec.docker.get_or_insert_default().devices = nodes;
+        Ok(rules)
+    }
+
+    /// Grants the requested devices, and returns whether a filter denies the others.
+    pub(crate) fn prepare(
+        &self,
+        container: &Container,
+        spec: &mut Spec,
+    ) -> Result<bool, IsolateError> {
+        let rules = self.authorize(container, spec)?;
+        let filter = self.filter().filter(|_| container.parent_sandbox().is_none());
         let Some(filter) = filter else { return Ok(self.is_selected) };
         if !self.is_selected {
             filter.prepare(container, spec)?;

@@ -51,13 +51,18 @@ impl CapabilityPolicy {
         Self { held, allowed: bounding.unwrap_or(allowed) }
     }
 
+    /// Returns the capabilities that a container can add.
+    pub(super) fn available(&self) -> u64 {
+        self.held & self.allowed
+    }
+
     /// Applies `cap-add` and `cap-drop` to those of Docker's defaults that are in `default_mask`.
     pub(super) fn bounding_set(
         &self,
         options: &SecurityOptions,
         default_mask: u64,
     ) -> Result<u64, IsolateError> {
-        let available = self.held & self.allowed;
+        let available = self.available();
         if options.is_privileged {
             return Ok(available);
         }

@@ -17,6 +17,7 @@ use docker_options::{Namespace, Sysctl};
 use nix::unistd::{AccessFlags, access, gethostname};
 use protocol::v1::LinuxInfo;
 use protocol::v1::linux_info::IpcMode;
+use task_preparation::Permission;
 
 use super::capabilities::CapabilityPolicy;
 use super::{REQUIRES_PRIVILEGED, reject};
@@ -153,10 +154,11 @@ impl DockerRuntime {
         container: &Container,
         linux: &LinuxInfo,
         spec: &mut Spec,
+        filters_devices: bool,
     ) -> Result<(), IsolateError> {
         let options = &container.docker.security;
         let mut default_mask = spec.capabilities.map_or(u64::MAX, |it| it.bounding);
-        if !self.devices.prepare(container, spec)? {
+        if !filters_devices {
             // Without a device filter, a new node would give access to any device.
             default_mask &= !Capability::CAP_MKNOD.bitmask();
         }
@@ -189,6 +191,34 @@ impl Isolator for DockerRuntime {
         "docker/runtime"
     }
 
+    fn denied(&self) -> Vec<Permission> {
+        let hides_pids = !self.allows_privileged || self.flags.disallow_sharing_agent_pid_namespace;
+        let all = [
+            (Permission::Privileged, !self.allows_privileged),
+            (Permission::HostPid, hides_pids),
+            (Permission::HostIpc, self.flags.disallow_sharing_agent_ipc_namespace),
+            (Permission::Confinement, self.seccomp.is_err()),
+        ];
+        let denied =
+            all.into_iter().filter_map(|(permission, is_denied)| is_denied.then_some(permission));
+        let missing = (0..64).filter(|number| self.capabilities.available() & (1 << number) == 0);
+        denied.chain(missing.map(Permission::Capability)).collect()
+    }
+
+    fn validate(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        if spec.docker.is_none() {
+            return self.prepare(container, spec);
+        }
+        let linux = container.linux().cloned().unwrap_or_default();
+        self.authorize(container, &linux)?;
+        self.set_namespaces(container, &linux, spec);
+        spec.has_own_ipc = linux.ipc_mode() != IpcMode::ShareParent;
+        self.devices.authorize(container, spec)?;
+        self.set_privileges(container, &linux, spec, true)?;
+        logging::apply(container, spec).map_err(IsolateError::Refused)?;
+        sysctls(container, spec).map(drop)
+    }
+
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         if spec.docker.is_none() && !(container.is_confined() && container.image.is_some()) {
             return Ok(());
@@ -200,7 +230,8 @@ impl Isolator for DockerRuntime {
         self.authorize(container, &linux)?;
         self.set_namespaces(container, &linux, spec);
         self.set_mounts(container, &linux, spec);
-        self.set_privileges(container, &linux, spec)?;
+        let filters_devices = self.devices.prepare(container, spec)?;
+        self.set_privileges(container, &linux, spec, filters_devices)?;
         if spec.streams.as_ref().is_some_and(|it| it.terminal.is_some()) {
             set_default_variable(spec, "TERM", "xterm");
         }

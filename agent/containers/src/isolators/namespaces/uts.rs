@@ -15,6 +15,10 @@ impl Isolator for Hostname {
         "namespaces/uts"
     }
 
+    fn validate(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        self.prepare(container, spec)
+    }
+
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let name =
             container.infos().find_map(|info| info.hostname.clone().filter(|it| !it.is_empty()));

@@ -30,6 +30,10 @@ impl Isolator for ResourceLimits {
         "posix/rlimits"
     }
 
+    fn validate(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        self.prepare(container, spec)
+    }
+
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let info = container.info.as_ref().and_then(|info| info.rlimit_info.as_ref());
         // The container's own limits come later and override it.

@@ -92,6 +92,20 @@ impl Isolator for HostPaths {
         Some(reach.boxed())
     }
 
+    fn validate(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        for path in container.volumes().filter_map(named_by).map(Path::new) {
+            let may_create = (spec.docker.is_some() || !self.creatable.is_empty())
+                && path.extension().is_none_or(|extension| extension != "sock");
+            if !may_create && path.try_exists().is_ok_and(|exists| !exists) {
+                return Err(IsolateError::Refused(format!(
+                    "host path '{}' does not exist",
+                    path.display()
+                )));
+            }
+        }
+        Ok(())
+    }
+
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         for volume in container.info.iter().flat_map(|info| &info.volumes) {
             if let Some(path) = named_by(volume) {

@@ -192,6 +192,7 @@ pub(super) fn settings() -> Settings {
         environment: Vec::new(),
         host_environment: Vec::new(),
         limited: vec!["mem"],
+        policy: task_preparation::Policy::denying([]),
         work_dir: PathBuf::from("/w"),
         ip: "127.0.0.1".to_owned(),
         address: "127.0.0.1:5051".to_owned(),

@@ -64,6 +64,10 @@ impl Isolator for Seccomp {
         "linux/seccomp"
     }
 
+    fn validate(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        self.prepare(container, spec)
+    }
+
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         let requested = container.linux().and_then(|linux| linux.seccomp.as_ref());
         spec.seccomp_profile = match requested {

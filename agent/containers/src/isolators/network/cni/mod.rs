@@ -339,6 +339,16 @@ impl Isolator for Networks {
         Some(reached.boxed())
     }
 
+    fn validate(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
+        let Some((id, requested)) = container.networks() else { return Ok(()) };
+        spec.network = Some(self.directory_of(id).join("ns"));
+        let built_in = [network::model::NAME, bridge::NETWORK, NONE];
+        let mut configured = requested.iter().filter(|info| !built_in.contains(&info.name()));
+        configured
+            .try_for_each(|info| self.find(info.name()).map(drop))
+            .map_err(IsolateError::Refused)
+    }
+
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         self.ports.allow_initially(&container.id, ports(&container.share.resources));
         let directory = if let Some((id, requested)) = container.networks() {

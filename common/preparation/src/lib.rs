@@ -1,0 +1,55 @@
+//! How the built-in scheduler learns that an instance can start on an agent, before it launches one.
+//!
+//! An agent registers with its [`Policy`]. Before an update stops an instance, the scheduler also sends the launch of
+//! the replacement to [`EXECUTOR`], as a `LaunchGroup` whose index is the version. The agent *prepares* it: it validates
+//! the tasks, pulls their images, starts nothing, and responds with a [`Verdict`]. Both messages may be lost or repeated.
+
+mod policy;
+
+pub use policy::{Permission, Policy};
+use serde::{Deserialize, Serialize};
+
+/// The executor id of both messages, and the framework id of the request. No framework can have an id with a slash, so
+/// no master of any release relays such a request for one.
+pub const EXECUTOR: &str = "mesolith/preparation";
+
+/// An agent's response.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    /// The first task of the request.
+    pub task: String,
+    pub version: u64,
+    /// Why the tasks cannot start.
+    pub error: Option<String>,
+}
+
+impl Verdict {
+    /// Encodes the body of a framework message.
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// Decodes the output of [`Self::encode`].
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Masters and agents are upgraded separately.
+    #[test]
+    fn messages_keep_their_encoding() {
+        let verdict = Verdict { task: "t".into(), version: 7, error: Some("no".into()) };
+        assert_eq!(verdict.encode(), br#"{"task":"t","version":7,"error":"no"}"#);
+        assert_eq!(Verdict::decode(b"{"), None);
+        let denied = [Permission::Images, Permission::SecretResolver, Permission::Capability(40)];
+        let policy = Policy::denying(denied.into_iter().chain([Permission::Capability(41)]));
+        assert_eq!(policy.numbers().collect::<Vec<_>>(), [1010, 1011, 1017, 1060]);
+        assert!(denied.iter().all(|denied| !policy.allows(*denied)));
+        assert!(policy.allows(Permission::Privileged) && policy.allows(Permission::Capability(41)));
+        assert_eq!([8, 1011, 1061, i32::MIN].map(Policy::bit_of), [8, 11, 1061, i32::MIN]);
+    }
+}

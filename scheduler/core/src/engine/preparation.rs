@@ -1,0 +1,139 @@
+//! Keeps an outdated instance running until an agent has [prepared](task_preparation) its replacement.
+//!
+//! Requests and verdicts are the leader's memory. A new leader repeats the requests, and finds the images pulled.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use statemachine::resources::{Name, Ranges, Resource, Resources, Value};
+use statemachine::task::{MessageExecutor, MessageFramework};
+use statemachine::{AgentId, Session, Time};
+use task_preparation::{EXECUTOR, Verdict};
+
+use super::{Scheduler, Step};
+use crate::host::Launch;
+use crate::model::{Amounts, Instance, InstanceTask, Path, Service, Uuid, Workload};
+use crate::services::{Plan, prepared_task, replaced_by};
+
+/// The interval at which an unanswered request is repeated.
+const RETRY_MS: u64 = 2000;
+/// The first of the numbers that stand in for host ports which are chosen at the launch.
+const ANY_PORT: u16 = 31_000;
+
+/// The latest request to each agent, for the services that are being updated.
+pub(super) type Preparations = BTreeMap<Path, BTreeMap<AgentId, Request>>;
+
+#[derive(Debug)]
+pub(super) struct Request {
+    version: Time,
+    /// An agent with another session may have other flags.
+    session: Session,
+    sent_at: Time,
+    result: Option<Result<(), String>>,
+}
+
+impl Scheduler {
+    /// Notes an agent's verdict, if it responds to the latest request.
+    pub(super) fn receive_verdict(&mut self, message: &MessageFramework) -> Option<()> {
+        let Verdict { task, version, error } = Verdict::decode(&message.data)?;
+        let (service, ..) = replaced_by(&self.state, &task)?;
+        let request = self.preparations.get_mut(&service.id)?.get_mut(&message.agent)?;
+        ((request.version, request.session) == (Time(version), message.session)).then(|| {
+            request.result.get_or_insert(error.map_or(Ok(()), Err));
+            self.agenda.workloads.insert(Workload::Service(service.id.clone()));
+        })
+    }
+
+    /// Returns the agents that have prepared a service's running update.
+    pub(super) fn prepared_agents(&self, service: &Path) -> BTreeSet<AgentId> {
+        let requests = self.preparations.get(service).into_iter().flatten();
+        requests.filter(|(_, request)| request.result == Some(Ok(()))).map(|(id, _)| *id).collect()
+    }
+}
+
+impl Step<'_> {
+    /// Removes the withdrawals from a plan whose replacement is not prepared yet, or returns an agent's rejection.
+    pub(super) fn await_preparation(
+        &mut self,
+        service: &Service,
+        plan: &mut Plan,
+    ) -> Result<(), String> {
+        let mut requests = self.scheduler.preparations.remove(&service.id).unwrap_or_default();
+        let Some(version) = service.active_rollout().and(service.target) else { return Ok(()) };
+        requests.retain(|_, request| request.version == version);
+        let (now, mut kept) = (self.now(), BTreeSet::new());
+        for (instance, agent) in &plan.preparers {
+            kept.insert(instance);
+            let agent = agent.and_then(|id| self.host.view().cluster.agents.get(&id));
+            let Some((agent, Some(session))) = agent.map(|agent| (agent, agent.session())) else {
+                continue;
+            };
+            match requests.get(&agent.id).filter(|request| request.session == session) {
+                Some(Request { result: Some(Ok(())), .. }) => drop(kept.remove(instance)),
+                Some(Request { result: Some(Err(error)), .. }) => {
+                    let host = &agent.description.hostname;
+                    return Err(format!("agent {host} cannot start the new version: {error}"));
+                }
+                Some(request) if now.0.abs_diff(request.sent_at.0) < RETRY_MS => {}
+                _ => {
+                    let request = Request { version, session, sent_at: now, result: None };
+                    requests.insert(agent.id, request);
+                    if let Some(message) = self.preparation(service, *instance, agent.id) {
+                        self.send(message);
+                    }
+                }
+            }
+        }
+        if !kept.is_empty() {
+            plan.withdraw.retain(|(instance, _)| !kept.contains(instance));
+            plan.wake = plan.wake.into_iter().chain([now.after_ms(RETRY_MS)]).min();
+        }
+        self.scheduler.preparations.insert(service.id.clone(), requests);
+        Ok(())
+    }
+
+    /// Builds the request for an instance's replacement. Its resources are nominal, and include no volumes.
+    fn preparation(&self, service: &Service, id: Uuid, agent: AgentId) -> Option<MessageExecutor> {
+        let (view, framework) = (self.host.view(), self.scheduler.state.framework?);
+        let (version, replaced) = (service.target()?, service.instances.get(&id)?);
+        let needs = &version.spec.needs;
+        let ports = needs.ports.iter().zip(ANY_PORT..=u16::MAX);
+        let ports = ports.map(|(port, any)| (port.task, port.fixed.unwrap_or(any)));
+        let mut instance = Instance::new(id, agent, version.at, view.now);
+        instance.ports = ports.clone().map(|(_, number)| number).collect();
+        let mut tasks = Vec::new();
+        for (position, amounts) in needs.tasks.iter().enumerate() {
+            let id = prepared_task(replaced, position)?;
+            instance.tasks.push(InstanceTask { id, health: None, ended: None });
+            let own = ports.clone().filter(|(task, _)| *task == position);
+            tasks.push(nominal(*amounts, own.map(|(_, number)| number.into())));
+        }
+        let executor = needs.executor.map(|amounts| nominal(amounts, std::iter::empty()));
+        let launch = Launch {
+            framework,
+            substitute_user: view.substitute_user(Some(framework)),
+            author: service.author_of(version),
+            service: &service.id,
+            version,
+            instance: &instance,
+            tasks: &tasks,
+            executor: executor.as_ref(),
+        };
+        let data = view.wire.preparation(view.cluster, &launch);
+        Some(MessageExecutor { framework, agent: Some(agent), executor: EXECUTOR.into(), data })
+    }
+}
+
+fn nominal(amounts: Amounts, ports: impl Iterator<Item = u64>) -> Resources {
+    let scalars = amounts.named().map(|(name, amount)| (name, Value::Scalar(amount)));
+    let ports = ports.map(|port| (Name::Ports, Value::Ranges(Ranges::new([(port, port)]))));
+    let resource = |(name, value)| Resource {
+        name,
+        value,
+        reservations: [].into(),
+        disk: None,
+        provider: None,
+        shared: false,
+        revocable: false,
+    };
+    scalars.chain(ports).map(resource).collect()
+}

@@ -1,0 +1,72 @@
+//! Chooses the agent that [prepares](task_preparation) the replacement of an instance, and names the prepared tasks.
+
+use statemachine::agent::Agent;
+use statemachine::{AgentId, TaskId};
+
+use super::survey::is_replaced_in_place;
+use crate::host::View;
+use crate::model::{Instance, Scale, Service, Spec, State, Version};
+use crate::placement::{Requirement, is_eligible};
+use crate::template::Container;
+use crate::volumes::site;
+
+/// Separates the id of a running task from the position of a container in its replacement.
+const SEPARATOR: &str = ".next";
+
+/// Returns the id under which a container of an instance's replacement is prepared. No such task is launched.
+pub(crate) fn prepared_task(replaced: &Instance, position: usize) -> Option<TaskId> {
+    Some(format!("{}{SEPARATOR}{position}", replaced.tasks.first()?.id).into())
+}
+
+/// Reverses [`prepared_task`].
+pub(crate) fn replaced_by<'a>(
+    state: &'a State,
+    task: &str,
+) -> Option<(&'a Service, &'a Instance, usize)> {
+    let (running, position) = task.rsplit_once(SEPARATOR)?;
+    let (service, instance) = state.instance_of(&running.into())?;
+    Some((service, instance, position.parse().ok()?))
+}
+
+/// Returns the agent on which an instance's replacement is expected: its own, unless another suits `target` better.
+pub(super) fn preparer<'a>(
+    (state, view): (&State, View<'a>),
+    target: &Version,
+    instance: &Instance,
+) -> Option<&'a Agent> {
+    let (agents, spec) = (&view.cluster.agents, &target.spec);
+    let own = agents.get(&instance.agent).map(AsRef::as_ref);
+    if target.scale == Scale::PerAgent
+        || is_replaced_in_place(target) && instance.reservation.is_some()
+    {
+        return own;
+    }
+    let (requirements, site) = (Requirement::of(spec), site(state, view, spec));
+    let is_candidate = |agent: &&Agent| {
+        is_eligible(view, &spec.needs.constraints, agent)
+            && site.as_ref().is_none_or(|site| site.objection(agent.id).is_none())
+    };
+    let drawbacks = |agent: &&Agent| {
+        let is_lacking = !requirements.iter().all(|requirement| requirement.is_met(agent));
+        [is_lacking, !agent.is_active(), state.faults.contains_key(&agent.id)]
+    };
+    let own = own.filter(is_candidate);
+    own.filter(|own| drawbacks(own) == [false; 3]).or_else(|| {
+        let others = agents.values().map(AsRef::as_ref).filter(is_candidate);
+        own.into_iter().chain(others).min_by_key(drawbacks)
+    })
+}
+
+/// Returns the definition of a prepared task, if a running deployment lets this agent prepare it.
+pub fn prepared_on<'a>(
+    (state, view): (&'a State, View<'_>),
+    agent: AgentId,
+    task: &str,
+) -> Option<(&'a Spec, &'a Container)> {
+    let (service, instance, position) = replaced_by(state, task)?;
+    let target = service.active_rollout().and(service.target())?;
+    // Only the agent's own report stands behind an adopted instance.
+    let is_due = !instance.is_adopted && service.is_outdated(instance, target);
+    preparer((state, view), target, instance).filter(|chosen| is_due && chosen.id == agent)?;
+    Some((&target.spec, target.spec.template.containers.get(position)?))
+}

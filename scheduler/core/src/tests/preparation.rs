@@ -1,0 +1,218 @@
+//! What agents allow, and the preparation of a replacement before its instance stops.
+
+use std::sync::Arc;
+
+use statemachine::agent::Cause;
+use statemachine::task::{MessageExecutor, MessageFramework};
+use statemachine::{AgentId, FrameworkId, TaskId};
+use task_preparation::{Permission, Policy, Verdict};
+
+use super::contact::{disconnect, reconnect};
+use super::stateful::database;
+use super::{AGENT, fingerprints, outcome, reason, with_needs};
+use crate::model::{Constraint, Field, Operator, Outcome, Scale, Spec};
+use crate::placement::prohibition;
+use crate::services::prepared_on;
+use crate::template::{Container, Image, Parameter, Runtime, Template, Variable};
+use crate::testing::{Harness, job_spec, spec};
+use crate::{Host, Scheduler};
+
+const ONE: Scale = Scale::Count(1);
+
+fn add_agent(harness: &mut Harness, policy: Policy) {
+    let mut hello = harness.host.world.hello(None, AGENT);
+    hello.description.hostname = format!("node-{}", harness.cluster().agents.len()).into();
+    hello.description.capabilities.0 |= policy.0;
+    harness.call(hello);
+}
+
+fn running(spec: Spec, scale: Scale) -> Harness {
+    let mut harness = Harness::new(&[]);
+    (0..3).for_each(|_| add_agent(&mut harness, Policy::denying([])));
+    harness.deploy("db", spec, scale);
+    harness.run(1, |_| ());
+    harness
+}
+
+fn stop_first(fingerprint: u64) -> Spec {
+    let mut spec = spec(fingerprint);
+    (spec.update.minimum_healthy_ppm, spec.update.maximum_surge_ppm) = (0, 0);
+    spec
+}
+
+fn with_parameter(spec: Spec, key: &str, value: &str) -> Spec {
+    let parameters = vec![Parameter { key: key.into(), value: value.into() }];
+    let image =
+        Image { name: "db".into(), runtime: Runtime::Docker, parameters, ..Image::default() };
+    let containers = vec![Container { image: Some(Box::new(image)), ..Container::default() }];
+    Spec { template: Arc::new(Template { containers, ..Template::default() }), ..spec }
+}
+
+/// Lets time pass, and returns the tasks that then serve.
+fn settle(harness: &mut Harness) -> Vec<TaskId> {
+    harness.run(10, |_| ());
+    let serving = harness.instances("db").into_iter().filter(|instance| instance.is_ready());
+    serving.map(|instance| instance.tasks[0].id.clone()).collect()
+}
+
+fn request(harness: &mut Harness) -> MessageExecutor {
+    std::mem::take(&mut harness.host.messages).pop().expect("a request was sent")
+}
+
+fn respond(harness: &mut Harness, request: &MessageExecutor, error: Option<&str>) {
+    let (cluster, agent) = (harness.cluster(), request.agent.expect("it has an agent"));
+    let verdict = Verdict::decode(&request.data).expect("it decodes");
+    let message = MessageFramework {
+        agent,
+        session: cluster.agents[&agent].session().expect("it is connected"),
+        framework: cluster.frameworks[&request.framework].wire_id.clone(),
+        executor: request.executor.clone(),
+        data: Verdict { error: error.map(str::to_owned), ..verdict }.encode().into(),
+    };
+    harness.commit(|scheduler, host| scheduler.receive(&host.world.state, &message));
+}
+
+#[test]
+fn a_rejected_update_fails_and_stops_nothing() {
+    let exclusive = Spec { is_exclusive: true, ..spec(1) };
+    let cases = [
+        (database(1, 100), ONE),
+        (exclusive, ONE),
+        (stop_first(1), ONE),
+        (spec(1), Scale::PerAgent),
+    ];
+    for ((old, scale), rolls_back) in cases.iter().flat_map(|case| [(case, false), (case, true)]) {
+        let mut harness = running(old.clone(), *scale);
+        let (before, mut new) = (settle(&mut harness), Spec { fingerprint: 2, ..old.clone() });
+        new.update.rolls_back = rolls_back;
+        let update = harness.deploy("db", new, *scale);
+        assert_eq!(settle(&mut harness), before);
+        let request = request(&mut harness);
+        respond(&mut harness, &request, Some("no such image"));
+        let Some(Outcome::Failed { cause, rollback, .. }) = outcome(&harness, update) else {
+            panic!("the update has not failed");
+        };
+        assert!(cause.ends_with("cannot start the new version: no such image"), "{cause}");
+        assert_eq!(rollback.is_some(), rolls_back);
+        assert_eq!(settle(&mut harness), before);
+        assert!(harness.state().deployments.is_empty());
+    }
+}
+
+#[test]
+fn the_replacement_starts_where_it_was_prepared_after_a_failover_and_a_reconnection() {
+    for old in [database(1, 100), stop_first(1)] {
+        let mut harness = running(old.clone(), ONE);
+        let (before, agent) = (settle(&mut harness), harness.instances("db")[0].agent);
+        let update = harness.deploy("db", Spec { fingerprint: 2, ..old }, ONE);
+        let first = request(&mut harness);
+        harness.restart_scheduler();
+        assert_eq!(request(&mut harness), first);
+        disconnect(&mut harness, agent, Cause::Closed);
+        harness.restart_scheduler();
+        reconnect(&mut harness, agent);
+        assert_eq!(request(&mut harness), first);
+        assert_eq!(settle(&mut harness), before);
+        assert_eq!(request(&mut harness), first, "a lost request is repeated");
+        respond(&mut harness, &first, None);
+        settle(&mut harness);
+        assert_eq!(outcome(&harness, update), Some(Outcome::Succeeded));
+        assert_eq!(harness.instances("db")[0].agent, agent);
+    }
+}
+
+#[test]
+fn a_superseded_verdict_is_ignored_and_the_deadline_names_the_agent() {
+    let mut harness = running(database(1, 100), ONE);
+    let before = settle(&mut harness);
+    harness.deploy("db", database(2, 100), ONE);
+    let (stale, mut new) = (request(&mut harness), database(3, 100));
+    new.update.deadline_ms = Some(5000);
+    harness.deploy("db", new, ONE);
+    respond(&mut harness, &stale, None);
+    assert_eq!(settle(&mut harness), before);
+    let reason = reason(&harness, "db").expect("it has failed");
+    assert!(reason.contains("without progress: waiting for agent node-"), "{reason}");
+}
+
+#[test]
+fn surges_and_older_or_unreachable_agents_need_no_verdict() {
+    let mut lost = running(Spec { unreachable: None, ..stop_first(1) }, ONE);
+    let agent = lost.instances("db")[0].agent;
+    disconnect(&mut lost, agent, Cause::Silent);
+    for (mut harness, new) in [
+        (running(spec(1), ONE), spec(2)),
+        (super::stateful::running(1), database(2, 100)),
+        (lost, Spec { unreachable: None, ..stop_first(2) }),
+    ] {
+        harness.deploy("db", new, ONE);
+        settle(&mut harness);
+        assert_eq!(fingerprints(&harness, "db"), [2]);
+        assert_eq!(harness.host.messages, []);
+    }
+}
+
+#[test]
+fn only_the_agent_that_suits_the_new_version_prepares_it_and_reads_its_secrets() {
+    let mut harness = running(stop_first(1), ONE);
+    let before = settle(&mut harness);
+    let constraint = Constraint { field: Field::Hostname, operator: Operator::Is("node-3".into()) };
+    let moved = with_needs(stop_first(2), |needs| needs.constraints.push(constraint));
+    harness.deploy("db", with_parameter(moved, "init", "true"), ONE);
+    assert_eq!(settle(&mut harness), before);
+    assert!(reason(&harness, "db").is_some_and(|text| text.starts_with("no agent satisfies")));
+    add_agent(&mut harness, Policy::denying([]));
+    settle(&mut harness);
+    let request = request(&mut harness);
+    let task = Verdict::decode(&request.data).expect("it decodes").task;
+    let readers = |harness: &Harness| {
+        let states = (harness.state(), harness.host.view());
+        (0..4).filter(|id| prepared_on(states, AgentId(*id), &task).is_some()).collect::<Vec<_>>()
+    };
+    assert_eq!((request.agent, readers(&harness)), (Some(AgentId(3)), vec![3]));
+    respond(&mut harness, &request, Some("no"));
+    assert!(readers(&harness).is_empty());
+    let foreign = MessageExecutor { framework: FrameworkId(99), ..request.clone() };
+    // The master checks the scheduler's own calls with an unused stand-in.
+    let is_relayed = |message: MessageExecutor| {
+        Scheduler::default().protect(harness.cluster(), &message.into()).is_ok()
+    };
+    assert_eq!([request, foreign].map(is_relayed), [true, false]);
+}
+
+#[test]
+fn services_and_jobs_wait_for_an_agent_that_allows_them() {
+    let with = |key, value| with_parameter(spec(1), key, value);
+    let mut other = with("sysctl", "kernel.shmmax=1");
+    let container = &mut Arc::make_mut(&mut other.template).containers[0];
+    container.user = Some("app".into());
+    container.environment.insert("KEY".into(), Variable::Secret { secret: "key".into() });
+    for (spec, denied, text) in [
+        (with("init", "true"), Permission::Images, "--isolation"),
+        (with("privileged", "true"), Permission::Privileged, "--docker-allow-privileged"),
+        (with("pid", "host"), Permission::HostPid, "PID namespace"),
+        (with("ipc", "host"), Permission::HostIpc, "IPC namespace"),
+        (with("cap-add", "net_admin"), Permission::Capability(12), "NET_ADMIN"),
+        (with("cap-add", "ALL"), Permission::Capability(21), "SYS_ADMIN"),
+        (Spec { is_confined: true, ..spec(1) }, Permission::Confinement, "seccomp"),
+        (other.clone(), Permission::RootParameters, "--docker-user"),
+        (other, Permission::SecretResolver, "--secret-resolver"),
+    ] {
+        for allowing in [Policy::default(), Policy::denying([Permission::Capability(0)])] {
+            let (mut harness, mut job) = (Harness::new(&[]), job_spec());
+            assert_eq!(prohibition(harness.host.view(), &spec, None), None);
+            add_agent(&mut harness, Policy::denying([denied]));
+            job.task = Arc::new(spec.clone());
+            harness.start_job("job", job);
+            harness.deploy("db", spec.clone(), ONE);
+            for found in [reason(&harness, "db"), prohibition(harness.host.view(), &spec, None)] {
+                assert!(found.as_ref().is_some_and(|found| found.contains(text)), "{found:?}");
+            }
+            add_agent(&mut harness, allowing);
+            settle(&mut harness);
+            let agents: Vec<_> = harness.cluster().tasks.values().map(|task| task.agent).collect();
+            assert_eq!(agents, [AgentId(1); 2], "{denied:?}");
+            assert_eq!(prohibition(harness.host.view(), &spec, None), None);
+        }
+    }
+}

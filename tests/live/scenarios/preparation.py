@@ -1,0 +1,96 @@
+"""A service with a volume keeps its process through updates that cannot start."""
+
+import os
+import random
+import shutil
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from unittest import SkipTest, mock
+
+from builtin import User, user_of
+from cluster import descendants
+from daemons import TIMEOUT, wait
+from docker_run.images import save_all
+
+FILE = """
+name: shop
+services:
+  db:
+    image: {image}
+    command: sleep 86399
+    network_mode: host
+    stop_grace_period: 1s
+    volumes: ["rows:/rows", "./db.conf:/db.conf:ro"]
+    {setting}
+volumes: {{rows: }}
+"""
+
+
+def up(user: User, *flags: str, image: str = "plain", setting: str = "", status: int = 1) -> str:
+    (user.directory / "compose.yaml").write_text(FILE.format(image=image, setting=setting))
+    result = user.run("compose", "up", "-d", *flags, status=status, cwd=user.directory)
+    return result.stdout + result.stderr
+
+
+def pids() -> list[int]:
+    found = []
+    for pid in descendants():
+        with suppress(OSError):
+            if Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[:2] == [b"sleep", b"86399"]:
+                found.append(pid)
+    return found
+
+
+def check_rejections(user: User) -> None:
+    for setting in ("pid: host", "privileged: true", "cap_add: [SYS_ADMIN]"):
+        for flags in (["--dry-run"], []):
+            assert "--docker-allow-privileged" in (output := up(user, *flags, setting=setting)), output
+    for change, cause in (
+        ({"image": "missing"}, "cannot provision image 'missing'"),
+        ({"image": "missing", "setting": "deploy: {update_config: {failure_action: rollback}}"}, "cannot provision image"),
+        ({"setting": "user: stranger"}, "stranger"),
+        ({"setting": "devices: [/dev/missing]"}, "matches no device"),
+    ):
+        output = up(user, **change)
+        assert "cannot start the new version" in output and cause in output, output
+
+
+def check_restarts(user: User) -> None:
+    """The leader and the agent are killed while a registry does not respond."""
+    with ThreadPoolExecutor() as pool:
+        with socket.create_server(("127.0.0.1", 0)) as registry:
+            registry.settimeout(TIMEOUT)
+            update = pool.submit(up, user, image=f"127.0.0.1:{registry.getsockname()[1]}/db")
+            with registry.accept()[0]:
+                assert "to validate the new version" in user.show("service", "shop/db")["reason"]
+                for name in (user.leader(), *user.cluster.agents):
+                    user.cluster.kill(name)
+                    user.cluster.start(name)
+            registry.accept()[0].close()
+        assert "cannot provision image" in update.result(), update.result()
+
+
+def run(mesolith: str, _: random.Random) -> None:
+    if os.geteuid() != 0 or not shutil.which("busybox"):
+        raise SkipTest("needs root and busybox-static")
+    with (
+        TemporaryDirectory() as directory,
+        mock.patch.dict(os.environ, MESOLITH_DOCKER_REGISTRY=f"{directory}/images"),
+        user_of(mesolith, 3, 1) as user,
+    ):
+        save_all(Path(directory, "images"))
+        (user.directory / "db.conf").write_text("first")
+        up(user, status=0)
+        before = wait("the process", pids)
+        for check in (check_rejections, check_restarts):
+            check(user)
+            assert pids() == before
+        up(user, status=0)
+        assert pids() == before
+        (user.directory / "db.conf").write_text("second")
+        up(user, setting="sysctls: {kernel.shmmax: 100000}", status=0)
+        (after,) = pids()
+        assert [after] != before and Path(f"/proc/{after}/root/db.conf").read_text() == "second"
