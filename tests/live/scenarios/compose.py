@@ -126,6 +126,18 @@ def check_first_deployment(project: Project) -> None:
     assert before == project.changes()
 
 
+def check_wrong_values(project: Project) -> None:
+    """The CLI finds the first value, and the master the second."""
+    before = project.changes(), project.instances("row-store")
+    for line, key in (("cap_add: [NET_ADMN]", "cap_add[0]"), ("x-mesolith: {constraints: ['a:LIEK:b']}", "x-mesolith.constraints[0]")):
+        project.write({"compose.yaml": FILE.replace("user: app", line)})
+        for flag in ("--dry-run", "-d"):
+            error = project.run("compose", "up", flag, status=1).stderr
+            assert f"compose.yaml:8: services.row_store.{key}: " in error, error
+    project.write({"compose.yaml": FILE})
+    assert (project.changes(), project.instances("row-store")) == before
+
+
 def check_run(project: Project) -> None:
     script = "echo $A; cat /run/secrets/password -; exit 7"
     result = project.run("compose", "run", "--rm", "-e", "A=b", "web", "sh", "-c", script, status=7, text=" input")
@@ -180,5 +192,5 @@ def run(mesolith: str, _: random.Random) -> None:
         first, second = hosts
         second.join(first.init()[0])
         project = Project(hosts, hosts.directory / "shop")
-        for check in (check_first_deployment, check_run, check_updates, check_volumes):
+        for check in (check_first_deployment, check_wrong_values, check_run, check_updates, check_volumes):
             check(project)
