@@ -1,5 +1,6 @@
 //! Checks of the repository itself. They read sources and documents, and link no product code.
 
+mod builds;
 mod conformance;
 mod cycles;
 mod imports;

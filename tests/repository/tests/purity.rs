@@ -1,23 +1,10 @@
 //! Checks the dependencies between crates, and that pure crates have no I/O dependencies.
 
-use std::process::Command;
-
 use crate::tree;
 
 /// Lists the packages that `package` needs to run, in a format of `cargo tree`.
 fn tree_of(package: &str, format: &str) -> String {
-    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
-    let output = Command::new(cargo)
-        .args(["tree", "--package", package, "--edges", "normal", "--prefix", "none"])
-        .args(["--format", format, "--offline"])
-        // With workspace-wide feature unification, `cargo tree` would list every package.
-        .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .expect("cargo can be run");
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "cargo tree --package {package} failed: {errors}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    tree::cargo_tree(&format!("--package {package} --edges normal"), format)
 }
 
 fn dependencies(package: &str) -> Vec<String> {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Folders with third-party, recorded or generated files.
 const EXCLUDED: [&str; 5] = ["target", ".git", "golden", "generated", "node_modules"];
@@ -32,6 +33,23 @@ pub(crate) fn lines(path: &Path) -> Vec<String> {
     let text = fs::read_to_string(path);
     let text = text.unwrap_or_else(|error| panic!("reading {}: {error}", path.display()));
     text.lines().map(str::to_owned).collect()
+}
+
+/// Lists packages with `cargo tree`.
+pub(crate) fn cargo_tree(selection: &str, format: &str) -> String {
+    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".into());
+    let output = Command::new(cargo)
+        .args(["tree", "--prefix", "none"])
+        .args(selection.split(' '))
+        .args(["--format", format, "--offline"])
+        // With workspace-wide feature unification, `cargo tree` would list every package.
+        .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .output()
+        .expect("cargo can be run");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "cargo tree {selection} failed: {errors}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 /// Fails with a list of all violations of a rule.
