@@ -45,7 +45,7 @@ def registry(directory: Path) -> Iterator[str]:
 def push(directory: Path, name: str, release: str) -> None:
     layer = build_layer()
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
-    config = {"os": "linux", "config": {"Env": ["PATH=/bin", f"RELEASE={release}"]}, "rootfs": rootfs}
+    config = {"os": "linux", "config": {"Env": ["PATH=/bin", "HOST=0.0.0.0", f"RELEASE={release}"]}, "rootfs": rootfs}
     archive = directory / f"{release}.tar"
     with tarfile.open(archive, "w") as tar:
         add(tar, "manifest.json", json.dumps([{"Config": "config.json", "Layers": ["layer.tar"]}]).encode())
@@ -73,6 +73,16 @@ def web(name: str, instances: int, is_forced: bool) -> dict:
     }
 
 
+def check_variables(user: User, name: str) -> None:
+    """The image's HOST stays in a Compose service on the host network, and Marathon's replaces it in an app."""
+    service = {"image": name, "network_mode": "host", "command": "sleep 1000", "stop_grace_period": "0s"}
+    (user.directory / "compose.yaml").write_text(json.dumps({"name": "own", "services": {"web": service}}))
+    user.run("compose", "up", "--wait", cwd=user.directory)
+    for service_id, is_kept in [("own/web", True), ("web", False)]:
+        host = user.run("service", "exec", service_id, "--", "sh", "-c", "echo $HOST", input="").stdout
+        assert host.strip() and (host == "0.0.0.0\n") == is_kept, (service_id, host)
+
+
 def run(mesolith: str, _: random.Random) -> None:
     missing = [package for tool, package in TOOLS.items() if not shutil.which(tool)]
     if missing or os.geteuid() != 0:
@@ -82,6 +92,7 @@ def run(mesolith: str, _: random.Random) -> None:
             name = f"{address}/web:latest"
             push(user.directory, name, "old")
             user.apply(web(name, 1, True))
+            check_variables(user, name)
             push(user.directory, name, "new")
             user.run("service", "scale", "web", "3")
             assert releases(user) == ["old"] * 3
