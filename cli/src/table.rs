@@ -13,6 +13,14 @@ const GAP: usize = 2;
 /// other columns off screen. `--json` is not truncated.
 const CELL_MAX: usize = 255;
 
+/// The flag `--json`. A command declares its own only to describe another content, or to share it with subcommands.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct JsonFlag {
+    /// Print JSON instead of text
+    #[arg(long = "json", id = "json")]
+    pub(crate) is_set: bool,
+}
+
 /// One row of a listing.
 pub(crate) trait Row: Serialize {
     const HEADINGS: &'static [&'static str];

@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::Context as _;
 use identity::contexts::{self, Context, Contexts};
 use protocol::tls::{Authorities, Trust};
-use serde::Deserialize;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 
@@ -21,13 +20,6 @@ pub(super) const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 static SELECTED: OnceLock<(String, Context)> = OnceLock::new();
 /// The first master that responded to this process.
 static RESPONDED: OnceLock<Address> = OnceLock::new();
-
-/// The CA and the masters of a cluster that `init` created.
-#[derive(Debug, Deserialize)]
-pub(crate) struct Authority {
-    pub(crate) trusted: String,
-    pub(crate) masters: Vec<String>,
-}
 
 /// Selects the context of this process. With explicit `masters`, a corrupt file does not fail the command.
 pub(super) fn select(

@@ -1,23 +1,23 @@
-//! Pushes, lists and removes images.
+//! Pushes images.
 
 use std::convert::Infallible;
 use std::fs::File;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow};
 use futures::StreamExt;
-use http::{Method, StatusCode};
+use http::Method;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use images::api::{Image, Images, Pushed};
+use images::api::Pushed;
 use images::pack::Local;
 use platform_state::images::{Reference, namespace_of};
 use tokio_util::codec::{BytesCodec, FramedRead};
 
 use super::address::Address;
-use super::http::{self as wire, HttpResponse};
+use super::http as wire;
 use super::leader::Leader;
-use super::operator::OperatorError;
+use super::typed::{accepted, parse};
 
 const CHUNK_BYTES: usize = 256 << 10;
 /// How often a push continues after the loss of a connection, an agent or the leader.
@@ -26,7 +26,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// An upload may take this long, and a second for each [`SLOWEST_RATE`] bytes.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 const SLOWEST_RATE: u64 = 32 << 10;
-const UNREADABLE: &str = "cannot parse the master's response";
 
 /// What a push has sent.
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,20 +38,6 @@ pub(crate) struct Sent {
 }
 
 impl Leader {
-    /// Lists the images that the client may view.
-    pub(crate) async fn images(&self) -> anyhow::Result<Vec<Image>> {
-        let text = self.exchange(Method::GET, "/api/images", &[]).await?;
-        Ok(serde_json::from_slice::<Images>(&text).context(UNREADABLE)?.images)
-    }
-
-    /// Removes a valid name with its tag.
-    pub(crate) async fn remove_image(&self, name: &str) -> anyhow::Result<()> {
-        let request =
-            self.request((Method::DELETE, &format!("/api/images/names/{name}")), &[], &[]).await;
-        let (address, response) = request.map_err(OperatorError::from)?;
-        accepted(&address, response).await.map(drop)
-    }
-
     /// Uploads what the cluster lacks of an image, and gives it a valid name. `report` receives each layer's digest and
     /// size before its upload.
     pub(crate) async fn push_image(
@@ -61,17 +46,13 @@ impl Leader {
         image: &Local,
         report: impl Fn(&str, u64),
     ) -> anyhow::Result<Sent> {
-        let (path, body) = (format!("/api/images/names/{name}"), serde_json::to_vec(&image.push)?);
+        let request = routes::PUSH_IMAGE.at(name).with(&image.push).request;
         let (namespace, mut sent) =
             (namespace_of(Reference::split(name).repository), Sent::default());
         let mut failure = anyhow!("the agents keep losing its layers");
         for round in 0..=ATTEMPTS_MAX {
-            let request = self
-                .request((Method::PUT, &path), &[("content-type", "application/json")], &body)
-                .await;
-            let (leader, response) = request.map_err(OperatorError::from)?;
-            let Pushed { missing, hosts } =
-                serde_json::from_slice(&accepted(&leader, response).await?).context(UNREADABLE)?;
+            let (leader, response) = self.exchange(&request).await?;
+            let Pushed { missing, hosts } = parse(&response)?;
             if missing.is_empty() {
                 return Ok(Sent { hosts, ..sent });
             }
@@ -83,10 +64,9 @@ impl Leader {
                 if is_layer {
                     report(digest, bytes);
                 }
-                if let Err(error) =
-                    upload(&leader, &format!("/api/images/blobs/{namespace}/{digest}"), file, bytes)
-                        .await?
-                {
+                let path =
+                    routes::UPLOAD_BLOB.at(&format!("{namespace}/{digest}")).request.target();
+                if let Err(error) = upload(&leader, &path, file, bytes).await? {
                     failure = error;
                     tokio::time::sleep(RETRY_INTERVAL).await;
                     break;
@@ -122,18 +102,5 @@ async fn upload(
         Ok(Ok(response)) => Ok(accepted(leader, response).await.map(drop)),
         Ok(Err(error)) => Ok(Err(error.into())),
         Err(_) => Ok(Err(anyhow!("the upload to {leader} timed out"))),
-    }
-}
-
-/// Returns the body of a successful response.
-async fn accepted(master: &Address, response: HttpResponse) -> anyhow::Result<bytes::Bytes> {
-    let (status, text) = (response.status(), wire::body(master, response).await?);
-    match String::from_utf8_lossy(&text).trim() {
-        _ if status.is_success() => Ok(text.clone()),
-        "" if status == StatusCode::NOT_FOUND => {
-            bail!("{master} stores no images; upgrade the masters")
-        }
-        "" => bail!("{master} returned {status}"),
-        cause => bail!("{cause}"),
     }
 }

@@ -262,7 +262,9 @@ async fn confirm_plaintext(master: &Address) -> Result<(), HttpError> {
 
 fn is_json(reply: &HttpResponse) -> bool {
     let media = reply.headers().get(http::header::CONTENT_TYPE);
-    media.is_some_and(|it| it.as_bytes().starts_with(b"application/json"))
+    media.is_some_and(|it| {
+        it.as_bytes().starts_with(b"application/json") || it == routes::types::PROBLEM_JSON
+    })
 }
 
 /// Parses the address and path of a `Location` such as `//host:port/path`.

@@ -32,8 +32,10 @@ pub(crate) async fn as_administrator<T>(
 pub(crate) async fn log_in(host: &Host) -> anyhow::Result<()> {
     let description = format!("login on node {}", host.profile.node.name);
     let request = NewToken { description, ..NewToken::default() };
-    let created =
-        as_administrator(host, async |leader| leader.create_token(&request).await).await?;
+    let created = as_administrator(host, async |leader| {
+        leader.call(routes::CREATE_TOKEN.with(&request)).await
+    })
+    .await?;
     let (masters, trusted) = (host.dir().masters()?.join(","), host.dir().trusted()?);
     let find = |uid| User::from_uid(uid).ok().flatten();
     let caller =

@@ -35,9 +35,8 @@ pub(crate) struct Change {
     #[arg(value_name = "ID")]
     agent_id: String,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: crate::table::JsonFlag,
 }
 
 #[derive(Debug, Args)]
@@ -117,7 +116,7 @@ impl Change {
 
     fn print(&self, state: &'static str) -> anyhow::Result<ExitCode> {
         let outcome = Outcome { agent_id: &self.agent_id, state };
-        let text = if self.json {
+        let text = if self.json.is_set {
             serde_json::to_string_pretty(&outcome)?
         } else {
             format!("agent {} is {}", outcome.agent_id, state.to_lowercase())

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use scheduler_api::types::{Drain, DrainedWorkload, Treatment};
+use scheduler_api::types::{DrainedWorkload, ReasonCode, Treatment};
 
 use super::agent_show::tasks_on;
 use crate::client::Leader;
@@ -13,7 +13,7 @@ const POLLS_PER_TASK_READ: u32 = 10;
 
 /// Returns one line for each service and job on an agent.
 pub(super) async fn lines(leader: &Leader, agent_id: &str) -> anyhow::Result<Vec<String>> {
-    let drain: Drain = leader.workloads(&format!("drains/{agent_id}")).await?;
+    let drain = leader.call(routes::DRAIN.at(agent_id)).await?;
     Ok(drain.workloads.iter().map(describe).collect())
 }
 
@@ -56,7 +56,8 @@ async fn unacknowledged(leader: &Leader, agent_id: &str) -> Vec<String> {
 }
 
 fn describe(workload: &DrainedWorkload) -> String {
-    let DrainedWorkload { name, count, treatment, serving_elsewhere, reason } = workload;
+    let DrainedWorkload { name, count, treatment, serving_elsewhere, reason, reason_code } =
+        workload;
     match treatment {
         Treatment::Stop => {
             let rest = match serving_elsewhere {
@@ -72,8 +73,9 @@ fn describe(workload: &DrainedWorkload) -> String {
         }
         Treatment::Replace => {
             // The remaining delay would print a line per poll.
-            let reason = reason.as_deref().map(|it| {
-                if it.starts_with("backing off") { "backing off after a failure" } else { it }
+            let reason = reason.as_deref().map(|text| {
+                let is_backoff = ReasonCode::is_backoff(*reason_code, text);
+                if is_backoff { "backing off after a failure" } else { text }
             });
             let reason = reason.map(|it| format!(": {it}")).unwrap_or_default();
             format!("{name}: waits for the replacements of {count} instance(s){reason}")

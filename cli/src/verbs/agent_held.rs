@@ -42,9 +42,8 @@ pub(crate) struct AgentGiveUp {
     #[arg(long, conflicts_with = "agent_ids")]
     all: bool,
 
-    /// Print one JSON array instead of a table
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 #[derive(Debug, PartialEq, Serialize)]
@@ -68,7 +67,7 @@ impl AgentHeld {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = self.listing.leader();
         let held = block_on(async { Ok(leader.held().await?) }).context("cannot list agents")?;
-        print(held.agents, self.listing.json)
+        print(held.agents, self.listing.json.is_set)
     }
 }
 
@@ -77,7 +76,7 @@ impl AgentGiveUp {
         let leader = resolve_agents(self.masters.leader(), &mut self.agent_ids)?;
         let agents = (!self.all).then_some(self.agent_ids.as_slice());
         let marked = block_on(async { Ok(leader.mark_unreachable(agents).await?) });
-        print(marked.context("cannot mark agents unreachable")?.agents, self.json)
+        print(marked.context("cannot mark agents unreachable")?.agents, self.json.is_set)
     }
 }
 

@@ -73,7 +73,7 @@ impl AgentList {
             .context("cannot list agents")?;
         let rows: Vec<AgentRow> =
             with_states(response.get_agents.unwrap_or_default()).map(row).collect();
-        table::print(&rows, self.listing.json).context("cannot print agents")?;
+        table::print(&rows, self.listing.json.is_set).context("cannot print agents")?;
         Ok(ExitCode::SUCCESS)
     }
 }

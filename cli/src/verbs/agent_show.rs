@@ -25,9 +25,8 @@ pub(crate) struct AgentShow {
     /// Agent id, its suffix such as S0, or a hostname
     agent: String,
 
-    /// Print one JSON object
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 #[derive(Serialize)]
@@ -55,7 +54,7 @@ impl AgentShow {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let report =
             block_on(self.report()).with_context(|| format!("cannot show agent {}", self.agent))?;
-        table::print_report(&report, self.json)?;
+        table::print_report(&report, self.json.is_set)?;
         Ok(ExitCode::SUCCESS)
     }
 

@@ -56,9 +56,8 @@ pub(crate) struct Listing {
     #[arg(long)]
     pub(super) any_master: bool,
 
-    /// Print one JSON array instead of a table
-    #[arg(long)]
-    pub(super) json: bool,
+    #[command(flatten)]
+    pub(super) json: crate::table::JsonFlag,
 }
 
 impl Listing {

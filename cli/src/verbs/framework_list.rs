@@ -57,7 +57,7 @@ impl FrameworkList {
         let response = block_on(async { Ok(leader.operate(Type::GetFrameworks).await?) })
             .context("cannot list frameworks")?;
         let rows = self.rows(response.get_frameworks.unwrap_or_default());
-        table::print(&rows, self.listing.json).context("cannot print frameworks")?;
+        table::print(&rows, self.listing.json.is_set).context("cannot print frameworks")?;
         Ok(ExitCode::SUCCESS)
     }
 

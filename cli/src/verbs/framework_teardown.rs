@@ -30,9 +30,8 @@ pub(crate) struct FrameworkTeardown {
     #[arg(value_name = "ID")]
     framework_id: String,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: crate::table::JsonFlag,
 }
 
 /// The framework's resulting state.
@@ -53,7 +52,7 @@ impl FrameworkTeardown {
         };
         block_on(async { Ok(leader.change(&call).await?) })
             .with_context(|| format!("cannot tear down framework {id}"))?;
-        let text = if self.json {
+        let text = if self.json.is_set {
             escape_json(serde_json::to_string_pretty(&Outcome {
                 framework_id: id,
                 state: "COMPLETED",

@@ -47,9 +47,8 @@ enum Verb {
     /// List the pushed images, with the number of hosts that have each
     #[command(visible_alias = "ls")]
     List {
-        /// Print one JSON array instead of a table
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
     /// Remove tags that no service or job uses. An image is deleted once no rollback needs it
     #[command(visible_alias = "rm")]
@@ -91,7 +90,7 @@ impl Image {
                     .await
                     .with_context(|| format!("cannot push {}", verb.source))?,
                 Verb::List { json } => {
-                    list(leader, namespace, json).await.context("cannot list images")?;
+                    list(leader, namespace, json.is_set).await.context("cannot list images")?;
                 }
                 Verb::Remove { names } => {
                     let names = names
@@ -99,7 +98,10 @@ impl Image {
                         .map(|it| checked_name(it, namespace))
                         .collect::<anyhow::Result<Vec<_>>>();
                     for name in names.context("cannot remove the image")? {
-                        leader.remove_image(&name).await.context("cannot remove the image")?;
+                        leader
+                            .call(routes::REMOVE_IMAGE.at(&name))
+                            .await
+                            .context("cannot remove the image")?;
                         say(&format!("removed the image {name}"));
                     }
                 }
@@ -168,7 +170,7 @@ pub(super) async fn push(leader: &Leader, name: &str, image: &Local) -> anyhow::
 }
 
 async fn list(leader: &Leader, namespace: Option<&str>, json: bool) -> anyhow::Result<()> {
-    let mut images = leader.images().await?;
+    let mut images = leader.call(routes::IMAGES).await?.images;
     images.retain(|it| {
         namespace.is_none_or(|own| platform_state::images::namespace_of(&it.name) == own)
     });

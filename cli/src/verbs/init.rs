@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use pki::api::{self, NewToken, TokenInfo};
+use pki::api::NewToken;
 use pki::{Authority, Role};
 
 use super::connection::block_on;
@@ -119,8 +119,9 @@ async fn announce(mut host: Host) -> anyhow::Result<()> {
         for (role, hosts) in
             [(Role::Agent, "each further agent"), (Role::Master, "two further masters")]
         {
-            let created: TokenInfo =
-                leader.change_nodes(api::TOKENS, &NewToken { role, ttl_ms: TOKEN_TTL_MS }).await?;
+            let created = leader
+                .call(routes::CREATE_JOIN_TOKEN.with(&NewToken { role, ttl_ms: TOKEN_TTL_MS }))
+                .await?;
             let token = created.token.unwrap_or_default();
             commands.extend([
                 "# Within 24 hours, run as root on ",

@@ -5,11 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
-use http::Method;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use scheduler_api::types::{
-    self, Administrators, DefineNamespace, Member, MemberLevel, Namespaces, SetMember,
-};
+use scheduler_api::types::{self, DefineNamespace, Member, MemberLevel, SetMember};
 use serde::Serialize;
 
 use super::details::{fields, section};
@@ -47,17 +43,15 @@ enum Verb {
     /// List the namespaces that you may view
     #[command(visible_alias = "ls")]
     List {
-        /// Print JSON instead of a table
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
     /// Show a namespace with its members and quota
     Show {
         /// Namespace name
         name: String,
-        /// Print JSON instead of text
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
     /// Add a viewer or an operator, or change a member's level
     Grant {
@@ -121,9 +115,8 @@ enum AdminVerb {
     /// List the administrators
     #[command(visible_alias = "ls")]
     List {
-        /// Print JSON instead of a table
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
     /// Add an administrator
     Add {
@@ -138,10 +131,6 @@ enum AdminVerb {
     },
 }
 
-fn route(collection: &str, name: &str) -> String {
-    format!("{collection}/{}", utf8_percent_encode(name, NON_ALPHANUMERIC))
-}
-
 impl Namespace {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = &self.masters.leader();
@@ -149,13 +138,16 @@ impl Namespace {
             match self.verb {
                 Verb::Create(create) => create.run(leader).await?,
                 Verb::List { json } => {
-                    let listed = leader.workloads::<Namespaces>("namespaces").await;
+                    let listed = leader.call(routes::NAMESPACES).await;
                     let all = listed.context("cannot list the namespaces")?.namespaces;
-                    table::print(&all.into_iter().map(Shown).collect::<Vec<_>>(), json)?;
+                    table::print(&all.into_iter().map(Shown).collect::<Vec<_>>(), json.is_set)?;
                 }
                 Verb::Show { name, json } => {
-                    let shown = leader.workloads(&route("namespaces", &name)).await;
-                    table::print_report(&Shown(shown.context("cannot show the namespace")?), json)?;
+                    let shown = leader.call(routes::NAMESPACE.at(&name)).await;
+                    table::print_report(
+                        &Shown(shown.context("cannot show the namespace")?),
+                        json.is_set,
+                    )?;
                 }
                 Verb::Grant { name, level, member } => {
                     let level = match level {
@@ -174,7 +166,7 @@ impl Namespace {
                 }
                 Verb::Remove { name } => {
                     leader
-                        .change_workloads::<()>(Method::DELETE, &route("namespaces", &name), &())
+                        .call(routes::DELETE_NAMESPACE.at(&name))
                         .await
                         .context("cannot remove the namespace")?;
                     say(&format!("removed the namespace {name}"));
@@ -186,12 +178,11 @@ impl Namespace {
 }
 
 async fn set_member(leader: &Leader, namespace: &str, body: &SetMember) -> anyhow::Result<()> {
-    let path = format!("{}/members", route("namespaces", namespace));
-    leader.change_workloads(Method::POST, &path, body).await
+    leader.call(routes::SET_MEMBER.at(namespace).with(body)).await
 }
 
 async fn warn_if_unmanaged(leader: &Leader) {
-    if leader.workloads::<Administrators>("administrators").await.is_ok_and(|it| !it.managed) {
+    if leader.call(routes::ADMINISTRATORS).await.is_ok_and(|it| !it.managed) {
         say("this cluster was not created by `init`: memberships apply only to authenticated \
              clients, and only --acls limits principals that are not members");
     }
@@ -205,7 +196,7 @@ impl Create {
         let body =
             DefineNamespace { members: all.map(|(name, level)| Member { name, level }).collect() };
         leader
-            .change_workloads::<()>(Method::PUT, &route("namespaces", &name), &body)
+            .call(routes::DEFINE_NAMESPACE.at(&name).with(&body))
             .await
             .context("cannot create the namespace")?;
         if let Some(limits) = quota {
@@ -213,7 +204,7 @@ impl Create {
             set.context("the namespace exists, but its quota cannot be set")?;
         }
         say(&format!("the namespace {name} owns the services {name}/... and the jobs {name}.NAME"));
-        let shown = leader.workloads::<types::Namespace>(&route("namespaces", &name)).await;
+        let shown = leader.call(routes::NAMESPACE.at(&name)).await;
         if let Some(names) = shown.ok().map(|it| it.unconfined).filter(|it| !it.is_empty()) {
             say(&format!(
                 "members cannot start or enter these until their definitions are applied again: {}",
@@ -233,21 +224,23 @@ impl Admin {
         block_on(Box::pin(async {
             match self.verb {
                 AdminVerb::List { json } => {
-                    let listed = leader.workloads::<Administrators>("administrators").await;
+                    let listed = leader.call(routes::ADMINISTRATORS).await;
                     let all = listed.context("cannot list the administrators")?.administrators;
-                    table::print(&all.into_iter().map(Administrator).collect::<Vec<_>>(), json)?;
+                    table::print(
+                        &all.into_iter().map(Administrator).collect::<Vec<_>>(),
+                        json.is_set,
+                    )?;
                 }
                 AdminVerb::Add { member } => {
                     leader
-                        .change_workloads::<()>(Method::PUT, &route("administrators", &member), &())
+                        .call(routes::ADD_ADMINISTRATOR.at(&member))
                         .await
                         .context("cannot add the administrator")?;
                     say(&format!("{member} is now an administrator"));
                 }
                 AdminVerb::Remove { member } => {
-                    let path = route("administrators", &member);
                     leader
-                        .change_workloads::<()>(Method::DELETE, &path, &())
+                        .call(routes::REMOVE_ADMINISTRATOR.at(&member))
                         .await
                         .context("cannot remove the administrator")?;
                     say(&format!("{member} is no longer an administrator"));

@@ -28,9 +28,8 @@ pub(crate) struct Network {
 enum Verb {
     /// Show the settings, the hosts with their problems, and the services with their addresses
     Show {
-        /// Print JSON instead of text
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
     /// Turn the network on, or change its settings
     Configure {
@@ -56,9 +55,8 @@ enum Verb {
         #[arg(value_name = "TO[:PORT]")]
         to: String,
 
-        /// Print JSON instead of text
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
 }
 
@@ -69,8 +67,8 @@ impl Network {
             match self.verb {
                 Verb::Show { json } => {
                     let overview =
-                        leader.network_overview().await.context("cannot show the network")?;
-                    table::print_report(&Report(overview), json)?;
+                        leader.call(routes::NETWORK).await.context("cannot show the network")?;
+                    table::print_report(&Report(overview), json.is_set)?;
                 }
                 Verb::Configure { range, subnet_prefix, encryption } => {
                     let settings = Configuration {
@@ -79,14 +77,15 @@ impl Network {
                         encryption: encryption.map(|it| it == "on"),
                     };
                     leader
-                        .configure_network(&settings)
+                        .call(routes::CONFIGURE_NETWORK.with(&settings))
                         .await
                         .context("cannot change the network")?;
                 }
                 Verb::Explain { from, to, json } => {
-                    let explained = leader.explain_connection(&from, &to).await;
+                    let request = routes::EXPLAIN_CONNECTION.query("from", &from).query("to", &to);
+                    let explained = leader.call(request).await;
                     let steps = explained.context("cannot explain the connection")?.steps;
-                    table::print(&steps, json)?;
+                    table::print(&steps, json.is_set)?;
                     if steps.iter().any(|it| !it.ok) {
                         return Ok(exit::FAILED.into());
                     }

@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use pki::api::{self, NewToken, NodeInfo, Nodes, Remove, Revoke, Rotate, TokenInfo};
+use pki::api::{NewToken, NodeInfo, Nodes, Remove, Revoke, Rotate, TokenInfo};
 use tokio::time::{Instant, sleep};
 
 use super::connection::{Masters, block_on};
@@ -105,9 +105,8 @@ enum Token {
 
 #[derive(Debug, Args)]
 struct Output {
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
     #[command(flatten)]
     masters: Masters,
 }
@@ -147,9 +146,9 @@ impl Token {
                 let request =
                     NewToken { role, ttl_ms: ttl.as_millis().try_into().unwrap_or(u64::MAX) };
                 let created =
-                    output.masters.leader().change_nodes::<TokenInfo>(api::TOKENS, &request).await;
+                    output.masters.leader().call(routes::CREATE_JOIN_TOKEN.with(&request)).await;
                 let created = created.context("cannot create a join token")?;
-                if output.json {
+                if output.json.is_set {
                     return Ok(table::print_object(&created)?);
                 }
                 say(&format!(
@@ -164,15 +163,13 @@ impl Token {
                 )?;
             }
             Self::List(output) => {
-                let tokens =
-                    output.masters.leader().read_nodes::<Vec<TokenInfo>>(api::TOKENS).await;
-                table::print(&tokens.context("cannot list the join tokens")?, output.json)?;
+                let tokens = output.masters.leader().call(routes::JOIN_TOKENS).await;
+                table::print(&tokens.context("cannot list the join tokens")?, output.json.is_set)?;
             }
             Self::Revoke { id, masters } => {
                 let request =
                     Revoke { id: id.parse::<pki::JoinToken>().map_or(id, |token| token.id) };
-                let revoked =
-                    masters.leader().change_nodes::<Vec<TokenInfo>>(api::REVOKE, &request).await;
+                let revoked = masters.leader().call(routes::REVOKE_JOIN_TOKEN.with(&request)).await;
                 revoked.context("cannot revoke the join token")?;
                 say(&format!("revoked join token {}", request.id));
             }
@@ -182,8 +179,8 @@ impl Token {
 }
 
 async fn list(output: &Output) -> anyhow::Result<()> {
-    let nodes: Nodes = output.masters.leader().read_nodes(api::NODES).await?;
-    if output.json {
+    let nodes: Nodes = output.masters.leader().call(routes::NODES).await?;
+    if output.json.is_set {
         return Ok(table::print_object(&nodes)?);
     }
     table::print(&nodes.nodes, false)?;
@@ -193,8 +190,8 @@ async fn list(output: &Output) -> anyhow::Result<()> {
 }
 
 async fn remove(leader: Leader, request: Remove) -> anyhow::Result<()> {
-    let before: Nodes = leader.read_nodes(api::NODES).await?;
-    let after: Nodes = leader.change_nodes(api::REMOVE, &request).await?;
+    let before = leader.call(routes::NODES).await?;
+    let after = leader.call(routes::REMOVE_NODE.with(&request)).await?;
     say(&format!(
         "removed node '{}'; on its host, disable the units and delete the work directory",
         request.name
@@ -209,9 +206,9 @@ async fn remove(leader: Leader, request: Remove) -> anyhow::Result<()> {
 }
 
 async fn rotate(leader: Leader, certificate_lifetime_ms: Option<u64>) -> anyhow::Result<()> {
-    let before: Nodes = leader.read_nodes(api::NODES).await?;
+    let before = leader.call(routes::NODES).await?;
     let request = Rotate { from_generation: Some(before.ca_generation), certificate_lifetime_ms };
-    let after: Nodes = leader.change_nodes(api::ROTATE, &request).await?;
+    let after = leader.call(routes::ROTATE_CA.with(&request)).await?;
     say(&format!(
         "CA {} has the hash {}; all join tokens are revoked",
         after.ca_generation, after.ca_hash
@@ -224,7 +221,7 @@ async fn rotate(leader: Leader, certificate_lifetime_ms: Option<u64>) -> anyhow:
 async fn follow_rotation(leader: &Leader) {
     let deadline = Instant::now() + ROTATION_TIMEOUT;
     // A caller with a certificate of the previous CA is rejected at the end.
-    while let Ok(nodes) = leader.read_nodes::<Nodes>(api::NODES).await {
+    while let Ok(nodes) = leader.call(routes::NODES).await {
         if !nodes.is_rotating {
             return say(
                 "all nodes have new certificates, and the previous CA is no longer trusted",

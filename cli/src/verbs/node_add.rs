@@ -2,7 +2,7 @@
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use pki::api::{self, NewToken, Revoke, TokenInfo};
+use pki::api::{NewToken, Revoke, TokenInfo};
 
 use super::connection::Masters;
 use crate::interrupt::Interrupts;
@@ -53,7 +53,7 @@ impl Add {
         let mut failed = Vec::new();
         for host in &self.hosts {
             let request = NewToken { role: self.role.get(), ttl_ms: TOKEN_TTL_MS };
-            let created = leader.change_nodes::<TokenInfo>(api::TOKENS, &request).await;
+            let created = leader.call(routes::CREATE_JOIN_TOKEN.with(&request)).await;
             let TokenInfo { id, token, .. } = created.context("cannot create a join token")?;
             let result = tokio::select! {
                 biased;
@@ -61,7 +61,7 @@ impl Add {
                 result = installer.add(host, token.as_deref().unwrap_or_default()) => Some(result),
             };
             let request = Revoke { id };
-            if let Err(error) = leader.change_nodes::<Vec<TokenInfo>>(api::REVOKE, &request).await {
+            if let Err(error) = leader.call(routes::REVOKE_JOIN_TOKEN.with(&request)).await {
                 let (id, cause) = (&request.id, chain(&error));
                 say(&format!("cannot revoke join token {id}, which expires in an hour: {cause}"));
             }

@@ -5,8 +5,6 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use http::Method;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use scheduler_api::types::{self, Preemptible, Victim};
 use serde::Serialize;
 
@@ -43,37 +41,33 @@ enum Verb {
     /// List the preemptible roles and the latest evictions
     #[command(visible_alias = "ls")]
     List {
-        /// Print JSON instead of text
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
 }
 
 impl Preemption {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = &self.masters.leader();
-        let route = |role: &str| {
-            format!("preemption/roles/{}", utf8_percent_encode(role, NON_ALPHANUMERIC))
-        };
         block_on(Box::pin(async {
             match self.verb {
                 Verb::Allow { role, priority } => {
                     let body = Preemptible { priority };
                     leader
-                        .change_workloads::<()>(Method::PUT, &route(&role), &body)
+                        .call(routes::ALLOW_PREEMPTION.at(&role).with(&body))
                         .await
                         .context("cannot allow preemption")?;
                 }
                 Verb::Revoke { role } => {
                     leader
-                        .change_workloads::<()>(Method::DELETE, &route(&role), &())
+                        .call(routes::REVOKE_PREEMPTION.at(&role))
                         .await
                         .context("cannot revoke preemption")?;
                 }
                 Verb::List { json } => {
                     let report =
-                        leader.workloads("preemption").await.context("cannot list preemption")?;
-                    table::print_report(&Report(report), json)?;
+                        leader.call(routes::PREEMPTION).await.context("cannot list preemption")?;
+                    table::print_report(&Report(report), json.is_set)?;
                 }
             }
             Ok(ExitCode::SUCCESS)

@@ -20,17 +20,16 @@ pub(crate) struct Queue {
     #[command(flatten)]
     masters: Masters,
 
-    /// Print JSON instead of text
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 impl Queue {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let leader = self.masters.leader();
         block_on(Box::pin(async {
-            let queue = leader.workloads("queue").await.context("cannot list the queue")?;
-            table::print_report(&Report(queue), self.json)?;
+            let queue = leader.call(routes::QUEUE).await.context("cannot list the queue")?;
+            table::print_report(&Report(queue), self.json.is_set)?;
             Ok(ExitCode::SUCCESS)
         }))
     }

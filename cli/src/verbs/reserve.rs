@@ -228,7 +228,7 @@ impl Reservations {
         })
         .context("cannot list reservations")?;
         let rows: Vec<_> = agents.iter().flat_map(|(id, held)| rows(id, held)).collect();
-        table::print(&rows, self.listing.json).context("cannot print reservations")?;
+        table::print(&rows, self.listing.json.is_set).context("cannot print reservations")?;
         Ok(ExitCode::SUCCESS)
     }
 }

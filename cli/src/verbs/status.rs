@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
-use scheduler_api::types::{Undefined, UndefinedWorkloads};
+use scheduler_api::types::Undefined;
 use serde::{Deserialize, Serialize};
 
 use super::{Masters, block_on, details, quorum};
@@ -19,9 +19,8 @@ pub(crate) struct Status {
     #[command(flatten)]
     masters: Masters,
 
-    /// Print one JSON object
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 type Counts = BTreeMap<&'static str, u64>;
@@ -100,7 +99,7 @@ impl Status {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let report =
             block_on(report(self.masters.leader())).context("cannot read the cluster's status")?;
-        table::print_report(&report, self.json)?;
+        table::print_report(&report, self.json.is_set)?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -129,7 +128,7 @@ async fn report(masters: Leader) -> anyhow::Result<Report> {
         unhealthy_agents = agents;
     }
     // A master of an earlier release lacks the route.
-    let undefined = Leader::among(only).workloads::<UndefinedWorkloads>("undefined").await;
+    let undefined = Leader::among(only).call(routes::UNDEFINED).await;
     let mut agents: Counts = counts("slaves", &["active", "awaited", "inactive", "unreachable"]);
     // The metric counts an agent as active before it has registered with a new leader.
     agents.insert("active", agents["active"].saturating_sub(agents["awaited"]));

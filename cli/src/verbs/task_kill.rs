@@ -29,9 +29,8 @@ pub(crate) struct TaskKill {
     #[arg(long)]
     wait: bool,
 
-    /// Print the result as JSON
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 #[derive(Serialize)]
@@ -44,7 +43,7 @@ impl TaskKill {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let (state, task_id) = (block_on(self.kill()), self.selector.task);
         let state = state.with_context(|| format!("cannot kill task {task_id}"))?;
-        table::print_report(&Outcome { task_id, state }, self.json)?;
+        table::print_report(&Outcome { task_id, state }, self.json.is_set)?;
         Ok(ExitCode::SUCCESS)
     }
 

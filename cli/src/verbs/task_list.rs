@@ -43,9 +43,12 @@ impl TaskList {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let rows = block_on(self.rows()).context("cannot list tasks")?;
         let printed = if self.wide {
-            table::print(&rows.into_iter().map(WideTaskRow).collect::<Vec<_>>(), self.listing.json)
+            table::print(
+                &rows.into_iter().map(WideTaskRow).collect::<Vec<_>>(),
+                self.listing.json.is_set,
+            )
         } else {
-            table::print(&rows, self.listing.json)
+            table::print(&rows, self.listing.json.is_set)
         };
         printed.context("cannot print tasks")?;
         Ok(ExitCode::SUCCESS)

@@ -21,9 +21,8 @@ pub(crate) struct TaskShow {
     #[command(flatten)]
     selector: TaskSelector,
 
-    /// Print one JSON object
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 #[derive(Serialize)]
@@ -44,7 +43,7 @@ impl TaskShow {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let report = block_on(self.report());
         let report = report.with_context(|| format!("cannot show task {}", self.selector.task))?;
-        table::print_report(&report, self.json)?;
+        table::print_report(&report, self.json.is_set)?;
         Ok(ExitCode::SUCCESS)
     }
 

@@ -5,13 +5,11 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
-use http::Method;
 use scheduler_api::types::{self, ChangeWebhookHosts, SetWebhook, Webhooks};
 use serde::Serialize;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::details::section;
-use super::job::encode;
 use super::{Masters, block_on};
 use crate::client::Leader;
 use crate::say::say;
@@ -71,9 +69,8 @@ enum Verb {
     /// List the webhooks with their undelivered notifications, and the allowed hosts
     #[command(visible_alias = "ls")]
     List {
-        /// Print JSON instead of text
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
     /// Remove a webhook, and discard its undelivered notifications
     #[command(visible_alias = "rm")]
@@ -108,8 +105,7 @@ impl Webhook {
                         kinds: on,
                         workloads: job.into_iter().chain(services).collect(),
                     };
-                    let set =
-                        leader.change_workloads::<()>(Method::PUT, &route(&name), &body).await;
+                    let set = leader.call(routes::SET_WEBHOOK.at(&name).with(&body)).await;
                     set.context("cannot set the webhook")?;
                 }
                 Verb::Test { name } => {
@@ -117,12 +113,11 @@ impl Webhook {
                 }
                 Verb::List { json } => {
                     let report =
-                        leader.workloads("webhooks").await.context("cannot list webhooks")?;
-                    table::print_report(&Report(report), json)?;
+                        leader.call(routes::WEBHOOKS).await.context("cannot list webhooks")?;
+                    table::print_report(&Report(report), json.is_set)?;
                 }
                 Verb::Remove { name } => {
-                    let removed =
-                        leader.change_workloads::<()>(Method::DELETE, &route(&name), &()).await;
+                    let removed = leader.call(routes::REMOVE_WEBHOOK.at(&name)).await;
                     removed.context("cannot remove the webhook")?;
                 }
                 Verb::Allow { hosts } => {
@@ -141,27 +136,21 @@ impl Webhook {
     }
 }
 
-fn route(name: &str) -> String {
-    format!("webhooks/{}", encode(name))
-}
-
 async fn change_hosts(
     leader: &Leader,
     allow: Vec<String>,
     revoke: Vec<String>,
 ) -> anyhow::Result<()> {
-    leader
-        .change_workloads(Method::POST, "webhook-hosts", &ChangeWebhookHosts { allow, revoke })
-        .await
+    leader.call(routes::CHANGE_WEBHOOK_HOSTS.with(&ChangeWebhookHosts { allow, revoke })).await
 }
 
 async fn test(leader: &Leader, name: &str) -> anyhow::Result<()> {
     let find = async || -> anyhow::Result<Option<types::Webhook>> {
-        let all: Webhooks = leader.workloads("webhooks").await?;
+        let all = leader.call(routes::WEBHOOKS).await?;
         Ok(all.webhooks.into_iter().find(|it| it.name == name))
     };
     let before = find().await?.unwrap_or_default();
-    leader.change_workloads::<()>(Method::POST, &format!("{}/test", route(name)), &()).await?;
+    leader.call(routes::TEST_WEBHOOK.at(name)).await?;
     let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let now = find().await?.context("the webhook was removed")?;

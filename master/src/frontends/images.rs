@@ -5,53 +5,33 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::request::Parts;
-use http::{Method, Response, StatusCode};
+use http::{Response, StatusCode};
 use http_body_util::BodyExt;
 use images::{Key, api};
-use platform_state::Rejection;
 use platform_state::images::{Command, Digest, REGISTRY, Reference, check_namespace, namespace_of};
 use scheduler_api::Context;
 use scheduler_api::images::{check_use, may_view};
 use scheduler_core::model::Workload;
-use scheduler_core::services::{self, pushed};
+use scheduler_core::services::{Rejection, pushed};
 
 use crate::frontends::http::body::{self, ApiError, Body};
-use crate::frontends::http::{caller, leader, receive, route};
+use crate::frontends::http::call::{Call, serve};
+use crate::frontends::http::{leader, receive};
 use crate::frontends::tasks::relay::Relay;
 use crate::frontends::transport::Upload;
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
-use crate::service::builtin::{self, Snapshot, decide_platform};
 use crate::service::images::{agents, blobs};
 use crate::service::master::Master;
 
-/// Returns the first segment below `/api/images`, and the rest.
-fn split(parts: &Parts) -> (String, String) {
-    let path = route::decode(parts.uri.path());
-    let path = path.split_once("/images").map_or("", |it| it.1).trim_start_matches('/');
-    let (kind, rest) = path.split_once('/').unwrap_or((path, ""));
-    (kind.into(), rest.into())
-}
-
-/// Returns whether a request is for [`upload`].
-pub(crate) fn is_upload(parts: &Parts) -> bool {
-    parts.method == Method::PUT && split(parts).0 == "blobs"
-}
-
 /// Serves `PUT blobs/{namespace}/{digest}`.
-pub(crate) async fn upload(
-    master: &Master,
-    parts: &Parts,
-    upload: Upload,
-) -> Result<Response<Body>, ApiError> {
-    let bytes = upload.declared_bytes();
+pub(crate) async fn upload(call: &Call<'_>, upload: Upload) -> Result<Response<Body>, ApiError> {
+    let (master, parts, bytes) = (call.master, call.parts, upload.declared_bytes());
     let admission = async {
-        leader::leading(master, &parts.uri)?;
-        let key = Key::try_from(split(parts).1).map_err(failure)?;
+        call.term()?;
+        let key = Key::try_from(call.parameter.clone()).map_err(failure)?;
         check_namespace(key.namespace()).map_err(ApiError::BadRequest)?;
-        check_use(&caller::permissions(master, parts), key.namespace())
-            .map_err(ApiError::Forbidden)?;
+        check_use(&call.permissions(), key.namespace()).map_err(ApiError::Forbidden)?;
         let bytes =
             bytes.ok_or_else(|| ApiError::BadRequest("A blob needs a Content-Length".into()))?;
         let relay = Relay::open(master, parts)?;
@@ -71,57 +51,49 @@ pub(crate) async fn upload(
 }
 
 /// Serves all other requests.
-pub(crate) async fn handle(
-    master: &Arc<Master>,
-    parts: &Parts,
-    body: Bytes,
-) -> Result<Response<Body>, ApiError> {
-    let (kind, name) = split(parts);
-    if kind.is_empty() {
-        return list(master, parts).await;
-    } else if kind != "names" {
-        return Err(ApiError::NotFound);
+pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
+    // Only the leader knows the copies, so a follower asks it.
+    if call.is(&routes::IMAGES)
+        && let LeaderStatus::Following(address) = call.master.leadership.now()
+    {
+        return proxy::to_leader(call.master, &address, call.parts, Bytes::new()).await;
     }
-    let (term, reference) = (leader::leading(master, &parts.uri)?, Reference::split(&name));
-    reference.check().map_err(ApiError::BadRequest)?;
-    check_use(&caller::permissions(master, parts), namespace_of(reference.repository))
-        .map_err(ApiError::Forbidden)?;
-    let (repository, tag) = (reference.repository.into(), reference.tag.into());
-    match parts.method {
-        _ if reference.id.is_some() => {
-            Err(ApiError::BadRequest("expected a name with a tag, and without an id".into()))
-        }
-        Method::PUT => {
-            let api::Push { id, layers } = serde_json::from_slice(&body)
-                .map_err(|error| ApiError::BadRequest(format!("invalid body: {error}")))?;
-            let (id, layers): (Digest, Arc<[Digest]>) =
-                (id.into(), layers.into_iter().map(Into::into).collect());
-            let command =
-                Command::PushImage { repository, tag, id: id.clone(), layers: layers.clone() };
-            // The limits apply before the first upload.
-            let checked = master
-                .committed
-                .machines()
-                .scheduler
-                .platform
-                .decide(master.now(), &command.clone().into());
-            checked.map_err(|it| rejection(it.into()))?;
-            push((master, term), parts, command, &blobs(reference.repository, &id, &layers)).await
-        }
-        Method::DELETE => {
-            commit((master, term), parts, Command::RemoveImage { repository, tag }).await?;
-            Ok(body::status(StatusCode::NO_CONTENT))
-        }
-        _ => Err(ApiError::MethodNotAllowed("PUT, DELETE", parts.method.to_string())),
+    serve! { call;
+        IMAGES => list(call).await?,
+        PUSH_IMAGE(image) => push(call, image).await?,
+        REMOVE_IMAGE => remove(call).await?,
     }
 }
 
-async fn push(
-    (master, term): (&Master, u64),
-    parts: &Parts,
-    command: Command,
-    keys: &BTreeSet<Key>,
-) -> Result<Response<Body>, ApiError> {
+/// Validates and authorizes the name in the path.
+fn name<'a>(call: &'a Call<'_>) -> Result<Reference<'a>, ApiError> {
+    call.term()?;
+    let reference = Reference::split(&call.parameter);
+    reference.check().map_err(ApiError::BadRequest)?;
+    check_use(&call.permissions(), namespace_of(reference.repository))
+        .map_err(ApiError::Forbidden)?;
+    if reference.id.is_some() {
+        return Err(ApiError::BadRequest("expected a name with a tag, and without an id".into()));
+    }
+    Ok(reference)
+}
+
+async fn remove(call: &Call<'_>) -> Result<(), ApiError> {
+    let Reference { repository, tag, .. } = name(call)?;
+    call.commit(Command::RemoveImage { repository: repository.into(), tag: tag.into() }.into())
+        .await
+}
+
+async fn push(call: &Call<'_>, image: api::Push) -> Result<api::Pushed, ApiError> {
+    let (master, Reference { repository, tag, .. }) = (call.master, name(call)?);
+    let (id, layers): (Digest, Arc<[Digest]>) =
+        (image.id.into(), image.layers.into_iter().map(Into::into).collect());
+    let keys = &blobs(repository, &id, &layers);
+    let command =
+        Command::PushImage { repository: repository.into(), tag: tag.into(), id, layers }.into();
+    // The limits apply before the first upload.
+    let checked = master.committed.machines().scheduler.platform.decide(master.now(), &command);
+    checked.map_err(Rejection::from)?;
     if master.committed.load().state.cluster.feature_level
         < statemachine::cluster::FeatureLevel::WORKLOADS
     {
@@ -132,41 +104,20 @@ async fn push(
     master.images.catch_up(agents(master)).await;
     let missing = master.images.missing(keys).await;
     if missing.is_empty() {
-        commit((master, term), parts, command).await?;
+        call.commit(command).await?;
         master.images.committed(keys);
     }
     let missing = missing.iter().map(|it| it.digest().to_owned()).collect();
-    let pushed = api::Pushed { missing, hosts: master.images.status(keys).1 };
-    Ok(body::json(serde_json::to_vec(&pushed).unwrap_or_default()))
+    Ok(api::Pushed { missing, hosts: master.images.status(keys).1 })
 }
 
-async fn commit(
-    (master, term): (&Master, u64),
-    parts: &Parts,
-    command: Command,
-) -> Result<(), ApiError> {
-    let decided = decide_platform(master, term, caller::operator(parts), command.into()).await;
-    decided.map_err(|_| ApiError::OutcomeUnknown)?.map_err(rejection)
-}
-
-/// Only the leader knows the copies, so a follower asks it.
-async fn list(master: &Arc<Master>, parts: &Parts) -> Result<Response<Body>, ApiError> {
-    if parts.method != Method::GET {
-        return Err(ApiError::MethodNotAllowed("GET", parts.method.to_string()));
-    } else if let LeaderStatus::Following(address) = master.leadership.now() {
-        return proxy::to_leader(master, &address, parts, Bytes::new()).await;
-    }
-    leader::readable(master, &parts.uri).await?;
+async fn list(call: &Call<'_>) -> Result<api::Images, ApiError> {
+    let master = call.master;
+    leader::readable(master, &call.parts.uri).await?;
     if master.committed.machines().scheduler.platform.images.is_used {
         master.images.catch_up(agents(master)).await;
     }
-    let permissions = caller::permissions(master, parts);
-    let render = move |master: &Master, snapshot: &Snapshot| {
-        serde_json::to_vec(&describe(master, snapshot.context(master, &permissions)))
-            .unwrap_or_default()
-    };
-    let text = builtin::read(master, render).await;
-    text.map(body::json).ok_or_else(|| ApiError::Unavailable("The master is shutting down".into()))
+    call.read(describe).await
 }
 
 fn describe(master: &Master, context: Context<'_>) -> api::Images {
@@ -205,16 +156,6 @@ fn describe(master: &Master, context: Context<'_>) -> api::Images {
         }
     }
     api::Images { images }
-}
-
-fn rejection(rejection: services::Rejection) -> ApiError {
-    match rejection {
-        services::Rejection::Platform(it @ Rejection::NotFound(_)) => {
-            ApiError::Unknown(it.to_string())
-        }
-        services::Rejection::Platform(Rejection::Invalid(text)) => ApiError::BadRequest(text),
-        other => ApiError::Conflict(other.to_string()),
-    }
 }
 
 fn failure(error: images::Error) -> ApiError {

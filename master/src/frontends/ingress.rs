@@ -6,21 +6,19 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use http::request::Parts;
-use http::{Method, Response, StatusCode, Uri};
+use http::{Response, Uri};
 use ingress::certificates::{self, Pair};
 use ingress::{acme, api};
-use platform_state::Rejection;
 use platform_state::ingress::{
-    Acme, CHAIN_BYTES_MAX, Command, EXTERNAL_CONTEXT, ExternalAccount, Host, Issuer, Settings,
-    names,
+    Acme, Command, EXTERNAL_CONTEXT, ExternalAccount, Host, Issuer, Settings, names,
 };
 use scheduler_api::{Transaction as _, permissions};
 use scheduler_core::model::Path;
 use scheduler_core::services;
-use serde::de::DeserializeOwned;
 
 use crate::auth::Permissions;
-use crate::frontends::http::body::{self, ApiError, Body};
+use crate::frontends::http::body::{ApiError, Body};
+use crate::frontends::http::call::{Call, respond, serve};
 use crate::frontends::http::{caller, leader, route};
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
@@ -30,43 +28,29 @@ use crate::service::ingress::overview::overview;
 use crate::service::ingress::store::Store;
 use crate::service::master::Master;
 
-const BODY_BYTES_MAX: usize = 2 * CHAIN_BYTES_MAX;
-
-pub(crate) async fn handle(
-    master: &Arc<Master>,
-    parts: &Parts,
-    body: Bytes,
-) -> Result<Response<Body>, ApiError> {
-    let path = route::decode(parts.uri.path());
-    let path = path.split_once("/ingress").map_or("", |it| it.1).trim_matches('/');
-    let (kind, host) = path.split_once('/').unwrap_or((path, ""));
-    let rights = caller::permissions(master, parts);
-    if kind.is_empty() {
-        return read(master, parts, rights).await;
+pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
+    let (master, host) = (call.master, Arc::<str>::from(&*call.parameter));
+    if call.is(&routes::INGRESS) {
+        return read(master, call.parts, call.permissions()).await;
     }
-    let store = Store { master, term: leader::leading(master, &parts.uri)? };
-    authorize(master, &rights, kind, host)?;
-    if body.len() > BODY_BYTES_MAX {
-        return Err(ApiError::TooLarge(BODY_BYTES_MAX));
-    } else if !host.is_empty() {
-        names::check(host).map_err(|it| ApiError::BadRequest(format!("a host name {it}")))?;
+    let store = Store { master, term: call.term()? };
+    if !host.is_empty() {
+        authorize(master, &call.permissions(), &host)?;
+        names::check(&host)
+            .map_err(|cause| ApiError::BadRequest(format!("a host name {cause}")))?;
     }
-    let command = match (&parts.method, kind, (!host.is_empty()).then(|| Arc::<str>::from(host))) {
-        (&Method::PUT, "settings", None) => settings(master, parse(&body)?)?,
-        (&Method::PUT, "acme", None) => enable_acme(store, parse(&body)?).await?,
-        (&Method::DELETE, "acme", None) => Command::ConfigureAcme { acme: None },
-        (&Method::PUT, "hosts", Some(host)) => assignment(host, &parse(&body)?)?,
-        (&Method::DELETE, "hosts", Some(host)) => Command::ReleaseHost { host },
-        (&Method::PUT, "certificates", Some(host)) => {
-            let api::Upload { chain, key } = parse(&body)?;
-            let pair = Pair { chain, key };
-            store.prepare(&host, &pair, Issuer::Uploaded).await.map_err(ApiError::BadRequest)?
-        }
-        (&Method::DELETE, "certificates", Some(host)) => Command::DeleteCertificate { host },
-        (&Method::POST, "renewals", Some(host)) => Command::RenewCertificate { host },
-        _ => return Err(ApiError::NotFound),
-    };
-    commit(store, parts, command).await
+    let commit = |command| commit(store, call.parts, command);
+    serve! { call;
+        CONFIGURE_INGRESS(given) => commit(settings(master, given)?).await?,
+        ENABLE_ACME(given) => commit(enable_acme(store, given).await?).await?,
+        DISABLE_ACME => commit(Command::ConfigureAcme { acme: None }).await?,
+        ASSIGN_HOST(given) => commit(assignment(host, &given)?).await?,
+        RELEASE_HOST => commit(Command::ReleaseHost { host }).await?,
+        UPLOAD_CERTIFICATE(api::Upload { chain, key }) =>
+            commit(store.prepare(&host, &Pair { chain, key }, Issuer::Uploaded).await.map_err(ApiError::BadRequest)?).await?,
+        DELETE_CERTIFICATE => commit(Command::DeleteCertificate { host }).await?,
+        RENEW_CERTIFICATE => commit(Command::RenewCertificate { host }).await?,
+    }
 }
 
 /// Serves the overview. Only the leader has the reports, so a follower asks it.
@@ -75,42 +59,29 @@ pub(crate) async fn read(
     parts: &Parts,
     rights: Permissions,
 ) -> Result<Response<Body>, ApiError> {
-    if parts.method != Method::GET {
-        return Err(ApiError::MethodNotAllowed("GET", parts.method.to_string()));
-    } else if let LeaderStatus::Following(address) = master.leadership.now() {
+    if let LeaderStatus::Following(address) = master.leadership.now() {
         return proxy::to_leader(master, &address, parts, Bytes::new()).await;
     }
     leader::readable(master, &parts.uri).await?;
     let only = route::parameter(parts.uri.query().unwrap_or_default(), "service");
     let render = move |master: &Master, snapshot: &Snapshot| {
-        serde_json::to_vec(&overview(master, snapshot, &rights, only.as_deref()))
-            .unwrap_or_default()
+        respond(&routes::INGRESS, &overview(master, snapshot, &rights, only.as_deref()))
     };
-    let text = builtin::read(master, render).await;
-    text.map(body::json).ok_or_else(|| ApiError::Unavailable("The master is shutting down".into()))
+    let response = builtin::read(master, render).await;
+    response.ok_or_else(|| ApiError::Unavailable("The master is shutting down".into()))
 }
 
 /// Operators manage the certificates of their namespace's host names, and administrators everything.
-fn authorize(
-    master: &Master,
-    rights: &Permissions,
-    kind: &str,
-    host: &str,
-) -> Result<(), ApiError> {
+fn authorize(master: &Master, rights: &Permissions, host: &str) -> Result<(), ApiError> {
     let machines = master.committed.machines();
     let owner =
         machines.scheduler.platform.ingress.hosts.get(host).filter(|it| !it.namespace.is_empty());
     let is_operator =
         owner.is_some_and(|it| permissions::may_change_path(rights, &format!("/{}", it.namespace)));
-    if is_operator && matches!(kind, "certificates" | "renewals") {
+    if is_operator {
         return Ok(());
     }
     permissions::check_administrator(rights).map_err(ApiError::Forbidden)
-}
-
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
-    serde_json::from_slice(body)
-        .map_err(|error| ApiError::BadRequest(format!("invalid body: {error}")))
 }
 
 fn settings(master: &Master, given: api::Settings) -> Result<Command, ApiError> {
@@ -204,11 +175,7 @@ fn assignment(
     })
 }
 
-async fn commit(
-    store: Store<'_>,
-    parts: &Parts,
-    command: Command,
-) -> Result<Response<Body>, ApiError> {
+async fn commit(store: Store<'_>, parts: &Parts, command: Command) -> Result<(), ApiError> {
     let deciding = store.master.inbox.transact(store.term, 0, caller::operator(parts), move |it| {
         if let Command::ReleaseHost { host } = &command
             && let Some(service) = routed(it.states().0).get(&**host)
@@ -219,14 +186,5 @@ async fn commit(
         }
         it.decide(&services::Command::Platform(command.into())).map(drop)
     });
-    match deciding.await.map_err(|_| ApiError::OutcomeUnknown)? {
-        Ok(()) => Ok(body::status(StatusCode::NO_CONTENT)),
-        Err(services::Rejection::Platform(it @ Rejection::NotFound(_))) => {
-            Err(ApiError::Unknown(it.to_string()))
-        }
-        Err(services::Rejection::Platform(Rejection::Invalid(text))) => {
-            Err(ApiError::BadRequest(text))
-        }
-        Err(other) => Err(ApiError::Conflict(other.to_string())),
-    }
+    Ok(deciding.await.map_err(|_| ApiError::OutcomeUnknown)??)
 }

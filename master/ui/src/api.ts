@@ -1,6 +1,7 @@
 // Fetches and polls the master's API.
 import { createContext } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import type { Problem } from "./responses";
 import { encode, type Params, route } from "./router";
 import { sessionHeader } from "./session";
 import type { Status } from "./types";
@@ -37,20 +38,21 @@ export function url(endpoint: string, params: Params): string {
 }
 
 export async function send(target: string, init: RequestInit): Promise<Response> {
-  const response = await fetch(target, { ...init, headers: { ...sessionHeader(), ...init.headers } }).catch(() => {
+  const headers = { Accept: "application/json, application/problem+json", ...sessionHeader(), ...init.headers };
+  const response = await fetch(target, { ...init, headers }).catch(() => {
     throw new ApiError(0, "Cannot reach the master.");
   });
   if (!response.ok) throw errorOf(response, await response.text());
   return response;
 }
 
-/** Reads an error of the built-in scheduler's APIs. Other errors are plain text. */
+/** Reads an error. A proxy's has no code, nor has that of `replay ui`. */
 function errorOf({ status, statusText }: Response, body: string): ApiError {
   try {
-    const problem: { message?: string; details?: { path: string; errors: string[] }[]; deployments?: object[] } = JSON.parse(body);
-    if (problem.deployments?.length) return new ApiError(status, "Another deployment has started. Review the change again.", true);
+    const problem: Partial<Problem> = JSON.parse(body);
+    if (problem.code === "locked") return new ApiError(status, "Another deployment has started. Review the change again.", true);
     const details = problem.details?.map(({ path, errors }) => `${path}: ${errors.join(", ")}`).join("\n");
-    return new ApiError(status, details ?? problem.message ?? body);
+    return new ApiError(status, details || problem.message || statusText);
   } catch {
     return new ApiError(status, body || statusText);
   }

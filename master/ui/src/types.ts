@@ -67,36 +67,3 @@ export interface Task extends OnAgent, OfFramework, Allocation {
 }
 
 export type Fields = Record<string, string | number | string[]>;
-
-export interface Run {
-  number: number;
-  state: string;
-  cause: string;
-  due: string;
-  startedAt: string | null;
-  endedAt: string | null;
-  count: number;
-  /** The indexes that it executes, which are fewer than `count` in a repeat. */
-  size?: number;
-  parameters?: Record<string, string>;
-  repeats?: number | null;
-  round?: Record<string, number>;
-  succeeded: number;
-  failed: number;
-}
-
-export interface JobSummary {
-  name: string;
-  state: string;
-  suspended: boolean;
-  schedule: string | null;
-  timeZone: string | null;
-  parents: string[];
-  next: string | null;
-  successes: number;
-  errors: number;
-  missed: number;
-  overlaps: number;
-  queued?: number;
-  runs: Run[];
-}

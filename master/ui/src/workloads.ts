@@ -1,101 +1,9 @@
-// The responses of the typed API about services and deployments, and what the pages derive from them.
+// What the pages derive from the responses about services and deployments.
+import type { Container, Deployment, Job, Service, ServiceSummary } from "./responses";
 import { link, type Params } from "./router";
 
-export interface Summary {
-  id: string;
-  kind: "app" | "pod";
-  state: string;
-  perAgent: boolean;
-  stateful: boolean;
-  desired: number;
-  serving: number;
-  updated: number;
-  /** The instances that exited with 0, and stay stopped. `desired` includes them. */
-  completed: number;
-  /** Whether it runs once in each deployment, and serves nothing. */
-  step: boolean;
-  /** Whether its deployment has not reached it yet. */
-  queued: boolean;
-  unhealthy: number;
-  waiting: number;
-  reason: string | null;
-  updateFailure: string | null;
-  deployment: string | null;
-  version: string;
-  role: string;
-  image: string | null;
-  lastFailure: { taskId: string; message: string; host: string; timestamp: string; version: string } | null;
-}
-
-export interface Instance {
-  id: string;
-  state: string;
-  agentId: string;
-  host: string;
-  ports: number[];
-  version: string;
-  outdated: boolean;
-  launchedAt: string;
-  tasks: { id: string; name: string; cause: string | null }[];
-}
-
-export interface FieldChange {
-  path: string;
-  from: unknown;
-  to: unknown;
-}
-
-export interface Version {
-  version: string;
-  author: string | null;
-  restarted: boolean;
-  changes: FieldChange[] | null;
-}
-
-export interface Deployment {
-  id: string;
-  version: string;
-  author: string | null;
-  state: string;
-  cause: string | null;
-  successor: string | null;
-  rollbackOf: string | null;
-  endedAt: string | null;
-  currentStep: number;
-  totalSteps: number;
-  actions: { service: string; action: string }[];
-}
-
-export interface Container {
-  command?: { shell?: string; exec?: { program: string; arguments?: string[] }; entrypoint?: string[] };
-  image?: { name: string };
-  resources?: { cpus?: number; mem?: number };
-  ports?: { name?: string; container?: number; service?: number }[];
-}
-
-export interface Template {
-  containers: Container[];
-  volumes?: object[];
-  routes?: { host: string; path?: string }[];
-  network?: string | { cluster?: { published?: { port: number; target: number; protocol?: string; loopback?: boolean }[] } };
-}
-
 /** What services and jobs share, for their editor. */
-export interface Editable {
-  spec: object;
-  definition: object;
-  hasDocument: boolean;
-  mayChange: boolean;
-}
-
-export interface Service extends Summary, Editable {
-  frameworkId: string;
-  address: string | null;
-  template: Template;
-  instances: Instance[];
-  versions: Version[];
-  deployments: Deployment[];
-}
+export type Editable = Pick<Service | Job, "spec" | "definition" | "hasDocument" | "mayChange">;
 
 /** How long a task's failure counts as a problem of a service that serves again. */
 const RECENT_MS = 300_000;
@@ -139,18 +47,19 @@ export function plural(count: number, noun: string): string {
 }
 
 export function commandOf({ command }: Container): string {
-  const words = command?.exec ? [command.exec.program, ...(command.exec.arguments ?? [])] : (command?.entrypoint ?? []);
+  if (!command || "shell" in command) return command?.shell ?? "";
+  const words = "exec" in command ? [command.exec.program, ...(command.exec.arguments ?? [])] : command.entrypoint;
   const quote = (word: string): string => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
-  return command?.shell ?? words.map(quote).join(" ");
+  return words.map(quote).join(" ");
 }
 
 /** Returns whether tasks of the definition that is being deployed have failed. */
-export function isFailing({ deployment, lastFailure, version }: Summary): boolean {
+export function isFailing({ deployment, lastFailure, version }: ServiceSummary): boolean {
   return !!deployment && !!lastFailure && lastFailure.version >= version;
 }
 
 /** Names how a service serves. Unlike its `state`, this does not hide an outage behind a deployment. */
-export function health(service: Summary): string {
+export function health(service: ServiceSummary): string {
   const { state, desired, serving, deployment, reason, unhealthy } = service;
   if (state === "removing" || state === "completed") return state;
   if (service.step)
@@ -162,17 +71,17 @@ export function health(service: Summary): string {
 }
 
 /** Explains why a service is not as it should be. */
-export function explanation(service: Summary): string | null {
+export function explanation(service: ServiceSummary): string | null {
   const { reason, unhealthy, lastFailure, deployment, desired, updated } = service;
   if (isFailing(service) && !service.waiting) return `new instances fail: ${lastFailure?.message}`;
-  if (reason?.startsWith("backing off") && lastFailure) return `${lastFailure.message}; ${reason}`;
+  if (service.reasonCode === "backoff" && lastFailure) return `${lastFailure.message}; ${reason}`;
   if (reason) return reason;
   if (unhealthy) return `the health check fails for ${plural(unhealthy, "instance")}`;
   return deployment && !service.step && updated < desired ? "new instances have not become healthy yet" : null;
 }
 
 /** Rates what a service needs attention for, if anything. */
-export function problem(service: Summary, now: number): { state: string; detail: string | null } | undefined {
+export function problem(service: ServiceSummary, now: number): { state: string; detail: string | null } | undefined {
   const [own, detail, { lastFailure, deployment, waiting }] = [health(service), explanation(service), service];
   if (own === "removing" || own === "suspended") return;
   if (own === "down") return { state: own, detail };
@@ -186,7 +95,7 @@ export function problem(service: Summary, now: number): { state: string; detail:
 }
 
 /** Finds the deployment that explains the present state of a service. The list has the newest first. */
-export function relevantDeployment(service: Summary, deployments: Deployment[]): Deployment | undefined {
+export function relevantDeployment(service: ServiceSummary, deployments: Deployment[]): Deployment | undefined {
   const running = deployments.find((it) => it.id === service.deployment);
   if (running) return deployments.find((it) => it.id === running.rollbackOf) ?? running;
   if (service.updateFailure) return deployments.find((it) => it.state === "failed" && it.actions.some((it) => it.service === service.id));

@@ -1,6 +1,7 @@
 //! The bodies of `/api/auth`.
 
 use platform_state::people::{Sso, Token};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use statemachine::Time;
 
@@ -12,7 +13,7 @@ pub const TOKEN_SECONDS: u64 = 90 * 86_400;
 pub const SESSION_SECONDS: u64 = 12 * 3600;
 
 /// How a client can sign in.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent keys of a response")]
 pub struct Methods {
@@ -27,7 +28,7 @@ pub struct Methods {
 }
 
 /// The sender of a request, as the master sees it.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Identity {
     /// Absent if the cluster has no authentication.
@@ -43,7 +44,7 @@ pub struct Identity {
 }
 
 /// A request to create a token.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct NewToken {
     /// By default, the sender.
@@ -55,7 +56,7 @@ pub struct NewToken {
 }
 
 /// A token without its secret.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct TokenInfo {
     /// The public part of the token.
@@ -79,7 +80,7 @@ pub struct TokenInfo {
 }
 
 /// A new token. This is the only response that has its secret.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct CreatedToken {
     /// The complete token or, for the web UI, the page's half.
     pub token: String,
@@ -89,14 +90,14 @@ pub struct CreatedToken {
 }
 
 /// The tokens that were listed or revoked.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Tokens {
     /// Oldest first.
     pub tokens: Vec<TokenInfo>,
 }
 
 /// The settings of single sign-on.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct SsoSettings {
     /// The provider's issuer URL.
@@ -123,7 +124,7 @@ pub struct SsoSettings {
 }
 
 /// A request to start the authorization code flow.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Start {
     /// Where the provider sends the browser afterwards. It must be registered there.
@@ -131,7 +132,7 @@ pub struct Start {
 }
 
 /// A started authorization code flow. The client keeps it, so any master can finish it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Authorization {
     /// The provider's page to open.
@@ -145,7 +146,7 @@ pub struct Authorization {
 }
 
 /// A request to exchange an authorization code for a session.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Finish {
     /// The `code` parameter of the redirect.
@@ -159,8 +160,9 @@ pub struct Finish {
 }
 
 /// A started device flow.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(rename = "DeviceFlow")]
 pub struct Device {
     /// For [`Poll`].
     pub device_code: String,
@@ -175,7 +177,7 @@ pub struct Device {
 }
 
 /// A request to exchange a device code for a session.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Poll {
     /// As in [`Device`].
@@ -183,7 +185,7 @@ pub struct Poll {
 }
 
 /// The response to a [`Poll`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Polled {
     /// Absent until the user has confirmed the code.

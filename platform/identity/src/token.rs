@@ -58,6 +58,12 @@ impl Bearer {
         Ok(Self { id: id.to_owned(), secret: rest[..SECRET_DIGITS].to_owned() })
     }
 
+    /// Replaces the id with the start of a hash.
+    #[must_use]
+    pub fn with_id(self, hash: &[u8; 32]) -> Self {
+        Self { id: hex(&hash[..ID_DIGITS / 2]), ..self }
+    }
+
     /// Finds a token in an `Authorization` header: as a bearer token, or as the password of any user name. Returns
     /// `None` for other credentials.
     pub fn in_header(header: &str) -> Option<Result<Self, TokenError>> {

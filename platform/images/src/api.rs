@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::blob::Key;
 
 /// The response to `GET /api/images`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Images {
     pub images: Vec<Image>,
 }
 
 /// One tag, or an image without a tag.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(rename = "PushedImage")]
 pub struct Image {
     /// Such as `shop/web`.
     pub name: String,
@@ -35,7 +37,7 @@ pub struct Image {
 }
 
 /// The body of `PUT /api/images/names/{name}`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Push {
     /// The digest of the config.
@@ -45,7 +47,7 @@ pub struct Push {
 }
 
 /// The response to a [`Push`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Pushed {
     /// The blobs to upload before the request is repeated. If there are none, the name refers to the image.
     pub missing: Vec<String>,

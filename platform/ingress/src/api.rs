@@ -1,11 +1,13 @@
 //! The bodies of the masters' routes under `/api/ingress`. Times are in RFC 3339.
 
 use ipnet::IpNet;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The response to `GET /api/ingress`, limited to what the principal may view.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
+#[schemars(rename = "IngressOverview")]
 pub struct Overview {
     /// All its fields are set.
     pub settings: Settings,
@@ -19,19 +21,22 @@ pub struct Overview {
 }
 
 /// The body of `PUT /api/ingress/settings`. A missing field keeps its value.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(rename = "IngressSettings")]
 pub struct Settings {
     pub http_port: Option<u16>,
     pub https_port: Option<u16>,
     /// Each is `FIELD:OPERATOR:VALUE`.
     pub constraints: Option<Vec<String>>,
+    #[schemars(with = "Option<Vec<String>>")]
     pub trusted_proxies: Option<Vec<IpNet>>,
 }
 
 /// A host name and its certificate.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
+#[schemars(rename = "IngressHost")]
 pub struct Host {
     pub name: String,
     /// Empty for the root group. `None` for a name that only has an uploaded certificate.
@@ -47,8 +52,9 @@ pub struct Host {
 }
 
 /// A service with routes.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
+#[schemars(rename = "IngressService")]
 pub struct Service {
     pub id: String,
     pub routes: Vec<Route>,
@@ -57,8 +63,9 @@ pub struct Service {
 }
 
 /// A URL that the ingress serves.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
+#[schemars(rename = "IngressRoute")]
 pub struct Route {
     pub url: String,
     pub host: String,
@@ -67,7 +74,7 @@ pub struct Route {
 }
 
 /// Requests, errors and latency.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Traffic {
     pub requests: u64,
@@ -79,7 +86,7 @@ pub struct Traffic {
 }
 
 /// An ingress host.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Proxy {
     pub hostname: String,
@@ -90,7 +97,7 @@ pub struct Proxy {
 }
 
 /// The body of `PUT /api/ingress/acme`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Acme {
     /// It must be `true`.
@@ -107,14 +114,14 @@ pub struct Acme {
 }
 
 /// The body of `PUT /api/ingress/hosts/HOST`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Assignment {
     pub namespace: String,
 }
 
 /// The body of `PUT /api/ingress/certificates/HOST`, in PEM.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Upload {
     pub chain: String,

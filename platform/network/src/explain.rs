@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::directory::Directory;
@@ -17,14 +18,16 @@ const SOURCES_MAX: usize = 8;
 const TARGETS_MAX: usize = 16;
 
 /// The response to `GET /api/network`. Only administrators get more than `is_default`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
+#[schemars(rename = "NetworkOverview")]
 pub struct Overview {
     /// Whether definitions may use the network.
     pub is_available: bool,
     /// Whether a definition with an image uses it unless it names another.
     pub is_default: bool,
     /// Set once the network is on.
+    #[schemars(with = "Option<String>")]
     pub range: Option<Ipv4Net>,
     /// Whether the tunnels use `WireGuard`.
     pub encryption: bool,
@@ -35,7 +38,7 @@ pub struct Overview {
 }
 
 /// An agent in the [`Overview`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct HostOverview {
     /// Its host name.
@@ -43,6 +46,7 @@ pub struct HostOverview {
     /// The address at which its tunnel ends.
     pub address: Option<Ipv4Addr>,
     /// Set once it has joined.
+    #[schemars(with = "Option<String>")]
     pub subnet: Option<Ipv4Net>,
     /// Set once its kernel is configured.
     pub mtu: Option<u32>,
@@ -51,7 +55,7 @@ pub struct HostOverview {
 }
 
 /// A service in the [`Overview`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ServiceOverview {
     /// Its id.
@@ -67,10 +71,12 @@ pub struct ServiceOverview {
 }
 
 /// The body of `PUT /api/network`. An omitted setting stays as it is.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+#[schemars(rename = "NetworkSettings")]
 pub struct Configuration {
     /// Contains all addresses of the network.
+    #[schemars(with = "Option<String>")]
     pub range: Option<Ipv4Net>,
     /// The prefix length of each agent's subnet.
     pub subnet_prefix: Option<u8>,
@@ -79,14 +85,14 @@ pub struct Configuration {
 }
 
 /// The response to `GET /api/network/explain`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Explanation {
     /// In the order in which a connection depends on them.
     pub steps: Vec<Step>,
 }
 
 /// One condition of a connection.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Step {
     /// `client`, `name`, `policy`, `endpoints`, `tunnel` or `port`.
     pub subject: String,

@@ -1,7 +1,8 @@
-//! The paths and JSON messages of `/enroll` and `/nodes`.
+//! The JSON messages of `/enroll` and `/nodes`, and the paths that agents call.
 
 use std::net::IpAddr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::authority::Subject;
@@ -13,22 +14,13 @@ pub const AUTHORITY: &str = "/enroll/authority";
 pub const JOIN: &str = "/enroll/join";
 /// POST of a [`Renew`], with the node's key in the TLS handshake: returns a [`Cluster`].
 pub const RENEW: &str = "/enroll/renew";
-/// GET: returns [`Nodes`].
-pub const NODES: &str = "/nodes";
-/// POST of a [`Remove`]: returns [`Nodes`].
-pub const REMOVE: &str = "/nodes/remove";
-/// GET: returns a list of [`TokenInfo`]. POST of a [`NewToken`]: returns one, with its text.
-pub const TOKENS: &str = "/nodes/tokens";
-/// POST of a [`Revoke`].
-pub const REVOKE: &str = "/nodes/tokens/revoke";
-/// POST of a [`Rotate`]: returns [`Nodes`].
-pub const ROTATE: &str = "/nodes/rotate-ca";
 
 /// How long the leader may hold a [`Renew`].
 pub const HOLD_MAX_MS: u64 = 45_000;
 
 /// What a node needs to reach and trust the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Enrollment")]
 pub struct Cluster {
     /// The trusted CAs in PEM, starting with the current one.
     pub trusted: String,
@@ -47,7 +39,7 @@ pub struct Cluster {
 }
 
 /// A request to become a node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Join {
     /// The token's id.
     pub token: String,
@@ -58,7 +50,7 @@ pub struct Join {
 }
 
 /// A request for changes. The leader holds it while the certificate is current and the version is `seen`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Renew {
     /// The [`Cluster::version`] that the node has.
@@ -68,7 +60,7 @@ pub struct Renew {
 }
 
 /// The CA and all nodes.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Nodes {
     /// The SHA-256 hash of the current CA's certificate.
     pub ca_hash: String,
@@ -83,7 +75,7 @@ pub struct Nodes {
 }
 
 /// One node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeInfo {
     /// Its name, which is its agent's hostname.
     pub name: String,
@@ -102,7 +94,7 @@ pub struct NodeInfo {
 }
 
 /// A request to remove a node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Remove {
     /// The node's name.
@@ -113,8 +105,9 @@ pub struct Remove {
 }
 
 /// A request for a join token.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "NewJoinToken")]
 pub struct NewToken {
     /// What the hosts that join with it will run.
     pub role: Role,
@@ -123,7 +116,8 @@ pub struct NewToken {
 }
 
 /// A join token.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "JoinToken")]
 pub struct TokenInfo {
     /// Its public name.
     pub id: String,
@@ -137,7 +131,7 @@ pub struct TokenInfo {
 }
 
 /// A request to revoke a join token.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Revoke {
     /// The token's id.
@@ -145,7 +139,7 @@ pub struct Revoke {
 }
 
 /// A request to rotate the CA.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Rotate {
     /// The generation to replace. If it has been replaced already, nothing changes, so that a request can be retried.

@@ -54,7 +54,7 @@ impl fmt::Debug for Authority {
 }
 
 /// The node that a certificate is issued to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Subject {
     /// Its name, which is its agent's hostname.
     pub name: Arc<str>,

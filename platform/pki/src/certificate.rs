@@ -20,7 +20,7 @@ pub const ADMINISTRATOR: &str = "admin";
 pub(crate) const BACKDATE_MS: u64 = 300_000;
 
 /// What a node's certificate allows it to run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// A master, and usually an agent too.

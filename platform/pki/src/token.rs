@@ -42,6 +42,12 @@ impl JoinToken {
         Self { role, masters, authority, id: hex(&random::<6>()), secret: hex(&random::<16>()) }
     }
 
+    /// Replaces the id with the start of a hash.
+    #[must_use]
+    pub fn with_id(self, hash: &[u8; 32]) -> Self {
+        Self { id: hex(&hash[..6]), ..self }
+    }
+
     /// Returns the text that `mesolith join` takes.
     pub fn reveal(&self) -> String {
         let Self { role, masters, authority, id, secret } = self;

@@ -2,7 +2,7 @@
 
 use scheduler_admission::{Context, Error, Intent, Reader, Request, Response};
 
-use crate::routes::{self, Handler};
+use crate::handlers::{self, Handler};
 
 /// An API of the built-in scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl Api {
         match self {
             Self::Marathon => marathon::api::translate(reader, request),
             Self::Chronos => chronos::api::translate(reader, request),
-            Self::Workloads => match routes::find(&request.method, request)? {
+            Self::Workloads => match handlers::find(reader.context, &request.method, request)? {
                 (Handler::Change(translate), parameter) => translate(reader, request, &parameter),
                 (Handler::Read(_), _) => Err(Error::MethodNotAllowed),
             },
@@ -53,11 +53,8 @@ pub fn read(context: Context<'_>, api: Api, request: Request) -> Response {
     match api.resolve(request) {
         (Api::Marathon, request) => marathon::api::read(context, &request),
         (Api::Chronos, request) => chronos::api::read(context, &request),
-        (Api::Workloads, request) if request.segments() == ["openapi.json"] => {
-            Response::json(200, &crate::openapi::description())
-        }
         (Api::Workloads, request) => {
-            let response = routes::find("GET", &request).and_then(|found| match found {
+            let response = handlers::find(context, "GET", &request).and_then(|found| match found {
                 (Handler::Read(read), parameter) => read(context, &request, &parameter),
                 (Handler::Change(_), _) => Err(Error::MethodNotAllowed),
             });

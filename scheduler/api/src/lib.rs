@@ -3,9 +3,8 @@
 //!
 //! The modules are layers, lowest first:
 //!
-//! - [`types`]: the bodies of the typed API, which its clients share.
-//! - `views`: renders them from the state.
-//! - `routes`, `openapi`: the table of routes, and the description that is generated from it.
+//! - `views`: renders the [`types`] from the state.
+//! - `handlers`: serve the routes that the crate `routes` declares.
 //! - `dispatch`: selects the API of a request.
 //! - `change`: prepares a change outside the leader loop, and decides it inside.
 
@@ -13,16 +12,15 @@
 
 mod change;
 mod dispatch;
-mod openapi;
-mod routes;
+mod handlers;
 #[cfg(test)]
 mod tests;
-pub mod types;
 mod views;
 
 pub use change::{Call, Decided, Prepared, Transaction, conflicted, prepare};
 pub use dispatch::{Api, read};
-pub use routes::secrets::Upload;
+pub use handlers::secrets::Upload;
+pub use routes::types;
 pub use scheduler_admission::{Attachment, NetworkMode};
 pub use scheduler_admission::{Context, Error, HeldPorts, Options, Request, Response, definition};
 pub use scheduler_admission::{TaskAccess, authorize_any_change, images, permissions};

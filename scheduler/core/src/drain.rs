@@ -6,7 +6,7 @@ use statemachine::{AgentId, TaskKey};
 
 use crate::host::View;
 use crate::model::{Owner, Scale, Service, State, Workload};
-use crate::services::{is_serving, status};
+use crate::services::{Wait, is_serving, status};
 
 /// The maximum number of services whose reason is computed. Each evaluates every agent.
 const REASONS_MAX: usize = 100;
@@ -21,7 +21,7 @@ pub struct Departure {
     /// The number of the service's instances that serve on other agents.
     pub serving_elsewhere: usize,
     /// Why the replacements are not running, once the drain has started.
-    pub reason: Option<String>,
+    pub reason: Option<(Wait, String)>,
 }
 
 /// What a drain does to a workload.
@@ -69,7 +69,7 @@ pub fn departures(state: &State, view: View<'_>, agent: AgentId) -> Vec<Departur
             treatment == Treatment::Replace && agent.is_draining() && explained < REASONS_MAX;
         explained += usize::from(is_explained);
         let status = service.filter(|_| is_explained).map(|it| status(state, view, it));
-        let reason = status.filter(|it| it.waiting > 0).and_then(|it| it.reason(state, view));
+        let reason = status.filter(|it| it.waiting > 0).and_then(|it| it.wait(state, view));
         let count = owners.len();
         departures.push(Departure { workload, count, treatment, serving_elsewhere, reason });
     }

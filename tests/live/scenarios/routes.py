@@ -21,6 +21,10 @@ PRIVATE = "hushhush"
 PROTOS = Path(__file__).parents[3] / "protocol/proto/mesolith"
 DENIED = (401, 403, 404)
 SCHEDULER_APIS = ("/api/workloads/", "/v2/", "/scheduler/", "/v1/scheduler/")
+# The samples of a route, by its declared permission. A handler can require more for an object.
+ACCESS = {"public": ("public",), "user": ("user", "admin"), "member": ("member", "viewer", "operator", "own", "admin")}
+# These would end or journal the sessions of the samples' callers, so `sessions` tries them.
+SESSION_ROUTES = ("POST /api/auth/sessions", "POST /api/auth/logout", "DELETE /api/auth/tokens/{token}")
 POD = {"name": "main", "resources": {"cpus": 0.1, "mem": 32}, "image": {"kind": "DOCKER", "id": "plain"}}
 POD |= {"exec": {"command": {"shell": "exec sleep 1000"}}}
 NETWORKS = [{"mode": "container", "name": "mesolith-cluster"}]
@@ -89,6 +93,12 @@ def describe(site: Site) -> dict[str, str]:
     }
 
 
+def declared(site: Site) -> list[tuple[str, str, dict]]:
+    """Returns the method, path and description of each route in the table."""
+    paths = site.admin.call("GET", "/api/openapi.json")["paths"]
+    return [(method.upper(), path, operation) for path, methods in paths.items() for method, operation in methods.items()]
+
+
 def unknown_routes(site: Site) -> Iterator[str]:
     """Yields the routes that the daemons have and the samples lack."""
 
@@ -103,9 +113,11 @@ def unknown_routes(site: Site) -> Iterator[str]:
     tables, rows = site.admin.call("GET", "/routes"), samples.master()
     yield from missing(rows, own_prefix(tables["prefixes"]))
     yield from missing(rows, {it: it.replace("/**", "(/.+)?").replace("*", "[^/]+") for it in tables["open_to_members"]})
-    for path, methods in site.admin.workloads("GET", "openapi.json")["paths"].items():
-        pattern = re.sub(r"\{\w+\}", ".+", "/api/workloads" + path.removeprefix("/api/workloads"))
-        yield from missing(rows, {f"{it} {path}": f"{it.upper()} {pattern}" for it in methods if it != "parameters"})
+    for method, path, operation in declared(site):
+        # A sample counts only if it expects what the table declares.
+        own = [row for row in rows if row[0] in ACCESS.get(operation["x-permission"], ("admin",))]
+        if (name := f"{method} {path}") not in SESSION_ROUTES:
+            yield from missing(own, {name: re.sub(r"\{\w+\}", ".+", name)})
     yield from set(tables["operator_calls"]) - {*samples.MEMBER_CALLS.split(), *samples.ADMIN_CALLS}
     yield from set(tables["scheduler_calls"]) - set(samples.SCHEDULER_CALLS.split())
     of_agent = json.loads(site.root.send("GET", "/routes", port=AGENT_PORT)[1])
@@ -204,6 +216,53 @@ def owned(site: Site, values: dict[str, str]) -> None:
     assert ann.send("POST", "/kill-task", f"frameworkId={values['framework']}&taskId={values['task']}")[0] == 202
 
 
+def exchange(caller: Caller, method: str, path: str, body: object, headers: dict[str, str]) -> tuple[int, dict]:
+    """Sends a request that asks for errors with codes."""
+    with caller.open(method, path, body, Accept="application/problem+json", **headers) as response:
+        return response.status, json.loads(response.read())
+
+
+def conventions(site: Site) -> None:
+    """Checks that each route follows its declaration, and that errors have codes only on request."""
+    for method, pattern, operation in declared(site):
+        path, permission = re.sub(r"\{\w+\}", "a", pattern), operation["x-permission"]
+        cases = [] if permission == "public" else [(site.anonymous, None, "unauthenticated")]
+        if permission not in ACCESS:
+            cases.append((site.ann, None, "forbidden"))
+        if permission != "public" and "application/json" in operation.get("requestBody", {}).get("content", {}):
+            cases.append((site.admin, "{", "bad-request"))
+        if operation["x-bytes-max"] == 64 << 10:
+            cases.append((site.admin, " " * (operation["x-bytes-max"] + 1), "too-large"))
+        for caller, body, code in cases:
+            status, problem = exchange(caller, method, path, body, {})
+            assert problem["code"] == code, (method, path, problem)
+            released = caller.send(method, path, body)
+            assert released[0] == status, (method, path, released)
+            assert '"code"' not in released[1], released
+
+
+def retries(site: Site) -> None:
+    """Checks that a repeated request creates no second token, and that a key belongs to one principal."""
+    for path, body in (("/nodes/tokens", {"role": "agent", "ttl_ms": 600_000}), ("/api/auth/tokens", {})):
+        before = site.admin.send("GET", path)[1].count('"id"')
+        first, again, other = (exchange(site.admin, "POST", path, body, {"Idempotency-Key": key}) for key in "aab")
+        assert (first[0], again[0], other[0]) == (200, 409, 200), (again, other)
+        assert first[1]["id"] in again[1]["message"], again
+        assert site.admin.send("GET", path)[1].count('"id"') == before + 2
+    token = exchange(site.ann, "POST", "/api/auth/tokens", {}, {"Idempotency-Key": "a"})[1]["token"]
+    assert Caller(site, "ann", token).call("GET", "/api/auth/whoami")["principal"] == "ann"
+
+
+def sessions(site: Site) -> None:
+    """Checks that a principal without any permission can end its own sessions, and no other principal can."""
+    for method, path in (("POST", "/api/auth/logout"), ("DELETE", "/api/auth/tokens/{id}")):
+        session = site.guest.call("POST", "/api/auth/sessions")
+        assert site.bob.send("DELETE", f"/api/auth/tokens/{session['id']}")[0] == 404
+        holder = Caller(site, "guest", session["token"])
+        holder.call(method, path.format(**session))
+        assert holder.send("GET", "/api/auth/whoami")[0] == 401
+
+
 def run(mesolith: str, rng: random.Random) -> None:
     with site_of(mesolith, hosts=2) as site:
         subscriptions = [("GET", "/v2/events", None), ("POST", "/api/v1", {"type": "SUBSCRIBE"})]
@@ -218,6 +277,9 @@ def run(mesolith: str, rng: random.Random) -> None:
         faults += try_grpc(site, agent)
         assert not faults, "\n".join(faults)
         assert (objects(site), changes(site)) == before
+        conventions(site)
+        retries(site)
+        sessions(site)
         owned(site, values)
 
         site.bob.workloads("PUT", "services", {"services": [{"id": "blog/last", "template": template("exec sleep 1000")}]})

@@ -250,6 +250,7 @@ operator POST   /api/tasks/$framework/$task/port-forward?port=80
 operator GET    /api/volumes/$agent?role=zebra&id=$volume
 operator GET    /api/volumes/$agent/export?role=zebra&id=$volume&live=true
 operator POST   /api/volumes/$agent/import?role=zebra&id=$volume&replace=true
+member   GET    /api/openapi.json
 public   GET    /api/auth/methods
 public   POST   /api/auth/sso/start {}
 public   POST   /api/auth/sso/finish {}
@@ -281,6 +282,7 @@ operator POST   /api/ingress/renewals/zebra.test
 admin    PUT    /api/ingress/hosts/zebra.test {"namespace": "blog"}
 admin    DELETE /api/ingress/hosts/zebra.test
 admin    PUT    /api/ingress/settings {}
+admin    PUT    /api/ingress/acme {}
 admin    DELETE /api/ingress/acme
 admin    GET    /keys
 admin    POST   /keys/rotate

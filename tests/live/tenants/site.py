@@ -27,11 +27,11 @@ class Caller:
         self.context = site.hosts.context(certificate)
         self.connections: dict[int, http.client.HTTPSConnection] = {}
 
-    def open(self, method: str, path: str, body: Any = None, port: int = MASTER_PORT) -> http.client.HTTPResponse:
+    def open(self, method: str, path: str, body: Any = None, port: int = MASTER_PORT, **extra: str) -> http.client.HTTPResponse:
         """Sends a request. A text or bytes are sent as they are, and any other body as JSON."""
         kept = self.connections.pop(port, None)
         connection = kept or http.client.HTTPSConnection(self.site.host.ip, port, timeout=TIMEOUT, context=self.context)
-        headers = {"Content-Type": "application/json", "Accept": "application/json"}
+        headers = {"Content-Type": "application/json", "Accept": "application/json"} | extra
         headers |= {"Authorization": f"Bearer {self.token}"} if self.token else {}
         try:
             connection.request(method, path, body if isinstance(body, str | bytes | None) else json.dumps(body), headers)
@@ -39,7 +39,7 @@ class Caller:
         except (ConnectionError, ssl.SSLError):
             # A daemon may close the connection after it has rejected a request without reading its body.
             if kept:
-                return self.open(method, path, body, port)
+                return self.open(method, path, body, port, **extra)
             raise
         if response.length is not None and not response.will_close:
             self.connections[port] = connection

@@ -31,7 +31,8 @@ const LAYERS: &[(&str, &str)] = &[
         "json error schema http permissions context network definition restate rules launchable confinement \
          reader intent membership access secrets images data",
     ),
-    ("scheduler/api", "types views routes openapi dispatch change"),
+    ("scheduler/routes", "types route endpoint table members openapi"),
+    ("scheduler/api", "views handlers dispatch change"),
     ("platform/compose", "node yaml syntax model load translate"),
     ("platform/identity", "token session api oidc contexts"),
     (

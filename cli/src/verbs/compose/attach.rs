@@ -6,11 +6,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use http::Method;
 use protocol::v1::agent::Call;
 use protocol::v1::agent::call::{AttachContainerOutput, Type};
 use protocol::v1::{ContainerId, Task, TaskState};
-use scheduler_api::types::{Job, StartedRun};
+use scheduler_api::types::{Job, StartRun};
 
 use crate::client::{AgentTarget, Containers, Leader};
 use crate::exit;
@@ -53,8 +52,7 @@ async fn feed(leader: &Leader, name: &str) -> anyhow::Result<()> {
 }
 
 async fn attach(leader: &Leader, name: &str) -> anyhow::Result<ExitCode> {
-    let path = format!("jobs/{}/start", job::encode(name));
-    leader.change_workloads::<StartedRun>(Method::POST, &path, &()).await?;
+    leader.call(routes::START_RUN.at(name).with(&StartRun::default())).await?;
     let task = started(leader, name, true).await?;
     let mut session = None;
     if let Some((agent, container_id)) = reach(leader, task.as_ref()).await? {

@@ -5,7 +5,6 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use http::Method;
 
 use super::project::ProjectFlags;
 use super::up::Timeout;
@@ -68,9 +67,8 @@ impl Restart {
             .services
             .iter()
             .filter(|it| !self.services.is_empty() || !(it.step || deployed.is_orphan(&it.id)));
-        let submissions: Vec<_> = own
-            .map(|it| Submission::new(Method::POST, format!("services{}/restart", it.id), &()))
-            .collect();
+        let submissions: Vec<_> =
+            own.map(|it| Submission::new(routes::RESTART_SERVICE.at(&it.id))).collect();
         ensure!(!submissions.is_empty(), "none is running; see `mesolith compose ps`");
         DeployFlags { dry_run: false, force: false, wait: self.timeout.flags() }
             .deploy(leader, &submissions)
@@ -97,8 +95,8 @@ impl Rollback {
         leader: &Leader,
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
-        let route = format!("groups{}/rollback", flags.names()?.0.group());
+        let route = routes::ROLL_BACK_GROUP.at(&flags.names()?.0.group());
         let flags = DeployFlags { dry_run: self.dry_run, force: false, wait: self.timeout.flags() };
-        flags.deploy(leader, &[Submission::new(Method::POST, route, &())]).await
+        flags.deploy(leader, &[Submission::new(route)]).await
     }
 }

@@ -5,7 +5,6 @@ use std::process::ExitCode;
 
 use clap::Args;
 use compose::{ANONYMOUS_SUFFIX, BIND_SUFFIX};
-use http::Method;
 use scheduler_api::template::Template;
 use scheduler_api::types::{DefineGroup, ServiceState, Volume, VolumeState, Volumes, WipeVolumes};
 
@@ -63,9 +62,10 @@ impl Down {
         }
         let mut code = ExitCode::SUCCESS;
         if !remove.is_empty() {
-            let route = format!("groups{}?destroyVolumes={}", names.group(), self.volumes);
+            let route =
+                routes::DEFINE_GROUP.at(&names.group()).query("destroyVolumes", &self.volumes);
             let submission =
-                Submission::new(Method::PUT, route, &DefineGroup { services: Vec::new(), remove });
+                Submission::new(route.with(&DefineGroup { services: Vec::new(), remove }));
             let flags = DeployFlags { dry_run: false, force: true, wait: self.timeout.flags() };
             code = flags.deploy(leader, &[submission]).await?;
         } else if deployed.jobs.is_empty() {
@@ -102,7 +102,7 @@ impl Down {
         mounted: Option<BTreeSet<String>>,
     ) -> anyhow::Result<()> {
         let (Volumes { volumes }, declared) =
-            (leader.workloads("volumes").await?, flags.volumes()?);
+            (leader.call(routes::VOLUMES).await?, flags.volumes()?);
         let is_meant = |it: &Volume| {
             it.shared
                 && it.service == group
@@ -122,9 +122,8 @@ impl Down {
                     "the volume '{name}' is kept; `mesolith service wipe {group} {name}` destroys it"
                 ));
             } else if self.volumes {
-                let (path, body) =
-                    (format!("services{group}/wipe"), WipeVolumes { instance: Some(instance) });
-                leader.change_workloads::<()>(Method::POST, &path, &body).await?;
+                let body = WipeVolumes { instance: Some(instance) };
+                leader.call(routes::WIPE_VOLUMES.at(group).with(&body)).await?;
                 say(&format!("the volume '{name}' is destroyed"));
             } else {
                 say(&format!("the volume '{name}' is kept; `down -v` destroys it"));

@@ -179,7 +179,7 @@ async fn keep_restored(
     else {
         return Ok(());
     };
-    let service: Service = match leader.workloads(&format!("services{id}")).await {
+    let service: Service = match leader.call(routes::SERVICE.at(&id)).await {
         Err(error) if ServiceError::is_not_found(&error) => return Ok(()),
         found => found?,
     };
@@ -207,7 +207,7 @@ impl<'a> Store<'a> {
         flag: BuilderFlag,
     ) -> anyhow::Result<Self> {
         let own = prefix_of(&Names::new(namespace, &project.name).group()).to_owned();
-        let pushed = leader.images().await?;
+        let pushed = leader.call(routes::IMAGES).await?.images;
         Ok(Self {
             leader,
             namespace: own,
@@ -289,11 +289,7 @@ impl<'a> Store<'a> {
     async fn is_stale(&self, image: &str) -> anyhow::Result<bool> {
         let users = self.find(image).into_iter().flat_map(|it| &it.used_by);
         for id in users.filter(|it| it.starts_with('/')) {
-            match self
-                .leader
-                .workloads::<scheduler_api::types::Service>(&format!("services{id}"))
-                .await
-            {
+            match self.leader.call(routes::SERVICE.at(id)).await {
                 Ok(service) if service.instances.iter().any(|it| it.adopted) => return Ok(true),
                 Err(error) if !crate::client::ServiceError::is_not_found(&error) => {
                     return Err(error);

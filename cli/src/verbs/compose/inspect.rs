@@ -73,7 +73,7 @@ pub(super) async fn details(
 ) -> anyhow::Result<(Vec<Service>, Vec<Job>)> {
     let (mut services, mut jobs) = (Vec::new(), Vec::new());
     for it in &deployed.services {
-        match leader.workloads(&format!("services{}", it.id)).await {
+        match leader.call(routes::SERVICE.at(&it.id)).await {
             Err(error) if ServiceError::is_not_found(&error) => {}
             found => services.push(found?),
         }

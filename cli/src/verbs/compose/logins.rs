@@ -39,7 +39,7 @@ pub(super) async fn add(
     if registries.is_empty() {
         return Ok(());
     }
-    let Secrets { secrets } = leader.workloads("secrets").await?;
+    let Secrets { secrets } = leader.call(routes::SECRETS).await?;
     let configs = if stores { configs() } else { Vec::new() };
     for (registry, images) in registries {
         let host = registry.replace(|it: char| it != '.' && !it.is_ascii_alphanumeric(), "-");
@@ -49,7 +49,12 @@ pub(super) async fn add(
             Some(login) => {
                 let value = json!({"auths": {&registry: entry(login)}}).to_string();
                 leader
-                    .store_secret(&name, value.as_bytes())
+                    .call(
+                        routes::SET_SECRET
+                            .at(&name)
+                            .query("deploy", &false)
+                            .with_bytes(value.into()),
+                    )
                     .await
                     .context("cannot store your Docker login")?;
                 if !exists {

@@ -114,8 +114,8 @@ impl Deployed {
         names: Names,
         declared: Option<BTreeSet<String>>,
     ) -> anyhow::Result<Self> {
-        let Services { mut services } = leader.workloads("services").await?;
-        let Jobs { mut jobs } = leader.workloads("jobs").await?;
+        let Services { mut services } = leader.call(routes::SERVICES).await?;
+        let Jobs { mut jobs } = leader.call(routes::JOBS).await?;
         services.retain(|it| names.of_service(&it.id).is_some());
         jobs.retain(|it| names.of_job(&it.name).is_some());
         Ok(Self { names, services, jobs, declared })

@@ -4,7 +4,6 @@ use std::path::Path;
 
 use compose::{Source, Workload};
 use scheduler_api::template::{MountSource, Template};
-use scheduler_api::types::Service;
 
 use crate::client::{Leader, ServiceError};
 use crate::verbs::definitions::files::Files;
@@ -53,7 +52,7 @@ async fn deployed(leader: &Leader, workload: &Workload) -> anyhow::Result<Option
     if !workload.kind.is_service() {
         return Ok(job::find_if_any(leader, &workload.id).await?.map(|it| it.template));
     }
-    match leader.workloads::<Service>(&format!("services{}", workload.id)).await {
+    match leader.call(routes::SERVICE.at(&workload.id)).await {
         Err(error) if ServiceError::is_not_found(&error) => Ok(None),
         found => Ok(Some(found?.template)),
     }

@@ -7,7 +7,6 @@ use std::process::ExitCode;
 
 use anyhow::{anyhow, bail};
 use compose::{Definition, Project, Secret, Source, Target, Workload};
-use http::Method;
 use scheduler_api::types::{JobChanges, Plan, Secrets, VolumeState, Volumes};
 use serde_json::json;
 
@@ -24,8 +23,9 @@ const SECRET_BYTES_MAX: u64 = platform_state::secrets::VALUE_BYTES_MAX as u64;
 const CONTENT_MODE: u32 = 0o444;
 
 pub(super) struct Stack {
-    /// The route of the project's group, with the services of the files that are not selected.
-    route: String,
+    group: String,
+    /// The services of the files that are not selected.
+    shares_with: Vec<String>,
     /// The id of the service whose own command `run` starts.
     copy_of: Option<String>,
     /// Each comes after those that it needs.
@@ -42,7 +42,7 @@ impl Stack {
         mut target: Target,
         policy: Policy,
     ) -> anyhow::Result<Self> {
-        let Volumes { volumes } = leader.workloads("volumes").await?;
+        let Volumes { volumes } = leader.call(routes::VOLUMES).await?;
         let kept = volumes.into_iter().filter(|it| it.state != VolumeState::Destroying);
         target.volumes = kept.map(|it| (it.service, it.name)).collect();
         let application = match project.translate(&target) {
@@ -69,11 +69,10 @@ impl Stack {
         let names = compose::Names::new(namespace, &project.name);
         let others = project.service_names.iter().map(|name| names.service(name));
         let others = others.filter(|id| workloads.iter().all(|selected| selected.id != *id));
-        let query: Vec<String> = others.map(|id| format!("sharesWith={id}")).collect();
-        let route = format!("groups{}?{}", names.group(), query.join("&"));
+        let (group, shares_with) = (names.group(), others.collect());
         let copy = target.one_off.filter(|run| run.command.is_empty() && run.entrypoint.is_none());
         let copy_of = copy.map(|run| names.service(&run.service));
-        Ok(Self { route, copy_of, workloads, files, secrets })
+        Ok(Self { group, shares_with, copy_of, workloads, files, secrets })
     }
 
     pub(super) fn services(&self) -> Vec<&Workload> {
@@ -86,7 +85,10 @@ impl Stack {
 
     fn submission(&self, services: &[&Workload], remove: &[String]) -> Submission {
         let body = json!({"services": definitions(services), "remove": remove});
-        Submission::new(Method::PUT, self.route.clone(), &body)
+        let change = routes::DEFINE_GROUP.at(&self.group).with_bytes(body.to_string().into());
+        Submission::new(
+            self.shares_with.iter().fold(change, |change, id| change.query("sharesWith", id)),
+        )
     }
 
     /// Validates the deployment of some services and the removal of others, and returns what it would do.
@@ -113,7 +115,7 @@ impl Stack {
     ) -> anyhow::Result<(Plan, JobChanges)> {
         let mut absent: Vec<_> = self.secrets.iter().map(|(name, _)| name.clone()).collect();
         if !absent.is_empty() {
-            let Secrets { secrets } = leader.workloads("secrets").await?;
+            let Secrets { secrets } = leader.call(routes::SECRETS).await?;
             absent.retain(|name| secrets.iter().all(|it| it.name != *name));
         }
         let workloads: Vec<_> =
@@ -139,7 +141,9 @@ impl Stack {
     pub(super) async fn store(&self, leader: &Leader) -> anyhow::Result<()> {
         self.files.upload(leader).await?;
         for (name, value) in &self.secrets {
-            leader.store_secret(name, value).await?;
+            leader
+                .call(routes::SET_SECRET.at(name).query("deploy", &false).with_bytes(value.clone()))
+                .await?;
         }
         Ok(())
     }
@@ -154,19 +158,17 @@ impl Stack {
         if jobs.is_empty() {
             return Ok(JobChanges::default());
         }
-        let copy = self.copy_of.as_ref().map(|id| format!("&copyOf={id}")).unwrap_or_default();
-        let (path, body) =
-            (format!("jobs?dryRun={is_dry_run}{copy}"), json!({"jobs": definitions(jobs)}));
-        leader
-            .change_workloads(Method::PUT, &path, &body)
-            .await
-            .map_err(|error| locate(error, "jobs", jobs))
+        let body = json!({"jobs": definitions(jobs)}).to_string();
+        let mut change = routes::DEFINE_JOBS.query("dryRun", &is_dry_run).with_bytes(body.into());
+        if let Some(id) = &self.copy_of {
+            change = change.query("copyOf", id);
+        }
+        leader.call(change).await.map_err(|error| locate(error, "jobs", jobs))
     }
 }
 
 pub(super) async fn delete_job(leader: &Leader, name: &str) -> anyhow::Result<()> {
-    let path = format!("jobs/{}", crate::verbs::job::encode(name));
-    leader.change_workloads::<JobChanges>(Method::DELETE, &path, &()).await.map(drop)
+    leader.call(routes::DELETE_JOB.at(name)).await.map(drop)
 }
 
 fn definitions<'a>(workloads: &[&'a Workload]) -> Vec<&'a Definition> {

@@ -202,7 +202,7 @@ async fn wait_until_healthy(
 ) -> anyhow::Result<()> {
     let started = Instant::now();
     loop {
-        let Services { services } = leader.workloads("services").await?;
+        let Services { services } = leader.call(routes::SERVICES).await?;
         let mut own = services.iter().filter(|service| wanted.iter().any(|it| it.id == service.id));
         let Some(service) = own.find(|it| it.serving + it.completed < it.desired) else {
             return Ok(());

@@ -1,7 +1,6 @@
 //! The flag that makes a change depend on the current version.
 
 use clap::Args;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct IfVersion {
@@ -16,11 +15,10 @@ impl IfVersion {
         !self.if_version.is_empty()
     }
 
-    /// Adds the conditions to the query of a route.
-    pub(crate) fn add_to(&self, route: &str) -> String {
-        self.if_version.iter().fold(route.to_owned(), |route, it| {
-            let separator = if route.contains('?') { '&' } else { '?' };
-            format!("{route}{separator}ifVersion={}", utf8_percent_encode(it, NON_ALPHANUMERIC))
-        })
+    /// Adds the conditions to the query of a request.
+    pub(crate) fn add_to(&self, request: &mut routes::Request) {
+        for version in &self.if_version {
+            request.add_query("ifVersion", version);
+        }
     }
 }

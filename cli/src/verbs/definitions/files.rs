@@ -10,7 +10,6 @@ use anyhow::{Context, bail, ensure};
 use futures::{StreamExt, TryStreamExt};
 use platform_state::secrets::FILE_BYTES_MAX;
 use scheduler_api::template::{File, Mount, MountSource};
-use scheduler_api::types::UploadedFiles;
 
 use crate::client::Leader;
 
@@ -56,11 +55,14 @@ impl Files {
         if self.is_empty() {
             return Ok(());
         }
-        let uploaded: UploadedFiles = leader.workloads("files").await?;
+        let uploaded = leader.call(routes::FILES).await?;
         let uploaded: BTreeSet<String> = uploaded.digests.into_iter().collect();
         let missing = self.0.iter().filter(|(digest, _)| !uploaded.contains(*digest));
-        let uploads: Vec<_> =
-            missing.map(|(digest, content)| leader.upload_file(digest, content)).collect();
+        let uploads: Vec<_> = missing
+            .map(|(digest, content)| {
+                leader.call(routes::UPLOAD_FILE.at(digest).with_bytes(content.clone()))
+            })
+            .collect();
         let uploads = futures::stream::iter(uploads).buffer_unordered(CONCURRENT_UPLOADS);
         uploads.try_collect::<()>().await.context("cannot upload the files")
     }

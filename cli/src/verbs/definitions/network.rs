@@ -6,7 +6,7 @@ use scheduler_api::template::{
     ClusterNetwork, Labels, Network, PublishedPort, Template, Transport,
 };
 
-use crate::client::Leader;
+use crate::client::{Leader, TooOld};
 use crate::say::say;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -63,9 +63,7 @@ impl NetworkFlag {
         let has_settings = settings != ClusterNetwork::default();
         let choice = match self.network {
             Some(choice) => choice,
-            None if has_settings || has_image && leader.network().await?.is_default => {
-                Choice::Cluster
-            }
+            None if has_settings || has_image && is_default(leader).await? => Choice::Cluster,
             None => return Ok(()),
         };
         ensure!(
@@ -97,7 +95,7 @@ impl ServiceNetworkFlags {
     /// Prints the published ports of a service that a host program uses.
     pub(crate) async fn report_blocked_ports(&self, leader: &Leader, id: &str) {
         if !self.publish.is_empty()
-            && let Ok(overview) = leader.network_overview().await
+            && let Ok(overview) = leader.call(routes::NETWORK).await
         {
             let own = overview
                 .services
@@ -141,4 +139,12 @@ fn published(text: &str) -> Result<PublishedPort, &'static str> {
         protocol,
         loopback: local.is_some(),
     })
+}
+
+/// Returns whether images use the cluster network by default. A master of an older release has no network.
+async fn is_default(leader: &Leader) -> anyhow::Result<bool> {
+    match leader.call(routes::NETWORK.query("brief", &true)).await {
+        Err(error) if error.is::<TooOld>() => Ok(false),
+        overview => Ok(overview?.is_default),
+    }
 }

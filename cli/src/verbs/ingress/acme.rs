@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
-use http::Method;
 use ingress::api;
 
 use crate::client::Leader;
@@ -48,10 +47,7 @@ pub(super) struct Enable {
 impl Acme {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<()> {
         let Self::Enable(it) = self else {
-            return leader
-                .change_ingress(Method::DELETE, "/acme", &())
-                .await
-                .context("cannot disable ACME");
+            return leader.call(routes::DISABLE_ACME).await.context("cannot disable ACME");
         };
         ensure!(
             it.accept_terms,
@@ -68,7 +64,7 @@ impl Acme {
             external_id: it.eab_id,
             external_key: it.eab_key_file.as_deref().map(super::read).transpose()?,
         };
-        leader.change_ingress(Method::PUT, "/acme", &body).await.context("cannot enable ACME")?;
+        leader.call(routes::ENABLE_ACME.with(&body)).await.context("cannot enable ACME")?;
         say(
             "the leader now orders certificates for all public host names; see `mesolith ingress show`",
         );

@@ -10,9 +10,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use http::Method;
 use ingress::api::{Assignment, Settings, Upload};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use self::acme::Acme;
 use self::report::Report;
@@ -42,9 +40,8 @@ enum Verb {
     /// Show the routes with their traffic, the certificates and the proxies
     #[command(visible_aliases = ["list", "ls"])]
     Show {
-        /// Print JSON instead of text
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
     /// Choose the ports, the ingress hosts and the trusted load balancers
     Configure(Configure),
@@ -127,10 +124,6 @@ enum Host {
     },
 }
 
-fn route(kind: &str, host: &str) -> String {
-    format!("/{kind}/{}", utf8_percent_encode(&host.to_ascii_lowercase(), NON_ALPHANUMERIC))
-}
-
 fn read(path: &Path) -> anyhow::Result<String> {
     std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }
@@ -141,7 +134,7 @@ impl Ingress {
         block_on(Box::pin(async {
             match self.verb {
                 Verb::Show { json } => {
-                    table::print_report(&Report(leader.ingress(None).await?), json)?;
+                    table::print_report(&Report(leader.call(routes::INGRESS).await?), json.is_set)?;
                 }
                 Verb::Configure(it) => {
                     let settings = Settings {
@@ -150,24 +143,24 @@ impl Ingress {
                         constraints: it.constraint,
                         trusted_proxies: it.trusted_proxy,
                     };
-                    let changed = leader.change_ingress(Method::PUT, "/settings", &settings).await;
+                    let changed = leader.call(routes::CONFIGURE_INGRESS.with(&settings)).await;
                     changed.context("cannot configure the ingress")?;
                 }
                 Verb::Acme(it) => it.run(leader).await?,
                 Verb::Certificate(it) => it.run(leader).await?,
                 Verb::Host(Host::Assign { host, namespace }) => {
-                    let (route, body) = (route("hosts", &host), Assignment { namespace });
-                    let changed = leader.change_ingress(Method::PUT, &route, &body).await;
+                    let route = routes::ASSIGN_HOST.at(&host.to_ascii_lowercase());
+                    let changed = leader.call(route.with(&Assignment { namespace })).await;
                     changed.with_context(|| format!("cannot assign {host}"))?;
                 }
                 Verb::Host(Host::Release { host }) => {
                     let changed =
-                        leader.change_ingress(Method::DELETE, &route("hosts", &host), &()).await;
+                        leader.call(routes::RELEASE_HOST.at(&host.to_ascii_lowercase())).await;
                     changed.with_context(|| format!("cannot release {host}"))?;
                 }
                 Verb::Ca => {
                     let missing = "cannot print the CA: it is created once a service has a --host";
-                    let pem = leader.ingress(None).await?.authority.context(missing)?;
+                    let pem = leader.call(routes::INGRESS).await?.authority.context(missing)?;
                     io::stdout().write_all(pem.as_bytes())?;
                 }
             }
@@ -178,26 +171,15 @@ impl Ingress {
 
 impl Certificate {
     async fn run(self, leader: &Leader) -> anyhow::Result<()> {
-        let (verb, host, changed) = match &self {
+        let (verb, host, change) = match &self {
             Self::Upload { host, chain, key } => {
                 let body = Upload { chain: read(chain)?, key: read(key)? };
-                (
-                    "upload",
-                    host,
-                    leader.change_ingress(Method::PUT, &route("certificates", host), &body).await,
-                )
+                ("upload", host, routes::UPLOAD_CERTIFICATE.with(&body))
             }
-            Self::Remove { host } => (
-                "delete",
-                host,
-                leader.change_ingress(Method::DELETE, &route("certificates", host), &()).await,
-            ),
-            Self::Renew { host } => (
-                "renew",
-                host,
-                leader.change_ingress(Method::POST, &route("renewals", host), &()).await,
-            ),
+            Self::Remove { host } => ("delete", host, routes::DELETE_CERTIFICATE),
+            Self::Renew { host } => ("renew", host, routes::RENEW_CERTIFICATE),
         };
+        let changed = leader.call(change.at(&host.to_ascii_lowercase())).await;
         changed.with_context(|| format!("cannot {verb} the certificate of {host}"))
     }
 }

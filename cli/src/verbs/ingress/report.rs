@@ -154,7 +154,9 @@ impl Summary {
 /// Prints where a service that was just deployed is served.
 pub(in crate::verbs) async fn announce(leader: &Leader, service: &str) {
     // The deployment has succeeded, whether or not this can be shown.
-    let Ok(overview) = leader.ingress(Some(service)).await else { return };
+    let Ok(overview) = leader.call(routes::INGRESS.query("service", &service)).await else {
+        return;
+    };
     let Summary { urls, certificates, problems, .. } = Summary::of(&overview);
     if urls.is_empty() {
         return;

@@ -6,7 +6,6 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use http::Method;
 use scheduler_api::types::JobChanges;
 use serde_json::Value;
 
@@ -54,8 +53,9 @@ pub(super) async fn define(
     is_dry_run: bool,
     condition: &IfVersion,
 ) -> anyhow::Result<JobChanges> {
-    let path = condition.add_to(&format!("chronos/jobs?dryRun={is_dry_run}"));
-    let changes: JobChanges = leader.change_workloads(Method::PUT, &path, body).await?;
+    let mut change = routes::CHRONOS_JOBS.query("dryRun", &is_dry_run).with(body);
+    condition.add_to(&mut change.request);
+    let changes = leader.call(change).await?;
     warn_of_ignored(&changes.ignored_fields, "");
     Ok(changes)
 }

@@ -5,12 +5,11 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
-use http::Method;
 use scheduler_api::template::Command;
 use scheduler_api::types::{JobChanges, RunState, StartRun, StartedRun};
 
 use super::apply::print;
-use super::target::{encode, find, read_run, route};
+use super::target::{find, read_run, run_id};
 use super::wait::follow;
 use crate::client::Leader;
 use crate::say::say;
@@ -77,17 +76,18 @@ pub(super) struct Stop {
 }
 
 impl Named {
-    pub(super) async fn post(self, leader: &Leader, action: &str) -> anyhow::Result<ExitCode> {
+    pub(super) async fn post(
+        self,
+        leader: &Leader,
+        action: routes::Endpoint<(), JobChanges>,
+    ) -> anyhow::Result<ExitCode> {
         find(leader, &self.name).await?;
-        let path = format!("jobs/{}/{action}", encode(&self.name));
-        let changes: Option<JobChanges> = leader.change_workloads(Method::POST, &path, &()).await?;
-        print(&changes.unwrap_or_default())
+        print(&leader.call(action.at(&self.name)).await?)
     }
 
     pub(super) async fn remove(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         find(leader, &self.name).await?;
-        let path = format!("jobs/{}", encode(&self.name));
-        leader.change_workloads::<JobChanges>(Method::DELETE, &path, &()).await?;
+        leader.call(routes::DELETE_JOB.at(&self.name)).await?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -126,18 +126,18 @@ impl Repeat {
                 "warning: a restore interrupted run {number}; indexes that ran after the backup will run again"
             ));
         }
-        let path = format!("{}/repeat?latest={}", route(name, number), self.latest);
-        let started = leader.change_workloads(Method::POST, &path, &()).await?;
+        let request = routes::REPEAT_RUN.at(&run_id(name, number)).query("latest", &self.latest);
+        let started = leader.call(request).await?;
         attend(leader, name, started, self.detach).await
     }
 }
 
 impl Stop {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let Some(number) = self.run else { return self.job.post(leader, "stop").await };
-        find(leader, &self.job.name).await?;
-        let path = format!("{}/stop", route(&self.job.name, number));
-        leader.change_workloads::<()>(Method::POST, &path, &()).await?;
+        let name = &self.job.name;
+        find(leader, name).await?;
+        let one = self.run.map(|number| routes::STOP_RUN.at(&run_id(name, number)));
+        leader.call(one.unwrap_or_else(|| routes::STOP_JOB.at(name))).await?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -158,8 +158,8 @@ async fn start_with(
     body: &StartRun,
     detach: bool,
 ) -> anyhow::Result<ExitCode> {
-    let path = format!("jobs/{}/start?arguments={}", encode(name), encode(arguments));
-    attend(leader, name, leader.change_workloads(Method::POST, &path, body).await?, detach).await
+    let request = routes::START_RUN.at(name).query("arguments", &arguments).with(body);
+    attend(leader, name, leader.call(request).await?, detach).await
 }
 
 /// Prints the number of a new run if it is detached, and otherwise follows it with its output.

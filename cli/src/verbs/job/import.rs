@@ -5,8 +5,6 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
-use http::Method;
-use scheduler_api::types::{JobChanges, Jobs};
 use serde_json::{Value, json};
 
 use super::apply::{define, print};
@@ -52,7 +50,7 @@ impl Import {
             Err(_) => self.source.get("/scheduler/jobs").await?,
         };
         let listed = listed.as_array().context("the response is not a list of jobs")?;
-        let existing: Jobs = leader.workloads("jobs").await?;
+        let existing = leader.call(routes::JOBS).await?;
         let mut known: BTreeSet<&str> = existing.jobs.iter().map(|it| it.name.as_str()).collect();
         let (mut pending, mut code) = (Vec::new(), ExitCode::SUCCESS);
         for job in listed.iter().filter(|it| it.is_object()) {
@@ -64,10 +62,7 @@ impl Import {
             // Its parents may not exist yet.
             let mut alone = self.definition(job);
             alone["parents"] = json!([]);
-            match leader
-                .change_workloads::<JobChanges>(Method::PUT, "chronos/jobs?dryRun=true", &alone)
-                .await
-            {
+            match leader.call(routes::CHRONOS_JOBS.query("dryRun", &true).with(&alone)).await {
                 Ok(_) => pending.push(job),
                 Err(error) if error.is::<ServiceError>() => {
                     say(&format!("skipping {name}: {}", chain(&error)));

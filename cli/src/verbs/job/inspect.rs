@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::Args;
-use scheduler_api::types::{Attempt, FailedIndexes, Job, JobSummary, Jobs, Run, RunDetail, Skip};
+use scheduler_api::types::{Attempt, Job, JobSummary, Run, RunDetail, Skip};
 use serde::Serialize;
 
-use super::target::{find, read_run, route, runs_after, select, tasks};
+use super::target::{find, read_run, run_id, runs_after, select, tasks};
 use crate::client::Leader;
 use crate::table::{self, Row, or_dash};
 use crate::verbs::definitions::Outline;
@@ -17,9 +17,8 @@ use crate::verbs::details::{fields, pairs, section};
 /// List jobs with their schedules and latest results
 #[derive(Debug, Args)]
 pub(super) struct List {
-    /// Print one JSON array instead of a table
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 /// Show a job, its next run times, its runs and the tasks of one run
@@ -33,9 +32,8 @@ pub(super) struct Show {
     #[arg(long, value_name = "NUMBER")]
     run: Option<u64>,
 
-    /// Print JSON instead of text
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 /// List all retained and queued runs of a job
@@ -45,9 +43,8 @@ pub(super) struct ListRuns {
     #[arg(value_name = "JOB")]
     name: String,
 
-    /// Print one JSON array instead of a table
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 /// Print all failed indexes of a run, such as 3,7-9
@@ -65,7 +62,7 @@ pub(super) struct Failed {
 impl ListRuns {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         find(leader, &self.name).await?;
-        table::print(&runs_after(leader, &self.name, 0).await?, self.json)?;
+        table::print(&runs_after(leader, &self.name, 0).await?, self.json.is_set)?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -73,8 +70,7 @@ impl ListRuns {
 impl Failed {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let number = select(&find(leader, &self.name).await?, self.run)?;
-        let path = format!("{}/failed", route(&self.name, number));
-        let failed: FailedIndexes = leader.workloads(&path).await?;
+        let failed = leader.call(routes::FAILED_INDEXES.at(&run_id(&self.name, number))).await?;
         if failed.count > 0 {
             writeln!(io::stdout(), "{}", failed.indexes)?;
         }
@@ -84,7 +80,7 @@ impl Failed {
 
 impl List {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        table::print(&leader.workloads::<Jobs>("jobs").await?.jobs, self.json)?;
+        table::print(&leader.call(routes::JOBS).await?.jobs, self.json.is_set)?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -96,7 +92,7 @@ impl Show {
             Ok(number) => Some(read_run(leader, &self.name, number).await?),
             Err(_) => None,
         };
-        table::print_report(&Report { job, run }, self.json)?;
+        table::print_report(&Report { job, run }, self.json.is_set)?;
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -5,9 +5,9 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::Args;
-use scheduler_api::types::{Attempt, Attempts, Run, RunDetail};
+use scheduler_api::types::{Attempt, Run, RunDetail};
 
-use super::target::{find, read_run, route, select, tasks};
+use super::target::{find, read_run, run_id, select, tasks};
 use super::wait::{OUTAGE_TIMEOUT, POLL_INTERVAL, result};
 use crate::client::Leader;
 use crate::verbs::definitions::Logs;
@@ -90,13 +90,10 @@ impl ShowLogs {
     ) -> anyhow::Result<Vec<Attempt>> {
         let (mut open, mut next, mut first_open) = (Vec::new(), Some(printed.from), u32::MAX);
         while let Some(from) = next {
-            let range = self.index.map_or(format!("from={from}"), |it| format!("index={it}"));
-            let path = format!(
-                "{}/attempts?{range}&failed={}",
-                route(&self.name, detail.run.number),
-                self.failed
-            );
-            let page: Attempts = leader.workloads(&path).await?;
+            let (range, first) = self.index.map_or(("from", from), |index| ("index", index));
+            let request =
+                routes::ATTEMPTS.at(&run_id(&self.name, detail.run.number)).query(range, &first);
+            let page = leader.call(request.query("failed", &self.failed)).await?;
             (next, first_open) = (page.next, first_open.min(page.first_open));
             for attempt in page.attempts.into_iter().filter(has_sandbox) {
                 if self.attempt.is_some_and(|it| it != attempt.attempt)

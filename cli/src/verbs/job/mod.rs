@@ -17,7 +17,7 @@ use clap::{Args, Subcommand};
 
 pub(super) use self::control::start;
 pub(super) use self::logs::task_ids;
-pub(super) use self::target::{encode, find_if_any};
+pub(super) use self::target::find_if_any;
 use super::{Masters, block_on};
 
 const EXAMPLES: &str = "\
@@ -88,10 +88,10 @@ impl Job {
                 Verb::Repeat(verb) => verb.run(leader).await.context("cannot repeat the run"),
                 Verb::Stop(verb) => verb.run(leader).await.context("cannot stop the job"),
                 Verb::Suspend(job) => {
-                    job.post(leader, "suspend").await.context("cannot suspend the job")
+                    job.post(leader, routes::SUSPEND_JOB).await.context("cannot suspend the job")
                 }
                 Verb::Resume(job) => {
-                    job.post(leader, "resume").await.context("cannot resume the job")
+                    job.post(leader, routes::RESUME_JOB).await.context("cannot resume the job")
                 }
                 Verb::Remove(job) => job.remove(leader).await.context("cannot remove the job"),
                 Verb::Import(verb) => verb.run(leader).await.context("cannot import from Chronos"),

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::Args;
-use http::Method;
 use scheduler_api::definition::{JobDefinition, Timetable};
 use scheduler_api::template::{Amount, Container, Resources, Seconds, Template};
 use scheduler_api::types::{DefineJobs, SubmitRun};
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 
 use super::apply::print;
 use super::control::attend;
@@ -168,21 +167,22 @@ impl Define {
                 "it has a schedule or parents, which this would remove; use `job start`, or another name"
             );
         }
-        let (path, mut body) = (
-            format!("jobs?dryRun={}", self.dry_run),
-            DefineJobs { jobs: vec![self.definition()?] },
-        );
+        let mut body = DefineJobs { jobs: vec![self.definition()?] };
         self.network.apply(leader, &mut body.jobs[0].template).await?;
         let files = self.contents.add_to(&mut body.jobs[0].template)?;
         if !files.is_empty() && !self.dry_run {
-            leader.change_workloads::<IgnoredAny>(Method::PUT, "jobs?dryRun=true", &body).await?;
+            leader.call(routes::DEFINE_JOBS.query("dryRun", &true).with(&body)).await?;
             files.upload(leader).await?;
         }
         if !self.runs_now() || self.dry_run {
-            return print(&leader.change_workloads(Method::PUT, &path, &body).await?);
+            return print(
+                &leader
+                    .call(routes::DEFINE_JOBS.query("dryRun", &self.dry_run).with(&body))
+                    .await?,
+            );
         }
         let body = SubmitRun { job: body.jobs.remove(0), parameters: BTreeMap::new() };
-        let started = leader.change_workloads(Method::POST, "runs", &body).await?;
+        let started = leader.call(routes::SUBMIT_RUN.with(&body)).await?;
         attend(leader, &self.name, started, self.detach).await
     }
 

@@ -1,14 +1,9 @@
 //! Finds the job or run that a command names.
 
 use anyhow::Context;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use scheduler_api::types::{Attempt, Job, Jobs, Run, RunDetail, Runs};
+use scheduler_api::types::{Attempt, Job, Run, RunDetail};
 
 use crate::client::{Leader, ServiceError};
-
-pub(crate) fn encode(text: &str) -> String {
-    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
-}
 
 /// Reads a job's details, if it exists.
 pub(crate) async fn find_if_any(leader: &Leader, name: &str) -> anyhow::Result<Option<Job>> {
@@ -16,7 +11,7 @@ pub(crate) async fn find_if_any(leader: &Leader, name: &str) -> anyhow::Result<O
     if name.is_empty() || name.contains('/') {
         return Ok(None);
     }
-    match leader.workloads(&format!("jobs/{}", encode(name))).await {
+    match leader.call(routes::JOB.at(name)).await {
         Err(error) if ServiceError::is_not_found(&error) => Ok(None),
         found => found.map(Some),
     }
@@ -27,15 +22,15 @@ pub(super) async fn find(leader: &Leader, name: &str) -> anyhow::Result<Job> {
     if let Some(job) = find_if_any(leader, name).await? {
         return Ok(job);
     }
-    let all: Jobs = leader.workloads("jobs").await?;
+    let all = leader.call(routes::JOBS).await?;
     let near = replay::near(name, all.jobs.iter().map(|it| it.name.as_str()));
     let (name, place) = (name.to_owned(), "in this cluster".into());
     Err(replay::Unknown { what: "job", name, place, near }.into())
 }
 
-/// Returns the route of a run.
-pub(super) fn route(name: &str, number: u64) -> String {
-    format!("runs/{}/{number}", encode(name))
+/// Returns the id of a run in a path.
+pub(super) fn run_id(name: &str, number: u64) -> String {
+    format!("{name}/{number}")
 }
 
 /// Reads a run.
@@ -44,7 +39,7 @@ pub(super) async fn read_run(
     name: &str,
     number: u64,
 ) -> anyhow::Result<RunDetail> {
-    leader.workloads(&route(name, number)).await
+    leader.call(routes::RUN.at(&run_id(name, number))).await
 }
 
 /// Returns `number`, or else that of the latest run that has started.
@@ -61,8 +56,7 @@ pub(super) async fn runs_after(
 ) -> anyhow::Result<Vec<Run>> {
     let (mut all, mut next) = (Vec::new(), Some(after));
     while let Some(after) = next {
-        let page: Runs =
-            leader.workloads(&format!("jobs/{}/runs?after={after}", encode(name))).await?;
+        let page = leader.call(routes::RUNS.at(name).query("after", &after)).await?;
         all.extend(page.runs);
         next = page.next;
     }

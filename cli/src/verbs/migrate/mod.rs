@@ -121,15 +121,14 @@ pub(crate) struct Migrate {
     #[arg(long)]
     overwrite: bool,
 
-    /// Print one JSON array instead of a table
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 impl Migrate {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         match (&self.work_dir, &self.status) {
-            (Some(directory), _) => work_dir::preview(directory, self.json)
+            (Some(directory), _) => work_dir::preview(directory, self.json.is_set)
                 .with_context(|| format!("cannot take over {}", directory.display()))?,
             (None, Some(saved)) => block_on(Box::pin(self.show_status(saved)))?,
             (None, None) if self.preflight => block_on(Box::pin(self.check()))?,
@@ -159,7 +158,7 @@ impl Migrate {
         if let Some(path) = &self.save {
             members::save(&survey.members, path)?;
         }
-        table::print(&findings, self.json)?;
+        table::print(&findings, self.json.is_set)?;
         ensure!(
             !findings.iter().any(preflight::Finding::blocks),
             "the findings marked 'blocks' prevent the switch"
@@ -172,7 +171,7 @@ impl Migrate {
 
     async fn show_status(&self, saved: &Path) -> anyhow::Result<()> {
         let missing = members::missing(saved, &self.masters.leader()).await?;
-        table::print(&missing, self.json)?;
+        table::print(&missing, self.json.is_set)?;
         ensure!(
             missing.is_empty(),
             "agents and frameworks that have not arrived: {}",
@@ -208,7 +207,7 @@ impl Migrate {
         let agents = settings::machines_with_agents(&leader).await?;
         let mut plan = Plan::new(&source, &target, &agents);
         plan.steps.extend(further);
-        table::print(&plan.steps, self.json)?;
+        table::print(&plan.steps, self.json.is_set)?;
         warn_of_scheduled_machines(&source);
         ensure!(
             self.overwrite || !plan.replaces(),

@@ -78,7 +78,7 @@ impl Migrate {
             blocking.push(Finding::new("master", "--zk", BLOCKS, reason));
         }
         if !blocking.is_empty() && !self.force {
-            table::print(&blocking, self.json)?;
+            table::print(&blocking, self.json.is_set)?;
             bail!("nothing was changed: remove these obstacles, or pass --force");
         }
         for Finding { kind, id, reason, .. } in &blocking {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use clap::Args;
-use http::{Method, Request, Response, StatusCode};
+use http::{Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -17,11 +17,12 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use identity::api::{Authorization, CreatedToken, Device, Finish, Poll, Polled, Start};
 use protocol_server::http::query::parameter;
+use routes::types::ErrorCode;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use crate::client::{AuthError, Leader};
+use crate::client::{Leader, ServiceError};
 use crate::say::say;
 
 /// The port of the redirect URI that is registered at the provider.
@@ -55,7 +56,7 @@ impl SsoFlags {
         let browser = browser();
         let flow = async {
             if self.device || browser.is_none() {
-                match leader.auth(Method::POST, "sso/device", &()).await {
+                match leader.call(routes::START_DEVICE).await {
                     Ok(device) => return confirm(leader, device).await,
                     Err(error) if self.device || !is_rejection(&error) => return Err(error),
                     // The provider does not allow the device flow.
@@ -80,7 +81,7 @@ impl SsoFlags {
         let redirect_uri = format!("http://{}/callback", listener.local_addr()?);
         let start = Start { redirect_uri: redirect_uri.clone() };
         let Authorization { url, state, nonce, verifier } =
-            leader.auth(Method::POST, "sso/start", &start).await?;
+            leader.call(routes::START_SSO.with(&start)).await?;
         say(&format!("to sign in, open {url}"));
         if let Some(browser) = browser {
             // The user can still open the URL.
@@ -93,14 +94,12 @@ impl SsoFlags {
                 parameter(&query, "error_description").or_else(|| parameter(&query, "error"));
             bail!("the provider returned no code: {}", cause.unwrap_or_default());
         };
-        leader
-            .auth(Method::POST, "sso/finish", &Finish { code, redirect_uri, nonce, verifier })
-            .await
+        leader.call(routes::FINISH_SSO.with(&Finish { code, redirect_uri, nonce, verifier })).await
     }
 }
 
 fn is_rejection(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<AuthError>().is_some_and(|it| it.status == StatusCode::FORBIDDEN)
+    ServiceError::has(error, ErrorCode::Forbidden)
 }
 
 /// Returns the program that opens a URL, if this host has a browser.
@@ -117,7 +116,7 @@ async fn confirm(leader: &Leader, device: Device) -> anyhow::Result<CreatedToken
     let poll = Poll { device_code: device.device_code };
     loop {
         sleep(pause).await;
-        match leader.auth(Method::POST, "sso/poll", &poll).await? {
+        match leader.call(routes::POLL_DEVICE.with(&poll)).await? {
             Polled { session: Some(session), .. } => return Ok(session),
             Polled { slow_down: true, .. } => pause += SLOW_DOWN,
             Polled { .. } => {}

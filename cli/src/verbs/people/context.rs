@@ -4,13 +4,11 @@ use std::io::{self, Write};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use http::{Method, StatusCode};
-use identity::api::Identity;
 use identity::contexts::{self, Context, ContextError, Contexts};
+use routes::types::ErrorCode;
 use serde::Serialize;
-use serde::de::IgnoredAny;
 
-use crate::client::{self, AuthError, Leader, OtherCluster};
+use crate::client::{self, Leader, OtherCluster, ServiceError};
 use crate::say::{chain, say};
 use crate::table::{self, Row};
 use crate::verbs::block_on;
@@ -20,9 +18,8 @@ pub(crate) enum Verb {
     /// List the contexts
     #[command(visible_alias = "ls")]
     List {
-        /// Print one JSON array instead of a table
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
     /// Make a context the current one
     Use {
@@ -73,7 +70,7 @@ impl Verb {
                     principal: it.principal.as_deref(),
                     masters: it.addresses().map(String::as_str).collect(),
                 });
-                table::print(&rows.collect::<Vec<_>>(), json)?;
+                table::print(&rows.collect::<Vec<_>>(), json.is_set)?;
             }
             Self::Use { name } => contexts::update(|all| {
                 all.select(Some(&name), &[])?;
@@ -128,9 +125,7 @@ impl Logout {
         let leader = Leader::new(client::masters_of(&context));
         let ended =
             OtherCluster::of(&context, None).and_then(|it| block_on(it.scope(self.end(&leader))));
-        let has_ended = |it: &anyhow::Error| {
-            it.downcast_ref::<AuthError>().is_some_and(|it| it.status == StatusCode::UNAUTHORIZED)
-        };
+        let has_ended = |it: &anyhow::Error| ServiceError::has(it, ErrorCode::Unauthenticated);
         let note = match ended {
             Ok(note) => note,
             Err(error) if has_ended(&error) => String::new(),
@@ -149,10 +144,10 @@ impl Logout {
 
     /// Revokes the token if it should be, and otherwise returns a note.
     async fn end(&self, leader: &Leader) -> anyhow::Result<String> {
-        let identity: Identity = leader.auth(Method::GET, "whoami", &()).await?;
+        let identity = leader.call(routes::WHOAMI).await?;
         match identity.token {
             Some(token) if self.revoke || token.kind == "session" => {
-                leader.auth::<IgnoredAny>(Method::POST, "logout", &()).await.map(|_| String::new())
+                leader.call(routes::LOGOUT).await.map(|_| String::new())
             }
             Some(token) => Ok(format!(
                 "; token {} stays valid until {}, or until it is revoked",

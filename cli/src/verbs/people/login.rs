@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use http::Method;
-use identity::api::{CreatedToken, Identity, Methods};
+use identity::api::{CreatedToken, Methods};
 use identity::contexts::{self, Context, Contexts};
 use identity::token::Bearer;
 use nix::sys::termios::{self, LocalFlags, SetArg};
@@ -78,24 +77,23 @@ impl Login {
         let (name, mut context) = self.cluster().await?;
         let leader = Leader::new(client::masters_of(&context));
         let anonymous = OtherCluster::of(&context, None)?;
-        let methods =
-            match anonymous.scope(leader.auth::<Methods>(Method::GET, "methods", &())).await {
-                Err(error)
-                    if error.is::<TooOld>()
-                        && self.credential.is_none()
-                        && self.token_file.is_none() =>
-                {
-                    Methods::default()
-                }
-                Err(error) if context.ca.is_none() => {
-                    return Err(client::explain_trust(&leader, error).await);
-                }
-                methods => methods?,
-            };
+        let methods = match anonymous.scope(leader.call(routes::METHODS)).await {
+            Err(error)
+                if error.is::<TooOld>()
+                    && self.credential.is_none()
+                    && self.token_file.is_none() =>
+            {
+                Methods::default()
+            }
+            Err(error) if context.ca.is_none() => {
+                return Err(client::explain_trust(&leader, error).await);
+            }
+            methods => methods?,
+        };
         let mut until = String::new();
         if methods.authenticates {
             context.token = Some(self.token(&context, &leader, &methods).await?.expose());
-            let whoami = leader.auth::<Identity>(Method::GET, "whoami", &());
+            let whoami = leader.call(routes::WHOAMI);
             let identity = OtherCluster::of(&context, None)?.scope(whoami).await?;
             until = identity.token.map(|it| format!(" until {}", it.expires)).unwrap_or_default();
             context.principal = identity.principal;
@@ -174,8 +172,7 @@ impl Login {
         }
         if let Some(path) = &self.credential {
             let cluster = OtherCluster::of(context, Some(Credential::load(path)?))?;
-            let session: CreatedToken =
-                cluster.scope(leader.auth(Method::POST, "sessions", &())).await?;
+            let session: CreatedToken = cluster.scope(leader.call(routes::OPEN_SESSION)).await?;
             return Ok(session.token.parse()?);
         }
         match (self.token_file.as_deref(), variable) {
@@ -193,14 +190,16 @@ impl Login {
 pub(super) async fn command_for(leader: &Leader) -> String {
     let masters: Vec<_> =
         leader.addresses().await.iter().flatten().map(ToString::to_string).collect();
-    let trust = match leader.authority().await.ok().and_then(|it| client::ca_hash(&it.trusted)) {
-        _ if client::selected_context().is_some_and(|it| it.1.public_ca) => {
-            return format!("mesolith login https://{}", masters.join(","));
-        }
-        Some(hash) => format!(" --ca-hash {hash}"),
-        None if client::trust().is_some() => " --ssl-ca-file FILE".to_owned(),
-        None => String::new(),
-    };
+    let trust =
+        match leader.call(routes::AUTHORITY).await.ok().and_then(|it| client::ca_hash(&it.trusted))
+        {
+            _ if client::selected_context().is_some_and(|it| it.1.public_ca) => {
+                return format!("mesolith login https://{}", masters.join(","));
+            }
+            Some(hash) => format!(" --ca-hash {hash}"),
+            None if client::trust().is_some() => " --ssl-ca-file FILE".to_owned(),
+            None => String::new(),
+        };
     format!("mesolith login {}{trust}", masters.join(","))
 }
 

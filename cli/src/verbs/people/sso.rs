@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
-use http::Method;
 use identity::api::SsoSettings;
 use protocol::duration_text;
 use serde::Serialize;
-use serde::de::IgnoredAny;
 
 use super::browser::CALLBACK_PORT;
 use super::login::{command_for, read_secret};
@@ -45,9 +43,8 @@ enum Verb {
     Configure(Box<Configure>),
     /// Show the settings
     Show {
-        /// Print JSON instead of text
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
     /// Turn single sign-on off, and end its sessions
     #[command(visible_alias = "rm")]
@@ -114,11 +111,12 @@ impl Sso {
                     verb.run(leader).await.context("cannot configure single sign-on")
                 }
                 Verb::Show { json } => {
-                    let settings = leader.auth(Method::GET, "sso", &()).await;
-                    print(leader, settings.context("cannot show single sign-on")?, json).await
+                    let settings = leader.call(routes::SSO).await;
+                    print(leader, settings.context("cannot show single sign-on")?, json.is_set)
+                        .await
                 }
                 Verb::Remove => {
-                    let removed = leader.auth::<IgnoredAny>(Method::DELETE, "sso", &()).await;
+                    let removed = leader.call(routes::REMOVE_SSO).await;
                     removed.map(drop).context("cannot remove single sign-on")
                 }
             }
@@ -140,9 +138,9 @@ impl Configure {
             session_seconds: self.session_ttl.map(|it| it.as_secs()),
             allow_http: self.allow_http,
         };
-        print(leader, leader.auth(Method::PUT, "sso", &settings).await?, false).await?;
+        print(leader, leader.call(routes::CONFIGURE_SSO.with(&settings)).await?, false).await?;
         say(&format!("users log in with: {} --sso", command_for(leader).await));
-        if settings.allowed_groups.is_empty() && leader.authority().await.is_err() {
+        if settings.allowed_groups.is_empty() && leader.call(routes::AUTHORITY).await.is_err() {
             say(
                 "warning: every user of the provider gets what the ACLs give any principal; see --allow-group",
             );

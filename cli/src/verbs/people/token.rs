@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{ArgGroup, Args, Subcommand};
-use http::Method;
 use identity::api::{NewToken, TokenInfo, Tokens};
 use identity::token::{Bearer, is_id};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::duration_text;
 use serde::Serialize;
 
@@ -64,9 +62,8 @@ enum Verb {
         #[arg(long, short)]
         all: bool,
 
-        /// Print one JSON array instead of a table
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
     /// Revoke a token and those that depend on it, and end their open streams
     #[command(group = ArgGroup::new("tokens").required(true))]
@@ -106,11 +103,11 @@ impl Token {
                     create(leader, &request, json).await.context("cannot create the token")
                 }
                 Verb::List { all, json } => {
-                    let listed = leader.auth::<Tokens>(Method::GET, "tokens", &()).await;
+                    let listed = leader.call(routes::TOKENS).await;
                     let tokens = listed.context("cannot list the tokens")?.tokens.into_iter();
                     let rows: Vec<_> =
                         tokens.filter(|it| all || it.state == "valid").map(Listed).collect();
-                    Ok(table::print(&rows, json)?)
+                    Ok(table::print(&rows, json.is_set)?)
                 }
                 Verb::Revoke { id, principal } => {
                     revoke(leader, id, principal).await.context("cannot revoke the token")
@@ -121,7 +118,7 @@ impl Token {
 }
 
 async fn create(leader: &Leader, request: &NewToken, json: bool) -> anyhow::Result<()> {
-    let created = leader.create_token(request).await?;
+    let created = leader.call(routes::CREATE_TOKEN.with(request)).await?;
     if json {
         return Ok(table::print_object(&created)?);
     }
@@ -138,21 +135,18 @@ async fn revoke(
     id: Option<String>,
     principal: Option<String>,
 ) -> anyhow::Result<()> {
-    let path = if let Some(id) = id {
+    let request = if let Some(id) = id {
         // A secret must not reach the master's log.
         let id = id.parse::<Bearer>().map_or(id, |it| it.id().to_owned());
         anyhow::ensure!(
             is_id(&id),
             "expected an id from `mesolith token list`, or --principal NAME"
         );
-        format!("tokens/{id}")
+        routes::REVOKE_TOKEN.at(&id)
     } else {
-        format!(
-            "tokens?principal={}",
-            utf8_percent_encode(&principal.unwrap_or_default(), NON_ALPHANUMERIC)
-        )
+        routes::REVOKE_TOKENS.query("principal", &principal.unwrap_or_default())
     };
-    let Tokens { tokens } = leader.auth(Method::DELETE, &path, &()).await?;
+    let Tokens { tokens } = leader.call(request).await?;
     if tokens.is_empty() {
         say("no valid token was left to revoke");
     }

@@ -4,7 +4,6 @@ use std::fmt;
 
 use anyhow::Context;
 use clap::Args;
-use http::Method;
 use identity::api::Identity;
 use serde::Serialize;
 
@@ -19,9 +18,8 @@ pub(crate) struct Whoami {
     #[command(flatten)]
     masters: Masters,
 
-    /// Print JSON instead of text
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 #[derive(Serialize)]
@@ -39,13 +37,20 @@ impl Whoami {
         let leader = self.masters.leader();
         let report = block_on(Box::pin(async {
             Ok(Report {
-                identity: leader.auth(Method::GET, "whoami", &()).await?,
+                identity: leader.call(routes::WHOAMI).await?,
                 context: client::selected_context().map(|it| it.0.clone()),
                 masters: leader.addresses().await?.iter().map(ToString::to_string).collect(),
-                ca_hash: leader.authority().await.ok().and_then(|it| client::ca_hash(&it.trusted)),
+                ca_hash: leader
+                    .call(routes::AUTHORITY)
+                    .await
+                    .ok()
+                    .and_then(|it| client::ca_hash(&it.trusted)),
             })
         }));
-        Ok(table::print_report(&report.context("cannot identify the principal")?, self.json)?)
+        Ok(table::print_report(
+            &report.context("cannot identify the principal")?,
+            self.json.is_set,
+        )?)
     }
 }
 

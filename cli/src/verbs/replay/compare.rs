@@ -24,9 +24,8 @@ pub(super) struct Compare {
     #[arg(required = true, value_name = "DIR")]
     others: Vec<PathBuf>,
 
-    /// Print one JSON object
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +44,7 @@ impl Compare {
             journals.push(journal.with_context(|| format!("cannot open {}", other.display()))?);
         }
         let compared = replay::compare(&journals)?;
-        table::print_report(&compared, self.json)?;
+        table::print_report(&compared, self.json.is_set)?;
         match compared.parting {
             Some(parting) => Err(Diverged(parting.index).into()),
             None if compared.shared.is_none() => Err(Disjoint.into()),

@@ -34,9 +34,8 @@ pub(super) struct Diff {
     #[arg(default_value = "now")]
     after: Moment,
 
-    /// Print one JSON object
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 #[derive(Serialize)]
@@ -65,7 +64,7 @@ impl Diff {
     }
 
     fn output(&self, difference: Difference, cluster: &str) -> anyhow::Result<()> {
-        if self.json {
+        if self.json.is_set {
             return Ok(table::print_object(&difference)?);
         }
         let Difference { before, after, changes } = difference;

@@ -17,9 +17,8 @@ pub(super) struct Services {
     #[arg(long, value_name = "INDEX|TIME", default_value = "now")]
     at: Moment,
 
-    /// Print one JSON array
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 
     #[command(flatten)]
     pub(super) source: Source,
@@ -44,10 +43,10 @@ impl Services {
         let past = States::at(journal, self.at)?;
         let services = past.scheduler.services.values().filter(|it| !it.is_removed);
         let rows: Vec<_> = services.map(|it| ServiceRow::of(it)).collect();
-        if !self.json {
+        if !self.json.is_set {
             say(&format!("after {}", Place::of(&past, journal)));
         }
-        Ok(table::print(&rows, self.json)?)
+        Ok(table::print(&rows, self.json.is_set)?)
     }
 }
 

@@ -27,9 +27,8 @@ pub(super) struct Show {
     /// Index of the entry
     index: u64,
 
-    /// Print one JSON object
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 impl Show {
@@ -42,7 +41,7 @@ impl Show {
     }
 
     fn output(&self, shown: ShownEntry) -> anyhow::Result<()> {
-        if self.json {
+        if self.json.is_set {
             return Ok(table::print_object(&shown)?);
         }
         Ok(write(&mut BufWriter::new(io::stdout()), shown)?)

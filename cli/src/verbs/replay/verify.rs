@@ -8,9 +8,8 @@ use super::source::Source;
 
 #[derive(Debug, Args)]
 pub(super) struct Verify {
-    /// Print one JSON object
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: crate::table::JsonFlag,
 
     #[command(flatten)]
     pub(super) source: Source,
@@ -19,7 +18,7 @@ pub(super) struct Verify {
 impl Verify {
     pub(super) fn print(&self) -> anyhow::Result<()> {
         let report = replay::verify(&self.source.open_whole()?)?;
-        let text = if self.json {
+        let text = if self.json.is_set {
             serde_json::to_string(&report)?
         } else {
             let gap = |(first, last)| format!("\n  no file holds entries {first} to {last}");

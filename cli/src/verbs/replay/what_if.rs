@@ -63,9 +63,8 @@ pub(super) struct WhatIf {
     #[arg(long, value_name = "[COUNT*]QUANTITIES", value_parser = agents)]
     add_agent: Vec<(usize, Amounts)>,
 
-    /// Print one JSON object
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 
     #[command(flatten)]
     allocation: AllocationFlags,
@@ -126,7 +125,7 @@ impl WhatIf {
             say(&format!("no file holds entries {first} to {last}: starting after them"));
         }
         report_exclusions(journal, forecast.entries)?;
-        Ok(table::print_report(&forecast, self.json)?)
+        Ok(table::print_report(&forecast, self.json.is_set)?)
     }
 
     fn forecast(&self, journal: &Journal, changes: &Changes) -> anyhow::Result<Forecast> {

@@ -31,21 +31,23 @@ pub(super) struct Why {
     #[arg(long, value_name = "MOMENT", default_value = "now")]
     at: Moment,
 
-    /// Print one JSON object
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 impl Why {
     pub(super) fn print(&self, journal: &Journal) -> anyhow::Result<()> {
         let history = replay::why(journal, &self.task, self.framework.as_deref(), self.at)?;
-        Ok(table::print_report(&history, self.json)?)
+        Ok(table::print_report(&history, self.json.is_set)?)
     }
 
     pub(super) fn print_remote(&self, remote: &Remote) -> anyhow::Result<()> {
         let framework = self.framework.clone().unwrap_or_default();
         let parameters =
             [("task_id", self.task.clone()), ("framework_id", framework), ("at", moment(self.at))];
-        Ok(table::print_report(&remote.get::<replay::TaskHistory>("why", &parameters)?, self.json)?)
+        Ok(table::print_report(
+            &remote.get::<replay::TaskHistory>("why", &parameters)?,
+            self.json.is_set,
+        )?)
     }
 }

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use clap::Subcommand;
-use http::Method;
 use keyring::Keyring;
 use scheduler_api::types::{Key, Keys};
 use serde::Serialize;
@@ -23,9 +22,8 @@ pub(super) enum Verb {
     /// List the keys by their ids, with the masters that lack them
     #[command(visible_alias = "ls")]
     List {
-        /// Print one JSON array instead of a table
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
     /// Save all keys to a file, which a restore needs; run it on a master's host
     Export {
@@ -47,24 +45,21 @@ pub(super) enum Verb {
 impl Verb {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<()> {
         match self {
-            Self::List { json } => print(
-                leader.keys(Method::GET, "", &[]).await.context("cannot list the keys")?,
-                json,
-            ),
+            Self::List { json } => {
+                print(leader.call(routes::KEYS).await.context("cannot list the keys")?, json.is_set)
+            }
             Self::Export { file, work_dir } => {
                 export(&work_dir, &file).context("cannot export the keys")
             }
             Self::Import { file } => {
                 let (export, _) = key_file::read(&file).context("cannot import the keys")?;
-                let keys = leader.keys(Method::POST, "/import", export.as_bytes()).await;
+                let keys =
+                    leader.call(routes::IMPORT_KEYS.with_bytes(export.as_bytes().to_vec())).await;
                 print(keys.context("cannot import the keys")?, false)
             }
             Self::Rotate => {
                 print(
-                    leader
-                        .keys(Method::POST, "/rotate", &[])
-                        .await
-                        .context("cannot rotate the key")?,
+                    leader.call(routes::ROTATE_KEY).await.context("cannot rotate the key")?,
                     false,
                 )?;
                 say(

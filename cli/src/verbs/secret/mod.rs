@@ -42,9 +42,8 @@ enum Verb {
     /// List the secrets, with the services and jobs that use them
     #[command(visible_alias = "ls")]
     List {
-        /// Print one JSON array instead of a table
-        #[arg(long)]
-        json: bool,
+        #[command(flatten)]
+        json: table::JsonFlag,
     },
     /// Remove a secret that no service or job uses, with all its values
     #[command(visible_alias = "rm")]
@@ -64,9 +63,14 @@ impl Secret {
         block_on(Box::pin(async {
             match self.verb {
                 Verb::Set(verb) => return verb.run(leader).await.context("cannot set the secret"),
-                Verb::List { json } => list(leader, json).await.context("cannot list secrets")?,
+                Verb::List { json } => {
+                    list(leader, json.is_set).await.context("cannot list secrets")?
+                }
                 Verb::Remove { name } => {
-                    leader.remove_secret(&name).await.context("cannot remove the secret")?;
+                    leader
+                        .call(routes::REMOVE_SECRET.at(&name))
+                        .await
+                        .context("cannot remove the secret")?;
                     say(&format!("removed the secret {name}"));
                 }
                 Verb::Key(verb) => verb.run(leader).await?,
@@ -81,7 +85,7 @@ fn name(text: &str) -> Result<String, String> {
 }
 
 async fn list(leader: &Leader, json: bool) -> anyhow::Result<()> {
-    let types::Secrets { secrets } = leader.workloads("secrets").await?;
+    let types::Secrets { secrets } = leader.call(routes::SECRETS).await?;
     Ok(table::print(&secrets.into_iter().map(SecretRow).collect::<Vec<_>>(), json)?)
 }
 

@@ -55,12 +55,12 @@ impl Set {
         if value.strip_suffix(b"\n").is_some_and(|it| !it.contains(&b'\n')) {
             say("warning: the value ends with a newline, which is kept; `printf %s` adds none");
         }
-        let query = format!("force={force}&dryRun={dry_run}");
+        let change = routes::SET_SECRET.at(&name).query("force", &force).with_bytes(value.to_vec());
         if dry_run {
-            print_prediction(&leader.set_secret(&name, &value, &query).await?)?;
+            print_prediction(&leader.call_as(change.query("dryRun", &true).request).await?)?;
             return Ok(ExitCode::SUCCESS);
         }
-        let started: Option<Started> = leader.set_secret(&name, &value, &query).await?;
+        let started: Option<Started> = leader.call(change).await?;
         say(&format!("stored the secret {name}"));
         wait.follow_all(leader, &Vec::from_iter(started.map(|it| it.deployment_id))).await
     }

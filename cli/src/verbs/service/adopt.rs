@@ -3,8 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use http::Method;
-use scheduler_api::types::{AdoptFramework, AdoptedService, Adoption, Service};
+use scheduler_api::types::{AdoptFramework, AdoptedService};
 
 use super::differences;
 use crate::client::Leader;
@@ -31,9 +30,8 @@ pub(super) struct Adopt {
     #[arg(long)]
     dry_run: bool,
 
-    /// Print JSON instead of a table
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 impl Row for AdoptedService {
@@ -46,13 +44,13 @@ impl Row for AdoptedService {
 
 impl Adopt {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let path = format!("adoption?dryRun={}", self.dry_run);
         let request = AdoptFramework { framework_id: self.framework };
-        let adoption: Adoption = leader.change_workloads(Method::POST, &path, &request).await?;
-        table::print(&adoption.services, self.json)?;
+        let adoption =
+            leader.call(routes::ADOPT.query("dryRun", &self.dry_run).with(&request)).await?;
+        table::print(&adoption.services, self.json.is_set)?;
         let mut definitions = Vec::new();
         for service in &adoption.services {
-            match leader.workloads::<Service>(&format!("services{}", service.id)).await {
+            match leader.call(routes::SERVICE.at(&service.id)).await {
                 Ok(it) => definitions.push(it.definition),
                 Err(error) => {
                     say(&format!("warning: cannot compare {}: {}", service.id, chain(&error)));

@@ -36,14 +36,14 @@ impl Apply {
         let apply = async {
             let mut submissions = submissions(read(&self.file)?)?;
             for it in submissions.iter_mut().filter(|_| self.destroy_volumes) {
-                it.route += "?destroyVolumes=true";
+                it.request.add_query("destroyVolumes", &true);
             }
             ensure!(
                 !self.condition.is_set() || submissions.len() == 1,
                 "--if-version requires one deployment, but each pod and group has its own; split the file"
             );
             for it in &mut submissions {
-                it.route = self.condition.add_to(&it.route);
+                self.condition.add_to(&mut it.request);
             }
             self.flags.deploy(leader, &submissions).await
         };

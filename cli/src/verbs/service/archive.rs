@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use scheduler_api::types::{Service, Volume, VolumeState, Volumes};
+use scheduler_api::types::{Volume, VolumeState, Volumes};
 use tokio::fs::File;
 
 use super::target::ServiceId;
@@ -40,11 +40,11 @@ impl Target {
 
     /// Finds the volume. `if_used` is the error for one that a task uses, unless that is allowed.
     async fn find(&self, leader: &Leader, if_used: Option<&str>) -> anyhow::Result<AgentVolume> {
-        let Volumes { mut volumes } = leader.workloads("volumes").await?;
+        let Volumes { mut volumes } = leader.call(routes::VOLUMES).await?;
         let is_instance = |it: &Volume, wanted: &String| {
             it.instance == *wanted || it.index.is_some_and(|it| it.to_string() == *wanted)
         };
-        let service = match leader.workloads::<Service>(&format!("services{}", self.id.0)).await {
+        let service = match leader.call(routes::SERVICE.at(&self.id.0)).await {
             Err(error) if ServiceError::is_not_found(&error) => None,
             found => Some(found?),
         };

@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
-use http::Method;
 use scheduler_api::types::{RollBackService, ScaleService, ServiceState};
 
 use super::deploy::{DeployFlags, Submission};
@@ -38,9 +37,10 @@ impl Scale {
         // The new deployment waits at the same canaries, so superseding one of only this service loses nothing.
         self.flags.force |= service.summary.state == ServiceState::Canary
             && service.deployments.first().is_some_and(|it| it.actions.len() == 1);
-        let route = self.condition.add_to(&(self.id.route() + "/scale"));
         let body = ScaleService { instances: self.instances };
-        self.flags.deploy(leader, &[Submission::new(Method::POST, route, &body)]).await
+        let mut submission = Submission::new(routes::SCALE_SERVICE.at(&self.id.0).with(&body));
+        self.condition.add_to(&mut submission.request);
+        self.flags.deploy(leader, &[submission]).await
     }
 }
 
@@ -58,8 +58,7 @@ pub(super) struct Restart {
 impl Restart {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         self.id.find(leader).await?;
-        let route = self.id.route() + "/restart";
-        self.flags.deploy(leader, &[Submission::new(Method::POST, route, &())]).await
+        self.flags.deploy(leader, &[Submission::new(routes::RESTART_SERVICE.at(&self.id.0))]).await
     }
 }
 
@@ -87,18 +86,21 @@ impl Rollback {
         self.id.find(leader).await?;
         let flags =
             DeployFlags { dry_run: self.dry_run, wait: self.wait, force: self.to.is_some() };
-        let (route, body) = (self.id.route() + "/rollback", RollBackService { version: self.to });
-        flags.deploy(leader, &[Submission::new(Method::POST, route, &body)]).await
+        let change =
+            routes::ROLL_BACK_SERVICE.at(&self.id.0).with(&RollBackService { version: self.to });
+        flags.deploy(leader, &[Submission::new(change)]).await
     }
 }
 
 /// Promotes or cancels the deployment that locks a service, and returns its id.
-async fn steer(id: &ServiceId, leader: &Leader, action: &str) -> anyhow::Result<String> {
+async fn steer(
+    id: &ServiceId,
+    leader: &Leader,
+    action: routes::Endpoint<(), ()>,
+) -> anyhow::Result<String> {
     let deployment = id.find(leader).await?.summary.deployment;
     let deployment = deployment.with_context(|| format!("no deployment of {} is running", id.0))?;
-    leader
-        .change_workloads::<()>(Method::POST, &format!("deployments/{deployment}/{action}"), &())
-        .await?;
+    leader.call(action.at(&deployment)).await?;
     Ok(deployment)
 }
 
@@ -115,7 +117,7 @@ pub(super) struct Promote {
 
 impl Promote {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let deployment = steer(&self.id, leader, "promote").await?;
+        let deployment = steer(&self.id, leader, routes::PROMOTE_DEPLOYMENT).await?;
         self.wait.follow_all(leader, &[deployment]).await
     }
 }
@@ -130,7 +132,7 @@ pub(super) struct Cancel {
 
 impl Cancel {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let deployment = steer(&self.id, leader, "cancel").await?;
+        let deployment = steer(&self.id, leader, routes::CANCEL_DEPLOYMENT).await?;
         say(&format!("deployment {deployment} cancelled"));
         Ok(ExitCode::SUCCESS)
     }
@@ -154,14 +156,12 @@ pub(super) struct Remove {
 impl Remove {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let (route, is_stateful) = match self.id.resolve(leader).await? {
-            Target::Service(it) => (self.id.route(), it.summary.stateful),
-            Target::Group(members) => {
-                (format!("groups{}", self.id.0), members.iter().any(|it| it.stateful))
-            }
+            Target::Service(it) => (routes::DELETE_SERVICE, it.summary.stateful),
+            Target::Group(members) => (routes::DELETE_GROUP, members.iter().any(|it| it.stateful)),
         };
-        let route = format!("{route}?destroyVolumes={}", self.destroy_volumes);
+        let route = route.at(&self.id.0).query("destroyVolumes", &self.destroy_volumes);
         let flags = DeployFlags { dry_run: false, force: true, wait: self.wait };
-        let code = flags.deploy(leader, &[Submission::new(Method::DELETE, route, &())]).await?;
+        let code = flags.deploy(leader, &[Submission::new(route)]).await?;
         if is_stateful && !self.destroy_volumes {
             say(
                 "the volumes are retained; `mesolith service wipe SERVICE --retained` destroys them",

@@ -5,11 +5,8 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
-use http::Method;
 use scheduler_api::types::{JobChange, Plan, PlannedService, Started};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
 
 use super::follow::WaitFlags;
 use super::target::change;
@@ -36,22 +33,26 @@ pub(crate) struct DeployFlags {
 /// One request that starts a deployment.
 #[derive(Debug)]
 pub(crate) struct Submission {
-    pub(super) method: Method,
-    pub(super) route: String,
-    pub(super) body: Value,
+    pub(crate) request: routes::Request,
     /// Names the request in errors, if a command sends several.
     pub(super) label: Option<String>,
 }
 
 impl Submission {
-    pub(crate) fn new(method: Method, route: String, body: &impl Serialize) -> Self {
-        Self { method, route, body: json!(body), label: None }
+    pub(crate) fn new(change: routes::Endpoint<(), Started>) -> Self {
+        Self { request: change.request, label: None }
     }
 
-    async fn send<R: DeserializeOwned>(&self, leader: &Leader, query: &str) -> anyhow::Result<R> {
-        let separator = if self.route.contains('?') { '&' } else { '?' };
-        let path = format!("{}{separator}{query}", self.route);
-        let sent = leader.change_workloads(self.method.clone(), &path, &self.body).await;
+    async fn send<R: DeserializeOwned>(
+        &self,
+        leader: &Leader,
+        force: bool,
+        is_dry_run: bool,
+    ) -> anyhow::Result<R> {
+        let mut request = self.request.clone();
+        request.add_query("force", &force);
+        request.add_query("dryRun", &is_dry_run);
+        let sent = leader.call_as(request).await;
         match &self.label {
             Some(label) => sent.context(label.clone()),
             None => sent,
@@ -60,7 +61,7 @@ impl Submission {
 
     /// Validates the change without applying it.
     pub(crate) async fn check(&self, leader: &Leader, force: bool) -> anyhow::Result<Plan> {
-        self.send(leader, &format!("dryRun=true&force={force}")).await
+        self.send(leader, force, true).await
     }
 
     /// Checks the change, and warns about unknown fields.
@@ -93,8 +94,7 @@ impl DeployFlags {
         }
         let mut deployments = Vec::new();
         for submission in submissions {
-            let started: Started =
-                submission.send(leader, &format!("force={}", self.force)).await?;
+            let started: Started = submission.send(leader, self.force, false).await?;
             deployments.push(started.deployment_id);
         }
         self.wait.follow_all(leader, &deployments).await

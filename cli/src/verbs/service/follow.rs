@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use scheduler_api::types::{
-    Deployment, DeploymentProgress, DeploymentState, Failure, Service, ServiceState, ServiceSummary,
+    Deployment, DeploymentProgress, DeploymentState, Failure, ReasonCode, ServiceState,
+    ServiceSummary,
 };
 
 use crate::client::{Leader, ServiceError};
@@ -95,7 +96,7 @@ impl WaitFlags {
         let (mut progress_at, mut best, mut explained) = (Instant::now(), (0, 0), BTreeSet::new());
         loop {
             let DeploymentProgress { deployment, pending } =
-                match leader.workloads(&format!("deployments/{id}")).await {
+                match leader.call(routes::DEPLOYMENT.at(id)).await {
                     Err(error) if ServiceError::is_not_found(&error) => return Ok(End::Hidden),
                     progress => progress?,
                 };
@@ -155,9 +156,10 @@ impl WaitFlags {
 
 /// Prints the outcome of a deployment, after the output of the task that failed it unless that is `printed`.
 async fn conclude(leader: &Leader, deployment: &Deployment, printed: &BTreeSet<String>) {
-    // The cause starts with the id of the service.
-    let culprit = deployment.cause.as_ref().and_then(|it| it.split_once(": "));
-    if let Some((service, _)) = culprit.filter(|(it, _)| !printed.contains(*it)) {
+    // Masters up to release 0.3.0 do not name the service.
+    let first = deployment.actions.first().filter(|_| deployment.cause.is_some());
+    let culprit = deployment.failed_service.as_ref().or(first.map(|action| &action.service));
+    if let Some(service) = culprit.filter(|service| !printed.contains(*service)) {
         print_output(leader, service, deployment).await;
     }
     let cause = deployment.cause.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
@@ -175,7 +177,7 @@ fn failure<'a>(service: &'a ServiceSummary, deployment: &Deployment) -> Option<&
 
 /// Prints why a health check of a service fails, if it still does.
 async fn print_failed_check(leader: &Leader, id: &str) {
-    let service = leader.workloads::<Service>(&format!("services{id}")).await;
+    let service = leader.call(routes::SERVICE.at(id)).await;
     let mut tasks = service.into_iter().flat_map(|it| it.instances).flat_map(|it| it.tasks);
     if let Some(cause) = tasks.find_map(|it| it.cause) {
         say(&format!("{id}: {cause}"));
@@ -185,7 +187,7 @@ async fn print_failed_check(leader: &Leader, id: &str) {
 /// Prints the end of the output of a service's failed task. An error does not change the deployment's result.
 async fn print_output(leader: &Leader, id: &str, deployment: &Deployment) {
     let print = async {
-        let service: Service = leader.workloads(&format!("services{id}")).await?;
+        let service = leader.call(routes::SERVICE.at(id)).await?;
         // A task that the master rejected has no sandbox.
         if let Some(failure) =
             failure(&service.summary, deployment).filter(|it| it.state != "TASK_ERROR")
@@ -223,7 +225,9 @@ fn progress(service: &ServiceSummary, deployment: &Deployment) -> String {
         let _ = write!(line, ", {count} {state}");
     }
     // The remaining delay would print a line per poll.
-    if let Some(reason) = service.reason.as_ref().filter(|it| !it.starts_with("backing off")) {
+    if let Some(reason) = &service.reason
+        && !ReasonCode::is_backoff(service.reason_code, reason)
+    {
         let _ = write!(line, "; {reason}");
     }
     if let Some(failure) = failure(service, deployment) {

@@ -4,8 +4,6 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::Args;
-use http::Method;
-use scheduler_api::types::Services;
 use serde_json::{Value, json};
 
 use super::deploy::{DeployFlags, Submission};
@@ -72,7 +70,7 @@ impl Import {
             .await?;
         ensure!(root["apps"].is_array(), "the response is not a Marathon group");
         inventory.add(&root);
-        let existing: Services = leader.workloads("services").await?;
+        let existing = leader.call(routes::SERVICES).await?;
         let (total, mut accepted, mut is_complete) = (inventory.services.len(), Vec::new(), true);
         for mut service in inventory.services {
             let id = text(&service["id"]).to_owned();
@@ -112,7 +110,7 @@ impl Import {
         }
         let group = |it: &Value| {
             let body = json!({"id": it["id"], "dependencies": it["dependencies"]});
-            Submission::new(Method::PUT, "marathon/groups".into(), &body)
+            Submission::new(routes::MARATHON_ROOT.with(&body))
         };
         let dependent = inventory.groups.iter().filter(|it| !items(&it["dependencies"]).is_empty());
         let mut all: Vec<Submission> = dependent.map(group).collect();

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::Args;
 use ingress::api::Overview;
 use scheduler_api::types::{
-    Deployment, Instance, Service, ServiceSummary, Services, UndefinedWorkloads, Version,
+    Deployment, Instance, Service, ServiceSummary, UndefinedWorkloads, Version,
 };
 use serde::Serialize;
 
@@ -21,9 +21,8 @@ use crate::verbs::ingress::report::Summary;
 /// List services with their health
 #[derive(Debug, Args)]
 pub(super) struct List {
-    /// Print one JSON array instead of a table
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 #[derive(Debug, Args)]
@@ -32,9 +31,8 @@ pub(super) struct Inspect {
     #[arg(value_name = "SERVICE")]
     id: ServiceId,
 
-    /// Print JSON instead of text
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 impl Row for ServiceSummary {
@@ -176,9 +174,9 @@ fn network_of(service: &Service) -> String {
 
 impl List {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        table::print(&leader.workloads::<Services>("services").await?.services, self.json)?;
-        if !self.json {
-            let UndefinedWorkloads { workloads } = leader.workloads("undefined").await?;
+        table::print(&leader.call(routes::SERVICES).await?.services, self.json.is_set)?;
+        if !self.json.is_set {
+            let UndefinedWorkloads { workloads } = leader.call(routes::UNDEFINED).await?;
             if !workloads.is_empty() {
                 write!(io::stdout(), "\n{}", table::render(&workloads))?;
             }
@@ -193,11 +191,13 @@ impl Inspect {
             Target::Service(service) => {
                 let mut ingress = None;
                 if !service.template.routes.is_empty() {
-                    ingress = Some(leader.ingress(Some(&service.summary.id)).await?);
+                    ingress = Some(
+                        leader.call(routes::INGRESS.query("service", &service.summary.id)).await?,
+                    );
                 }
-                table::print_report(&Report { service: *service, ingress }, self.json)?;
+                table::print_report(&Report { service: *service, ingress }, self.json.is_set)?;
             }
-            Target::Group(members) => table::print(&members, self.json)?,
+            Target::Group(members) => table::print(&members, self.json.is_set)?,
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -208,7 +208,7 @@ impl Inspect {
             version,
             deployment: deployments.iter().find(|it| it.version == version.version),
         });
-        table::print(&rows.collect::<Vec<_>>(), self.json)?;
+        table::print(&rows.collect::<Vec<_>>(), self.json.is_set)?;
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -72,7 +72,7 @@ impl Logs {
         };
         let mut services = Vec::new();
         for member in members {
-            match leader.workloads(&format!("services{}", member.id)).await {
+            match leader.call(routes::SERVICE.at(&member.id)).await {
                 Err(error) if ServiceError::is_not_found(&error) => {}
                 found => services.push(found?),
             }

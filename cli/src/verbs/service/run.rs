@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use http::Method;
 use scheduler_api::definition::{ServiceDefinition, Update};
 use scheduler_api::template::{
     Amount, Command, Container, HealthCheck, Labels, Network, Port, PortReference, Probe,
@@ -143,7 +142,8 @@ impl Run {
         let mut body = DefineServices { services: vec![self.definition()?] };
         self.network.apply(leader, &mut body.services[0].template).await?;
         let files = self.contents.add_to(&mut body.services[0].template)?;
-        let submission = Submission::new(Method::PUT, self.condition.add_to("services"), &body);
+        let mut submission = Submission::new(routes::DEFINE_SERVICES.with(&body));
+        self.condition.add_to(&mut submission.request);
         if !files.is_empty() && !self.flags.dry_run {
             submission.check(leader, self.flags.force).await?;
             files.upload(leader).await?;

@@ -1,7 +1,6 @@
 //! Turns Marathon's definitions into requests.
 
 use anyhow::{bail, ensure};
-use http::Method;
 use serde_json::Value;
 
 use super::deploy::Submission;
@@ -35,7 +34,7 @@ pub(super) fn submissions(documents: Vec<Value>) -> anyhow::Result<Vec<Submissio
         }
     }
     if apps.len() > 1 {
-        others.insert(0, Submission::new(Method::PUT, "marathon/apps".into(), &apps));
+        others.insert(0, Submission::new(routes::MARATHON_APPS.with(&apps.into())));
     } else if let Some(app) = apps.pop() {
         others.insert(0, single("apps", &app)?);
     }
@@ -50,13 +49,14 @@ pub(super) fn single(collection: &str, document: &Value) -> anyhow::Result<Submi
         Value::String(text) => text.clone(),
         other => other.to_string(),
     };
-    let id = if collection == "groups" && name == "/" {
-        String::new()
-    } else {
-        name.parse::<ServiceId>().map_err(anyhow::Error::msg)?.0
+    let id = || name.parse::<ServiceId>().map_err(anyhow::Error::msg);
+    let route = match collection {
+        "groups" if name == "/" => routes::MARATHON_ROOT,
+        "groups" => routes::MARATHON_GROUP.at(&id()?.0),
+        "pods" => routes::MARATHON_POD.at(&id()?.0),
+        _ => routes::MARATHON_APP.at(&id()?.0),
     };
-    let route = format!("marathon/{collection}{id}");
-    Ok(Submission { label: Some(name), ..Submission::new(Method::PUT, route, document) })
+    Ok(Submission { label: Some(name), ..Submission::new(route.with(document)) })
 }
 
 #[cfg(test)]
@@ -68,7 +68,9 @@ mod tests {
         std::fs::write(&file, text).expect("written");
         let documents = crate::verbs::definitions::read(file.path()).expect("valid");
         let all = submissions(documents).expect("definitions");
-        all.into_iter().map(|it| it.route.replace("marathon/", "")).collect()
+        all.into_iter()
+            .map(|it| it.request.target().replace("/api/workloads/marathon/", ""))
+            .collect()
     }
 
     #[test]

@@ -2,14 +2,11 @@
 
 use std::str::FromStr;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use scheduler_api::types::{FieldChange, Service, ServiceSummary, Services};
+use scheduler_api::types::{FieldChange, Service, ServiceSummary};
 
 use crate::client::{Leader, ServiceError};
 
-const PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
-
-/// An absolute service id, encoded for a URL.
+/// An absolute service id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ServiceId(pub(super) String);
 
@@ -21,7 +18,7 @@ impl FromStr for ServiceId {
         if text.is_empty() || text.split('/').any(|it| matches!(it, "." | "..")) {
             return Err("expected a service id such as web or /prod/web");
         }
-        Ok(Self(format!("/{}", utf8_percent_encode(text, PATH))))
+        Ok(Self(format!("/{text}")))
     }
 }
 
@@ -34,11 +31,6 @@ pub(super) enum Target {
 }
 
 impl ServiceId {
-    /// Returns the service's route.
-    pub(super) fn route(&self) -> String {
-        format!("services{}", self.0)
-    }
-
     /// Reads the service's details, or fails with the names that are similar.
     pub(super) async fn find(&self, leader: &Leader) -> anyhow::Result<Service> {
         match self.resolve(leader).await? {
@@ -52,11 +44,11 @@ impl ServiceId {
 
     /// Like [`Self::find`], but also accepts a group that has services.
     pub(super) async fn resolve(&self, leader: &Leader) -> anyhow::Result<Target> {
-        match leader.workloads(&self.route()).await {
+        match leader.call(routes::SERVICE.at(&self.0)).await {
             Err(error) if ServiceError::is_not_found(&error) => {}
-            found => return found.map(Target::Service),
+            found => return found.map(|service| Target::Service(Box::new(service))),
         }
-        let all: Services = leader.workloads("services").await?;
+        let all = leader.call(routes::SERVICES).await?;
         let prefix = format!("{}/", self.0);
         let members: Vec<_> =
             all.services.iter().filter(|it| it.id.starts_with(&prefix)).cloned().collect();

@@ -4,7 +4,6 @@ use std::process::ExitCode;
 use std::str::FromStr;
 
 use clap::Args;
-use http::Method;
 use scheduler_api::template::{self, Disk, Mount, MountSource};
 use scheduler_api::types::{MoveVolumes, Undefined, Volume, Volumes, WipeVolumes};
 
@@ -20,9 +19,8 @@ pub(super) struct List {
     #[arg(value_name = "SERVICE")]
     id: Option<ServiceId>,
 
-    /// Print one JSON array instead of a table
-    #[arg(long)]
-    json: bool,
+    #[command(flatten)]
+    json: table::JsonFlag,
 }
 
 impl Row for Volume {
@@ -54,9 +52,9 @@ impl Row for Undefined {
 
 impl List {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let Volumes { mut volumes } = leader.workloads("volumes").await?;
+        let Volumes { mut volumes } = leader.call(routes::VOLUMES).await?;
         volumes.retain(|it| self.id.as_ref().is_none_or(|id| id.0 == it.service));
-        table::print(&volumes, self.json)?;
+        table::print(&volumes, self.json.is_set)?;
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -80,7 +78,7 @@ pub(super) struct Wipe {
 impl Wipe {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let body = WipeVolumes { instance: self.instance.filter(|_| !self.retained) };
-        leader.change_workloads::<()>(Method::POST, &(self.id.route() + "/wipe"), &body).await?;
+        leader.call(routes::WIPE_VOLUMES.at(&self.id.0).with(&body)).await?;
         say("the volumes are destroyed once they are unused and their agent is connected");
         Ok(ExitCode::SUCCESS)
     }
@@ -105,8 +103,7 @@ pub(super) struct Move {
 impl Move {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let body = MoveVolumes { to: self.to.0, owner: self.owner };
-        let route = self.from.route() + "/move-volumes";
-        leader.change_workloads::<()>(Method::POST, &route, &body).await?;
+        leader.call(routes::MOVE_VOLUMES.at(&self.from.0).with(&body)).await?;
         say(&format!("the volumes are retained for {}", body.to));
         Ok(ExitCode::SUCCESS)
     }

@@ -5,56 +5,68 @@ mod request;
 mod sso;
 mod tokens;
 
-use bytes::Bytes;
+use http::Response;
+use http::header::{CACHE_CONTROL, HeaderValue};
 use http::request::Parts;
-use http::{Method, Response};
-use identity::api::{Identity, Methods, TokenInfo};
+use identity::api::{Identity, Methods, SsoSettings, TokenInfo};
+use platform_state::people::{Command, Kind};
+use routes::Permission;
+use routes::types::Empty;
 use scheduler_api::permissions::is_administrator;
 
-use self::request::{Sender, respond};
+use self::request::Sender;
 use crate::auth::Realm;
 use crate::frontends::http::body::{ApiError, Body};
-use crate::frontends::http::{leader, route, token};
+use crate::frontends::http::call::{Call, respond, serve};
+use crate::frontends::http::token;
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
 use crate::service::master::Master;
 
-pub(crate) async fn handle(
-    master: &Master,
-    parts: &Parts,
-    body: Bytes,
-) -> Result<Response<Body>, ApiError> {
-    let decoded = route::decode(parts.uri.path());
-    let path = decoded.split_once("/api/auth").map_or("", |it| it.1).trim_matches('/');
-    match (&parts.method, path) {
-        (&Method::GET, "methods") => return Ok(respond(&methods(master))),
-        (&Method::GET, "whoami") => return whoami(master, parts).await,
-        _ => {}
-    }
-    // A page cannot follow a redirect to the leader.
-    if let LeaderStatus::Following(leader) = master.leadership.now() {
-        let response = proxy::forward(master, &leader, parts, body).await?;
-        return Ok(proxy::relay(
-            response,
-            proxy::JSON,
-            &["cache-control", "mesolith-outcome", "set-cookie"],
-        ));
-    }
-    let term = leader::leading(master, &parts.uri)?;
-    let call = request::Call { master, parts, term, body };
-    match (&parts.method, path.split_once('/').unwrap_or((path, ""))) {
-        (&Method::GET, ("tokens", "")) => tokens::list(&call).await,
-        (&Method::POST, ("tokens", "")) => tokens::create(&call).await,
-        (&Method::DELETE, ("tokens", id)) => tokens::revoke(&call, id).await,
-        (&Method::POST, ("sessions", "")) => tokens::open_session(&call).await,
-        (&Method::POST, ("logout", "")) => tokens::logout(&call).await,
-        (&Method::GET, ("sso", "")) => sso::show(&call).await,
-        (&Method::PUT, ("sso", "")) => sso::configure(&call).await,
-        (&Method::DELETE, ("sso", "")) => sso::remove(&call).await,
-        (&Method::POST, ("sso", step @ ("start" | "finish" | "device" | "poll"))) => {
-            sso::step(&call, step).await
+pub(crate) async fn handle(mut call: Call<'_>) -> Result<Response<Body>, ApiError> {
+    let Call { master, parts, .. } = call;
+    let mut response = if call.is(&routes::METHODS) {
+        respond(&routes::METHODS, &methods(master))
+    } else if call.is(&routes::WHOAMI) {
+        respond(&routes::WHOAMI, &whoami(master, parts).await?)
+    } else if let LeaderStatus::Following(leader) = master.leadership.now() {
+        // A page cannot follow a redirect to the leader.
+        let response = proxy::forward(master, &leader, parts, call.body).await?;
+        proxy::relay(response, proxy::JSON, &["mesolith-outcome", "set-cookie"])
+    } else {
+        if call.body.is_empty() {
+            call.body = "{}".into();
         }
-        _ => Err(ApiError::Unknown(format!("/api/auth has no such route for {}", parts.method))),
+        lead(&call).await?
+    };
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+/// Serves the routes that need the leader.
+async fn lead(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
+    call.term()?;
+    if call.route.permission == Permission::Public {
+        return sso::step(call).await;
+    }
+    let sender = &Sender::of(call.master, call.parts).await?;
+    call.route
+        .permission
+        .check(&sender.permissions, &call.parameter)
+        .map_err(ApiError::Forbidden)?;
+    if call.is(&routes::OPEN_SESSION) {
+        return tokens::open_session(call, sender).await;
+    } else if call.is(&routes::LOGOUT) {
+        return tokens::logout(call, sender).await;
+    }
+    serve! { call;
+        TOKENS => tokens::list(call, sender).await?,
+        CREATE_TOKEN(request) => call.created(&tokens::issue(call, sender, Kind::Token, request).await?)?,
+        REVOKE_TOKEN => tokens::revoke(call, sender).await?,
+        REVOKE_TOKENS => tokens::revoke(call, sender).await?,
+        SSO => SsoSettings::of(&*sso::configured(call)?),
+        CONFIGURE_SSO(settings) => sso::configure(call, sender, settings).await?,
+        REMOVE_SSO => call.commit_as(&sender.principal, Command::ConfigureSso { sso: None }).await.map(|()| Empty {})?,
     }
 }
 
@@ -67,16 +79,16 @@ fn methods(master: &Master) -> Methods {
     }
 }
 
-async fn whoami(master: &Master, parts: &Parts) -> Result<Response<Body>, ApiError> {
+async fn whoami(master: &Master, parts: &Parts) -> Result<Identity, ApiError> {
     if !master.access.requires(Realm::Services) {
         let administrator = is_administrator(&master.access.permissions(None));
-        return Ok(respond(&Identity { administrator, ..Identity::default() }));
+        return Ok(Identity { administrator, ..Identity::default() });
     }
     let Sender { principal, permissions, bearer } = Sender::of(master, parts).await?;
     let machines = master.committed.machines();
     let people = &machines.scheduler.platform.people;
     let level = |operates| if operates { "operator" } else { "viewer" }.to_owned();
-    Ok(respond(&Identity {
+    Ok(Identity {
         administrator: is_administrator(&permissions),
         groups: people.groups_of(&principal).iter().map(ToString::to_string).collect(),
         namespaces: permissions
@@ -86,5 +98,5 @@ async fn whoami(master: &Master, parts: &Parts) -> Result<Response<Body>, ApiErr
         token: bearer
             .and_then(|it| Some(TokenInfo::of(it.id(), people.token(it.id())?, master.now()))),
         principal: Some(principal.to_string()),
-    }))
+    })
 }

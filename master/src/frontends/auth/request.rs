@@ -1,36 +1,24 @@
-//! What the routes of `/api/auth` share: the sender, the bodies, and the path of a command.
+//! What the routes of `/api/auth` share: the sender, sessions, and the path of a command.
 
-use bytes::Bytes;
 use http::Response;
-use http::header::{CACHE_CONTROL, HeaderValue, SET_COOKIE};
+use http::header::{HeaderValue, SET_COOKIE};
 use http::request::Parts;
 use identity::api::{CreatedToken, TokenInfo};
 use identity::session;
 use identity::token::Bearer;
-use platform_state::Rejection as Platform;
 use platform_state::people::Command;
 use protocol::access::Action;
 use scheduler_api::permissions::check_administrator;
-use scheduler_core::services::Rejection;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use statemachine::Principal;
 
 use crate::auth::{Permissions, Realm};
-use crate::frontends::http::body::{self, ApiError, Body};
+use crate::frontends::http::body::{ApiError, Body};
+use crate::frontends::http::call::{Call, respond};
 use crate::frontends::http::{caller, token};
 use crate::frontends::ui::proxy;
 use crate::leader::Caller;
 use crate::service::builtin;
 use crate::service::master::Master;
-
-/// A request on the leader.
-pub(super) struct Call<'a> {
-    pub(super) master: &'a Master,
-    pub(super) parts: &'a Parts,
-    pub(super) term: u64,
-    pub(super) body: Bytes,
-}
 
 /// An authenticated user.
 pub(super) struct Sender {
@@ -70,18 +58,8 @@ impl Sender {
 }
 
 impl Call<'_> {
-    pub(super) async fn sender(&self) -> Result<Sender, ApiError> {
-        Sender::of(self.master, self.parts).await
-    }
-
-    /// Parses the body. No body is read as an empty object.
-    pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
-        serde_json::from_slice(if self.body.is_empty() { b"{}" } else { &self.body[..] })
-            .map_err(|error| ApiError::BadRequest(format!("invalid request body: {error}")))
-    }
-
     /// Commits a command, which the journal attributes to `principal`.
-    pub(super) async fn commit(
+    pub(super) async fn commit_as(
         &self,
         principal: &Principal,
         command: Command,
@@ -91,17 +69,8 @@ impl Call<'_> {
             is_proven: true,
             ..caller::operator(self.parts)
         };
-        match builtin::decide_platform(self.master, self.term, caller, command.into()).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(Rejection::Platform(Platform::Invalid(text)))) => {
-                Err(ApiError::BadRequest(text))
-            }
-            Ok(Err(Rejection::Platform(it @ Platform::NotFound(_)))) => {
-                Err(ApiError::Unknown(it.to_string()))
-            }
-            Ok(Err(other)) => Err(ApiError::Conflict(other.to_string())),
-            Err(_) => Err(ApiError::OutcomeUnknown),
-        }
+        let decided = builtin::decide_platform(self.master, self.term()?, caller, command.into());
+        Ok(decided.await.map_err(|_| ApiError::OutcomeUnknown)??)
     }
 
     /// Describes a token that was just committed.
@@ -129,7 +98,7 @@ impl Call<'_> {
         if token::is_from_page(self.parts) {
             created.token = session::key(bearer);
         }
-        Ok(self.with_cookie(respond(&created), bearer, seconds))
+        Ok(self.with_cookie(respond(&routes::OPEN_SESSION, &created), bearer, seconds))
     }
 
     /// Sets the cookie of a session if the web UI sent the request.
@@ -152,11 +121,4 @@ impl Call<'_> {
 /// Generates a token.
 pub(super) fn generate() -> Result<Bearer, ApiError> {
     Bearer::generate().map_err(|error| ApiError::Unavailable(error.to_string()))
-}
-
-/// Returns a JSON response that no cache may keep.
-pub(super) fn respond(value: &impl Serialize) -> Response<Body> {
-    let mut response = body::json(serde_json::to_vec(value).unwrap_or_default());
-    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
 }

@@ -5,17 +5,19 @@ use identity::api::{NewToken, SESSION_SECONDS, TOKEN_SECONDS, TokenInfo, Tokens}
 use identity::token::Bearer;
 use platform_state::people::{self, Command, Kind, Token};
 use protocol::access::authorization;
+use routes::types::Empty;
 use scheduler_api::permissions::{check_administrator, is_administrator};
 use statemachine::Principal;
 
-use super::request::{Call, Sender, generate, respond};
+use super::request::{Sender, generate};
 use crate::frontends::http::body::{ApiError, Body};
-use crate::frontends::http::{leader, route};
+use crate::frontends::http::call::{Call, respond};
+use crate::frontends::http::leader;
+use crate::service::operator::OperatorError;
 
-pub(super) async fn list(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
-    let sender = call.sender().await?;
+pub(super) async fn list(call: &Call<'_>, sender: &Sender) -> Result<Tokens, ApiError> {
     leader::confirm(call.master).await?;
-    Ok(respond(&visible(call, &sender, |_, _| true)))
+    Ok(visible(call, sender, |_, _| true))
 }
 
 /// Returns the selected ones of the sender's own tokens or, for an administrator, of all tokens.
@@ -30,20 +32,16 @@ fn visible(call: &Call<'_>, sender: &Sender, is_selected: impl Fn(&str, &Token) 
     Tokens { tokens: found.into_iter().map(|(id, it)| TokenInfo::of(id, it, now)).collect() }
 }
 
-pub(super) async fn create(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
-    let sender = call.sender().await?;
-    let bearer = issue(call, &sender, Kind::Token, call.json()?).await?;
-    Ok(respond(&call.created(&bearer)?))
-}
-
 /// Exchanges a password or a token for a session.
-pub(super) async fn open_session(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
-    let sender = call.sender().await?;
+pub(super) async fn open_session(
+    call: &Call<'_>,
+    sender: &Sender,
+) -> Result<Response<Body>, ApiError> {
     let request = NewToken { ttl_seconds: Some(SESSION_SECONDS), ..NewToken::default() };
-    call.signed_in(&issue(call, &sender, Kind::Session, request).await?, SESSION_SECONDS)
+    call.signed_in(&issue(call, sender, Kind::Session, request).await?, SESSION_SECONDS)
 }
 
-async fn issue(
+pub(super) async fn issue(
     call: &Call<'_>,
     sender: &Sender,
     kind: Kind,
@@ -53,7 +51,10 @@ async fn issue(
     if principal != sender.principal {
         sender.check_covers(call.master, &principal)?;
     }
-    let bearer = generate()?;
+    let mut bearer = generate()?;
+    if let Some(identity) = call.identity(Some(&sender.principal)) {
+        bearer = bearer.with_id(&identity);
+    }
     let token = people::NewToken {
         id: bearer.id().into(),
         hash: bearer.hash().into(),
@@ -74,21 +75,24 @@ async fn issue(
             .is_some(),
         is_administrator: is_administrator(&sender.permissions),
     };
-    call.commit(&sender.principal, command).await?;
-    Ok(bearer)
+    match call.commit_as(&sender.principal, command).await {
+        Err(_) if call.created(&bearer).is_ok() => {
+            Err(OperatorError::already_created("token", bearer.id()).into())
+        }
+        committed => committed.map(|()| bearer),
+    }
 }
 
 /// Revokes one token or, without an id, all tokens of the parameter `principal`.
-pub(super) async fn revoke(call: &Call<'_>, id: &str) -> Result<Response<Body>, ApiError> {
-    let sender = call.sender().await?;
-    let principal = route::parameter(call.parts.uri.query().unwrap_or_default(), "principal");
-    let (selected, object) = match principal {
-        None if !id.is_empty() => (visible(call, &sender, |it, _| it == id), format!("token {id}")),
+pub(super) async fn revoke(call: &Call<'_>, sender: &Sender) -> Result<Tokens, ApiError> {
+    let id = &*call.parameter;
+    let (selected, object) = match call.query("principal") {
+        None if !id.is_empty() => (visible(call, sender, |it, _| it == id), format!("token {id}")),
         Some(name) if id.is_empty() => {
             if name != *sender.principal {
                 check_administrator(&sender.permissions).map_err(ApiError::Forbidden)?;
             }
-            (visible(call, &sender, |_, it| *it.principal == name), format!("a token of {name}"))
+            (visible(call, sender, |_, it| *it.principal == name), format!("a token of {name}"))
         }
         _ => {
             return Err(ApiError::BadRequest(
@@ -101,18 +105,18 @@ pub(super) async fn revoke(call: &Call<'_>, id: &str) -> Result<Response<Body>, 
             "{object} does not exist; see `mesolith token list`"
         )));
     }
-    let before = visible(call, &sender, |_, it| it.revoked.is_some()).tokens;
+    let before = visible(call, sender, |_, it| it.revoked.is_some()).tokens;
     let before: std::collections::BTreeSet<_> = before.into_iter().map(|it| it.id).collect();
     let ids = selected.tokens.iter().map(|it| it.id.as_str().into()).collect();
-    call.commit(&sender.principal, Command::RevokeTokens { ids }).await?;
-    Ok(respond(&visible(call, &sender, |id, it| it.revoked.is_some() && !before.contains(id))))
+    call.commit_as(&sender.principal, Command::RevokeTokens { ids }).await?;
+    Ok(visible(call, sender, |id, it| it.revoked.is_some() && !before.contains(id)))
 }
 
 /// Revokes the token of the request.
-pub(super) async fn logout(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
-    let Sender { principal, bearer, .. } = call.sender().await?;
+pub(super) async fn logout(call: &Call<'_>, sender: &Sender) -> Result<Response<Body>, ApiError> {
+    let (principal, bearer) = (&sender.principal, sender.bearer.as_ref());
     let bearer =
         bearer.ok_or_else(|| ApiError::BadRequest("the request has no token to revoke".into()))?;
-    call.commit(&principal, Command::RevokeTokens { ids: vec![bearer.id().into()] }).await?;
-    Ok(call.with_cookie(respond(&serde_json::json!({})), &bearer, 0))
+    call.commit_as(principal, Command::RevokeTokens { ids: vec![bearer.id().into()] }).await?;
+    Ok(call.with_cookie(respond(&routes::LOGOUT, &Empty {}), bearer, 0))
 }

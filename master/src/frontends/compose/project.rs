@@ -4,30 +4,16 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use compose::{Diagnostic, Names, Place, Project, Source, Target, Workload};
-use scheduler_api::types::{VolumeState, Volumes};
+use scheduler_api::types::{ComposeFile, VolumeState, Volumes};
 use scheduler_api::{Api, Context, Error, Request};
 use scheduler_core::template::{Mount, MountSource};
-use serde::Deserialize;
 use serde_json::json;
 use statemachine::Time;
 
-/// The maximum size of a request.
-const BODY_BYTES_MAX: usize = 1 << 20;
 /// The maximum number of errors in a response.
 const ERRORS_MAX: usize = 50;
 /// The permissions of a config.
 const CONTENT_MODE: u32 = 0o444;
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
-struct Pasted {
-    file: String,
-    name: Option<String>,
-    namespace: Option<String>,
-    /// In the syntax of `.env`.
-    variables: String,
-    remove_orphans: bool,
-}
 
 /// A translated project, and the versions that it would replace.
 pub(super) struct Translated {
@@ -60,14 +46,15 @@ fn content(source: &Source, place: &Place) -> Result<Bytes, Error> {
     Ok(text.clone().into())
 }
 
-fn load(body: &[u8]) -> Result<(Pasted, Project), Error> {
-    if body.len() > BODY_BYTES_MAX {
-        let limit = BODY_BYTES_MAX >> 20;
+fn load(body: &[u8]) -> Result<(ComposeFile, Project), Error> {
+    let bytes_max = routes::COMPOSE.route().bytes_max;
+    if body.len() > bytes_max {
+        let limit = bytes_max >> 20;
         return Err(Error::BadRequest(format!(
             "the request exceeds {limit} MiB; use `mesolith compose up`"
         )));
     }
-    let pasted: Pasted = serde_json::from_slice(body)
+    let pasted: ComposeFile = serde_json::from_slice(body)
         .map_err(|error| Error::BadRequest(format!("Invalid JSON: {error}")))?;
     let project = Project::from_text(&pasted.file, pasted.name.clone(), &pasted.variables)
         .map_err(|it| invalid(&[it]))?;

@@ -1,40 +1,31 @@
 //! `/keys`: lists, rotates and imports the encryption keys. No route returns a key.
 
 use bytes::Bytes;
-use http::request::Parts;
-use http::{Method, Response};
-use scheduler_api::permissions::check_administrator;
+use http::Response;
 use scheduler_api::types::{Key, Keys};
 
-use crate::frontends::http::body::{ApiError, Body, json};
-use crate::frontends::http::{caller, leader};
+use crate::frontends::http::body::{ApiError, Body};
+use crate::frontends::http::call::{Call, serve};
+use crate::frontends::http::caller;
 use crate::service::keys::{self, KeyError};
 use crate::service::master::Master;
 
-pub(crate) async fn handle(
-    master: &Master,
-    parts: &Parts,
-    body: Bytes,
-) -> Result<Response<Body>, ApiError> {
-    check_administrator(&caller::permissions(master, parts)).map_err(ApiError::Forbidden)?;
-    let term = leader::leading(master, &parts.uri)?;
-    let action = parts.uri.path().split_once("keys").map_or("", |(_, it)| it.trim_matches('/'));
-    let changed = match (&parts.method, action) {
-        (&Method::GET, "") => Ok(()),
-        (&Method::POST, "rotate") => keys::rotate(master, term, caller::operator(parts)).await,
-        (&Method::POST, "import") => import(master, term, body).await,
-        (method, "") => return Err(ApiError::MethodNotAllowed("GET", method.to_string())),
-        (method, "rotate" | "import") => {
-            return Err(ApiError::MethodNotAllowed("POST", method.to_string()));
-        }
-        _ => return Err(ApiError::NotFound),
-    };
+pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
+    let (master, term) = (call.master, call.term()?);
+    serve! { call;
+        KEYS => list(master).await,
+        ROTATE_KEY => report(master, keys::rotate(master, term, caller::operator(call.parts)).await).await?,
+        IMPORT_KEYS => report(master, import(master, term, call.body.clone()).await).await?,
+    }
+}
+
+async fn report(master: &Master, changed: Result<(), KeyError>) -> Result<Keys, ApiError> {
     changed.map_err(|error| match error {
         KeyError::Keyring(keyring::Error::Malformed(_)) => ApiError::BadRequest(error.to_string()),
         KeyError::Deposed => ApiError::Unavailable(error.to_string()),
         _ => ApiError::Conflict(error.to_string()),
     })?;
-    Ok(json(serde_json::to_vec(&list(master).await).unwrap_or_default()))
+    Ok(list(master).await)
 }
 
 async fn import(master: &Master, term: u64, body: Bytes) -> Result<(), KeyError> {

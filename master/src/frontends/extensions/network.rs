@@ -3,21 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use http::request::Parts;
-use http::{Method, Response, StatusCode};
+use http::Response;
 use network::directory::Directory;
 use network::explain::{Configuration, Explanation, HostOverview, Overview, ServiceOverview};
 use network::model::{FINDINGS_TOPIC, Finding, Probe, STATUS_TOPIC, Status, Workload};
 use platform_state::network::{Command, Settings};
 use scheduler_api::Context;
-use scheduler_api::permissions::{check_administrator, is_administrator};
+use scheduler_api::permissions::is_administrator;
 use scheduler_core::model::Path;
-use serde::Serialize;
 use statemachine::AgentId;
 
-use crate::frontends::http::body::{self, ApiError, Body};
-use crate::frontends::http::{caller, leader, route};
-use crate::service::builtin::{self, Snapshot, decide_platform};
+use crate::frontends::http::body::{ApiError, Body};
+use crate::frontends::http::call::{Call, serve};
+use crate::frontends::http::route;
 use crate::service::master::Master;
 
 /// How long the agents may take to test connections.
@@ -27,52 +25,24 @@ const PROBES_MAX: usize = 64;
 /// The maximum length of a name in a query.
 const NAME_BYTES_MAX: usize = 300;
 
-pub(crate) async fn handle(
-    master: &std::sync::Arc<Master>,
-    parts: &Parts,
-    body: &[u8],
-) -> Result<Response<Body>, ApiError> {
-    let term = leader::leading(master, &parts.uri)?;
-    let permissions = caller::permissions(master, parts);
-    let stopping = || ApiError::Unavailable("This master is shutting down".into());
-    let query = parts.uri.query().unwrap_or_default().to_owned();
-    let path = route::decode(parts.uri.path());
-    let rest = path.split_once("/api/network").map_or("", |(_, rest)| rest.trim_matches('/'));
-    match (rest, &parts.method) {
-        ("", &Method::GET) => {
-            let is_brief = route::parameter(&query, "brief").is_some();
-            let read = move |master: &Master, snapshot: &Snapshot| {
-                overview(master, snapshot.context(master, &permissions), is_brief)
-            };
-            Ok(json(&builtin::read(master, read).await.ok_or_else(stopping)?))
-        }
-        ("", &Method::PUT) => {
-            check_administrator(&permissions).map_err(ApiError::Forbidden)?;
-            let command = configuration(master, body)?.into();
-            let decided = decide_platform(master, term, caller::operator(parts), command).await;
-            let decided = decided.map_err(|_| ApiError::OutcomeUnknown)?;
-            decided.map_err(|it| ApiError::BadRequest(it.to_string()))?;
-            Ok(body::status(StatusCode::NO_CONTENT))
-        }
-        ("explain", &Method::GET) => {
-            let read = move |master: &Master, snapshot: &Snapshot| {
-                examine(master, snapshot.context(master, &permissions), &query)
-            };
-            let (mut explanation, directory, probes) =
-                builtin::read(master, read).await.ok_or_else(stopping)??;
-            for (probe, findings) in run(master, probes).await? {
-                explanation.conclude(&directory, &probe, findings.as_deref());
-            }
-            Ok(json(&explanation))
-        }
-        ("", method) => Err(ApiError::MethodNotAllowed("GET, PUT", method.to_string())),
-        ("explain", method) => Err(ApiError::MethodNotAllowed("GET", method.to_string())),
-        _ => Err(ApiError::NotFound),
+pub(crate) async fn handle(call: &Call<'_>) -> Result<Response<Body>, ApiError> {
+    call.term()?;
+    let is_brief = call.query("brief").is_some();
+    serve! { call;
+        NETWORK => call.read(move |master, context| overview(master, context, is_brief)).await?,
+        CONFIGURE_NETWORK(settings) => call.commit(configuration(call.master, &settings)?.into()).await?,
+        EXPLAIN_CONNECTION => explain(call).await?,
     }
 }
 
-fn json(value: &impl Serialize) -> Response<Body> {
-    body::json(serde_json::to_vec(value).unwrap_or_default())
+async fn explain(call: &Call<'_>) -> Result<Explanation, ApiError> {
+    let query = call.parts.uri.query().unwrap_or_default().to_owned();
+    let (mut explanation, directory, probes) =
+        call.read(move |master, context| examine(master, context, &query)).await??;
+    for (probe, findings) in run(call.master, probes).await? {
+        explanation.conclude(&directory, &probe, findings.as_deref());
+    }
+    Ok(explanation)
 }
 
 /// Decodes what the agents receive.
@@ -149,9 +119,8 @@ fn service_overview(service: &Workload, statuses: &[(AgentId, Status)]) -> Servi
     }
 }
 
-fn configuration(master: &Master, body: &[u8]) -> Result<Command, ApiError> {
-    let Configuration { range, subnet_prefix, encryption } = serde_json::from_slice(body)
-        .map_err(|error| ApiError::BadRequest(format!("Invalid settings: {error}")))?;
+fn configuration(master: &Master, given: &Configuration) -> Result<Command, ApiError> {
+    let Configuration { range, subnet_prefix, encryption } = *given;
     let current =
         master.committed.machines().scheduler.platform.network.settings.unwrap_or_default();
     let range = range.unwrap_or(current.range);

@@ -7,7 +7,10 @@ use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, LOCATION, RETRY_AFTER, WWW_
 use http::{Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full};
+use platform_state::Rejection as Platform;
 use protocol::media::ContentType;
+use routes::types::UNKNOWN_ROUTE;
+use scheduler_core::services;
 use statemachine::Rejection;
 
 use super::outcome::OUTCOME;
@@ -73,6 +76,8 @@ pub(crate) enum ApiError {
     Changed(String),
     /// Holds the allowed methods and the received one.
     MethodNotAllowed(&'static str, String),
+    /// The same for a path of the route table.
+    UndeclaredMethod(Vec<&'static str>, String),
     NotAcceptable,
     /// The body exceeds this limit.
     TooLarge(usize),
@@ -138,6 +143,18 @@ impl From<Rejection> for ApiError {
     }
 }
 
+impl From<services::Rejection> for ApiError {
+    fn from(rejection: services::Rejection) -> Self {
+        match rejection {
+            services::Rejection::Platform(Platform::Invalid(text)) => Self::BadRequest(text),
+            services::Rejection::Platform(Platform::NotFound(_)) => {
+                Self::Unknown(rejection.to_string())
+            }
+            _ => Self::Conflict(rejection.to_string()),
+        }
+    }
+}
+
 impl ApiError {
     pub(crate) fn into_response(self) -> Response<Body> {
         let (code, text) = match self {
@@ -145,11 +162,14 @@ impl ApiError {
             Self::Unauthenticated(realm) => return unauthorized(realm),
             Self::InvalidToken(text) => (StatusCode::UNAUTHORIZED, text),
             Self::Forbidden(text) => (StatusCode::FORBIDDEN, text),
-            Self::NotFound => (StatusCode::NOT_FOUND, "404 Not Found.".to_owned()),
+            Self::NotFound => (StatusCode::NOT_FOUND, UNKNOWN_ROUTE[0].to_owned()),
             Self::Unknown(text) => (StatusCode::NOT_FOUND, text),
             Self::Conflict(text) => (StatusCode::CONFLICT, text),
             Self::Changed(text) => (StatusCode::PRECONDITION_FAILED, text),
             Self::MethodNotAllowed(allowed, received) => return not_allowed(allowed, &received),
+            Self::UndeclaredMethod(allowed, received) => {
+                return not_allowed(&allowed.join(", "), &received);
+            }
             Self::NotAcceptable => (
                 StatusCode::NOT_ACCEPTABLE,
                 "Expecting 'Accept' to allow 'application/x-protobuf' or 'application/json'"
@@ -181,13 +201,13 @@ impl ApiError {
     }
 }
 
-fn not_allowed(allowed: &'static str, received: &str) -> Response<Body> {
+fn not_allowed(allowed: &str, received: &str) -> Response<Body> {
     let text = format!(
         "405 Method Not Allowed. Expecting one of {{ '{allowed}' }}, but received '{received}'."
     );
     let mut response = buffered("text/plain; charset=utf-8", text);
     *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
-    response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
+    response.headers_mut().extend(allowed.parse().map(|value| (ALLOW, value)));
     response
 }
 

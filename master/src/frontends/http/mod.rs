@@ -1,6 +1,7 @@
 //! HTTP routing, authentication and response handling shared by all front ends.
 
 pub(crate) mod body;
+pub(crate) mod call;
 pub(crate) mod caller;
 pub(crate) mod change;
 mod compress;
@@ -10,8 +11,10 @@ pub(crate) mod leader;
 mod members;
 pub(crate) mod misspelled;
 pub(crate) mod outcome;
+mod problem;
 pub(crate) mod read;
 pub(crate) mod receive;
+mod released;
 pub(crate) mod route;
 mod routes;
 pub(crate) mod token;
@@ -28,9 +31,10 @@ use protocol_server::http::request_log::RequestLog;
 
 use body::ApiError;
 pub(crate) use body::{Body, boxed};
+use call::Call;
 use caller::Authenticated;
 pub(crate) use caller::Peer;
-use route::Route;
+use route::{Feature, Route};
 
 use crate::auth::Realm;
 use crate::frontends::classic;
@@ -60,6 +64,9 @@ pub(crate) async fn handle(master: Arc<Master>, request: Request<Upload>) -> Res
     let _in_flight = master.counters.requests.enter();
     let mut response =
         serve(&master, &mut parts, upload).await.unwrap_or_else(ApiError::into_response);
+    if response.status().as_u16() >= 400 && problem::is_accepted(&parts.headers) {
+        response = Box::pin(problem::convert(response)).await;
+    }
     token::challenge(&master, &parts, &mut response);
     let mut response = response.map(|body| token::limit(&master, &parts, body));
     read::mark_now(&master, &mut response);
@@ -90,26 +97,32 @@ async fn serve(
     parts: &mut Parts,
     upload: Upload,
 ) -> Result<Response<Body>, ApiError> {
-    let route = match admit(master, parts).await {
-        Ok(route) => route,
-        Err(error) => {
-            receive::reject(upload, parts);
-            return Err(error);
-        }
-    };
-    if tasks::is_streamed(route, parts) {
-        return Ok(Box::pin(tasks::handle(master, route, parts, Payload::Arriving(upload))).await);
-    }
-    if route == Route::Images && super::images::is_upload(parts) {
-        return Box::pin(super::images::upload(master, parts, upload)).await;
+    let admitted = admit(master, parts).await;
+    let parts = &*parts;
+    let (route, call) =
+        match admitted.and_then(|route| Ok((route, authorize(master, route, parts)?))) {
+            Ok(admitted) => admitted,
+            Err(error) => {
+                receive::reject(upload, parts);
+                return Err(error);
+            }
+        };
+    let bytes_max = call.as_ref().map_or(::routes::LARGE, |call| call.route.bytes_max);
+    if bytes_max == ::routes::STREAMED || tasks::is_input_stream(route, parts) {
+        return match call.filter(|call| call.is(&::routes::UPLOAD_BLOB)) {
+            Some(call) => Box::pin(super::images::upload(&call, upload)).await,
+            None => {
+                Ok(Box::pin(tasks::handle(master, route, parts, Payload::Arriving(upload))).await)
+            }
+        };
     }
     let is_public =
         route.realm(&parts.method).is_none() || route == Route::Ui && ui::is_asset(parts);
-    let (body, lease) = receive::body(upload, parts, is_public).await?;
+    let (body, lease) = receive::body(upload, parts, is_public, bytes_max).await?;
     // A handler can wait for minutes, and holds the body meanwhile.
     tokio::select! {
         biased;
-        response = dispatch(master, route, parts, body) => response,
+        response = dispatch(master, route, call, parts, body) => response,
         _ = lease.eviction().wait() => Err(ApiError::Evicted { is_executing: true }),
     }
 }
@@ -147,9 +160,42 @@ async fn admit(master: &Master, parts: &mut Parts) -> Result<Route, ApiError> {
     Ok(route)
 }
 
+/// Finds an admitted request in the route table, and checks its permission. The APIs of services and jobs do that themselves.
+fn authorize<'a>(
+    master: &'a Arc<Master>,
+    route: Route,
+    parts: &'a Parts,
+) -> Result<Option<Call<'a>>, ApiError> {
+    if !matches!(route, Route::Declared(_) | Route::Tasks | Route::Volumes) {
+        return Ok(None);
+    }
+    let call = Call::find(master, parts)?;
+    if route != Route::Declared(Feature::Auth) {
+        call.route
+            .permission
+            .check(&call.permissions(), &call.parameter)
+            .map_err(ApiError::Forbidden)?;
+    }
+    Ok(Some(call))
+}
+
+async fn dispatch_declared(feature: Feature, call: Call<'_>) -> Result<Response<Body>, ApiError> {
+    match feature {
+        Feature::Description => Ok(body::json(::routes::openapi::description("").to_string())),
+        Feature::Auth => Box::pin(super::auth::handle(call)).await,
+        Feature::Enroll => Box::pin(super::nodes::enroll(&call)).await,
+        Feature::Nodes => Box::pin(super::nodes::administer(&call)).await,
+        Feature::Keys => Box::pin(keys::handle(&call)).await,
+        Feature::Network => Box::pin(super::extensions::network::handle(&call)).await,
+        Feature::Ingress => Box::pin(super::ingress::handle(&call)).await,
+        Feature::Images => Box::pin(super::images::handle(&call)).await,
+    }
+}
+
 async fn dispatch(
     master: &Arc<Master>,
     route: Route,
+    call: Option<Call<'_>>,
     parts: &Parts,
     body: Bytes,
 ) -> Result<Response<Body>, ApiError> {
@@ -157,30 +203,26 @@ async fn dispatch(
         Route::Scheduler => scheduler::handle(master, parts, body).await,
         // Boxed, so that the frequent scheduler calls do not pay for the size of these futures.
         Route::Operator => Box::pin(operator::handle(master, parts, body)).await,
+        Route::Declared(feature) => {
+            dispatch_declared(feature, Call { body, ..call.ok_or(ApiError::NotFound)? }).await
+        }
         Route::Held => Box::pin(held::handle(master, parts, &body)).await,
         Route::Unhealthy => Box::pin(unhealthy::handle(master, parts)).await,
         Route::Takeover => Box::pin(takeover::handle(master, parts, &body)).await,
-        Route::Keys => Box::pin(keys::handle(master, parts, body)).await,
         Route::KillTask => Box::pin(kill_task::handle(master, parts, &body)).await,
-        Route::Network => Box::pin(super::extensions::network::handle(master, parts, &body)).await,
         Route::Explain => Box::pin(explain::handle(master, parts)).await,
         Route::Prometheus => Box::pin(prometheus::handle(master, parts)).await,
         Route::Ready => Box::pin(ready::handle(master)).await,
         Route::Backup => Box::pin(backup::handle(master, parts)).await,
-        Route::Enroll => Box::pin(super::nodes::enroll(master, parts, &body)).await,
-        Route::Nodes => Box::pin(super::nodes::administer(master, parts, &body)).await,
         Route::Events => Box::pin(events::handle(master, parts)).await,
         Route::Workloads(api) => {
             Ok(Box::pin(super::workloads::handle(master, api, parts, body)).await)
         }
         Route::Dns => Box::pin(super::dns::http_api::handle(master, parts)).await,
-        Route::Auth => Box::pin(super::auth::handle(master, parts, body)).await,
         Route::Tasks | Route::Volumes => {
             Ok(Box::pin(tasks::handle(master, route, parts, Payload::Complete(body))).await)
         }
         Route::Routes => routes::handle(master, parts),
-        Route::Ingress => Box::pin(super::ingress::handle(master, parts, body)).await,
-        Route::Images => Box::pin(super::images::handle(master, parts, body)).await,
         Route::Ping => Ok(marathon::ping(parts)),
         Route::Ui => Ok(Box::pin(ui::handle(master, parts, body)).await),
         Route::Files(endpoint) => Box::pin(files::handle(master, endpoint, parts)).await,

@@ -14,8 +14,6 @@ use super::caller;
 use crate::frontends::transport::{ChargedBuffer, UNAUTHENTICATED_BYTES_MAX, Upload};
 use crate::sessions::budget::{Class, Lease};
 
-/// Maximum size of a request body, before and after decompression.
-const BODY_BYTES_MAX: usize = 16 << 20;
 /// How long the rest of a rejected body is discarded.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -25,8 +23,9 @@ pub(super) async fn body(
     mut upload: Upload,
     parts: &Parts,
     is_public: bool,
+    bytes_max: usize,
 ) -> Result<(Bytes, Lease), ApiError> {
-    let limit = if is_public { UNAUTHENTICATED_BYTES_MAX } else { BODY_BYTES_MAX };
+    let limit = bytes_max.min(if is_public { UNAUTHENTICATED_BYTES_MAX } else { routes::LARGE });
     let expected = upload.declared_bytes().unwrap_or(limit as u64);
     if expected > limit as u64 {
         reject(upload, parts);

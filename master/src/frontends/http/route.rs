@@ -16,38 +16,41 @@ pub(crate) enum Route {
     Held,
     Unhealthy,
     Takeover,
-    Keys,
     KillTask,
-    /// The cluster network.
-    Network,
     Events,
     Ready,
     Backup,
-    /// Tokens, sessions and single sign-on.
-    Auth,
+    /// Routes of the table, whose permission and size limit apply before their body is received.
+    Declared(Feature),
     /// Relays to the agent of a task.
     Tasks,
     /// Relays to the agent of a volume.
     Volumes,
     /// The list of routes.
     Routes,
-    /// Where hosts join, and renew their certificates.
-    Enroll,
-    /// The administration of nodes.
-    Nodes,
     /// The HTTP API of Mesos-DNS.
     Dns,
     /// The APIs of services and jobs.
     Workloads(Api),
-    Ingress,
-    /// Pushed images.
-    Images,
     /// Marathon's liveness check.
     Ping,
     /// The web UI and its API.
     Ui,
     Files(Files),
     Classic(Endpoint),
+}
+
+/// The module that serves a route of the table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Feature {
+    Description,
+    Auth,
+    Enroll,
+    Nodes,
+    Keys,
+    Network,
+    Ingress,
+    Images,
 }
 
 /// A `/files/*` endpoint.
@@ -93,27 +96,28 @@ pub(crate) enum Endpoint {
 pub(super) const ROUTES: &[(&str, Route)] = &[
     ("api/v1/scheduler", Route::Scheduler),
     ("api/v1", Route::Operator),
-    ("api/auth", Route::Auth),
+    ("api/openapi.json", Route::Declared(Feature::Description)),
+    ("api/auth", Route::Declared(Feature::Auth)),
     ("api/tasks", Route::Tasks),
     ("api/volumes", Route::Volumes),
-    ("api/network", Route::Network),
+    ("api/network", Route::Declared(Feature::Network)),
     ("api/workloads", Route::Workloads(Api::Workloads)),
-    ("api/ingress", Route::Ingress),
-    ("api/images", Route::Images),
+    ("api/ingress", Route::Declared(Feature::Ingress)),
+    ("api/images", Route::Declared(Feature::Images)),
     ("metrics/snapshot", Route::Classic(Endpoint::MetricsSnapshot)),
     ("metrics", Route::Prometheus),
     ("explain", Route::Explain),
     ("held-agents", Route::Held),
     ("unhealthy-agents", Route::Unhealthy),
     ("takeover", Route::Takeover),
-    ("keys", Route::Keys),
+    ("keys", Route::Declared(Feature::Keys)),
     ("kill-task", Route::KillTask),
     ("events", Route::Events),
     ("ready", Route::Ready),
     ("backup", Route::Backup),
     ("routes", Route::Routes),
-    ("enroll", Route::Enroll),
-    ("nodes", Route::Nodes),
+    ("enroll", Route::Declared(Feature::Enroll)),
+    ("nodes", Route::Declared(Feature::Nodes)),
     ("scheduler", Route::Workloads(Api::Chronos)),
     ("v1/scheduler", Route::Workloads(Api::Chronos)),
     ("v1/hosts", Route::Dns),
@@ -182,10 +186,13 @@ impl Route {
         Some(match self {
             Self::Scheduler => Realm::Scheduler,
             // The handlers of the first three authenticate by rules of their own.
-            Self::Auth | Self::Backup | Self::Enroll | Self::Ready | Self::Ping => return None,
-            Self::Network
-            | Self::Ingress
-            | Self::Images
+            Self::Declared(Feature::Auth | Feature::Enroll)
+            | Self::Backup
+            | Self::Ready
+            | Self::Ping => return None,
+            Self::Declared(
+                Feature::Description | Feature::Network | Feature::Ingress | Feature::Images,
+            )
             | Self::Workloads(_)
             | Self::Tasks
             | Self::Volumes => Realm::Services,
@@ -199,8 +206,7 @@ impl Route {
             Self::Held | Self::Takeover if method == Method::GET => Realm::ReadOnly,
             Self::Ui if method.is_safe() => Realm::ReadOnly,
             Self::Operator
-            | Self::Nodes
-            | Self::Keys
+            | Self::Declared(Feature::Nodes | Feature::Keys)
             | Self::Held
             | Self::Takeover
             | Self::KillTask

@@ -8,7 +8,6 @@ use serde_json::json;
 
 use super::body::{self, ApiError, Body};
 use super::caller;
-use super::members::OPEN_TO_MEMBERS;
 use super::route::ROUTES;
 use crate::service::master::Master;
 
@@ -24,10 +23,9 @@ pub(super) fn handle(master: &Master, parts: &Parts) -> Result<Response<Body>, A
         .map_err(ApiError::Forbidden)?;
     let names =
         |name: fn(i32) -> Option<&'static str>| (1..CALLS_MAX).filter_map(name).collect::<Vec<_>>();
-    let open = OPEN_TO_MEMBERS.iter().map(|(method, path)| format!("{method} /{path}"));
     let routes = json!({
         "prefixes": ROUTES.iter().map(|(prefix, _)| format!("/{prefix}")).collect::<Vec<_>>(),
-        "open_to_members": open.collect::<Vec<_>>(),
+        "open_to_members": routes::members::list(),
         "operator_calls": names(|it| Some(master::call::Type::try_from(it).ok()?.as_str_name())),
         "scheduler_calls": names(|it| Some(scheduler::call::Type::try_from(it).ok()?.as_str_name())),
     });

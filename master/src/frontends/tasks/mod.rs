@@ -25,17 +25,9 @@ use crate::service::master::Master;
 /// A response header: `required` if the agents serve no users themselves, and otherwise `optional`.
 const RELAY: &str = "mesolith-relay";
 
-/// Returns whether a request's body is passed on while it arrives.
-pub(crate) fn is_streamed(route: Route, parts: &Parts) -> bool {
-    let path = parts.uri.path();
-    match route {
-        Route::Tasks => {
-            path.ends_with("/port-forward")
-                || parts.headers.get(CONTENT_TYPE).is_some_and(|it| it == RECORDIO)
-        }
-        Route::Volumes => path.ends_with("/import"),
-        _ => false,
-    }
+/// Returns whether a call for an agent is passed on while it arrives.
+pub(crate) fn is_input_stream(route: Route, parts: &Parts) -> bool {
+    route == Route::Tasks && parts.headers.get(CONTENT_TYPE).is_some_and(|media| media == RECORDIO)
 }
 
 pub(crate) async fn handle(

@@ -80,17 +80,25 @@ pub(crate) fn tokens(master: &Master) -> Vec<TokenInfo> {
     info.collect()
 }
 
-/// Creates a join token. Only the response contains its secret.
+/// Creates a join token. Only the response contains its secret. `identity` is the same for the retries of a request.
 pub(crate) async fn create_token(
     master: &Master,
     change: Change,
     NewToken { role, ttl_ms }: NewToken,
+    identity: Option<[u8; 32]>,
 ) -> Result<TokenInfo, OperatorError> {
     let hash = Authority::hash(&stored(master, &state(master))?.certificate);
-    let token = JoinToken::generate(role, masters(master), hash);
+    let mut token = JoinToken::generate(role, masters(master), hash);
+    if let Some(identity) = &identity {
+        token = token.with_id(identity);
+    }
     let (id, hash) = (token.id.as_str().into(), pki::fingerprint(token.secret.as_bytes()).into());
     let command = Command::CreateJoinToken { id, hash, role: role.into(), ttl_ms };
-    decide(master, change.term, change.caller, command).await?;
+    let decided = decide(master, change.term, change.caller, command).await;
+    if decided.is_err() && state(master).tokens().any(|(id, _)| **id == *token.id) {
+        return Err(OperatorError::already_created("node token", &token.id));
+    }
+    decided?;
     let expires_ms = master.now().after_ms(ttl_ms).0;
     Ok(TokenInfo { token: Some(token.reveal()), id: token.id, role, expires_ms })
 }

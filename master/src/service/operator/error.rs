@@ -21,3 +21,13 @@ impl From<Rejection> for OperatorError {
         Self::Rejected(rejection)
     }
 }
+
+impl OperatorError {
+    /// Rejects the retry of a request that has created a token. `command` is the CLI's name for its kind.
+    pub(crate) fn already_created(command: &str, id: &str) -> Self {
+        Self::Rejected(Rejection::Conflict(format!(
+            "an earlier attempt of this request created token {id}, whose secret is not stored; if that response was \
+             lost, run `mesolith {command} revoke {id}` and create another"
+        ).into()))
+    }
+}

@@ -69,7 +69,7 @@ export function toYaml(definition: object): string {
 
 /** Returns a definition in the format that it was given in, so that editing it loses no field. */
 export function documentOf({ hasDocument, definition, spec }: Editable): object {
-  return hasDocument ? definition : spec;
+  return hasDocument ? (definition as object) : spec;
 }
 
 export function Definition({ of }: { of: Editable }): VNode {

@@ -3,9 +3,10 @@ import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { ApiError, request } from "../api";
 import { sentence } from "../format";
+import type { Started, StartedRun } from "../responses";
 import { encode, type Params } from "../router";
 import { Dialog, type Form, Opener, values } from "./action";
-import { type Plan, PlanView } from "./plan";
+import { type AnyPlan, PlanView } from "./plan";
 
 /** A request of the typed API. Its `ifVersion` names what the user saw. */
 export interface Request {
@@ -16,24 +17,21 @@ export interface Request {
 }
 
 /** A request whose dry run has succeeded. */
-export interface Planned<P = Plan> {
+export interface Planned<P = AnyPlan> {
   request: Request;
   plan: P;
   /** Whether it overrides the lock of a running deployment. */
   supersedes: boolean;
 }
 
-export interface Started {
-  deploymentId?: string;
-  run?: number;
-}
+export type AnyStart = Partial<Started & StartedRun>;
 
 function send<T>({ method, path, params, body }: Request, extra: Params): Promise<T | undefined> {
   return request(method, `${path}${encode({ ...params, ...extra })}`, body);
 }
 
 /** Makes a dry run. It forces the request only if a deployment is in the way, which the plan then says. */
-export async function prepare<P = Plan>(request: Request): Promise<Planned<P>> {
+export async function prepare<P = AnyPlan>(request: Request): Promise<Planned<P>> {
   const attempt = async (supersedes: boolean): Promise<Planned<P>> => {
     const plan = await send<P>(request, { dryRun: "true", force: supersedes ? "true" : null });
     return { request, plan: plan ?? ({} as P), supersedes };
@@ -41,8 +39,8 @@ export async function prepare<P = Plan>(request: Request): Promise<Planned<P>> {
   return attempt(false).catch((error) => (error instanceof ApiError && error.isLocked ? attempt(true) : Promise.reject(error)));
 }
 
-export async function apply({ request, supersedes }: Planned<unknown>, extra: Params = {}): Promise<Started> {
-  return (await send<Started>(request, { ...extra, force: supersedes ? "true" : null })) ?? {};
+export async function apply({ request, supersedes }: Planned<unknown>, extra: Params = {}): Promise<AnyStart> {
+  return (await send<AnyStart>(request, { ...extra, force: supersedes ? "true" : null })) ?? {};
 }
 
 /** Tracks one asynchronous step at a time, with its error. */
@@ -78,7 +76,7 @@ interface Props {
   /** The inputs of a first step. Without them, the dialog opens with the plan. */
   fields?: ComponentChildren;
   build: (form: Form) => Request;
-  done?: (started: Started, form: Form) => void;
+  done?: (started: AnyStart, form: Form) => void;
   /** Describes the effect, beside the plan. */
   children?: ComponentChildren;
 }

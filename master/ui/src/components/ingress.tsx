@@ -2,40 +2,14 @@
 import type { VNode } from "preact";
 import { useApi } from "../api";
 import { number, sentence } from "../format";
+import type { IngressHost, IngressOverview, IngressRoute, Traffic as TrafficResponse } from "../responses";
 import { Card, Time } from "./basics";
 import { type Column, Rows } from "./table";
 
-interface Route {
-  url: string;
-  host: string;
-  endpoints: number;
-}
-
-interface Host {
-  name: string;
-  issuer: "cluster" | "acme" | "uploaded" | null;
-  expiresAt: string | null;
-  ordering: boolean;
-  failure: string | null;
-}
-
-interface Counts {
-  requests: number;
-  errors: number;
-  p50Ms: number | null;
-  p99Ms: number | null;
-}
-
-export interface Overview {
-  hosts: Host[];
-  services: { id: string; routes: Route[]; traffic: Counts }[];
-  proxies: { hostname: string; problems: string[] }[];
-}
-
 /** Traffic is counted per service, so only its first route has it. */
-type Row = Route & Partial<Host> & Partial<Counts>;
+type Row = IngressRoute & Partial<IngressHost> & Partial<TrafficResponse>;
 
-const ISSUERS = { cluster: "The cluster's CA", acme: "ACME", uploaded: "Uploaded" };
+const ISSUERS: Record<string, string> = { cluster: "The cluster's CA", acme: "ACME", uploaded: "Uploaded" };
 
 const latency = (ms?: number | null): string | false => typeof ms === "number" && `${ms.toFixed(1)} ms`;
 
@@ -65,7 +39,7 @@ const COLUMNS: Column<Row>[] = [
 
 /** Shows the present state of the ingress for some services. Only the leader has it, and it has no history. */
 export function Traffic({ services }: { services: string[] }): VNode | null {
-  const { data, error } = useApi<Overview>("ingress", { service: services.length === 1 ? services[0] : null }, true);
+  const { data, error } = useApi<IngressOverview>("ingress", { service: services.length === 1 ? services[0] : null }, true);
   const rows = data?.services
     .filter((it) => services.includes(`/${it.id.replace(/^\//, "")}`))
     .flatMap(({ routes, traffic }) =>

@@ -1,46 +1,12 @@
 // Shows what a change would do, and the fields that differ between two definitions.
 import type { VNode } from "preact";
 import { sentence } from "../format";
-import { type FieldChange, plural } from "../workloads";
+import type { FieldChange, JobChange, JobChanges, Plan, PlannedService, Victim } from "../responses";
+import { plural } from "../workloads";
 import { Time } from "./basics";
 
-interface Victim {
-  taskId: string;
-  role: string;
-}
-
-export interface PlannedService {
-  id: string;
-  action: string;
-  version?: string;
-  changes: FieldChange[];
-  destroysVolumes: boolean;
-  warnings: string[];
-  desired: number;
-  stops: number;
-  launches: number;
-  fitting: number;
-  evicts: Victim[];
-  reason?: string;
-}
-
-export interface PlannedJob {
-  name: string;
-  action: string;
-  version?: string;
-  nextRuns: string[];
-  warnings?: string[];
-  launches?: number;
-  fitting?: number;
-  evicts?: Victim[];
-}
-
 /** The response to a dry run. */
-export interface Plan {
-  services?: PlannedService[];
-  jobs?: PlannedJob[];
-  ignoredFields?: string[];
-}
+export type AnyPlan = Partial<Plan & JobChanges>;
 
 const ACTIONS: Record<string, string> = { start: "Create", scale: "Change without a restart", restart: "Rolling update", stop: "Remove" };
 const JOB_ACTIONS: Record<string, string> = { created: "Create", updated: "Change", unchanged: "Unchanged" };
@@ -72,7 +38,7 @@ export function Differences({ changes }: { changes: FieldChange[] }): VNode {
   );
 }
 
-function Warnings({ texts, tone = "warn" }: { texts: (string | false | undefined)[]; tone?: string }): VNode {
+function Warnings({ texts, tone = "warn" }: { texts: (string | false | null | undefined)[]; tone?: string }): VNode {
   return (
     <>
       {texts.map(
@@ -112,7 +78,9 @@ function ServicePlan({ service }: { service: PlannedService }): VNode {
   );
 }
 
-function JobPlan({ job: { name, action, nextRuns, launches = 0, fitting = 0, evicts, warnings = [] } }: { job: PlannedJob }): VNode {
+function JobPlan({ job }: { job: JobChange }): VNode {
+  const { name, action, nextRuns, warnings = [] } = job;
+  const [launches, fitting, evicts] = [job.launches ?? 0, job.fitting ?? 0, job.evicts ?? []];
   return (
     <section>
       <p>
@@ -128,7 +96,7 @@ function JobPlan({ job: { name, action, nextRuns, launches = 0, fitting = 0, evi
   );
 }
 
-export function PlanView({ plan: { services = [], jobs = [], ignoredFields = [] } }: { plan: Plan }): VNode {
+export function PlanView({ plan: { services = [], jobs = [], ignoredFields = [] } }: { plan: AnyPlan }): VNode {
   return (
     <div class="plan">
       <Warnings tone="bad" texts={ignoredFields.map((it) => `the unknown field ${it} has no effect; check its spelling`)} />

@@ -3,12 +3,12 @@ import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
 import { StatusContext, useApi, useCluster } from "../api";
 import { sentence } from "../format";
+import type { Deployment, Deployments, IngressOverview, JobSummary, Jobs, ServiceSummary, Services } from "../responses";
 import { link, route } from "../router";
-import type { JobSummary, Page } from "../types";
-import { type Deployment, health, plural, problem, relevantDeployment, serviceLink, type Summary } from "../workloads";
+import type { Page } from "../types";
+import { health, plural, problem, relevantDeployment, serviceLink } from "../workloads";
 import { Badge, Card, Empty, Time, tone } from "./basics";
 import { useWorkloads } from "./builtin";
-import type { Overview } from "./ingress";
 
 const PROBLEMS_MAX = 20;
 
@@ -26,7 +26,7 @@ interface Props {
   members: { address: string; state: string }[];
 }
 
-function ofService(service: Summary, deployments: Deployment[], now: number): Problem[] {
+function ofService(service: ServiceSummary, deployments: Deployment[], now: number): Problem[] {
   const [found, deployment] = [problem(service, now), relevantDeployment(service, deployments)];
   if (!found) return [];
   // An outage after a completed rollback has another cause than the deployment.
@@ -44,7 +44,7 @@ function ofJob({ name, runs, suspended }: JobSummary): Problem[] {
   return [{ state: "job_failed", name, href: link(["jobs", name], { run: run.number }), detail, time: run.endedAt }];
 }
 
-function ofIngress({ hosts, proxies }: Overview): Problem[] {
+function ofIngress({ hosts, proxies }: IngressOverview): Problem[] {
   return [
     ...hosts.filter((it) => it.failure).map((it) => ({ state: "certificate_error", name: it.name, detail: it.failure })),
     ...proxies
@@ -85,10 +85,10 @@ function Row({ state, name, href, detail, time, author }: Problem): VNode {
 
 function Checked({ now, members }: Props): VNode {
   const [status, { at }] = [useContext(StatusContext), route().query];
-  const services = useWorkloads<{ services: Summary[] }>("services");
-  const deployments = useWorkloads<{ deployments: Deployment[] }>("deployments");
-  const jobs = useWorkloads<{ jobs: JobSummary[] }>("jobs");
-  const ingress = useApi<Overview>("ingress", {}, !status?.read_only).data;
+  const services = useWorkloads<Services>("services");
+  const deployments = useWorkloads<Deployments>("deployments");
+  const jobs = useWorkloads<Jobs>("jobs");
+  const ingress = useApi<IngressOverview>("ingress", {}, !status?.read_only).data;
   const unhealthy = useCluster<{ agents: object[] }>("unhealthy-agents").data?.agents.length;
   const agents = [...useAgents("UNREACHABLE"), ...useAgents("DISCONNECTED"), ...useAgents("RECOVERED")];
   const error = services.error ?? jobs.error ?? deployments.error;

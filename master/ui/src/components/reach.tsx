@@ -1,10 +1,10 @@
 // How clients reach a service.
 import type { VNode } from "preact";
-import type { Service } from "../workloads";
+import type { Service } from "../responses";
 
 /** Lists the URLs, names and ports of a service. Returns nothing if it has none. */
 export function addresses({ id, template, address, instances }: Service, isBrief = false): VNode | undefined {
-  const cluster = typeof template.network === "object" ? template.network.cluster : undefined;
+  const cluster = typeof template.network === "object" && "cluster" in template.network ? template.network.cluster : undefined;
   const ports = template.containers.flatMap((it) => it.ports ?? []);
   const name = [...id.split("/").filter(Boolean).reverse(), "cluster.internal"].join(".");
   const own = ports.map((it) => it.container).filter(Boolean);

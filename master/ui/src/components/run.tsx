@@ -2,31 +2,14 @@
 import type { VNode } from "preact";
 import { useCluster } from "../api";
 import { number as count, sentence } from "../format";
+import type { Attempt, Attempts as AttemptsResponse, Run, RunDetail } from "../responses";
 import { here, link, route, update } from "../router";
-import type { Run } from "../types";
 import { Badge, Card, Chips, Load, Properties, Time } from "./basics";
 import { Change } from "./change";
 import { Tail } from "./logs";
 import { Choice, type Column, Rows, Search } from "./table";
 
 const ATTEMPTS_MAX = 50;
-
-interface Attempt {
-  index: number;
-  attempt: number;
-  taskId: string;
-  host: string | null;
-  state: string | null;
-  message: string | null;
-  retryAt: string | null;
-  endedAt: string | null;
-}
-
-interface Detail extends Run {
-  failedIndexes: string | null;
-  reason: string | null;
-  frameworkId: string;
-}
 
 export function parametersOf({ parameters = {} }: Run): VNode | false {
   const pairs = Object.entries(parameters).map(([name, value]) => `${name}=${value}`);
@@ -43,9 +26,9 @@ const COLUMNS: Column<Attempt>[] = [
   ["message", "Message", (it) => it.message, "wide"],
 ];
 
-function Attempts({ path, run }: { path: string; run: Detail }): VNode {
+function Attempts({ path, run }: { path: string; run: RunDetail }): VNode {
   const { outcome, index, cursor, task } = route().query;
-  const result = useCluster<{ attempts: Attempt[]; next: number | null }>(`workloads/${path}/attempts`, {
+  const result = useCluster<AttemptsResponse>(`workloads/${path}/attempts`, {
     index,
     from: cursor,
     failed: outcome && "true",
@@ -87,7 +70,7 @@ function Attempts({ path, run }: { path: string; run: Detail }): VNode {
           </header>
           <Tail
             key={shown.taskId + shown.state}
-            framework={run.frameworkId}
+            framework={run.frameworkId ?? ""}
             task={shown.taskId}
             at={shown.endedAt ?? route().query.at}
             follows={shown.state === "TASK_RUNNING"}
@@ -100,8 +83,8 @@ function Attempts({ path, run }: { path: string; run: Detail }): VNode {
 
 export function RunView({ job, number, mayChange }: { job: string; number: number; mayChange: boolean }): VNode {
   const path = `runs/${encodeURIComponent(job)}/${number}`;
-  const [result, subject] = [useCluster<Detail>(`workloads/${path}`), `run ${number} of ${job}`];
-  const actions = (run: Detail): VNode => (
+  const [result, subject] = [useCluster<RunDetail>(`workloads/${path}`), `run ${number} of ${job}`];
+  const actions = (run: RunDetail): VNode => (
     <>
       <Badge state={run.state} />
       {mayChange && !run.endedAt && (

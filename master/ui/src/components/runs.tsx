@@ -1,8 +1,8 @@
 // Draws the runs of jobs on a timeline, and their dependencies as a graph.
 import type { VNode } from "preact";
 import { dateTime } from "../format";
+import type { JobSummary } from "../responses";
 import { link, route } from "../router";
-import type { JobSummary } from "../types";
 import { Card, Empty, Legend, Time, tone } from "./basics";
 
 /** More jobs would be unreadable; the search narrows them. */

@@ -2,22 +2,12 @@
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { type ApiError, send, useApi } from "../api";
+import type { Authorization, CreatedToken, Methods } from "../responses";
 import { sessionKey, setSessionKey } from "../session";
 
 const PENDING = "sign-in";
 
-interface Methods {
-  hasPasswords: boolean;
-  hasSso: boolean;
-}
-
-interface Pending {
-  url: string;
-  state: string;
-  nonce: string;
-  verifier: string;
-  hash: string;
-}
+type Pending = Authorization & { hash: string };
 
 async function auth<T>(path: string, body: object, headers: Record<string, string> = {}): Promise<T> {
   const init = { method: "POST", headers: { "Content-Type": "application/json", ...headers }, body: JSON.stringify(body) };
@@ -33,7 +23,7 @@ function restart(key: string | null): void {
 }
 
 async function startSso(): Promise<void> {
-  const started = await auth<Pending>("sso/start", { redirectUri: redirectUri() });
+  const started = await auth<Authorization>("sso/start", { redirectUri: redirectUri() });
   sessionStorage.setItem(PENDING, JSON.stringify({ ...started, hash: location.hash }));
   location.assign(started.url);
 }
@@ -52,7 +42,7 @@ async function finishSso(): Promise<void> {
   const code = query.get("code");
   if (!code) throw new Error(`The provider returned no code: ${query.get("error_description") ?? query.get("error")}`);
   const { nonce, verifier } = pending;
-  restart((await auth<{ token: string }>("sso/finish", { code, nonce, verifier, redirectUri: redirectUri() })).token);
+  restart((await auth<CreatedToken>("sso/finish", { code, nonce, verifier, redirectUri: redirectUri() })).token);
 }
 
 async function openSession(form: FormData): Promise<void> {
@@ -62,7 +52,7 @@ async function openSession(form: FormData): Promise<void> {
   // The earlier session would take precedence.
   setSessionKey(null);
   const headers = { Authorization: name ? `Basic ${pair}` : `Bearer ${secret.trim()}` };
-  const session = await auth<{ token: string }>("sessions", {}, headers).catch((error: ApiError) => {
+  const session = await auth<CreatedToken>("sessions", {}, headers).catch((error: ApiError) => {
     throw name && error.status === 401 ? new Error("The name or the password is wrong.") : error;
   });
   restart(session.token);

@@ -2,20 +2,13 @@
 import type { VNode } from "preact";
 import { useCluster } from "../api";
 import { megabytes } from "../format";
+import type { Deployment, Service, Version, Volumes as VolumesResponse } from "../responses";
 import { here, link } from "../router";
-import { type Deployment, deploymentName, plural, type Service, type Version } from "../workloads";
+import { deploymentName, plural } from "../workloads";
 import { ActionLink } from "./action";
 import { Load } from "./basics";
 import { Field } from "./builtin";
 import { Change, type Request } from "./change";
-
-interface Volume {
-  name: string;
-  service: string;
-  host: string;
-  size: number | null;
-  retained: boolean;
-}
 
 function change({ id, version }: Service, method: string, verb: string, body?: object): Request {
   return { method, path: `services${id}${verb}`, params: { ifVersion: `${id}@${version}` }, body };
@@ -44,7 +37,7 @@ export function DeploymentActions({ deployment, hasCanaries }: { deployment: Dep
 
 function Volumes({ id }: { id: string }): VNode {
   return (
-    <Load result={useCluster<{ volumes: Volume[] }>("workloads/volumes")}>
+    <Load result={useCluster<VolumesResponse>("workloads/volumes")}>
       {({ volumes }) => (
         <ul>
           {volumes

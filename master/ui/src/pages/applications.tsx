@@ -9,9 +9,9 @@ import { addresses } from "../components/reach";
 import { type Column, Rows, Table } from "../components/table";
 import { Terminal } from "../components/terminal";
 import { Usage } from "../components/usage";
+import type { Deployment, Deployments, Jobs, Service, ServiceSummary, Services } from "../responses";
 import { link } from "../router";
-import type { JobSummary } from "../types";
-import { applicationLink, type Deployment, groupOf, plural, type Service, type Summary, taskPrefix } from "../workloads";
+import { applicationLink, groupOf, plural, taskPrefix } from "../workloads";
 import { DEPLOYMENT_COLUMNS } from "./deployments";
 import { Events } from "./history";
 import { JOB_COLUMNS } from "./jobs";
@@ -23,11 +23,11 @@ const DEPLOYMENTS_MAX = 50;
 
 interface Application {
   group: string;
-  services: Summary[];
+  services: ServiceSummary[];
 }
 
 /** Returns the worst of the services' states, and of their deployments'. */
-function statesOf(services: Summary[]): string[] {
+function statesOf(services: ServiceSummary[]): string[] {
   const all = services.flatMap(states);
   const kinds = [
     ["down", "degraded", "starting", "healthy", "removing", "suspended", "completed"],
@@ -37,9 +37,9 @@ function statesOf(services: Summary[]): string[] {
   return worst.map((it) => (it === "down" && services.some((service) => service.serving) ? "service_down" : it));
 }
 
-function Total({ services }: { services: Summary[] }): VNode {
+function Total({ services }: { services: ServiceSummary[] }): VNode {
   const counted = services.filter((it) => !it.step);
-  const sum = (count: (it: Summary) => number): number => counted.reduce((sum, it) => sum + count(it), 0);
+  const sum = (count: (it: ServiceSummary) => number): number => counted.reduce((sum, it) => sum + count(it), 0);
   // One service's surplus must not hide what another lacks.
   return <Serving serving={sum((it) => Math.min(it.serving, it.desired))} desired={sum((it) => it.desired - it.completed)} />;
 }
@@ -84,9 +84,9 @@ const COLUMNS: Column<Application>[] = [
 ];
 
 export function Applications(): VNode {
-  const [result, may] = [useWorkloads<{ services: Summary[] }>("services"), useMay()];
-  const list = ({ services }: { services: Summary[] }): Application[] => {
-    const groups = new Map<string, Summary[]>();
+  const [result, may] = [useWorkloads<Services>("services"), useMay()];
+  const list = ({ services }: { services: ServiceSummary[] }): Application[] => {
+    const groups = new Map<string, ServiceSummary[]>();
     for (const it of services) groups.set(groupOf(it.id), [...(groups.get(groupOf(it.id)) ?? []), it]);
     return [...groups].filter(([group]) => group).map(([group, services]) => ({ group, services }));
   };
@@ -105,9 +105,9 @@ function Addresses({ id }: { id: string }): VNode {
 
 function Overview({ group, services }: Application): VNode {
   const prefix = `${group.slice(1).replaceAll("/", ".")}.`;
-  const jobs = useWorkloads<{ jobs: JobSummary[] }>("jobs").data?.jobs.filter((it) => it.name.startsWith(prefix)) ?? [];
+  const jobs = useWorkloads<Jobs>("jobs").data?.jobs.filter((it) => it.name.startsWith(prefix)) ?? [];
   const [isLive, ids] = [useIsLive(), services.map((it) => it.id)];
-  const reach: Column<Summary> = [
+  const reach: Column<ServiceSummary> = [
     "reach",
     "Reach it at",
     (it) => !it.step && ids.indexOf(it.id) < ADDRESSES_MAX && <Addresses key={it.id} id={it.id} />,
@@ -132,7 +132,7 @@ function History({ group }: { group: string }): VNode {
   const isOwn = ({ actions }: Deployment): boolean => actions.some((it) => groupOf(it.service) === group);
   return (
     <Card name="Deployments">
-      <Load result={useWorkloads<{ deployments: Deployment[] }>("deployments")}>
+      <Load result={useWorkloads<Deployments>("deployments")}>
         {(it) => (
           <Rows columns={DEPLOYMENT_COLUMNS} rows={it.deployments.filter(isOwn).slice(0, DEPLOYMENTS_MAX)} empty="No deployments." isList />
         )}
@@ -168,7 +168,7 @@ function View({ group, services }: Application): VNode {
 
 export function ApplicationPage({ group }: { group: string }): VNode {
   return (
-    <Load result={useWorkloads<{ services: Summary[] }>("services")}>
+    <Load result={useWorkloads<Services>("services")}>
       {({ services: all }) => {
         const services = all.filter((it) => groupOf(it.id) === group);
         return services.length ? <View group={group} services={services} /> : <Empty>The group {group} has no services.</Empty>;

@@ -7,17 +7,11 @@ import { Header } from "../components/basics";
 import { Field } from "../components/builtin";
 import { apply, type Planned, prepare } from "../components/change";
 import { Source, Stages } from "../components/editor";
-import { type Plan, PlanView } from "../components/plan";
+import { PlanView } from "../components/plan";
 import { sentence } from "../format";
+import type { ComposePlan } from "../responses";
 import { link, route } from "../router";
 import { applicationLink } from "../workloads";
-
-interface ComposePlan extends Plan {
-  group: string;
-  version: string;
-  secrets: string[];
-  warnings: string[];
-}
 
 const EXAMPLE = `services:
   web:

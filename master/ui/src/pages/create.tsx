@@ -8,6 +8,7 @@ import { Field, toYaml } from "../components/builtin";
 import { apply, Failure, type Planned, prepare, useAttempt } from "../components/change";
 import { definitionRequest, type Kind, nameOf, pageOf, parseDefinition, Source, Stages } from "../components/editor";
 import { PlanView } from "../components/plan";
+import type { NetworkOverview } from "../responses";
 import { link } from "../router";
 
 type Document = Record<string, unknown>;
@@ -120,7 +121,7 @@ function Create({ kind, build, children }: { kind: Kind; build: (form: Form) => 
 
 export function CreateService(): VNode {
   const build = async (form: Form): Promise<Document> =>
-    service(form, !!form.image && !!form.port && (await get<{ isDefault: boolean }>("/api/network", {})).isDefault);
+    service(form, !!form.image && !!form.port && (await get<NetworkOverview>("/api/network", {})).isDefault);
   return (
     <Create kind="service" build={build}>
       <Field name="id" label="Id" placeholder="/shop/web" required />

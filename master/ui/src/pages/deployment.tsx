@@ -10,33 +10,22 @@ import { Differences } from "../components/plan";
 import { Course, type History, type Step, Steps } from "../components/rollout";
 import { DeploymentActions } from "../components/steering";
 import { duration, sentence } from "../format";
+import type { Deployment, DeploymentProgress, Service } from "../responses";
 import { link, route } from "../router";
-import {
-  commandOf,
-  type Deployment,
-  deploymentName,
-  explanation,
-  plural,
-  type Service,
-  serviceLink,
-  shortName,
-  type Summary,
-} from "../workloads";
+import { commandOf, deploymentName, explanation, plural, serviceLink, shortName } from "../workloads";
 import { ServiceCount, states } from "./services";
 
 /** Each costs requests for its state. */
 const SERVICES_MAX = 10;
 const INSTANCES_MAX = 12;
 
-type Progress = Deployment & { pending: Summary[] };
-
 const servicePath = (id: string): string => `workloads/services${id}`;
 
 /** Reads a deployment as it is now or, once the master no longer retains it, as it was at the selected moment. */
-function useDeployment(id: string, history?: string): Result<Progress & { history?: History }> {
+function useDeployment(id: string, history?: string): Result<DeploymentProgress & { history?: History }> {
   const [[isGone, setGone], [hasEnded, setEnded]] = [useState(false), useState(false)];
   const at = isGone ? route().query.at : undefined;
-  const result = useApi<Progress & { history?: History }>(`workloads/deployments/${encodeURIComponent(id)}`, { history, at }, !hasEnded);
+  const result = useApi<DeploymentProgress & { history?: History }>(`workloads/deployments/${encodeURIComponent(id)}`, { history, at }, !hasEnded);
   const { data, error } = result;
   useEffect(() => setGone(isGone || error?.status === 404), [error]);
   useEffect(() => setEnded(!!data && (data.history ? data.history.hasEnded : data.state !== "running")), [data]);
@@ -58,7 +47,7 @@ function impact({ samples, hasEnded, steps }: History, { actions }: Deployment, 
   return `At least ${plural(Math.min(...served[0].map((it) => it.old + it.new)), "instance")} served throughout`;
 }
 
-function Verdict({ deployment, history }: { deployment: Progress; history?: History }): VNode | null {
+function Verdict({ deployment, history }: { deployment: DeploymentProgress; history?: History }): VNode | null {
   const { state, cause, successor, pending } = deployment;
   const rollback = history?.steps.findLast((it) => it.deployment === successor)?.kind;
   const next = (text: string): VNode | null => (successor ? <a href={link(["deployments", successor])}>{text}</a> : null);
@@ -107,7 +96,7 @@ function Change({
         <a class="name" href={serviceLink(id)}>
           {id}
         </a>{" "}
-        <span class="muted">{{ start: "created", stop: "removed" }[action]}</span>
+        <span class="muted">{{ start: "created", stop: "removed" }[action as string]}</span>
       </p>
       {action !== "stop" && <Load result={result}>{describe}</Load>}
     </section>
@@ -156,7 +145,7 @@ function Moment({ id }: { id: string }): VNode {
           <ul>
             {service.instances.slice(0, INSTANCES_MAX).map(({ id, state, host, tasks: [task] }) => (
               <li key={id}>
-                {task ? <a href={link(["tasks", service.frameworkId, task.id])}>{shortName(id)}</a> : shortName(id)}
+                {task ? <a href={link(["tasks", service.frameworkId ?? "", task.id])}>{shortName(id)}</a> : shortName(id)}
                 <span class="muted">{host}</span>
                 <Badge state={state} />
               </li>
@@ -178,7 +167,7 @@ function culprit({ steps }: History, { state }: Deployment): Step | undefined {
   return failures.findLast((it) => it.taskIds[0] === route().query.task) ?? usual;
 }
 
-function View({ deployment, course }: { deployment: Progress; course: Result<{ history?: History }> }): VNode {
+function View({ deployment, course }: { deployment: DeploymentProgress; course: Result<{ history?: History }> }): VNode {
   const { id, author, version, endedAt, state, actions, rollbackOf, currentStep, totalSteps } = deployment;
   const [may, now, history, { at }] = [useMay(), useNow(), course.data?.history, route().query];
   const failure = history && culprit(history, deployment);

@@ -4,8 +4,9 @@ import { Badge, Time } from "../components/basics";
 import { paged, useWorkloads } from "../components/builtin";
 import { Choice, type Column, Table } from "../components/table";
 import { duration } from "../format";
+import type { Deployment, Deployments as DeploymentsResponse } from "../responses";
 import { link, route } from "../router";
-import { type Deployment, deploymentName } from "../workloads";
+import { deploymentName } from "../workloads";
 
 export const DEPLOYMENT_COLUMNS: Column<Deployment>[] = [
   [
@@ -25,7 +26,7 @@ export const DEPLOYMENT_COLUMNS: Column<Deployment>[] = [
 ];
 
 export function Deployments(): VNode {
-  const [result, { state }] = [useWorkloads<{ deployments: Deployment[] }>("deployments"), route().query];
+  const [result, { state }] = [useWorkloads<DeploymentsResponse>("deployments"), route().query];
   const page = paged(
     result,
     ({ deployments }) =>

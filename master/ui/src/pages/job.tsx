@@ -3,34 +3,17 @@ import type { VNode } from "preact";
 import { ActionLink, type Form, useMay } from "../components/action";
 import { Badge, Card, Header, Load, Properties, Tabs, Time } from "../components/basics";
 import { Definition, Field, useNow, useWorkloads } from "../components/builtin";
-import { Change, type Request, type Started } from "../components/change";
+import { Change, type Request, type AnyStart } from "../components/change";
 import { Editor } from "../components/editor";
 import { parametersOf, RunView } from "../components/run";
 import { RunTimeline } from "../components/runs";
 import { type Column, Rows } from "../components/table";
 import { duration, number, sentence } from "../format";
+import type { Job, Run, Skip } from "../responses";
 import { here, link, type Params, route } from "../router";
-import type { JobSummary, Run } from "../types";
-import { commandOf, type Editable, type Template } from "../workloads";
+import { commandOf } from "../workloads";
 import { Events } from "./history";
 import { jobState, trigger } from "./jobs";
-
-interface Skip {
-  first: string;
-  count: number;
-  cause: string;
-}
-
-interface Job extends JobSummary, Editable {
-  spec: { parameters?: Record<string, string | null> };
-  template: Template;
-  definedAt: string;
-  author: string | null;
-  time?: number;
-  nextRuns: string[];
-  reason?: string;
-  skips: Skip[];
-}
 
 function Actions({ job }: { job: Job }): VNode | null {
   const { name, definedAt, suspended } = job;
@@ -56,7 +39,7 @@ function Actions({ job }: { job: Job }): VNode | null {
         subject={name}
         fields={fields}
         build={start}
-        done={({ run }: Started) => location.assign(link(["jobs", name], { run }))}
+        done={({ run }: AnyStart) => location.assign(link(["jobs", name], { run }))}
       >
         <p>A run is queued with the current definition.</p>
       </Change>
@@ -92,7 +75,7 @@ const SKIPS: Column<Skip>[] = [
   ["cause", "Cause", (it) => (it.cause === "overlap" ? "An earlier run was active" : "No master was leading"), "wide"],
 ];
 
-function Runs({ job }: { job: Job }): VNode {
+function Runs({ job }: { job: Job & { time?: number } }): VNode {
   const run = Number(route().query.run) || (job.runs.findLast((it) => it.startedAt) ?? job.runs[0])?.number;
   return (
     <div class="stack">

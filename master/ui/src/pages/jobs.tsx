@@ -5,8 +5,8 @@ import { Badge, Time } from "../components/basics";
 import { paged, useNow, useWorkloads } from "../components/builtin";
 import { Dependencies, RunTimeline } from "../components/runs";
 import { type Column, Table } from "../components/table";
+import type { JobSummary, Jobs as JobsResponse } from "../responses";
 import { link } from "../router";
-import type { JobSummary } from "../types";
 
 export function trigger({ schedule, timeZone, parents }: JobSummary): string {
   return schedule ? `${schedule} ${timeZone ?? ""}` : parents.length ? `After ${parents.join(", ")}` : "Manual";
@@ -39,7 +39,7 @@ export const JOB_COLUMNS: Column<JobSummary>[] = [
 ];
 
 export function Jobs(): VNode {
-  const [result, may] = [useWorkloads<{ jobs: JobSummary[] }>("jobs"), useMay()];
+  const [result, may] = [useWorkloads<JobsResponse>("jobs"), useMay()];
   const [jobs, now] = [result.data?.jobs ?? [], useNow(result.data?.time)];
   const page = paged(
     result,

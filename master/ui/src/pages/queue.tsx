@@ -4,29 +4,11 @@ import { Badge, Time } from "../components/basics";
 import { paged, useNow, useWorkloads } from "../components/builtin";
 import { type Column, Table } from "../components/table";
 import { duration, megabytes, number, sentence } from "../format";
+import type { Queue as QueueResponse, QueueEntry } from "../responses";
 import { link } from "../router";
 import { plural, serviceLink } from "../workloads";
 
-interface Entry {
-  position: number;
-  kind: string;
-  name: string;
-  run: number | null;
-  role: string;
-  priority: number;
-  replacement: boolean;
-  gang: boolean;
-  tasks: number;
-  resources: { cpus: number; mem: number; gpus: number };
-  timeLimit: number | null;
-  since: string;
-  cause: string;
-  reason: string;
-  expectedStart: string | null;
-  heldOn: string[];
-}
-
-function work({ position, kind, name, run, gang, replacement }: Entry): VNode {
+function work({ position, kind, name, run, gang, replacement }: QueueEntry): VNode {
   return (
     <>
       <span class="muted">{position}.</span>{" "}
@@ -40,7 +22,7 @@ function work({ position, kind, name, run, gang, replacement }: Entry): VNode {
   );
 }
 
-function needs({ tasks, resources: { cpus, mem, gpus }, timeLimit }: Entry): VNode {
+function needs({ tasks, resources: { cpus, mem, gpus }, timeLimit }: QueueEntry): VNode {
   return (
     <>
       {number(tasks)} × {number(cpus)} CPUs, {megabytes(mem)}
@@ -50,7 +32,7 @@ function needs({ tasks, resources: { cpus, mem, gpus }, timeLimit }: Entry): VNo
   );
 }
 
-function reason({ reason, heldOn }: Entry): VNode {
+function reason({ reason, heldOn }: QueueEntry): VNode {
   return (
     <>
       {sentence(reason)}
@@ -60,11 +42,11 @@ function reason({ reason, heldOn }: Entry): VNode {
 }
 
 export function Queue(): VNode {
-  const result = useWorkloads<{ total: number; entries: Entry[] }>("queue");
+  const result = useWorkloads<QueueResponse>("queue");
   const [now, { total = 0, entries = [] } = {}] = [useNow(result.data?.time), result.data];
-  const start = ({ expectedStart, cause }: Entry): VNode =>
+  const start = ({ expectedStart, cause }: QueueEntry): VNode =>
     expectedStart ? <Time value={expectedStart} /> : <span class="muted">{cause === "starting" ? "Starting now" : "Start unknown"}</span>;
-  const columns: Column<Entry>[] = [
+  const columns: Column<QueueEntry>[] = [
     ["name", "Work", work],
     ["cause", "Cause", (it) => <Badge state={it.cause} />],
     ["start", "Expected start", start],

@@ -5,16 +5,8 @@ import { Time } from "../components/basics";
 import { Field, paged, useWorkloads } from "../components/builtin";
 import { Change, type Request } from "../components/change";
 import { type Column, Table } from "../components/table";
+import type { Secret, Secrets as SecretsResponse } from "../responses";
 import { link } from "../router";
-
-interface Secret {
-  name: string;
-  version: string;
-  changedAt: string;
-  services: string[];
-  outdatedServices: string[];
-  jobs: string[];
-}
 
 function path(name: string): string {
   return `secrets/${encodeURIComponent(name.replace(/^\/+/, ""))}`;
@@ -62,7 +54,7 @@ const COLUMNS: Column<Secret>[] = [
 ];
 
 export function Secrets(): VNode {
-  const result = useWorkloads<{ secrets: Secret[] }>("secrets");
+  const result = useWorkloads<SecretsResponse>("secrets");
   const page = paged(
     result,
     (it) => it.secrets,

@@ -13,22 +13,10 @@ import { AGENT, type Column, Rows } from "../components/table";
 import { Terminal } from "../components/terminal";
 import { Usage } from "../components/usage";
 import { megabytes, number, sentence, title } from "../format";
+import type { Instance, Service, Version } from "../responses";
 import { link, route } from "../router";
 import type { Task } from "../types";
-import {
-  applicationLink,
-  commandOf,
-  explanation,
-  groupOf,
-  health,
-  type Instance,
-  problem,
-  relevantDeployment,
-  type Service,
-  shortName,
-  taskPrefix,
-  type Version,
-} from "../workloads";
+import { applicationLink, commandOf, explanation, groupOf, health, problem, relevantDeployment, shortName, taskPrefix } from "../workloads";
 import { Events } from "./history";
 import { ServiceCount, states } from "./services";
 
@@ -40,12 +28,12 @@ const scope = ({ id }: Service): { prefix: string; services: string[] } => ({ pr
 
 function Instances({ service }: { service: Service }): VNode {
   const { frameworkId, instances, template } = service;
-  const hasHostPorts = typeof template.network !== "object" || !template.network.cluster;
+  const hasHostPorts = typeof template.network !== "object" || !("cluster" in template.network);
   const tasks = ({ id, tasks }: Instance): VNode[] | string =>
     tasks.length
       ? tasks.map((it) => (
           <div key={it.id}>
-            <a href={link(["tasks", frameworkId, it.id])}>{shortName(it.id)}</a>
+            <a href={link(["tasks", frameworkId ?? "", it.id])}>{shortName(it.id)}</a>
           </div>
         ))
       : shortName(id);
@@ -123,7 +111,7 @@ function Overview({ service, now }: { service: Service; now: number }): VNode {
           <p class="lead">
             {sentence(lastFailure.message)} <span class="muted">on {lastFailure.host}</span>
           </p>
-          <Tail framework={service.frameworkId} task={lastFailure.taskId} at={lastFailure.timestamp} />
+          <Tail framework={service.frameworkId ?? ""} task={lastFailure.taskId} at={lastFailure.timestamp} />
         </Card>
       )}
       {isLive && service.template.routes && <Traffic services={services} />}

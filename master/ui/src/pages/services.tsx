@@ -5,8 +5,9 @@ import { Badge, Time } from "../components/basics";
 import { paged, useWorkloads } from "../components/builtin";
 import { Choice, type Column, paging, Table } from "../components/table";
 import { sentence } from "../format";
+import type { ServiceSummary, Services as ServicesResponse } from "../responses";
 import { link, route } from "../router";
-import { explanation, health, isFailing, serviceLink, type Summary } from "../workloads";
+import { explanation, health, isFailing, serviceLink } from "../workloads";
 
 const SEVERITY = ["down", "failed", "degraded", "starting", "waiting", "running", "removing", "suspended", "idle", "completed", "healthy"];
 
@@ -25,7 +26,7 @@ export function Serving({ serving, desired }: { serving: number; desired: number
   );
 }
 
-export function ServiceCount({ service }: { service: Summary }): VNode {
+export function ServiceCount({ service }: { service: ServiceSummary }): VNode {
   return service.step || service.state === "completed" ? (
     <span class="muted">{service.step ? "Runs once per deployment" : "Ran to completion"}</span>
   ) : (
@@ -34,13 +35,13 @@ export function ServiceCount({ service }: { service: Summary }): VNode {
 }
 
 /** Returns how a service serves, and the state of its deployment. */
-export function states(service: Summary): [string, string | false] {
+export function states(service: ServiceSummary): [string, string | false] {
   const { state, deployment, updateFailure } = service;
   const running = state === "canary" ? state : isFailing(service) ? "update_failing" : "deploying";
   return [health(service), deployment ? state !== "removing" && running : !!updateFailure && "update_failed"];
 }
 
-export const SERVICE_COLUMNS: Column<Summary>[] = [
+export const SERVICE_COLUMNS: Column<ServiceSummary>[] = [
   [
     "id",
     "Service",
@@ -57,7 +58,7 @@ export const SERVICE_COLUMNS: Column<Summary>[] = [
 ];
 
 export function Services(): VNode {
-  const [result, may, { state }] = [useWorkloads<{ services: Summary[] }>("services"), useMay(), route().query];
+  const [result, may, { state }] = [useWorkloads<ServicesResponse>("services"), useMay(), route().query];
   const page = paged(
     result,
     ({ services }) => services.filter((it) => !state || health(it) === state || (state === "deploying" && it.deployment)),

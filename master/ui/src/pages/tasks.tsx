@@ -9,9 +9,10 @@ import { Browser, FileView } from "../components/files";
 import { AGENT, agentLink, ALLOCATION, Choice, ClusterTable, type Column, frameworkLink, ROLE } from "../components/table";
 import { cpuSeconds, type Statistics } from "../components/usage";
 import { duration, megabytes, named, number, sentence, shortIds, title } from "../format";
+import type { Jobs, Services } from "../responses";
 import { here, link, type Params, route } from "../router";
-import type { JobSummary, Task } from "../types";
-import { ownerOf, serviceLink, shortName, type Summary } from "../workloads";
+import type { Task } from "../types";
+import { ownerOf, serviceLink, shortName } from "../workloads";
 import { Events } from "./history";
 
 interface Detail {
@@ -37,8 +38,8 @@ export function useOwnerColumn(): Column<Task> {
   // Without `may`, reading these would make the browser ask for a password.
   const status = useContext(StatusContext);
   const endpoint = (name: string): string => (status && status.may !== null ? `workloads/${name}` : "");
-  const services = useCluster<{ services: Summary[] }>(endpoint("services")).data?.services;
-  const jobs = useCluster<{ jobs: JobSummary[] }>(endpoint("jobs")).data?.jobs;
+  const services = useCluster<Services>(endpoint("services")).data?.services;
+  const jobs = useCluster<Jobs>(endpoint("jobs")).data?.jobs;
   const cell = (task: Task): VNode => {
     const { service, job } = ownerOf(task.task_id);
     if (service && services?.some((it) => it.id === service)) return <a href={serviceLink(service)}>{service}</a>;

@@ -24,7 +24,7 @@ use statemachine::cluster::FeatureLevel;
 use self::basis::Basis;
 use self::reply::Success;
 use crate::dispatch::Api;
-use crate::routes::adoption;
+use crate::handlers::adoption;
 use crate::types::JobChanges;
 use crate::views::plans;
 

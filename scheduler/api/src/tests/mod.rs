@@ -15,6 +15,7 @@ mod marathon;
 mod marathon_clients;
 mod marathon_tasks;
 mod namespaces;
+mod reasons;
 mod runs;
 mod secrets;
 mod stored;

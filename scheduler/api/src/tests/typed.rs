@@ -135,19 +135,14 @@ fn a_typed_job_is_listed_by_chronos_and_keeps_its_series() {
 }
 
 #[test]
-fn the_description_has_every_route_and_resolves_its_references() {
+fn every_declared_route_has_a_handler_and_is_described() {
     let description = Client::new(Api::Workloads).get("/openapi.json");
-    for route in crate::routes::ROUTES.iter() {
-        let operation =
-            &description["paths"][format!("/{}", route.path)][route.method.to_lowercase()];
-        assert_eq!(operation["summary"], route.summary);
-    }
-    let text = description.to_string();
-    let references: Vec<_> =
-        text.split("\"$ref\":\"#").skip(1).filter_map(|it| it.split('"').next()).collect();
-    assert!(references.contains(&"/components/schemas/Template"));
-    for reference in references {
-        assert!(description.pointer(reference).is_some(), "{reference}");
+    for declared in routes::all() {
+        let Some(path) = declared.path.strip_prefix(routes::WORKLOADS) else { continue };
+        assert!(description["paths"][path][declared.method.to_lowercase()].is_object(), "{path}");
+        let handlers = crate::handlers::ROUTES.iter().filter(|route| route.declared == declared);
+        // The master turns a Compose file into requests for other routes.
+        assert_eq!(handlers.count(), usize::from(declared != routes::COMPOSE.route()), "{path}");
     }
 }
 

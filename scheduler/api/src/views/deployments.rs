@@ -23,7 +23,7 @@ pub(crate) fn outcome(deployment: &Deployment) -> types::Deployment {
         Some(Outcome::RolledBack(by)) => (DeploymentState::RolledBack, Some(*by), None),
         Some(Outcome::Superseded(by)) => (DeploymentState::Superseded, Some(*by), None),
         Some(Outcome::Failed { service, cause, rollback }) => {
-            (DeploymentState::Failed, *rollback, Some(format!("{service}: {cause}")))
+            (DeploymentState::Failed, *rollback, Some((service, cause)))
         }
     };
     let action =
@@ -33,7 +33,8 @@ pub(crate) fn outcome(deployment: &Deployment) -> types::Deployment {
         version: timestamp(deployment.version),
         author: deployment.author.as_ref().map(ToString::to_string),
         state,
-        cause,
+        cause: cause.map(|(service, cause)| format!("{service}: {cause}")),
+        failed_service: cause.map(|(service, _)| service.to_string()),
         successor: successor.map(|it| it.to_string()),
         rollback_of: deployment.rollback_of.map(|it| it.to_string()),
         ended_at: deployment.outcome.as_ref().map(|(at, _)| timestamp(*at)),

@@ -61,6 +61,7 @@ pub(crate) fn detail(context: Context<'_>, job: &Job) -> types::Job {
         cause: if it.is_overlap { SkipCause::Overlap } else { SkipCause::Missed },
     };
     let children = context.state.children_of(&job.name).filter_map(|it| context.state.job(it));
+    let (reason_code, reason) = super::runs::wait_reason(context, job).unzip();
     types::Job {
         summary: summarize(job, |it| with_attempts(context, job, it)),
         defined_at: timestamp(job.defined_at),
@@ -77,7 +78,8 @@ pub(crate) fn detail(context: Context<'_>, job: &Job) -> types::Job {
             .map(|it| it.name.to_string())
             .collect(),
         skips: job.skips.iter().map(skip).collect(),
-        reason: super::runs::wait_reason(context, job),
+        reason,
+        reason_code,
         framework_id: context.framework().map(|it| it.wire_id.to_string()),
     }
 }

@@ -12,7 +12,7 @@ use scheduler_core::model::{Attempt, Job, Run, RunCause, RunOutcome, Verdict};
 use scheduler_core::preemption::explain_wait;
 use statemachine::{AgentId, TaskState};
 
-use crate::types::{self, Attempts, RunDetail, RunState, Runs};
+use crate::types::{self, Attempts, ReasonCode, RunDetail, RunState, Runs};
 
 /// The number of a run's active attempts, and of its ranges of failed indexes, that its details show.
 const SHOWN_MAX: usize = 100;
@@ -98,38 +98,43 @@ pub(crate) fn list(job: &Job, after: u64) -> Runs {
 pub(crate) fn detail(context: Context<'_>, job: &Job, run: &Run) -> RunDetail {
     let spec = job.spec_of(run);
     let is_member = prefix_of_job(&job.name).is_some_and(|it| context.permissions.is_member_of(it));
+    let (reason_code, reason) = reason(context, job, run).unzip();
     RunDetail {
         run: with_attempts(context, job, run),
         job: job.name.to_string(),
         spec: (is_member || context.may_view(&spec.task))
             .then(|| JobDefinition::of(&job.name, spec)),
-        reason: reason(context, job, run),
+        reason,
+        reason_code,
         framework_id: context.framework().map(|it| it.wire_id.to_string()),
     }
 }
 
 /// Returns why the next task of a job is not launched.
-pub(super) fn wait_reason(context: Context<'_>, job: &Job) -> Option<String> {
+pub(super) fn wait_reason(context: Context<'_>, job: &Job) -> Option<(ReasonCode, String)> {
     let Context { state, view, .. } = context;
     if let Some(task) = blocking_stray(state, view.cluster, job) {
-        return Some(format!(
+        let text = format!(
             "task {task} from before the restore still runs; wait for it, or run `mesolith job stop {}`",
             job.name
-        ));
+        );
+        return Some((ReasonCode::StrayTask, text));
     }
-    demand(state, view, job).map(|it| explain_wait(state, view, &it).to_string())
+    demand(state, view, job)
+        .map(|it| (ReasonCode::Placement, explain_wait(state, view, &it).to_string()))
 }
 
-fn reason(context: Context<'_>, job: &Job, run: &Run) -> Option<String> {
+fn reason(context: Context<'_>, job: &Job, run: &Run) -> Option<(ReasonCode, String)> {
     if head(job, context.view.now).is_some_and(|it| it.number == run.number) {
         return wait_reason(context, job);
     }
     let first = job.active.keys().next().filter(|_| run.outcome.is_none() && run.is_queued())?;
-    match job.active.range(..run.number).count() {
-        0 => None,
-        1 => Some(format!("run {first} is ahead of it")),
-        count => Some(format!("{count} runs are ahead of it, from run {first} on")),
-    }
+    let text = match job.active.range(..run.number).count() {
+        0 => return None,
+        1 => format!("run {first} is ahead of it"),
+        count => format!("{count} runs are ahead of it, from run {first} on"),
+    };
+    Some((ReasonCode::EarlierRun, text))
 }
 
 /// Lists a page of all attempts, including those of which the run retains only the agent.

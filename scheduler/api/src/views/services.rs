@@ -6,12 +6,12 @@ use scheduler_admission::definition::ServiceDefinition;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Context, state_name};
 use scheduler_core::model::{Instance, Kind, Phase, Scale, Service, VERSIONS_MAX, Version};
-use scheduler_core::services::{Condition, Hold, condition, is_in_contact, status};
+use scheduler_core::services::{Condition, Hold, Wait, condition, is_in_contact, status};
 use scheduler_core::template::Template;
 use scheduler_render::instance_name;
 
 use super::{deployments, plans};
-use crate::types::{self, InstanceState, ServiceKind, ServiceState, ServiceSummary};
+use crate::types::{self, InstanceState, ReasonCode, ServiceKind, ServiceState, ServiceSummary};
 
 /// The number of services in a list whose reason is computed. Each evaluates every agent.
 const EXPLANATIONS_MAX: usize = 100;
@@ -42,10 +42,10 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
         _ if serving == 0 => ServiceState::Down,
         _ => ServiceState::Degraded,
     };
-    let reason = if status.demand.is_some() && *budget == 0 {
-        Some("waiting for an agent".into())
+    let (wait, reason) = if status.demand.is_some() && *budget == 0 {
+        (Some(Wait::Placement), Some("waiting for an agent".into()))
     } else {
-        status.reason(context.state, context.view)
+        status.wait(context.state, context.view).unzip()
     };
     *budget = budget.saturating_sub(usize::from(status.demand.is_some()));
     let is_stopping = |it: &&Arc<Instance>| it.stopping.is_some() && !it.is_stopped();
@@ -74,6 +74,7 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
         waiting: status.waiting,
         evacuating: status.evacuating,
         reason,
+        reason_code: wait.map(reason_code),
         update_failure: status.failed_update.as_ref().map(|it| it.cause.to_string()),
         deployment: service.rollout.map(|it| it.deployment.to_string()),
         version: timestamp(version.at),
@@ -81,6 +82,20 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
         priority: version.spec.priority,
         image: image.and_then(|it| Some(it.image.as_ref()?.name.clone())),
         last_failure: failure(context, service),
+    }
+}
+
+pub(crate) fn reason_code(wait: Wait) -> ReasonCode {
+    match wait {
+        Wait::Placement => ReasonCode::Placement,
+        Wait::Prerequisite | Wait::Hold(Hold::Dependencies) => ReasonCode::Dependency,
+        Wait::Volume | Wait::Hold(Hold::Data(_)) => ReasonCode::Volume,
+        Wait::RestartPolicy => ReasonCode::RestartPolicy,
+        Wait::AbsentAgent => ReasonCode::AgentDisconnected,
+        Wait::FailedUpdate => ReasonCode::UpdateFailed,
+        Wait::Hold(Hold::Backoff(_)) => ReasonCode::Backoff,
+        Wait::Hold(Hold::Promotion) => ReasonCode::Promotion,
+        Wait::Hold(_) => ReasonCode::UpdateLimit,
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) use prerequisites::{awaited, is_gated};
 pub use routes::{host_owner, may_serve};
 pub use stateful::{DataHold, resize_obstacle};
 pub(crate) use stateful::{is_discarded, is_unfenced, keep_writers, return_order};
-pub use status::{Forecast, Status, forecast, status};
+pub use status::{Forecast, Status, Wait, forecast, status};
 pub(crate) use stop::withdrawal;
 pub use survey::{Condition, condition, is_in_contact};
 pub(crate) use versions::current_failure;

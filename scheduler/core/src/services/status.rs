@@ -59,6 +59,18 @@ pub struct Status {
     absent: Option<(AgentId, bool)>,
 }
 
+/// The kind of a [`Status::reason`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wait {
+    Prerequisite,
+    Volume,
+    RestartPolicy,
+    Placement,
+    AbsentAgent,
+    FailedUpdate,
+    Hold(Hold),
+}
+
 /// Returns the progress of a service.
 pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
     let plan = plan(state, view, service, false);
@@ -92,12 +104,18 @@ impl Status {
     /// Describes what the service waits for, unless it only waits for instances to become healthy, or else why its
     /// latest update failed. If instances wait for an agent, it evaluates every agent.
     pub fn reason(&self, state: &State, view: View<'_>) -> Option<String> {
+        self.wait(state, view).map(|(_, text)| text)
+    }
+
+    /// Returns the [`Self::reason`] with its kind.
+    pub fn wait(&self, state: &State, view: View<'_>) -> Option<(Wait, String)> {
         if let Some(other) = &self.awaited {
-            return Some(format!("waiting for {other}"));
+            return Some((Wait::Prerequisite, format!("waiting for {other}")));
         } else if let Some(obstacle) = &self.volume_obstacle {
-            return Some(obstacle.to_string());
+            return Some((Wait::Volume, obstacle.to_string()));
         } else if self.has_given_up && self.failed_update.is_none() {
-            return Some("an instance failed, and its restart policy keeps it stopped".into());
+            let text = "an instance failed, and its restart policy keeps it stopped";
+            return Some((Wait::RestartPolicy, text.into()));
         }
         if let Some(demand) = &self.demand {
             let explanation = explain_wait(state, view, demand);
@@ -107,7 +125,7 @@ impl Status {
                 () if self.is_at_minimum => AT_MINIMUM,
                 () => "",
             };
-            return Some(format!("{explanation}{remedy}"));
+            return Some((Wait::Placement, format!("{explanation}{remedy}")));
         }
         let Some(hold) = self.hold else {
             if let Some((id, stays)) = self.absent.filter(|_| self.serving < self.desired) {
@@ -117,15 +135,14 @@ impl Status {
                 } else {
                     "its instances are replaced unless it returns"
                 };
-                return Some(format!("agent {host} is out of contact; {outlook}"));
+                let text = format!("agent {host} is out of contact; {outlook}");
+                return Some((Wait::AbsentAgent, text));
             }
             let outcome = if self.is_failed { "failed" } else { "failed and was rolled back" };
-            return Some(format!(
-                "the latest update {outcome}: {}",
-                self.failed_update.as_ref()?.cause
-            ));
+            let cause = &self.failed_update.as_ref()?.cause;
+            return Some((Wait::FailedUpdate, format!("the latest update {outcome}: {cause}")));
         };
-        Some(match hold {
+        let text = match hold {
             Hold::Dependencies => "its dependencies are not deployed yet".into(),
             Hold::Backoff(until) => {
                 format!(
@@ -145,7 +162,8 @@ impl Status {
             Hold::Ceiling(ceiling) => {
                 format!("the update allows at most {ceiling} instances at a time")
             }
-        })
+        };
+        Some((Wait::Hold(hold), text))
     }
 }
 

@@ -1,0 +1,106 @@
+//! The client of the routes in the table.
+
+use std::fmt::Write;
+
+use anyhow::Context;
+use bytes::Bytes;
+use http::Method;
+use routes::types::{ErrorCode, PROBLEM_JSON, Problem};
+use routes::{Endpoint, Request};
+use serde::de::DeserializeOwned;
+
+use super::address::Address;
+use super::http::{self as wire, HttpResponse};
+use super::leader::{IDEMPOTENCY_KEY, Leader, new_key};
+use super::operator::OperatorError;
+
+/// A request that the master rejected.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct ServiceError {
+    code: ErrorCode,
+    message: String,
+}
+
+/// The response of a master that lacks a route.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} has no route for this request; upgrade the masters, or use their `mesolith`")]
+pub(crate) struct TooOld(Address);
+
+impl ServiceError {
+    /// Returns whether an error is a rejection with this code.
+    pub(crate) fn has(error: &anyhow::Error, code: ErrorCode) -> bool {
+        error.downcast_ref::<Self>().is_some_and(|rejection| rejection.code == code)
+    }
+
+    /// Returns whether an error says that the client is not authenticated or not authorized.
+    pub(crate) fn is_denied(error: &anyhow::Error) -> bool {
+        Self::has(error, ErrorCode::Unauthenticated) || Self::has(error, ErrorCode::Forbidden)
+    }
+
+    /// Returns whether an error says that the service, job or deployment does not exist.
+    pub(crate) fn is_not_found(error: &anyhow::Error) -> bool {
+        Self::has(error, ErrorCode::NotFound)
+    }
+}
+
+impl Leader {
+    /// Sends a request that needs no further body, and parses the response.
+    pub(crate) async fn call<R: DeserializeOwned>(
+        &self,
+        endpoint: Endpoint<(), R>,
+    ) -> anyhow::Result<R> {
+        self.call_as(endpoint.request).await
+    }
+
+    /// Like [`Self::call`], for a dry run, whose response has another type.
+    pub(crate) async fn call_as<R: DeserializeOwned>(&self, request: Request) -> anyhow::Result<R> {
+        parse(&Box::pin(self.exchange(&request)).await?.1)
+    }
+
+    /// Returns the master that served a request, and the body of its response.
+    pub(super) async fn exchange(&self, request: &Request) -> anyhow::Result<(Address, Bytes)> {
+        let (method, key) = (request.route.method.parse::<Method>()?, new_key());
+        let mut headers = vec![("content-type", "application/json"), ("accept", PROBLEM_JSON)];
+        // The key also marks the request as a change, whose outcome is unknown without a response.
+        headers.extend((method != Method::GET).then_some((IDEMPOTENCY_KEY, key.as_str())));
+        let sent = self.request((method, &request.target()), &headers, &request.body).await;
+        let (address, response) = sent.map_err(OperatorError::from)?;
+        accepted(&address, response).await.map(|body| (address, body))
+    }
+}
+
+pub(super) fn parse<R: DeserializeOwned>(body: &[u8]) -> anyhow::Result<R> {
+    serde_json::from_slice(if body.is_empty() { b"null" } else { body })
+        .context("cannot parse the master's response")
+}
+
+/// Returns the body of a successful response.
+pub(super) async fn accepted(master: &Address, response: HttpResponse) -> anyhow::Result<Bytes> {
+    let (status, body) = (response.status(), wire::body(master, response).await?);
+    if status.is_success() {
+        return Ok(body);
+    }
+    let problem = Problem::read(status.as_u16(), &body);
+    let (code, message) = match problem.code {
+        ErrorCode::UnknownRoute => return Err(TooOld(master.clone()).into()),
+        code if problem.message.is_empty() => (code, format!("{master} returned {status}")),
+        code => (code, describe(problem)),
+    };
+    Err(ServiceError { code, message }.into())
+}
+
+fn describe(Problem { message, details, deployments, .. }: Problem) -> String {
+    if let Some(lock) = deployments.first() {
+        return format!("deployment {} is still running; wait for it, or pass --force", lock.id);
+    }
+    if details.is_empty() {
+        return message;
+    }
+    let mut text = String::from("invalid definition");
+    for (index, detail) in details.iter().enumerate() {
+        let separator = if index == 0 { ":" } else { ";" };
+        let _ = write!(text, "{separator} {}: {}", detail.path, detail.errors.join(", "));
+    }
+    text
+}

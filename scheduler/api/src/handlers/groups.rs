@@ -1,0 +1,156 @@
+//! The routes that change several services of a group in one deployment.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, Source};
+use scheduler_core::model::{
+    Action, ActionKind, Deployment, Outcome, Path, PathError, Service, Uuid, Version,
+};
+use scheduler_core::services::{Change, Command};
+
+use super::Route;
+use crate::types::DefineGroup;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::change(routes::DEFINE_GROUP, define),
+        Route::action(routes::ROLL_BACK_GROUP, roll_back),
+    ]
+}
+
+/// Parses the id of a group that the caller may change.
+fn group(context: Context<'_>, id: &str) -> Result<Path, Error> {
+    let id = id.parse().map_err(|error: PathError| Error::invalid("/id", error.to_string()))?;
+    context.authorize_path(&id)?;
+    Ok(id)
+}
+
+fn define(
+    reader: &mut Reader<'_>,
+    request: &Request,
+    id: &str,
+    body: DefineGroup,
+) -> Result<Intent, Error> {
+    let group = group(reader.context, id)?;
+    let (keeps_volumes, archives) =
+        (!request.flag("destroyVolumes", false)?, reader.has_workloads());
+    let mut change = Change { keeps_volumes, archives, ..Change::default() };
+    for (index, mut definition) in body.services.into_iter().enumerate() {
+        let locate = |field: &str| format!("/services({index})/{field}");
+        if reader.is_exhausted() {
+            break;
+        } else if let Some(id) = reader.id(&definition.id, &group, &locate("id")) {
+            definition.id = id.to_string();
+            if request.body["services"][index]["template"]["network"].is_null() {
+                let current = reader.context.state.service(&id).map(|it| &*it.current.spec);
+                reader.context.apply_default_network(&mut definition.template, current);
+            }
+            change.services.extend(
+                reader.service(definition, Source { document: Vec::new(), locate: &locate }),
+            );
+        }
+    }
+    for (index, id) in body.remove.iter().enumerate() {
+        if let Some(id) = reader.id(id, &group, &format!("/remove({index})")) {
+            change.deleted.push(reader.context.any_service(&id)?.id.clone());
+        }
+    }
+    Intent::deploy(request, change, 200, Body::Deployment)
+}
+
+fn roll_back(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
+    let (context, group) = (reader.context, group(reader.context, id)?);
+    let all = || context.state.deployments.values().chain(context.state.finished.iter());
+    // A deployment and its reversal cancel out, so each rollback goes one deployment further back.
+    let reversals = all().filter(|it| matches!(it.outcome, None | Some((_, Outcome::Succeeded))));
+    let undone: BTreeSet<Uuid> = reversals.filter_map(|it| it.rollback_of).collect();
+    let counts = |it: &Deployment| {
+        let is_reversed = matches!(
+            it.outcome,
+            Some((_, Outcome::RolledBack(_) | Outcome::Failed { rollback: Some(_), .. }))
+        );
+        !is_reversed
+            && !undone.contains(&it.id)
+            && it.rollback_of.is_none()
+            && it.actions().any(|it| it.service.parent().as_ref() == Some(&group))
+            && (it.outcome.is_none() || has_changed(context, it))
+            && context.may_view_deployment(it)
+    };
+    let latest = all().filter(|it| counts(it)).max_by_key(|it| it.version);
+    let latest = latest
+        .ok_or_else(|| Error::NotFound(format!("Group '{group}' has no deployment on record")))?;
+    if let Some(it) = latest.actions().find(|it| it.service.parent().as_ref() != Some(&group)) {
+        return Err(Error::Conflict(format!(
+            "its latest deployment also changed {}; roll back each service",
+            it.service
+        )));
+    } else if latest.outcome.is_none() {
+        return Ok(Intent::services(Command::Rollback(latest.id), 200, Body::Deployment));
+    }
+    Intent::deploy(request, reversal(context, &group, latest)?, 200, Body::Deployment)
+}
+
+/// Returns the version of a service that was deployed before a deployment.
+fn predecessor<'a>(
+    context: Context<'_>,
+    service: &'a Service,
+    deployment: &Deployment,
+) -> Option<&'a Arc<Version>> {
+    let has_failed = |at| {
+        let ended = context.state.finished.iter().find(|it| it.version == at);
+        ended.is_some_and(|it| !matches!(it.outcome, Some((_, Outcome::Succeeded))))
+    };
+    let mut earlier = service.versions.range(..deployment.version).rev().map(|(_, it)| it);
+    earlier.find(|it| !has_failed(it.at) && context.may_view_at(&service.id, &it.spec))
+}
+
+/// Returns whether a deployment did more than restart instances.
+fn has_changed(context: Context<'_>, deployment: &Deployment) -> bool {
+    let is_restart = |action: &Action| {
+        let service = context.state.service(&action.service)?;
+        let (after, before) = (
+            service.versions.get(&deployment.version)?,
+            predecessor(context, service, deployment)?,
+        );
+        Some(
+            (&after.spec, after.scale) == (&before.spec, before.scale)
+                && !after.images.conflicts_with(&before.images),
+        )
+    };
+    deployment.actions().any(|it| is_restart(it) != Some(true))
+}
+
+/// Returns the change that undoes an ended deployment. The services that it created keep their volumes.
+fn reversal(context: Context<'_>, group: &Path, deployment: &Deployment) -> Result<Change, Error> {
+    let (undoes, state) = (Some(deployment.id), context.state);
+    let mut change = Change { keeps_volumes: true, undoes, ..Change::default() };
+    for action in deployment.actions() {
+        let id = &action.service;
+        let version = match action.kind {
+            ActionKind::Start => {
+                change.deleted.extend(state.service(id).map(|it| it.id.clone()));
+                continue;
+            }
+            ActionKind::Stop => {
+                let archived = state.archive.get(id).filter(|it| it.deployment == deployment.id);
+                archived.map(|it| &it.version).filter(|it| context.may_view_at(id, &it.spec))
+            }
+            ActionKind::Scale | ActionKind::Restart => {
+                predecessor(context, context.any_service(id)?, deployment)
+            }
+        };
+        let version = version.ok_or_else(|| {
+            Error::Conflict(format!(
+                "{id} has no earlier version on record; deploy the earlier definition instead"
+            ))
+        })?;
+        change.services.push(Intent::version(id, version));
+    }
+    if change.services.is_empty() && state.services_in(group).count() == change.deleted.len() {
+        return Err(Error::Conflict(
+            "its latest deployment created all of its services; remove those instead".into(),
+        ));
+    }
+    Ok(change)
+}

@@ -1,0 +1,73 @@
+//! The routes of webhooks, and of the hosts that they may call.
+
+use platform_state::namespaces::prefix_of_job;
+use platform_state::webhooks::{self, Command, Kind, Subscription, origin_of};
+use scheduler_admission::json::timestamp;
+use scheduler_admission::permissions::is_administrator;
+use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
+use scheduler_core::services;
+
+use super::Route;
+use crate::types::{ChangeWebhookHosts, SetWebhook, Webhook, Webhooks};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get(routes::WEBHOOKS, |it, _| Ok(list(it))),
+        Route::change(routes::SET_WEBHOOK, set),
+        Route::action(routes::REMOVE_WEBHOOK, |_, _, name| {
+            Ok(intent(Command::RemoveWebhook { webhook: name.into() }))
+        }),
+        Route::action(routes::TEST_WEBHOOK, |_, _, name| {
+            Ok(intent(Command::TestWebhook { webhook: name.into() }))
+        }),
+        Route::change(routes::CHANGE_WEBHOOK_HOSTS, |_, _, _, body: ChangeWebhookHosts| {
+            Ok(intent(Command::ChangeWebhookHosts { allowed: body.allow, revoked: body.revoke }))
+        }),
+    ]
+}
+
+fn intent(command: Command) -> Intent {
+    Intent::services(services::Command::Platform(command.into()), 204, Body::Empty)
+}
+
+fn set(_: &mut Reader<'_>, _: &Request, name: &str, body: SetWebhook) -> Result<Intent, Error> {
+    let kind = |text: &String| {
+        let names = Kind::SELECTABLE.map(Kind::as_str).join(", ");
+        let found = Kind::SELECTABLE.into_iter().find(|it| it.as_str() == text);
+        found.ok_or_else(|| Error::invalid("/kinds", format!("must be among {names}")))
+    };
+    let subscription = Subscription {
+        url: body.url.into(),
+        kinds: body.kinds.iter().map(kind).collect::<Result<_, _>>()?,
+        workloads: body.workloads.into_iter().map(Into::into).collect(),
+    };
+    Ok(intent(Command::SetWebhook { webhook: name.into(), subscription }))
+}
+
+/// Only administrators see the hosts, which describe the cluster's network.
+fn list(context: Context<'_>) -> Webhooks {
+    let (state, rights) = (&context.state.platform.webhooks, context.permissions);
+    let sees_all = is_administrator(rights);
+    let visible = state.webhooks.iter().filter(|(name, _)| {
+        sees_all || prefix_of_job(name).is_some_and(|it| rights.is_member_of(it))
+    });
+    Webhooks {
+        webhooks: visible.map(|(name, it)| show(name, it)).collect(),
+        hosts: sees_all.then(|| state.hosts.iter().map(str::to_owned).collect()),
+    }
+}
+
+fn show(name: &str, webhook: &webhooks::Webhook) -> Webhook {
+    let Subscription { url, kinds, workloads } = &webhook.subscription;
+    Webhook {
+        name: name.to_owned(),
+        origin: origin_of(url),
+        kinds: kinds.iter().map(|it| it.as_str().to_owned()).collect(),
+        workloads: workloads.iter().map(ToString::to_string).collect(),
+        pending: webhook.pending.len(),
+        pending_since: webhook.pending.values().next().map(|it| timestamp(it.at)),
+        delivered: webhook.delivered,
+        dropped: webhook.dropped,
+        failure: webhook.failure.as_deref().map(Into::into),
+    }
+}

@@ -1,0 +1,126 @@
+//! The routes of tokens, nodes, keys, the network, the ingress, images, and the relays to agents.
+
+use identity::api as auth;
+use images::api::{Images, Push, Pushed};
+use ingress::api::{Acme, Assignment, Overview, Settings, Upload};
+use network::explain::{self, Configuration, Explanation};
+use pki::api as nodes;
+use protocol::access::Action::ChangeQuorum;
+use serde_json::Value;
+
+use crate::endpoint::Raw;
+use crate::route::Permission::{Acl, Administrator, Member, Public, User};
+use crate::route::{LARGE, SMALL, STREAMED};
+use crate::types::{Empty, Keys};
+
+routes! {
+    "/";
+
+    /// Describe all routes
+    DESCRIPTION = GET "api/openapi.json", () => Value, Member, SMALL, Safe;
+
+    /// List the ways to sign in
+    METHODS = GET "api/auth/methods", () => auth::Methods, Public, SMALL, Safe;
+    /// Show the client's principal and memberships
+    WHOAMI = GET "api/auth/whoami", () => auth::Identity, User, SMALL, Safe;
+    /// List the client's tokens or, for an administrator, all
+    TOKENS = GET "api/auth/tokens", () => auth::Tokens, User, SMALL, Safe;
+    /// Create a token, as an administrator also for another principal
+    CREATE_TOKEN = POST "api/auth/tokens", auth::NewToken => auth::CreatedToken, User, SMALL, Rejected;
+    /// Revoke a token, and those that were created with it
+    REVOKE_TOKEN = DELETE "api/auth/tokens/{token}", () => auth::Tokens, User, SMALL, Safe;
+    /// Revoke all tokens of a principal
+    REVOKE_TOKENS = DELETE "api/auth/tokens" [principal], () => auth::Tokens, User, SMALL, Safe;
+    /// Exchange a password or a token for a session
+    OPEN_SESSION = POST "api/auth/sessions", () => auth::CreatedToken, User, SMALL, Repeated;
+    /// Revoke the token of the request
+    LOGOUT = POST "api/auth/logout", () => Empty, User, SMALL, Safe;
+    /// Show the settings of single sign-on
+    SSO = GET "api/auth/sso", () => auth::SsoSettings, Administrator, SMALL, Safe;
+    /// Configure single sign-on
+    CONFIGURE_SSO = PUT "api/auth/sso", auth::SsoSettings => auth::SsoSettings, Administrator, SMALL, Safe;
+    /// Turn single sign-on off
+    REMOVE_SSO = DELETE "api/auth/sso", () => Empty, Administrator, SMALL, Safe;
+    /// Start the authorization code flow
+    START_SSO = POST "api/auth/sso/start", auth::Start => auth::Authorization, Public, SMALL, Safe;
+    /// Exchange an authorization code for a session
+    FINISH_SSO = POST "api/auth/sso/finish", auth::Finish => auth::CreatedToken, Public, SMALL, Safe;
+    /// Start the device flow
+    START_DEVICE = POST "api/auth/sso/device", () => auth::Device, Public, SMALL, Repeated;
+    /// Exchange a confirmed device code for a session
+    POLL_DEVICE = POST "api/auth/sso/poll", auth::Poll => auth::Polled, Public, SMALL, Safe;
+
+    /// Show the CA and the masters
+    AUTHORITY = GET "enroll/authority", () => nodes::Cluster, Public, SMALL, Safe;
+    /// Become a node, with a join token, and the host's key in the TLS handshake
+    JOIN = POST "enroll/join", nodes::Join => nodes::Cluster, Public, SMALL, Safe;
+    /// Wait for a new certificate or CA, with the node's key in the TLS handshake
+    RENEW = POST "enroll/renew", nodes::Renew => nodes::Cluster, Public, SMALL, Safe;
+    /// List the nodes
+    NODES = GET "nodes", () => nodes::Nodes, Acl(ChangeQuorum), SMALL, Safe;
+    /// Remove a node
+    REMOVE_NODE = POST "nodes/remove", nodes::Remove => nodes::Nodes, Acl(ChangeQuorum), SMALL, Safe;
+    /// Replace the CA, with `from_generation` only once
+    ROTATE_CA = POST "nodes/rotate-ca", nodes::Rotate => nodes::Nodes, Acl(ChangeQuorum), SMALL, Repeated;
+    /// List the valid join tokens
+    JOIN_TOKENS = GET "nodes/tokens", () => Vec<nodes::TokenInfo>, Acl(ChangeQuorum), SMALL, Safe;
+    /// Create a join token, which can add a master
+    CREATE_JOIN_TOKEN = POST "nodes/tokens", nodes::NewToken => nodes::TokenInfo, Acl(ChangeQuorum), SMALL, Rejected;
+    /// Revoke a join token
+    REVOKE_JOIN_TOKEN = POST "nodes/tokens/revoke", nodes::Revoke => Vec<nodes::TokenInfo>, Acl(ChangeQuorum), SMALL, Safe;
+
+    /// List the encryption keys, without their values
+    KEYS = GET "keys", () => Keys, Administrator, SMALL, Safe;
+    /// Activate a new key, and seal every value with it
+    ROTATE_KEY = POST "keys/rotate", () => Keys, Administrator, SMALL, Repeated;
+    /// Add the keys of an export
+    IMPORT_KEYS = POST "keys/import", Raw => Keys, Administrator, LARGE, Safe;
+
+    /// Show the cluster network
+    NETWORK = GET "api/network" [brief], () => explain::Overview, Member, SMALL, Safe;
+    /// Turn the network on, or change its settings
+    CONFIGURE_NETWORK = PUT "api/network", Configuration => (), Administrator, SMALL, Safe;
+    /// Check whether a service or job can connect to another
+    EXPLAIN_CONNECTION = GET "api/network/explain" [from, to], () => Explanation, Member, SMALL, Safe;
+
+    /// Show the ingress, or its part about one service
+    INGRESS = GET "api/ingress" [service], () => Overview, Member, SMALL, Safe;
+    /// Change the settings of the ingress
+    CONFIGURE_INGRESS = PUT "api/ingress/settings", Settings => (), Administrator, SMALL, Safe;
+    /// Order certificates from an ACME server
+    ENABLE_ACME = PUT "api/ingress/acme", Acme => (), Administrator, SMALL, Safe;
+    /// Stop ordering certificates
+    DISABLE_ACME = DELETE "api/ingress/acme", () => (), Administrator, SMALL, Safe;
+    /// Reserve a host name for a namespace
+    ASSIGN_HOST = PUT "api/ingress/hosts/{host}", Assignment => (), Administrator, SMALL, Safe;
+    /// Release a host name that no service routes
+    RELEASE_HOST = DELETE "api/ingress/hosts/{host}", () => (), Administrator, SMALL, Safe;
+    /// Upload the certificate of a host name
+    UPLOAD_CERTIFICATE = PUT "api/ingress/certificates/{host}", Upload => (), Member, SMALL, Safe;
+    /// Delete the certificate of a host name
+    DELETE_CERTIFICATE = DELETE "api/ingress/certificates/{host}", () => (), Member, SMALL, Safe;
+    /// Order the certificate of a host name now
+    RENEW_CERTIFICATE = POST "api/ingress/renewals/{host}", () => (), Member, SMALL, Repeated;
+
+    /// List the pushed images
+    IMAGES = GET "api/images", () => Images, Member, SMALL, Safe;
+    /// Name an image, or list the blobs that it lacks
+    PUSH_IMAGE = PUT "api/images/names/{image}", Push => Pushed, Member, LARGE, Safe;
+    /// Remove the name of an image
+    REMOVE_IMAGE = DELETE "api/images/names/{image}", () => (), Member, SMALL, Safe;
+    /// Upload a layer or a config
+    UPLOAD_BLOB = PUT "api/images/blobs/{namespace}/{blob}", Raw => (), Member, STREAMED, Safe;
+
+    /// Check that the client can reach a task through this master
+    PROBE_TASK = GET "api/tasks/{framework}/{task}" [access], () => Value, Member, SMALL, Safe;
+    /// Relay a call of the agent API about a task; an input stream has no size limit
+    CALL_AGENT = POST "api/tasks/{framework}/{task}/agent", Raw => Raw, Member, LARGE, Repeated;
+    /// Relay a connection to a port of a task
+    FORWARD_PORT = POST "api/tasks/{framework}/{task}/port-forward" [port], Raw => Raw, Member, STREAMED, Repeated;
+    /// Download a volume as a tar archive
+    EXPORT_VOLUME = GET "api/volumes/{agent}/export" [role, id, live], () => Raw, Member, SMALL, Safe;
+    /// Extract a tar archive into a volume
+    IMPORT_VOLUME = POST "api/volumes/{agent}/import" [role, id, replace], Raw => Raw, Member, STREAMED, Repeated;
+    /// Check that the client can reach a volume through this master
+    PROBE_VOLUME = GET "api/volumes/{agent}" [role, id, access], () => Value, Member, SMALL, Safe;
+}
