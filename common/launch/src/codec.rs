@@ -54,7 +54,7 @@ impl LaunchMessage {
     /// is downgraded during the launch therefore fails the task, instead of running it without them.
     pub fn attach(&self, form: Form, task: &mut TaskInfo, executor: Option<&mut ExecutorInfo>) {
         let is_legacy = form == Form::Legacy;
-        legacy::remove_principal(task);
+        legacy::set_principal(task, self.principal.as_deref());
         if is_legacy {
             legacy::write(self, task, executor);
         } else {

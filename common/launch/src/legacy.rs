@@ -56,11 +56,8 @@ pub(crate) fn read(task: &TaskInfo, executor: Option<&ExecutorInfo>) -> LaunchMe
     }
 }
 
-/// Writes the labels and the data. The other forms take the place of the typed form's invalid values.
+/// Writes the network's label and the data. The other forms take the place of the typed form's invalid values.
 pub(crate) fn write(message: &LaunchMessage, task: &mut TaskInfo, pod: Option<&mut ExecutorInfo>) {
-    if let Some(principal) = &message.principal {
-        task.labels.get_or_insert_default().labels.push(label(PRINCIPAL, principal.clone()));
-    }
     let owner = pod.map_or(&mut task.container, |executor| &mut executor.container);
     let network = owner.as_mut().and_then(|info| info.network_infos.first_mut());
     if let Some((network, workload)) = network.zip(message.workload.clone()) {
@@ -71,9 +68,12 @@ pub(crate) fn write(message: &LaunchMessage, task: &mut TaskInfo, pod: Option<&m
     task.data = plan.or(message.may_be_slot.then(|| SLOT_MARKER.into()));
 }
 
-/// Removes a label of the definition that an agent would take for the principal.
-pub(crate) fn remove_principal(task: &mut TaskInfo) {
+/// Sets the principal's label, which the manual documents, in the place of any that the definition has.
+pub(crate) fn set_principal(task: &mut TaskInfo, principal: Option<&str>) {
     task.labels.iter_mut().for_each(|all| all.labels.retain(|label| label.key != PRINCIPAL));
+    if let Some(principal) = principal {
+        task.labels.get_or_insert_default().labels.push(label(PRINCIPAL, principal.to_owned()));
+    }
 }
 
 /// Returns whether a container requests confinement, which one without a launch message can do too.

@@ -15,7 +15,7 @@ use crate::rules::Errors;
 pub fn check(template: &Template, is_service: bool, errors: &mut dyn FnMut(&str, &str)) {
     for (index, container) in template.containers.iter().enumerate() {
         let error = &mut |field: &str, cause: &str| {
-            errors(&format!("template/containers({index})/{field}"), cause)
+            errors(&format!("template/containers({index})/{field}"), cause);
         };
         if let Some(image) = &container.image {
             check_image(&template.network, container, image, is_service, error);

@@ -41,6 +41,7 @@ fn the_typed_form_needs_the_feature_level_and_the_capability() {
         );
         let (task, message) = launched(&client, "shop/web");
         assert_eq!((Form::of(&task), message.principal.as_deref()), (form, Some("namespace:shop")));
+        assert_eq!(json!(task.labels)["labels"][0]["key"], "mesolith.principal");
         assert!(scheduler_render::is_confined(&protocol::pb::to_vec(&task)));
     }
 }
