@@ -11,7 +11,7 @@ use super::{Arguments, Masters};
 const PREAMBLE: &str = "\
 # Command and flag reference
 
-Generated from the code by `cargo run -- reference > docs/reference/flags.md`; do not edit.
+Generated from the code by `cargo mesolith reference > docs/reference/flags.md`; do not edit.
 [Configuration](../operate/configuration.md) describes the flag syntax.
 ";
 
@@ -136,6 +136,6 @@ mod tests {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/flags.md");
         let committed = std::fs::read_to_string(path).expect("docs/reference/flags.md");
         let is_current = super::render().is_ok_and(|page| page == committed);
-        assert!(is_current, "run: cargo run -- reference > docs/reference/flags.md");
+        assert!(is_current, "run: cargo mesolith reference > docs/reference/flags.md");
     }
 }
