@@ -301,6 +301,7 @@ export type JobChange = {
   action: JobAction;
   evicts?: Array<Victim> | null;
   fitting?: number | null;
+  forbidden?: string | null;
   launches?: number | null;
   name: string;
   nextRuns: Array<string>;
@@ -436,6 +437,7 @@ export type PlannedService = {
   destroysVolumes: boolean;
   evicts: Array<Victim>;
   fitting: number;
+  forbidden?: string | null;
   id: string;
   launches: number;
   reason?: string | null;

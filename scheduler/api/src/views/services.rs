@@ -95,7 +95,8 @@ pub(crate) fn reason_code(wait: Wait) -> ReasonCode {
         Wait::FailedUpdate => ReasonCode::UpdateFailed,
         Wait::Hold(Hold::Backoff(_)) => ReasonCode::Backoff,
         Wait::Hold(Hold::Promotion) => ReasonCode::Promotion,
-        Wait::Hold(_) => ReasonCode::UpdateLimit,
+        Wait::Hold(Hold::Preparation(_)) => ReasonCode::Preparation,
+        Wait::Hold(Hold::Ceiling(_)) => ReasonCode::UpdateLimit,
     }
 }
 
