@@ -137,9 +137,9 @@ fn limits(service: &Service) -> Option<(usize, usize)> {
     let count = count as usize;
     let healthy = (count * update.minimum_healthy_ppm as usize).div_ceil(1_000_000);
     let surge = count * update.maximum_surge_ppm as usize / 1_000_000;
-    // An update needs room for one instance: below the count if it has a volume, and otherwise above the minimum.
-    let has_volume = is_stateful || target.spec.is_exclusive;
-    let floor = if has_volume { healthy.min(count.saturating_sub(1)) } else { healthy };
+    // An update needs room for one instance: below the count for a step or with a volume, and otherwise above the minimum.
+    let stops_first = is_stateful || target.spec.is_exclusive || target.spec.lifecycle.step;
+    let floor = if stops_first { healthy.min(count.saturating_sub(1)) } else { healthy };
     Some((floor, if is_stateful { count } else { (count + surge).max(healthy + 1) }))
 }
 
