@@ -79,9 +79,9 @@ class Application:
         self.hosts, self.client, self.directory = hosts, hosts.mesolith, hosts.directory / "shop"
         self.release = 1
 
-    def run(self, *words: str | Path, text: str = "") -> subprocess.CompletedProcess:
+    def run(self, *words: str | Path, text: str = "", **options: object) -> subprocess.CompletedProcess:
         variables = {"XDG_CONFIG_HOME": str(self.hosts.directory / "ann"), "MESOLITH_NAMESPACE": "team", "RELEASE": str(self.release)}
-        return cli(self.client, *words, cwd=self.directory, env=self.hosts.environment | variables, input=text)
+        return cli(self.client, *words, cwd=self.directory, env=self.hosts.environment | variables, input=text, **options)
 
     def log_in(self) -> None:
         master, token = self.hosts.masters()[0], self.hosts.cli("token", "create", "ann")
@@ -102,6 +102,12 @@ class Application:
 
     def execute(self, service: str, script: str) -> str:
         return self.run("compose", "exec", service, "sh", "-c", script).stdout
+
+    def check_second_writers(self) -> None:
+        """Neither a renamed service nor a copy of it may start beside the writer of a volume."""
+        (self.directory / "renamed.yaml").write_text((self.directory / "compose.yaml").read_text().replace("worker", "renamed"))
+        assert "still writes" in self.run("compose", "-f", "renamed.yaml", "up", "-d", status=1).stderr
+        assert "name a command" in self.run("compose", "run", "worker", status=1).stderr
 
     def wait_healthy(self) -> None:
         def states() -> dict[str, str]:

@@ -58,6 +58,7 @@ class Upgrade:
         application.replace({"plain"}, "restart", "plain")
         for application.client in (self.hosts.mesolith, RELEASED):
             application.check_unchanged_up()
+            application.check_second_writers()
             application.update()
             assert "started store" in application.run("compose", "logs", "store").stdout
         for host in self.agents:

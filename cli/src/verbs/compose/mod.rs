@@ -7,6 +7,7 @@ mod down;
 mod images;
 mod inspect;
 mod logins;
+mod older_masters;
 mod project;
 mod run;
 mod seeds;

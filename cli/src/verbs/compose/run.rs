@@ -5,12 +5,13 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use compose::{OneOff, Target};
+use compose::{Names, OneOff, Target};
 use uuid::Uuid;
 
 use super::attach;
 use super::images::{BuildFlags, Policy};
-use super::project::ProjectFlags;
+use super::older_masters::check_writers;
+use super::project::{Deployed, ProjectFlags};
 use super::stack::{Stack, delete_job};
 use super::up::Timeout;
 use crate::client::Leader;
@@ -109,6 +110,9 @@ impl Run {
         let stack = Stack::prepare(leader, &project, target, policy).await?;
         let own = stack.workloads.last().context("the service does not exist")?;
         stack.validate(leader, &[]).await?;
+        let names = Names::new(flags.namespace.as_deref(), &project.name);
+        let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
+        check_writers(leader, &stack, &deployed, &[]).await?;
         stack.store(leader).await?;
         if !stack.plan(leader, &stack.services(), &[]).await?.services.is_empty() {
             let code = stack.deploy(leader, &[], self.timeout.flags()).await?;

@@ -27,7 +27,7 @@ pub(super) struct Stack {
     /// The services of the files that are not selected.
     shares_with: Vec<String>,
     /// The id of the service whose own command `run` starts.
-    copy_of: Option<String>,
+    pub(super) copy_of: Option<String>,
     /// Each comes after those that it needs.
     pub(super) workloads: Vec<Workload>,
     files: Files,

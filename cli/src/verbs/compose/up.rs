@@ -11,6 +11,7 @@ use scheduler_api::types::{JobAction, JobChanges, Plan, ServiceState, Services};
 
 use super::images::{BuildFlags, Policy};
 use super::inspect::Logs;
+use super::older_masters::check_writers;
 use super::project::{Deployed, ProjectFlags};
 use super::stack::{Stack, delete_job};
 use crate::client::Leader;
@@ -111,6 +112,7 @@ impl Up {
         let (old_services, old_jobs) = self.obsolete(&stack, &deployed);
         let (services, jobs) = (stack.services(), stack.jobs());
         let (mut plan, mut changes) = stack.validate(leader, &old_services).await?;
+        check_writers(leader, &stack, &deployed, &old_services).await?;
         ensure_allowed(&plan.services, &changes.jobs)?;
         if self.dry_run {
             print_plan(&stack, &plan, &changes, &old_jobs)?;
