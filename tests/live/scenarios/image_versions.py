@@ -87,7 +87,7 @@ def run(mesolith: str, _: random.Random) -> None:
     missing = [package for tool, package in TOOLS.items() if not shutil.which(tool)]
     if missing or os.geteuid() != 0:
         raise SkipTest(f"needs {', '.join(missing) or 'root'}")
-    with mock.patch.dict(os.environ, MESOLITH_ISOLATION="filesystem/linux"), user_of(mesolith, 1, 2) as user:
+    with mock.patch.dict(os.environ, MESOLITH_ISOLATION="filesystem/linux,cgroups/cpu,cgroups/mem"), user_of(mesolith, 1, 2) as user:
         with registry(user.directory) as address:
             name = f"{address}/web:latest"
             push(user.directory, name, "old")
