@@ -284,7 +284,7 @@ fn fresh_hold(
     let (spec, owner) = (&version.spec, service.owner.as_ref());
     if spec.is_exclusive {
         let lost = || lost_writer(state, view, &spec.template);
-        if let Some(agent) = former_writer(state, &spec.template).or_else(lost) {
+        if let Some(agent) = former_writer(state, service, &spec.template).or_else(lost) {
             return Some(DataHold::Writer { instance: None, agent });
         }
         // The kill of an unreachable task means that an operator has fenced it.

@@ -175,3 +175,19 @@ fn random_changes_keep_the_users_with_their_data() {
         }
     }
 }
+
+#[test]
+fn a_volume_that_moves_to_another_service_never_has_two_writers() {
+    let mut harness = database();
+    let services = vec![
+        definition("a/db", spec(2), Scale::Count(1)),
+        definition("a/next", mounting(1, &["data"], true), Scale::Count(1)),
+    ];
+    harness.request(&Command::Change(Change { services, ..Change::default() })).expect("accepted");
+    harness.run(60, |harness| {
+        assert!(
+            !fingerprints(harness, "a/db").contains(&1) || harness.instances("a/next").is_empty()
+        );
+    });
+    assert_eq!((fingerprints(&harness, "a/db"), harness.serving("a/next")), (vec![2], 1));
+}

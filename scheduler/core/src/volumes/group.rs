@@ -116,15 +116,23 @@ pub(crate) fn writers(state: &State, volume: &VolumeRecord) -> Vec<(Workload, bo
     services.chain(jobs.map(|it| (Workload::Job(it.name.clone()), it.is_removed))).collect()
 }
 
-/// Returns the agent on which a removed service still writes to one of a template's exclusive volumes.
-pub(crate) fn former_writer(state: &State, template: &Template) -> Option<AgentId> {
+/// Returns the agent on which another service still writes to an exclusive volume of a service's `template`. Two
+/// services share a volume only while both of their current definitions have it.
+pub(crate) fn former_writer(state: &State, own: &Service, template: &Template) -> Option<AgentId> {
     let group = group_of(template)?;
     template.group_volumes().filter(|volume| volume.exclusive).find_map(|volume| {
         let agent = find(state, &group, &volume.name)?.instance.agent;
-        let is_written = services(state, &group).filter(|other| other.is_removed).any(|other| {
-            let mut there = other.instances.values().filter(|instance| instance.agent == agent);
-            there.any(|instance| other.version_of(instance).spec.template.is_exclusive_on(volume))
-        });
+        let keeps = |service: &Service| {
+            !service.is_removed && service.current.spec.template.is_exclusive_on(volume)
+        };
+        let is_written = services(state, &group)
+            .filter(|other| other.id != own.id && !(keeps(own) && keeps(other)))
+            .any(|other| {
+                let mut there = other.instances.values().filter(|instance| instance.agent == agent);
+                there.any(|instance| {
+                    other.version_of(instance).spec.template.is_exclusive_on(volume)
+                })
+            });
         is_written.then_some(agent)
     })
 }
