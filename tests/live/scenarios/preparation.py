@@ -53,6 +53,8 @@ def check_rejections(user: User) -> None:
         ({"image": "missing", "setting": "deploy: {update_config: {failure_action: rollback}}"}, "cannot provision image"),
         ({"setting": "user: stranger"}, "stranger"),
         ({"setting": "devices: [/dev/missing]"}, "matches no device"),
+        ({"setting": "sysctls: {fs.mqueue.msg_maximum: 10}"}, "this kernel lacks"),
+        ({"setting": "ulimits: {nofile: 4000000000}"}, "exceeds fs.nr_open"),
     ):
         output = up(user, **change)
         assert "cannot start the new version" in output and cause in output, output

@@ -8,7 +8,7 @@ use super::demand::Demand;
 use super::fit::Source;
 use super::spread::field_value;
 use crate::host::View;
-use crate::model::Operator;
+use crate::model::{Needs, Operator};
 
 /// Chooses a place for each task of [`Demand::together`]. A place is an agent with the number of tasks that fit
 /// there, and earlier places are filled first. Returns their positions, or `None` unless all tasks have one.
@@ -60,12 +60,16 @@ fn fill(
     }
 }
 
+/// Returns the number of instances that an empty agent has the capacity for, with its dynamic reservations or without.
+pub(crate) fn copies_when_empty(view: View<'_>, needs: &Needs, agent: &Agent) -> usize {
+    let source = Source::Common(view.wire);
+    source.copies(needs, &agent.description.resources).max(source.copies(needs, &agent.total))
+}
+
 /// Returns whether the tasks that must start together would fit if all agents were empty, active and connected.
 pub(crate) fn fits_when_empty(view: View<'_>, demand: &Demand) -> bool {
     let agents = view.cluster.agents.values().filter(|it| demand.concerns(it.id));
-    let copies =
-        |it: &Agent| Source::Common(view.wire).copies(&demand.needs, &it.description.resources);
-    let reserved = |it: &Agent| Source::Common(view.wire).copies(&demand.needs, &it.total);
-    let places: Vec<_> = agents.map(|it| (&**it, copies(it).max(reserved(it)))).collect();
+    let places: Vec<_> =
+        agents.map(|it| (&**it, copies_when_empty(view, &demand.needs, it))).collect();
     assign(view, demand, &places).is_some()
 }

@@ -11,7 +11,7 @@ mod requirement;
 mod site;
 mod spread;
 
-pub(crate) use assign::{assign, fits_when_empty};
+pub(crate) use assign::{assign, copies_when_empty, fits_when_empty};
 pub use avoidance::Avoidance;
 pub(crate) use backfill::{
     Departure, allowance, binding_holds, consumption, departures, quota_allowance, usable,

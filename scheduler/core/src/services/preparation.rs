@@ -6,7 +6,7 @@ use statemachine::{AgentId, TaskId};
 use super::survey::is_replaced_in_place;
 use crate::host::View;
 use crate::model::{Instance, Scale, Service, Spec, State, Version};
-use crate::placement::{Requirement, is_eligible};
+use crate::placement::{Requirement, copies_when_empty, is_eligible};
 use crate::template::Container;
 use crate::volumes::site;
 
@@ -44,6 +44,7 @@ pub(super) fn preparer<'a>(
     let (requirements, site) = (Requirement::of(spec), site(state, view, spec));
     let is_candidate = |agent: &&Agent| {
         is_eligible(view, &spec.needs.constraints, agent)
+            && copies_when_empty(view, &spec.needs, agent) > 0
             && site.as_ref().is_none_or(|site| site.objection(agent.id).is_none())
     };
     let drawbacks = |agent: &&Agent| {

@@ -156,7 +156,7 @@ impl Status {
                 hostname(view, agent)
             ),
             Hold::Preparation(None) => {
-                "no agent satisfies the constraints of the new version".into()
+                "no agent satisfies the constraints and the size of the new version".into()
             }
             Hold::Promotion => "the canaries are healthy, and wait for promotion".into(),
             Hold::Ceiling(ceiling) => {

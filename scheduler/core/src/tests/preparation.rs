@@ -216,3 +216,14 @@ fn services_and_jobs_wait_for_an_agent_that_allows_them() {
         }
     }
 }
+
+#[test]
+fn no_instance_stops_for_a_replacement_that_is_too_large_for_every_agent() {
+    let mut harness = running(stop_first(1), ONE);
+    let before = settle(&mut harness);
+    harness.deploy("db", with_needs(stop_first(2), |needs| needs.tasks[0].mem.0 = 1 << 40), ONE);
+    assert_eq!(settle(&mut harness), before);
+    assert!(
+        reason(&harness, "db").is_some_and(|text| text.contains("the size of the new version"))
+    );
+}

@@ -216,7 +216,19 @@ impl Isolator for DockerRuntime {
         self.devices.authorize(container, spec)?;
         self.set_privileges(container, &linux, spec, true)?;
         logging::apply(container, spec).map_err(IsolateError::Refused)?;
-        sysctls(container, spec).map(drop)
+        // The container's interfaces do not exist yet.
+        let is_per_interface =
+            |file: &Path| file.iter().any(|part| part == "conf" || part == "neigh");
+        match sysctls(container, spec)?
+            .iter()
+            .find(|(file, _)| !is_per_interface(file) && !file.is_file())
+        {
+            Some((file, _)) => Err(reject(
+                "sysctl",
+                format!("cannot set {}, which this kernel lacks", file.display()),
+            )),
+            None => Ok(()),
+        }
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {

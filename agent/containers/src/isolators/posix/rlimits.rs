@@ -31,7 +31,16 @@ impl Isolator for ResourceLimits {
     }
 
     fn validate(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        self.prepare(container, spec)
+        self.prepare(container, spec)?;
+        let max = std::fs::read_to_string("/proc/sys/fs/nr_open").ok();
+        let max = max.and_then(|text| text.trim().parse().ok()).unwrap_or(u64::MAX);
+        if spec.limits.iter().any(|limit| limit.resource == libc::RLIMIT_NOFILE && limit.hard > max)
+        {
+            return Err(IsolateError::Refused(format!(
+                "the limit of open files exceeds fs.nr_open, {max}"
+            )));
+        }
+        Ok(())
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
