@@ -275,6 +275,15 @@ impl<'a> Planner<'a> {
                 misplaced.push(*member);
             }
         }
+        // A mistyped constraint must not stop the service everywhere.
+        if self.service.active_rollout().is_some()
+            && !view.cluster.agents.values().any(|agent| is_eligible(view, constraints, agent))
+        {
+            for member in misplaced.drain(..) {
+                self.withdraw(&[member], StopCause::Surplus);
+                self.require_preparation(&member);
+            }
+        }
         self.withdraw(&misplaced, StopCause::Surplus);
         let active = view.cluster.agents.values().filter(|agent| {
             agent.is_active()
@@ -282,7 +291,7 @@ impl<'a> Planner<'a> {
                 && is_eligible(view, constraints, agent)
         });
         let mut vacant: BTreeSet<AgentId> = active.map(|agent| agent.id).collect();
-        let desired = covered.union(&vacant).count();
+        let desired = covered.union(&vacant).count() + self.plan.preparers.len();
         for member in &self.members {
             vacant.remove(&member.instance.agent);
         }

@@ -36,16 +36,19 @@ pub(super) fn preparer<'a>(
 ) -> Option<&'a Agent> {
     let (agents, spec) = (&view.cluster.agents, &target.spec);
     let own = agents.get(&instance.agent).map(AsRef::as_ref);
-    if target.scale == Scale::PerAgent
-        || is_replaced_in_place(target) && instance.reservation.is_some()
-    {
+    let suits = |agent: &&Agent| {
+        is_eligible(view, &spec.needs.constraints, agent)
+            && copies_when_empty(view, &spec.needs, agent) > 0
+    };
+    if target.scale == Scale::PerAgent {
+        return own.filter(suits);
+    }
+    if is_replaced_in_place(target) && instance.reservation.is_some() {
         return own;
     }
     let (requirements, site) = (Requirement::of(spec), site(state, view, spec));
     let is_candidate = |agent: &&Agent| {
-        is_eligible(view, &spec.needs.constraints, agent)
-            && copies_when_empty(view, &spec.needs, agent) > 0
-            && site.as_ref().is_none_or(|site| site.objection(agent.id).is_none())
+        suits(agent) && site.as_ref().is_none_or(|site| site.objection(agent.id).is_none())
     };
     let drawbacks = |agent: &&Agent| {
         let is_lacking = !requirements.iter().all(|requirement| requirement.is_met(agent));

@@ -227,3 +227,18 @@ fn no_instance_stops_for_a_replacement_that_is_too_large_for_every_agent() {
         reason(&harness, "db").is_some_and(|text| text.contains("the size of the new version"))
     );
 }
+
+#[test]
+fn a_constraint_that_no_agent_satisfies_stops_no_instance_of_a_per_agent_service() {
+    let mut harness = running(spec(1), Scale::PerAgent);
+    let before = settle(&mut harness);
+    let constraint = Constraint { field: Field::Hostname, operator: Operator::Is("typo".into()) };
+    harness.deploy(
+        "db",
+        with_needs(spec(2), |needs| needs.constraints.push(constraint)),
+        Scale::PerAgent,
+    );
+    assert_eq!((settle(&mut harness), before.len()), (before.clone(), 3));
+    let reason = reason(&harness, "db").expect("it waits");
+    assert!(reason.contains("no agent satisfies"), "{reason}");
+}
