@@ -68,7 +68,9 @@ fn back_up(path: &Path) -> std::io::Result<PathBuf> {
 /// Returns the state that a new agent inherits from the old one.
 fn salvage(path: &Path) -> Result<State, redb::Error> {
     let mut state = State::default();
-    let transaction = Database::open(path)?.begin_read()?;
+    // Dropping the database closes the file, also for its transactions.
+    let database = Database::open(path)?;
+    let transaction = database.begin_read()?;
     for entry in transaction.open_table(EVENTS)?.iter()? {
         let Ok((_, event)) = entry else { break };
         if let Ok(event) = rmp_serde::from_slice(event.value()) {
