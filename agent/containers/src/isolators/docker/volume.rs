@@ -74,8 +74,12 @@ impl DockerVolumes {
             .map(|it| (&it.key, &it.value))
             .collect();
         let driver = volume.driver();
-        docker_options::check_volume(&volume.name, driver, !options.is_empty())
-            .map_err(io::Error::other)?;
+        docker_options::check_volume(&volume.name, driver, !options.is_empty()).map_err(
+            |cause| match driver {
+                "" => io::Error::other(cause),
+                _ => io::Error::other(format!("{cause} (volume_driver '{driver}')")),
+            },
+        )?;
         if ["", "local"].contains(&driver) {
             return block_in_place(|| self.create_local(&volume.name));
         }
