@@ -210,15 +210,11 @@ pub(crate) fn directive_message(state: &State, directive: Directive) -> to_agent
         Directive::Message { framework, executor, data } => {
             // Only the built-in scheduler can send to this executor, and the framework id shows that to the agent.
             let is_preparation = *executor == *task_preparation::EXECUTOR;
-            to_agent::Message::FrameworkMessage(agents::FrameworkMessage {
-                framework_id: if is_preparation {
-                    executor.to_string()
-                } else {
-                    wire_id(framework)
-                },
-                executor_id: executor.to_string(),
-                data,
-            })
+            let framework_id =
+                if is_preparation { executor.to_string() } else { wire_id(framework) };
+            let executor_id = executor.to_string();
+            let message = agents::FrameworkMessage { framework_id, executor_id, data };
+            to_agent::Message::FrameworkMessage(message)
         }
         Directive::ShutdownExecutor { framework, executor, number } => {
             to_agent::Message::ShutdownExecutor(agents::ShutdownExecutor {

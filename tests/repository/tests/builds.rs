@@ -14,8 +14,11 @@ fn the_tests_reuse_the_crates_of_the_first_command() {
         let tree = cargo_tree(selection, "{p} {f}");
         tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
     };
-    let first = features(&format!("{} --edges no-dev", alias.expect("the alias")));
-    let rebuilt: Vec<_> = first.difference(&features("--workspace")).cloned().collect();
+    let first = features(&format!("{} --edges normal,no-proc-macro", alias.expect("the alias")));
+    let rebuilt: Vec<_> = first
+        .difference(&features("--workspace --edges normal,dev,no-proc-macro"))
+        .cloned()
+        .collect();
     check("`cargo mesolith` and `cargo test --workspace` enable the same features", &rebuilt);
 }
 

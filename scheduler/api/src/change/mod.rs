@@ -11,6 +11,7 @@ mod reply;
 
 use std::sync::Arc;
 
+use routes::types::JobChanges;
 use scheduler_admission::{
     Attachment, Body, Command, Context, Error, HeldPorts, Intent, Reader, Request, Response,
     authorize, authorize_any_change, data, secrets,
@@ -25,7 +26,6 @@ use self::basis::Basis;
 use self::reply::Success;
 use crate::dispatch::Api;
 use crate::handlers::adoption;
-use crate::types::JobChanges;
 use crate::views::plans;
 
 /// A request that is not a GET, before its body is parsed.

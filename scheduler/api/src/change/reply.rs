@@ -1,12 +1,11 @@
 //! Renders the response to a change that succeeded, also for its retries.
 
+use routes::types::{Started, StartedRun};
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Body, Context, Request, Response};
 use scheduler_core::model::Reply;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::types::{Started, StartedRun};
 
 /// The maximum size of the response in a receipt.
 const STORED_BYTES_MAX: usize = 64 << 10;

@@ -1,5 +1,6 @@
 //! Takes over the framework of a stopped Marathon.
 
+use routes::types::{self, AdoptFramework, AdoptedService};
 use scheduler_admission::{Body, Error, Intent, Reader, Request, authorize_adoption};
 use scheduler_core::model::{Instance, Path};
 use scheduler_core::services::{Adoption, Command};
@@ -9,7 +10,6 @@ use serde_json::json;
 use statemachine::framework::Framework;
 
 use super::Route;
-use crate::types::{self, AdoptFramework, AdoptedService};
 
 /// The number of problems that an error lists.
 const PROBLEMS_MAX: usize = 20;

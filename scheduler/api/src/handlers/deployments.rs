@@ -1,11 +1,11 @@
 //! The routes that read and steer deployments.
 
+use routes::types::{DeploymentProgress, Deployments};
 use scheduler_admission::{Body, Context, Error, Intent};
 use scheduler_core::model::Uuid;
 use scheduler_core::services::Command;
 
 use super::Route;
-use crate::types::{DeploymentProgress, Deployments};
 use crate::views::deployments::outcome;
 use crate::views::services::summaries;
 

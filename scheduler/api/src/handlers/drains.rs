@@ -1,11 +1,11 @@
 //! The route that says what a drain does to services and jobs.
 
+use routes::types::{self, Drain, DrainedWorkload};
 use scheduler_admission::{Context, Error};
 use scheduler_core::drain::{Departure, Treatment, departures};
 use scheduler_core::model::Workload;
 
 use super::Route;
-use crate::types::{self, Drain, DrainedWorkload};
 use crate::views::services::reason_code;
 
 pub(super) fn routes() -> Vec<Route> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use routes::types::DefineGroup;
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, Source};
 use scheduler_core::model::{
     Action, ActionKind, Deployment, Outcome, Path, PathError, Service, Uuid, Version,
@@ -10,7 +11,6 @@ use scheduler_core::model::{
 use scheduler_core::services::{Change, Command};
 
 use super::Route;
-use crate::types::DefineGroup;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use routes::types::{DefineJobs, Jobs};
 use scheduler_admission::definition::JobDefinition;
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Source};
 use scheduler_core::jobs::Command;
@@ -9,7 +10,6 @@ use scheduler_core::model::{JobName, JobSpec};
 use serde_json::Value;
 
 use super::Route;
-use crate::types::{DefineJobs, Jobs};
 use crate::views::jobs::{detail, summary};
 
 pub(super) fn routes() -> Vec<Route> {

@@ -1,6 +1,9 @@
 //! The routes of namespaces, their members, and administrators.
 
 use platform_state::namespaces::{Command, FIRST_ADMINISTRATOR, Level, prefix_of_job};
+use routes::types::{
+    Administrators, DefineNamespace, Member, MemberLevel, Namespace, Namespaces, SetMember,
+};
 use scheduler_admission::json::timestamp;
 use scheduler_admission::permissions::{check_administrator, may_view_path};
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
@@ -9,9 +12,6 @@ use scheduler_core::services;
 use statemachine::Role;
 
 use super::Route;
-use crate::types::{
-    Administrators, DefineNamespace, Member, MemberLevel, Namespace, Namespaces, SetMember,
-};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

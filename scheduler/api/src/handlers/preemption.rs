@@ -1,11 +1,11 @@
 //! The routes that mark roles as preemptible.
 
 use protocol::access::Action;
+use routes::types::Preemptible;
 use scheduler_admission::{Body, Context, Error, Intent};
 use scheduler_core::services::Command;
 
 use super::Route;
-use crate::types::Preemptible;
 use crate::views::preemption::preemption;
 
 const ROLES_MAX: usize = 1000;

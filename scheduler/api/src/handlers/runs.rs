@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use routes::types::{FailedIndexes, StartRun, SubmitRun};
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
 use scheduler_core::jobs::Command;
 use scheduler_core::model::{Job, Parameters, Run};
 
 use super::Route;
-use crate::types::{FailedIndexes, StartRun, SubmitRun};
 use crate::views::runs;
 
 pub(super) fn routes() -> Vec<Route> {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use platform_state::Sealed;
 use platform_state::secrets::{Command, VALUE_BYTES_MAX, check_name};
 use protocol::access::Rights;
+use routes::types::{Secret, Secrets, UploadedFiles};
 use scheduler_admission::json::timestamp;
 use scheduler_admission::secrets::{check_use, may_use_all_files, may_view, uploader};
 use scheduler_admission::{Attachment, Body, Context, Error, Intent, Reader, Request};
@@ -12,7 +13,6 @@ use scheduler_core::model::Workload;
 use scheduler_core::services;
 
 use super::Route;
-use crate::types::{Secret, Secrets, UploadedFiles};
 
 /// A request whose raw body the master must turn into an [`Attachment`].
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use routes::types::{self, DefineServices, RollBackService, ScaleService, Services};
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, Source};
 use scheduler_core::model::{ActionKind, Outcome, Path, PathError, Scale, Service, Version};
 use scheduler_core::services::{Change, Command, Definition};
 
 use super::Route;
-use crate::types::{self, DefineServices, RollBackService, ScaleService, Services};
 use crate::views::services::{detail, summaries};
 
 pub(super) fn routes() -> Vec<Route> {

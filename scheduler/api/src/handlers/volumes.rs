@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use routes::types::{MoveVolumes, UndefinedWorkloads, Volumes, WipeVolumes};
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
 use scheduler_core::model::{Path, PathError, Uuid};
 use scheduler_core::services::Command;
 use scheduler_core::volumes::{Listed, VolumeState, list_of};
 
 use super::Route;
-use crate::types::{MoveVolumes, UndefinedWorkloads, Volumes, WipeVolumes};
 use crate::views::volumes as views;
 
 const OWNER_BYTES_MAX: usize = 1024;

@@ -2,13 +2,13 @@
 
 use platform_state::namespaces::prefix_of_job;
 use platform_state::webhooks::{self, Command, Kind, Subscription, origin_of};
+use routes::types::{ChangeWebhookHosts, SetWebhook, Webhook, Webhooks};
 use scheduler_admission::json::timestamp;
 use scheduler_admission::permissions::is_administrator;
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
 use scheduler_core::services;
 
 use super::Route;
-use crate::types::{ChangeWebhookHosts, SetWebhook, Webhook, Webhooks};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

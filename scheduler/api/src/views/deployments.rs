@@ -1,9 +1,8 @@
 //! Renders deployments.
 
+use routes::types::{self, DeploymentState};
 use scheduler_admission::json::timestamp;
 use scheduler_core::model::{Action, ActionKind, Deployment, Outcome};
-
-use crate::types::{self, DeploymentState};
 
 pub(crate) fn kind(kind: ActionKind) -> types::ActionKind {
     match kind {

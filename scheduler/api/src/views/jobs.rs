@@ -1,5 +1,6 @@
 //! Renders jobs.
 
+use routes::types::{self, JobSummary, SkipCause};
 use scheduler_admission::Context;
 use scheduler_admission::definition::JobDefinition;
 use scheduler_admission::json::timestamp;
@@ -9,7 +10,6 @@ use scheduler_core::template::Template;
 use statemachine::Time;
 
 use super::runs::{brief, with_attempts};
-use crate::types::{self, JobSummary, SkipCause};
 
 /// The number of future run times that responses show.
 const NEXT_RUNS: usize = 3;

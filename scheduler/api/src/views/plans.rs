@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use routes::types::{FieldChange, JobAction, JobChange, Plan, PlannedService};
 use scheduler::compare::{Definition, Difference, Notation};
 use scheduler_admission::Context;
 use scheduler_admission::json::timestamp;
@@ -17,7 +18,6 @@ use scheduler_core::volumes::{list_of, site};
 use super::deployments::kind;
 use super::jobs::next_runs;
 use super::preemption::victims;
-use crate::types::{FieldChange, JobAction, JobChange, Plan, PlannedService};
 
 /// The number of jobs, and of tasks per job, for which a dry run predicts the placement.
 const FORECASTS_MAX: usize = 100;

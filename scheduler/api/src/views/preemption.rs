@@ -1,11 +1,10 @@
 //! Renders the preemptible roles and the evictions.
 
 use protocol::access::Action;
+use routes::types::{PreemptibleRole, Preemption, Victim};
 use scheduler_admission::Context;
 use scheduler_admission::json::timestamp;
 use scheduler_core::model::Eviction;
-
-use crate::types::{PreemptibleRole, Preemption, Victim};
 
 /// Lists the victims of evictions. They belong to any framework, so they are shown only to a principal that may view
 /// all tasks.

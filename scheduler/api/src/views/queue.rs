@@ -1,11 +1,10 @@
 //! Renders the queue of services and jobs.
 
+use routes::types::{Queue, QueueCause, QueueEntry, QueueKind, TaskResources};
 use scheduler_admission::Context;
 use scheduler_admission::json::timestamp;
 use scheduler_core::model::Workload;
 use scheduler_core::queue::{Cause, Entry, list};
-
-use crate::types::{Queue, QueueCause, QueueEntry, QueueKind, TaskResources};
 
 pub(crate) fn queue(context: Context<'_>) -> Queue {
     let is_visible = |workload: &Workload| match workload {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use platform_state::namespaces::prefix_of_job;
+use routes::types::{self, Attempts, ReasonCode, RunDetail, RunState, Runs};
 use scheduler_admission::definition::JobDefinition;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Context, state_name};
@@ -11,8 +12,6 @@ use scheduler_core::jobs::{blocking_stray, demand, head};
 use scheduler_core::model::{Attempt, Job, Run, RunCause, RunOutcome, Verdict};
 use scheduler_core::preemption::explain_wait;
 use statemachine::{AgentId, TaskState};
-
-use crate::types::{self, Attempts, ReasonCode, RunDetail, RunState, Runs};
 
 /// The number of a run's active attempts, and of its ranges of failed indexes, that its details show.
 const SHOWN_MAX: usize = 100;

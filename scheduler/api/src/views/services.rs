@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use routes::types::{self, InstanceState, ReasonCode, ServiceKind, ServiceState, ServiceSummary};
 use scheduler_admission::definition::ServiceDefinition;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Context, state_name};
@@ -11,7 +12,6 @@ use scheduler_core::template::Template;
 use scheduler_render::instance_name;
 
 use super::{deployments, plans};
-use crate::types::{self, InstanceState, ReasonCode, ServiceKind, ServiceState, ServiceSummary};
 
 /// The number of services in a list whose reason is computed. Each evaluates every agent.
 const EXPLANATIONS_MAX: usize = 100;

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use routes::types::{self, Undefined, WorkloadKind};
 use scheduler_admission::Context;
 use scheduler_core::model::Workload;
 use scheduler_core::template::{Template, Volume};
 use scheduler_core::volumes::{Listed, VolumeState, list, stray_tasks};
-
-use crate::types::{self, Undefined, WorkloadKind};
 
 pub(crate) fn visible(context: Context<'_>) -> impl Iterator<Item = Listed> {
     let all = list(context.state, context.view.cluster).into_iter();

@@ -40,7 +40,7 @@ impl Components {
     /// Runs the steps of a launch that cannot disturb the container which it replaces.
     pub(super) async fn validate(self: Arc<Self>, container: Container) -> Result<(), LaunchError> {
         let id = container.id.clone();
-        let resolved = self.resolve(container).await;
+        let resolved = Box::pin(self.resolve(container)).await;
         self.images.release(&id);
         let mut container = resolved?;
         // Docker volumes count as provided. Mounting them would take them from the running container.
