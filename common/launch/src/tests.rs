@@ -86,9 +86,9 @@ proptest! {
     }
 
     #[test]
-    fn the_typed_form_uses_no_older_form(message in messages(), is_pod: bool) {
+    fn the_typed_form_keeps_only_the_documented_older_forms(message in messages(), is_pod: bool) {
         let (task, executor) = launched(&message, Form::Typed, is_pod);
-        let expected = LaunchMessage { is_job: message.is_job, ..LaunchMessage::default() };
+        let expected = LaunchMessage { is_job: message.is_job, principal: message.principal, ..LaunchMessage::default() };
         prop_assert_eq!(crate::legacy::read(&task, executor.as_ref()), expected);
     }
 

@@ -64,7 +64,7 @@ impl Secret {
             match self.verb {
                 Verb::Set(verb) => return verb.run(leader).await.context("cannot set the secret"),
                 Verb::List { json } => {
-                    list(leader, json.is_set).await.context("cannot list secrets")?
+                    list(leader, json.is_set).await.context("cannot list secrets")?;
                 }
                 Verb::Remove { name } => {
                     leader
