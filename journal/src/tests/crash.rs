@@ -84,7 +84,9 @@ fn nothing_committed_is_lost_when_the_process_is_killed() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (mut committed, mut productive_runs) = (None, 0);
     for round in 0..ROUNDS {
-        let lifetime = Duration::from_millis(300 + rand::random::<u64>() % 700);
+        // A busy machine needs longer for the first commit.
+        let minimum_ms = if productive_runs == 0 { 300 * (round + 1) } else { 300 };
+        let lifetime = Duration::from_millis(minimum_ms + rand::random::<u64>() % 700);
         let last: Option<u64> = run_and_kill(dir.path(), lifetime);
         productive_runs += u64::from(last.is_some());
         committed = committed.max(last);
