@@ -48,13 +48,14 @@ def check_rejections(user: User) -> None:
     for setting in ("pid: host", "privileged: true", "cap_add: [SYS_ADMIN]"):
         for flags in (["--dry-run"], []):
             assert "--docker-allow-privileged" in (output := up(user, *flags, setting=setting)), output
+    open_files = int(Path("/proc/sys/fs/nr_open").read_text())
     for change, cause in (
         ({"image": "missing"}, "cannot provision image 'missing'"),
         ({"image": "missing", "setting": "deploy: {update_config: {failure_action: rollback}}"}, "cannot provision image"),
         ({"setting": "user: stranger"}, "stranger"),
         ({"setting": "devices: [/dev/missing]"}, "matches no device"),
         ({"setting": "sysctls: {fs.mqueue.msg_maximum: 10}"}, "this kernel lacks"),
-        ({"setting": "ulimits: {nofile: 4000000000}"}, "exceeds fs.nr_open"),
+        ({"setting": f"ulimits: {{nofile: {open_files + 1}}}"}, "exceeds fs.nr_open"),
     ):
         output = up(user, **change)
         assert "cannot start the new version" in output and cause in output, output

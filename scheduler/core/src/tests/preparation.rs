@@ -140,16 +140,15 @@ fn surges_and_older_or_unreachable_agents_need_no_verdict() {
     let mut lost = running(Spec { unreachable: None, ..stop_first(1) }, ONE);
     let agent = lost.instances("db")[0].agent;
     disconnect(&mut lost, agent, Cause::Silent);
-    for (mut harness, new) in [
-        (running(spec(1), ONE), spec(2)),
-        (super::stateful::running(1), database(2, 100)),
-        (lost, Spec { unreachable: None, ..stop_first(2) }),
-    ] {
+    let check = |mut harness: Harness, new: Spec| {
         harness.deploy("db", new, ONE);
         settle(&mut harness);
         assert_eq!(fingerprints(&harness, "db"), [2]);
         assert_eq!(harness.host.messages, []);
-    }
+    };
+    check(running(spec(1), ONE), spec(2));
+    check(super::stateful::running(1), database(2, 100));
+    check(lost, Spec { unreachable: None, ..stop_first(2) });
 }
 
 #[test]
