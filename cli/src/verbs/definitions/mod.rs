@@ -7,6 +7,7 @@ mod file;
 pub(crate) mod files;
 mod logs;
 pub(super) mod network;
+mod shell_text;
 mod source;
 mod template;
 

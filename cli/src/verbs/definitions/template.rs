@@ -13,7 +13,7 @@ pub(crate) fn container(
     image: Option<&str>,
     environment: &[(String, String)],
 ) -> Container {
-    let text = command.join(" ");
+    let text = super::shell_text::join(command);
     let image =
         image.map(|name| Image { name: name.into(), runtime: Runtime::Docker, ..Image::default() });
     let variable = |(name, value): &(String, String)| (name.clone(), Variable::Text(value.clone()));

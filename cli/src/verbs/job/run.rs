@@ -152,7 +152,7 @@ pub(super) struct Define {
     #[arg(long)]
     dry_run: bool,
 
-    /// Shell command. Several words are joined with spaces
+    /// Shell text, or a program with its arguments. Words such as `&&` and `$HOME` keep their meaning in the shell
     #[arg(last = true, value_name = "COMMAND", required_unless_present = "image")]
     command: Vec<String>,
 }

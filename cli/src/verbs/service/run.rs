@@ -132,7 +132,7 @@ pub(super) struct Run {
     #[command(flatten)]
     flags: DeployFlags,
 
-    /// Shell command. Several words are joined with spaces
+    /// Shell text, or a program with its arguments. Words such as `&&` and `$HOME` keep their meaning in the shell
     #[arg(last = true, value_name = "COMMAND", required_unless_present = "image")]
     command: Vec<String>,
 }

@@ -1,0 +1,86 @@
+//! Joins the words after `--` into the text that the task's shell runs.
+
+/// The words after which a new command starts.
+const SEPARATORS: [&str; 9] = ["&&", "||", "|", "&", "(", "{", "then", "else", "do"];
+/// The programs whose option `-c` or `-e` takes a program's text.
+const INTERPRETERS: [&str; 9] =
+    ["sh", "bash", "dash", "ash", "zsh", "python", "perl", "ruby", "node"];
+
+/// Quotes the arguments that the shell would split or misread. Commands, operators, variables and patterns stay shell text.
+pub(super) fn join(words: &[String]) -> String {
+    let mut parts = Vec::new();
+    let mut start = 0;
+    for (position, word) in words.iter().enumerate() {
+        let earlier = &words[start..position];
+        if !earlier.is_empty() && (expects_program(earlier) || !is_shell_word(word)) {
+            parts.push(format!("'{}'", word.replace('\'', r"'\''")));
+            continue;
+        }
+        let is_argument = !earlier.is_empty() && word.starts_with(char::is_alphabetic);
+        if word.ends_with(';') || SEPARATORS.contains(&word.as_str()) && !is_argument {
+            start = position + 1;
+        }
+        parts.push(word.clone());
+    }
+    parts.join(" ")
+}
+
+fn expects_program(earlier: &[String]) -> bool {
+    let is_interpreter = |word: &String| {
+        let name = word.rsplit('/').next().unwrap_or_default();
+        INTERPRETERS.contains(&name.trim_end_matches(|c: char| c == '.' || c.is_ascii_digit()))
+    };
+    let is_option = |word: &&String| word.starts_with('-') && !word.starts_with("--");
+    earlier.last().filter(is_option).is_some_and(|option| option.ends_with(['c', 'e']))
+        && earlier.iter().rfind(|word| !word.starts_with('-')).is_some_and(is_interpreter)
+}
+
+/// Returns whether a word is an operator, or is written for the shell to read as one argument.
+fn is_shell_word(word: &str) -> bool {
+    if SEPARATORS.contains(&word) || matches!(word, ";" | ")" | r"\;") {
+        return true;
+    }
+    let word = word.strip_suffix(';').unwrap_or(word);
+    let redirection = word.trim_start_matches(|c: char| c.is_ascii_digit());
+    let rest = match redirection.strip_prefix(['<', '>']) {
+        Some("" | ">") => return true,
+        Some(target) => target.trim_start_matches(['>', '&']),
+        None => word,
+    };
+    let is_plain = |text: &str| {
+        !text.starts_with('#')
+            && !text.contains(|c: char| c.is_whitespace() || "\"'\\()<>;&|".contains(c))
+    };
+    let encloses = |(open, close): (&str, char)| {
+        let parts = rest.split_once(open).zip(rest.rsplit_once(close));
+        parts.is_some_and(|((before, inner), (_, after))| {
+            is_plain(before) && inner.contains(close) && is_plain(after)
+        })
+    };
+    !rest.is_empty() && is_plain(rest) || [("$(", ')'), ("\"$", '"')].into_iter().any(encloses)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    #[test]
+    fn the_shell_reads_the_words_as_they_were_meant() {
+        let cases: &[(&[&str], &str)] = &[
+            (&["echo a && echo b"], "a\nb\n"),
+            (&["sh", "-c", "echo one two"], "one two\n"),
+            (&["/bin/sh", "-ec", "echo;"], "\n"),
+            (&["printf", "%s,", "print(\"hi\")", "", "it's", "#1"], "print(\"hi\"),,it's,#1,"),
+            (&["echo", "http://a/?b=1&c=2", "<p>", "do", "a  b"], "http://a/?b=1&c=2 <p> do a  b\n"),
+            (&["echo", "$PORT0", "&&", "echo", "-p=${PORT0}"], "80\n-p=80\n"),
+            (&["echo", "a;", "echo b", "|", "cat", "2>&1"], "a\nb\n"),
+            (&["echo", "$(echo a b)", "$((PORT0+1))", "\"$PORT0  x\""], "a b 81 80  x\n"),
+            (&["echo", "a", ">", "/dev/null"], ""),
+        ];
+        for (words, expected) in cases {
+            let text = super::join(&words.iter().map(ToString::to_string).collect::<Vec<_>>());
+            let output = Command::new("sh").args(["-c", &text]).env("PORT0", "80").output();
+            assert_eq!(String::from_utf8_lossy(&output.expect("sh").stdout), *expected, "{text}");
+        }
+    }
+}
