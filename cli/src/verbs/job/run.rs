@@ -159,15 +159,19 @@ pub(super) struct Define {
 
 impl Define {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        if self.runs_now()
-            && let Ok(Some(job)) = find_if_any(leader, &self.name).await
-        {
+        let earlier = find_if_any(leader, &self.name).await.ok().flatten();
+        if let Some(job) = earlier.as_ref().filter(|_| self.runs_now()) {
             anyhow::ensure!(
                 job.summary.schedule.is_none() && job.summary.parents.is_empty(),
                 "it has a schedule or parents, which this would remove; use `job start`, or another name"
             );
         }
         let mut body = DefineJobs { jobs: vec![self.definition()?] };
+        if earlier.is_some_and(|job| job.summary.suspended) {
+            body.jobs[0].suspended = true;
+            let name = &self.name;
+            crate::say::say(&format!("{name} stays suspended until `mesolith job resume {name}`"));
+        }
         self.network.apply(leader, &mut body.jobs[0].template).await?;
         let files = self.contents.add_to(&mut body.jobs[0].template)?;
         if !files.is_empty() && !self.dry_run {

@@ -195,7 +195,11 @@ impl Inspect {
                         leader.call(routes::INGRESS.query("service", &service.summary.id)).await?,
                     );
                 }
-                table::print_report(&Report { service: *service, ingress }, self.json.is_set)?;
+                let report = Report { service: *service, ingress };
+                table::print_report(&report, self.json.is_set)?;
+                if !self.json.is_set {
+                    super::logs::print_failure(leader, &report.service).await;
+                }
             }
             Target::Group(members) => table::print(&members, self.json.is_set)?,
         }

@@ -13,6 +13,8 @@ use crate::say::say;
 use crate::verbs::definitions;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const FAILURE_LINES: u64 = 10;
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Print the stdout and stderr of all instances
 ///
@@ -78,6 +80,19 @@ impl Logs {
             }
         }
         Ok(services)
+    }
+}
+
+/// Prints the last lines of the task that failed last, while the service lacks instances of that version.
+pub(super) async fn print_failure(leader: &Leader, service: &Service) {
+    let summary = &service.summary;
+    let failure = summary.last_failure.as_ref().filter(|it| it.version == summary.version);
+    if let Some(failure) = failure.filter(|_| summary.serving < summary.desired) {
+        let mut logs = definitions::Logs::new(Some(FAILURE_LINES), true);
+        let tasks = [failure.task_id.as_str()];
+        let printed = logs.print(leader, service.framework_id.as_deref().unwrap_or_default(), &tasks);
+        // The report is complete without the output, and the agent may be down.
+        let _ = tokio::time::timeout(FAILURE_TIMEOUT, printed).await;
     }
 }
 
