@@ -195,6 +195,11 @@ fn authorize_jobs(context: Context<'_>, command: &jobs::Command) -> Result<(), E
             let parents = defined.iter().flat_map(|(_, spec)| spec.parents());
             let mut existing = parents.filter(|it| context.state.job(it).is_some());
             existing.try_for_each(|it| context.job(it).map(drop))?;
+            for (name, spec) in defined {
+                let known = context.state.job(name).map_or(&[][..], |job| job.spec.parents());
+                let is_added = |it: &&JobName| !known.contains(it) && current(it).is_some();
+                spec.parents().iter().filter(is_added).try_for_each(may_use)?;
+            }
             let prefixes: BTreeSet<String> = defined.iter().map(|(name, _)| prefix(name)).collect();
             for namespace in prefixes.iter().filter(|it| is_only_member(context, it)) {
                 membership::check_jobs(context.state, namespace, defined.iter().map(|it| &it.0))

@@ -223,9 +223,12 @@ impl<'a> Context<'a> {
             service.versions.len() >= VERSIONS_MAX
                 || service.versions.get_min().is_some_and(|(first, _)| *first <= deployment.version)
         };
+        let author = deployment.author.as_deref();
+        let sees_deleted =
+            || self.may_view_all() || author.is_some() && author == self.permissions.principal();
         deployment.actions().filter(|it| !self.is_member_at(&it.service)).all(|action| {
             let service = self.state.services.get(&action.service).filter(is_own);
-            service.map_or_else(|| self.may_view_all(), |it| self.may_view(&it.current.spec))
+            service.map_or_else(sees_deleted, |it| self.may_view(&it.current.spec))
         })
     }
 

@@ -71,6 +71,21 @@ def volumes(shared: Shared) -> None:
     shared.run("shop", "service", "remove", "shop/db", "--destroy-volumes")
 
 
+def obstacles(shared: Shared) -> None:
+    """One team cannot pin the other's job or block its group, and a team keeps the history of its deployments."""
+    port = shared.masters[0]
+    shared.run("shop", "job", "run", "parent", "--role", "shop", "--user", USERS["shop"], "--no-start", "--", "true")
+    shared.run("blog", "job", "run", "child", *own("blog"), "--after", "parent", "--", "true", status=1)
+    shared.run("shop", "job", "remove", "parent")
+    assert shared.send("ops", port, "/v2/groups", "POST", {"id": "/alpha", "dependencies": ["/alpha"]})[0] == 422
+    apps = [{"id": it, "cmd": "true", "instances": 0, "role": "shop", "user": USERS["shop"]} for it in ("a", "b")]
+    for kept in (apps, apps[:1]):
+        assert shared.send("shop", port, "/v2/groups/alpha?force=true", "PUT", {"id": "/alpha", "apps": kept})[0] < 300
+    wait("the removal", lambda: shared.send("ops", port, "/api/workloads/services/alpha/b")[0] == 404)
+    assert "/alpha/a" in shared.send("shop", port, "/v2/mesolith/deployments")[1]
+    assert "/alpha" not in shared.send("blog", port, "/v2/mesolith/deployments")[1]
+
+
 def forwarded_change(shared: Shared) -> None:
     """The journal names the client of a change that a follower has forwarded."""
     for port in shared.masters:
@@ -108,6 +123,7 @@ def run(mesolith: str, rng: random.Random) -> None:
         assert shared.run("blog", "job", "run", "who", *own("blog"), "--", "id -un").stdout.strip() == "news"
         shared.run("blog", "job", "run", "root", "--role", "blog", "--", "true", status=1)
         volumes(shared)
+        obstacles(shared)
         forwarded_change(shared)
         namespace(shared)
         rebinding(shared)
