@@ -6,6 +6,7 @@ mod differences;
 mod import;
 mod inspect;
 mod logs;
+mod round;
 mod run;
 mod target;
 mod wait;

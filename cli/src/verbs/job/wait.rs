@@ -29,7 +29,7 @@ pub(super) struct Wait {
     #[arg(value_name = "JOB")]
     name: String,
 
-    /// Number of the run [default: the latest]
+    /// Number of the run [default: the latest; with parents, that of the pipeline's latest round]
     #[arg(long, value_name = "NUMBER")]
     run: Option<u64>,
 
@@ -44,9 +44,15 @@ pub(super) struct Wait {
 
 impl Wait {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let latest = find(leader, &self.name).await?.summary.latest_run;
-        ensure!(latest > 0, "the job has not run yet");
+        let job = find(leader, &self.name).await?;
         let waited = Box::pin(async {
+            let mut latest = job.summary.latest_run;
+            if self.run.is_none() && !job.summary.parents.is_empty() {
+                let patient = leader.clone().with_retry_timeout(OUTAGE_TIMEOUT);
+                let reached = super::round::reach(&patient, &job).await?;
+                latest = if self.all { latest.max(reached) } else { reached };
+            }
+            ensure!(latest > 0, "the job has not run yet");
             if self.all {
                 wait_for_all(leader, &self.name, latest).await
             } else {
