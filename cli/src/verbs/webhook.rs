@@ -48,9 +48,9 @@ enum Verb {
         /// HTTP or HTTPS URL that receives a POST with JSON; its host must be allowed
         url: String,
 
-        /// Report only this; repeatable [default: all]
+        /// Report only this; repeatable [default: all but run-succeeded]
         #[arg(long, value_name = "KIND", value_delimiter = ',',
-              value_parser = ["run-failed", "run-missed", "run-skipped", "deployment-failed"])]
+              value_parser = ["run-failed", "run-missed", "run-skipped", "deployment-failed", "run-succeeded"])]
         on: Vec<String>,
 
         /// Report only this job, or those that start like `nightly*`; repeatable

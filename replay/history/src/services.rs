@@ -150,6 +150,9 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::RunStopped { run, outcome, .. } | Event::RunEnded { run, outcome, .. } => {
             it.number("run", *run).text("outcome", format!("{outcome:?}").to_lowercase())
         }
+        Event::RunScaled { run, parallelism, .. } => {
+            it.number("run", *run).number("parallelism", *parallelism)
+        }
         Event::AttemptLaunched { run, attempt, .. } => it
             .number("run", *run)
             .number("array_index", attempt.index)

@@ -220,6 +220,7 @@ fn authorize_jobs(context: Context<'_>, command: &jobs::Command) -> Result<(), E
         }
         jobs::Command::Stop(job)
         | jobs::Command::StopRun { job, .. }
+        | jobs::Command::ScaleRun { job, .. }
         | jobs::Command::MarkSuccessful(job) => may_use(job),
     }
 }

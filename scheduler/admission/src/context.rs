@@ -232,6 +232,16 @@ impl<'a> Context<'a> {
         })
     }
 
+    /// Rejects a feature of level 6 until every master knows its events.
+    pub fn require_level_6(&self, feature: &str) -> Result<(), Error> {
+        let level = statemachine::cluster::FeatureLevel::TYPED_LAUNCH;
+        if self.view.cluster.cluster.feature_level >= level {
+            return Ok(());
+        }
+        let remedy = "finish upgrading the masters";
+        Err(Error::Conflict(format!("{feature} requires feature level {level}; {remedy}")))
+    }
+
     /// Returns whether the principal may view the tasks of every user.
     pub fn may_view_all(&self) -> bool {
         self.permissions.may_all(Action::ViewTasks)

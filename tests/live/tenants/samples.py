@@ -60,6 +60,7 @@ viewer   GET    /runs/zebra.backup/1/failed
 operator POST   /runs {"job": {"name": "zebra.backup", "template": $template}}
 operator POST   /runs/zebra.backup/1/repeat
 operator POST   /runs/zebra.backup/1/stop
+operator POST   /runs/zebra.backup/1/scale
 member   GET    /webhooks
 operator PUT    /webhooks/zebra.ops {"url": "http://127.0.0.1:5099/"}
 operator POST   /webhooks/zebra.ops/test

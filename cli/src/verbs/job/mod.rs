@@ -8,6 +8,7 @@ mod inspect;
 mod logs;
 mod round;
 mod run;
+mod scale;
 mod target;
 mod wait;
 
@@ -60,6 +61,17 @@ enum Verb {
     #[command(visible_alias = "retry")]
     Repeat(control::Repeat),
     Stop(control::Stop),
+    /// Change how many tasks of an active run execute at a time
+    Scale {
+        #[command(flatten)]
+        target: scale::ActiveRun,
+        /// Maximum number of tasks at a time
+        parallelism: u32,
+    },
+    /// Start no further tasks of an active run
+    Pause(scale::ActiveRun),
+    /// Continue a paused run with the parallelism of its definition
+    Unpause(scale::ActiveRun),
     /// Stop starting runs by schedule or after parents
     Suspend(control::Named),
     /// Continue a suspended job with its next time; the times in between do not run
@@ -88,6 +100,9 @@ impl Job {
                 Verb::Wait(verb) => verb.run(leader).await.context("cannot wait for the run"),
                 Verb::Repeat(verb) => verb.run(leader).await.context("cannot repeat the run"),
                 Verb::Stop(verb) => verb.run(leader).await.context("cannot stop the job"),
+                Verb::Scale { target, parallelism } => target.scale(leader, Some(parallelism)).await,
+                Verb::Pause(target) => target.scale(leader, Some(0)).await,
+                Verb::Unpause(target) => target.scale(leader, None).await,
                 Verb::Suspend(job) => {
                     job.post(leader, routes::SUSPEND_JOB).await.context("cannot suspend the job")
                 }

@@ -58,6 +58,8 @@ pub enum Kind {
     /// A user requested it.
     #[default]
     Test,
+    /// Only a webhook that selects it receives it. Requires feature level 6.
+    RunSucceeded,
 }
 
 /// One message to webhooks.
@@ -87,8 +89,8 @@ pub struct Notification {
 
 impl Kind {
     /// The kinds that a webhook can select.
-    pub const SELECTABLE: [Self; 4] =
-        [Self::RunFailed, Self::RunMissed, Self::RunSkipped, Self::DeploymentFailed];
+    pub const SELECTABLE: [Self; 5] =
+        [Self::RunFailed, Self::RunMissed, Self::RunSkipped, Self::DeploymentFailed, Self::RunSucceeded];
 
     /// Returns its name in requests and notifications.
     pub fn as_str(self) -> &'static str {
@@ -97,6 +99,7 @@ impl Kind {
             Self::RunMissed => "run-missed",
             Self::RunSkipped => "run-skipped",
             Self::DeploymentFailed => "deployment-failed",
+            Self::RunSucceeded => "run-succeeded",
             Self::Test => "test",
         }
     }
@@ -116,7 +119,7 @@ impl State {
         let receives = |(name, webhook): &(&Arc<str>, &Arc<Webhook>)| {
             let Subscription { kinds, workloads, .. } = &webhook.subscription;
             prefix_of_job(name).is_none_or(|it| namespace == Some(it))
-                && (kinds.is_empty() || kinds.contains(&kind))
+                && (kinds.is_empty() && kind != Kind::RunSucceeded || kinds.contains(&kind))
                 && (workloads.is_empty() || workloads.iter().any(matches))
         };
         self.webhooks.iter().filter(receives).map(|(name, _)| name.clone()).collect()

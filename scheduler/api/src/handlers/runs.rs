@@ -41,6 +41,13 @@ pub(super) fn routes() -> Vec<Route> {
             let uses_latest = request.flag("latest", false)?;
             Ok(started(Command::Repeat { job: job.name.clone(), run: run.number, uses_latest }))
         }),
+        Route::action(routes::SCALE_RUN, |reader, request, id| {
+            let (job, run) = find(reader.context, id)?;
+            reader.context.require_level_6("Scaling a run")?;
+            let parallelism = number(request, "parallelism")?.unwrap_or(job.spec_of(&run).parallelism);
+            let command = Command::ScaleRun { job: job.name.clone(), run: run.number, parallelism };
+            Ok(Intent::jobs(command, 204, Body::Empty))
+        }),
         Route::action(routes::STOP_RUN, |reader, _, id| {
             let (job, run) = find(reader.context, id)?;
             Ok(Intent::jobs(

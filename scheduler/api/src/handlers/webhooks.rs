@@ -30,7 +30,7 @@ fn intent(command: Command) -> Intent {
     Intent::services(services::Command::Platform(command.into()), 204, Body::Empty)
 }
 
-fn set(_: &mut Reader<'_>, _: &Request, name: &str, body: SetWebhook) -> Result<Intent, Error> {
+fn set(reader: &mut Reader<'_>, _: &Request, name: &str, body: SetWebhook) -> Result<Intent, Error> {
     let kind = |text: &String| {
         let names = Kind::SELECTABLE.map(Kind::as_str).join(", ");
         let found = Kind::SELECTABLE.into_iter().find(|it| it.as_str() == text);
@@ -41,6 +41,9 @@ fn set(_: &mut Reader<'_>, _: &Request, name: &str, body: SetWebhook) -> Result<
         kinds: body.kinds.iter().map(kind).collect::<Result<_, _>>()?,
         workloads: body.workloads.into_iter().map(Into::into).collect(),
     };
+    if subscription.kinds.contains(&Kind::RunSucceeded) {
+        reader.context.require_level_6("The kind run-succeeded")?;
+    }
     Ok(intent(Command::SetWebhook { webhook: name.into(), subscription }))
 }
 

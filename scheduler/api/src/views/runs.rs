@@ -121,11 +121,22 @@ pub(super) fn wait_reason(context: Context<'_>, job: &Job) -> Option<(ReasonCode
     }
     demand(state, view, job)
         .map(|it| (ReasonCode::Placement, explain_wait(state, view, &it).to_string()))
+        .or_else(|| job.started().find_map(|run| pause(job, run)))
+}
+
+fn pause(job: &Job, run: &Run) -> Option<(ReasonCode, String)> {
+    (run.parallelism == Some(0) && run.outcome.is_none()).then(|| {
+        let remedy = format!("`mesolith job unpause {} --run {}` continues it", job.name, run.number);
+        (ReasonCode::Paused, format!("it is paused; {remedy}"))
+    })
 }
 
 fn reason(context: Context<'_>, job: &Job, run: &Run) -> Option<(ReasonCode, String)> {
     if head(job, context.view.now).is_some_and(|it| it.number == run.number) {
         return wait_reason(context, job);
+    }
+    if let Some(paused) = pause(job, run) {
+        return Some(paused);
     }
     let first = job.active.keys().next().filter(|_| run.outcome.is_none() && run.is_queued())?;
     let text = match job.active.range(..run.number).count() {

@@ -161,6 +161,7 @@ impl Step<'_> {
             || !is_next
             || run.stopping.is_some()
             || run.is_interrupted
+            || run.running.len() > job.parallelism_of(run)
             || self.is_contested(&Workload::Job(job.name.clone()), agent)
         {
             return Use::None;

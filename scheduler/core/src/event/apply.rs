@@ -159,6 +159,9 @@ impl State {
             Event::RunStopped { job, run, outcome } => {
                 self.run_mut(job, *run)?.stopping = Some(*outcome);
             }
+            Event::RunScaled { job, run, parallelism } => {
+                self.run_mut(job, *run)?.parallelism = Some(*parallelism);
+            }
             Event::RunEnded { job, run, outcome } => self.end_run(job, *run, at, *outcome)?,
             Event::AttemptLaunched { job, run, attempt } => {
                 self.launch_attempt(job, *run, attempt)?;

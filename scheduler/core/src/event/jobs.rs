@@ -125,6 +125,7 @@ impl State {
             trail: Trail::default(),
             superseded: Vector::new(),
             gang_ends: Vector::new(),
+            parallelism: None,
         };
         job.active.insert(number, Arc::new(run));
         Some(())

@@ -183,6 +183,8 @@ events! {
     },
     /// A run launches nothing more, and its tasks will be killed.
     RunStopped { job: JobName, run: u64, outcome: RunOutcome },
+    /// A run got another maximum number of tasks at a time. 0 pauses it. Requires feature level 6.
+    RunScaled { job: JobName, run: u64, parallelism: u32 },
     /// A run has no tasks left.
     RunEnded { job: JobName, run: u64, outcome: RunOutcome },
     /// A job's task was launched in this entry.
@@ -259,6 +261,7 @@ impl Event {
             | Self::SlotsSkipped { job, .. }
             | Self::RunCreated { job, .. }
             | Self::RunStopped { job, .. }
+            | Self::RunScaled { job, .. }
             | Self::RunEnded { job, .. }
             | Self::TaskSlotAdvanced { job, .. }
             | Self::AttemptLaunched { job, .. }

@@ -28,6 +28,7 @@ pub const CAUSES: &[&str] = &[
     "SubmitJob",
     "RepeatRun",
     "StopRun",
+    "ScaleRun",
 ];
 
 /// A request about jobs.
@@ -43,6 +44,8 @@ pub enum Command {
     Repeat { job: JobName, run: u64, uses_latest: bool },
     /// Cancels one run.
     StopRun { job: JobName, run: u64 },
+    /// Changes the parallelism of an active run. Its running tasks finish.
+    ScaleRun { job: JobName, run: u64, parallelism: u32 },
     /// Cancels all active runs.
     Stop(JobName),
     /// Counts a success without a run, which can start the job's children.
@@ -60,6 +63,7 @@ impl Command {
             Self::Submit { .. } => 4,
             Self::Repeat { .. } => 5,
             Self::StopRun { .. } => 6,
+            Self::ScaleRun { .. } => 7,
         }]
     }
 
@@ -141,6 +145,7 @@ pub fn decide(state: &State, view: View<'_>, command: &Command) -> Result<Vec<Ev
                 job.active.get(run).and_then(|it| stop_run(job, it, RunOutcome::Cancelled));
             Ok(Vec::from_iter(stopped))
         }
+        Command::ScaleRun { job, run, parallelism } => scale(find(job)?, *run, *parallelism),
         Command::MarkSuccessful(job) => {
             let target = Target::of(find(job)?);
             let round: Option<Arc<Round>> = view
@@ -149,6 +154,19 @@ pub fn decide(state: &State, view: View<'_>, command: &Command) -> Result<Vec<Ev
             Ok(vec![Event::JobMarkedSuccessful { job: target.name.clone(), round }])
         }
     }
+}
+
+fn scale(job: &Job, number: u64, parallelism: u32) -> Result<Vec<Event>, Rejection> {
+    let cause = match job.active.get(&number) {
+        None => "is not active",
+        Some(run) if job.spec_of(run).policy.is_gang => "is a gang, whose tasks all run at once",
+        // Later runs could not start before it.
+        Some(run) if run.is_queued() && parallelism == 0 => "has not started; stop it instead",
+        Some(_) => {
+            return Ok(vec![Event::RunScaled { job: job.name.clone(), run: number, parallelism }]);
+        }
+    };
+    Err(Rejection::Conflict(format!("run {number} of job '{}' {cause}", job.name)))
 }
 
 fn invalid(job: &JobName, field: &'static str, cause: String) -> Rejection {

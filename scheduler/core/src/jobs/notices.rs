@@ -60,12 +60,13 @@ fn of_run(job: &Job, run: &Run, outcome: RunOutcome) -> Option<Notification> {
         RunOutcome::Cancelled if run.stopping.is_none() && run.is_interrupted => {
             "was interrupted by a restore from a backup".into()
         }
-        RunOutcome::Cancelled | RunOutcome::Succeeded => return None,
+        RunOutcome::Succeeded => "succeeded".into(),
+        RunOutcome::Cancelled => return None,
     };
     let mut ends = run.results.iter().filter_map(|it| it.end.as_ref());
     let failed = Some(run.failed_indexes()).filter(|it| !it.is_empty());
     Some(Notification {
-        kind: Kind::RunFailed,
+        kind: if outcome == RunOutcome::Succeeded { Kind::RunSucceeded } else { Kind::RunFailed },
         workload: job.name.clone(),
         summary: format!("Run {} of job {} {what}.", run.number, job.name).into(),
         run: Some(run.number),

@@ -150,7 +150,7 @@ pub fn launchable(job: &Job, now: Time) -> impl Iterator<Item = (&Arc<Run>, usiz
         if !run.has_work() {
             return (run, 0);
         }
-        let room = (job.spec_of(run).parallelism as usize).saturating_sub(run.running.len());
+        let room = job.parallelism_of(run).saturating_sub(run.running.len());
         let fresh = run.fresh_count() as usize;
         let due =
             run.retries.keys().take_while(|(at, _)| *at <= now).take(room.saturating_sub(fresh));

@@ -228,6 +228,9 @@ pub struct Run {
     /// The ends of a gang's tasks, in their order. The attempts stay in `running` until all have one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub gang_ends: Vector<(u32, AttemptEnd)>,
+    /// Replaces the parallelism of its definition. 0 pauses it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub parallelism: Option<u32>,
 }
 
 /// Why a run started.

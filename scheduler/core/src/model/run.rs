@@ -123,6 +123,11 @@ impl Job {
         earlier.filter(|_| !crate::planted("RunFollowsDefinition")).unwrap_or(&self.spec)
     }
 
+    /// Returns the maximum number of a run's tasks at a time.
+    pub fn parallelism_of(&self, run: &Run) -> usize {
+        run.parallelism.unwrap_or_else(|| self.spec_of(run).parallelism) as usize
+    }
+
     /// Returns the principal that wrote the definition of a run.
     pub fn author_of(&self, run: &Run) -> Option<&Principal> {
         let earlier = self.revisions.get(&run.revision).filter(|it| it.spec.is_some());

@@ -208,7 +208,7 @@ impl State {
             Workload::Job(name) => {
                 let job = self.jobs.get(name)?;
                 let next = job.active.values().find(|it| {
-                    it.has_work() && it.running.len() < job.spec_of(it).parallelism as usize
+                    it.has_work() && it.running.len() < job.parallelism_of(it)
                 });
                 Some(&next.map_or(&job.spec, |it| job.spec_of(it)).task)
             }

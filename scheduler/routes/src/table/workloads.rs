@@ -94,6 +94,8 @@ routes! {
     SUBMIT_RUN = POST "runs", SubmitRun => StartedRun, Member, LARGE, Replayed;
     /// Run the indexes again that did not succeed
     REPEAT_RUN = POST "runs/{run}/repeat" [latest], () => StartedRun, Member, LARGE, Replayed;
+    /// Change the parallelism of an active run; 0 pauses it
+    SCALE_RUN = POST "runs/{run}/scale" [parallelism], () => (), Member, LARGE, Replayed;
     /// Cancel one run
     STOP_RUN = POST "runs/{run}/stop", () => (), Member, LARGE, Replayed;
 

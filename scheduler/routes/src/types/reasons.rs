@@ -13,6 +13,7 @@ words! {
         UpdateFailed = "update-failed",
         RestartPolicy = "restart-policy",
         AgentDisconnected = "agent-disconnected",
+        Paused = "paused",
         EarlierRun = "earlier-run",
         StrayTask = "stray-task",
     }

@@ -5,7 +5,7 @@
 #[serde(deny_unknown_fields)]
 pub struct SetWebhook {
     pub url: String,
-    /// Among `run-failed`, `run-missed`, `run-skipped` and `deployment-failed`; all by default.
+    /// Among `run-failed`, `run-missed`, `run-skipped`, `deployment-failed` and `run-succeeded`; all but the last by default.
     #[serde(default)]
     pub kinds: Vec<String>,
     /// Names of jobs and ids of services, each of which may end with `*`; all by default.
