@@ -17,6 +17,7 @@ mod event_filters;
 mod events;
 mod execute;
 mod framework_explain;
+mod framework_grant;
 mod framework_list;
 mod framework_teardown;
 mod holdings;
@@ -148,7 +149,7 @@ pub(crate) enum Verb {
     Task(Task),
     Master(Box<master::Master>),
     Agent(Box<agent::Agent>),
-    /// List, diagnose and tear down frameworks
+    /// Admit, list, diagnose and tear down frameworks
     #[command(subcommand)]
     Framework(Framework),
     #[command(visible_aliases = ["quota", "weight"])]
@@ -190,6 +191,8 @@ pub(crate) enum Framework {
     List(framework_list::FrameworkList),
     Explain(framework_explain::FrameworkExplain),
     Teardown(framework_teardown::FrameworkTeardown),
+    #[command(flatten)]
+    Grant(framework_grant::Verb),
 }
 
 impl Arguments {
@@ -290,6 +293,7 @@ impl Verb {
             Self::Task(Task::Attach(verb)) => verb.run(),
             Self::Master(verb) => verb.run(),
             Self::Agent(verb) => verb.run(),
+            Self::Framework(Framework::Grant(verb)) => verb.run(),
             Self::Framework(Framework::List(verb)) => verb.run(),
             Self::Framework(Framework::Explain(verb)) => verb.run(),
             Self::Framework(Framework::Teardown(verb)) => verb.run(),

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
-use scheduler_api::types::{self, DefineNamespace, Member, MemberLevel, SetMember};
+use scheduler_api::types::{self, DefineNamespace, Member, MemberLevel, SetMember, SharedDirectory};
 use serde::Serialize;
 
 use super::details::{fields, section};
@@ -68,6 +68,23 @@ enum Verb {
         name: String,
         /// A principal, or group:NAME
         member: String,
+    },
+    /// Let members mount a directory that the hosts have, such as a network filesystem
+    Share {
+        /// Namespace name
+        name: String,
+        /// Absolute path on the hosts
+        path: String,
+        /// Allow only read-only mounts
+        #[arg(long)]
+        read_only: bool,
+    },
+    /// Revoke a shared directory; its files remain
+    Unshare {
+        /// Namespace name
+        name: String,
+        /// Absolute path on the hosts
+        path: String,
     },
     /// Delete an empty namespace with its memberships
     #[command(visible_alias = "rm")]
@@ -164,6 +181,17 @@ impl Namespace {
                     set_member(leader, &name, &body).await.context("cannot remove the member")?;
                     say(&format!("removed {} from {name}", body.name));
                 }
+                Verb::Share { name, path, read_only } => {
+                    let body = SharedDirectory { path, read_only };
+                    let shared = leader.call(routes::SHARE.at(&name).with(&body)).await;
+                    shared.context("cannot share the directory")?;
+                    say(&format!("members of {name} can use --mount {}", mount_flag(&body)));
+                }
+                Verb::Unshare { name, path } => {
+                    let body = SharedDirectory { path, read_only: false };
+                    let revoked = leader.call(routes::UNSHARE.at(&name).with(&body)).await;
+                    revoked.context("cannot revoke the directory")?;
+                }
                 Verb::Remove { name } => {
                     leader
                         .call(routes::DELETE_NAMESPACE.at(&name))
@@ -175,6 +203,10 @@ impl Namespace {
             Ok(ExitCode::SUCCESS)
         }))
     }
+}
+
+fn mount_flag(share: &SharedDirectory) -> String {
+    format!("{}{}", share.path, if share.read_only { ":ro" } else { "" })
 }
 
 async fn set_member(leader: &Leader, namespace: &str, body: &SetMember) -> anyhow::Result<()> {
@@ -304,6 +336,7 @@ impl fmt::Display for Shown {
                 ("Services", &it.services.to_string()),
                 ("Jobs", &it.jobs.to_string()),
                 ("Quota", if quota.is_empty() { "unlimited" } else { &quota }),
+                ("Shared", &it.shares.iter().map(mount_flag).collect::<Vec<_>>().join(", ")),
                 ("Unconfined", &it.unconfined.join(", ")),
             ],
         )?;

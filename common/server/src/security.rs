@@ -65,6 +65,11 @@ pub struct Security {
 type ReloadError = Box<dyn Error + Send + Sync>;
 
 impl Security {
+    /// Returns whether the flags let every client connect to a TLS port without TLS.
+    pub fn allows_plaintext(&self) -> bool {
+        self.sources.tls.ssl_support_downgrade
+    }
+
     /// Reads all files.
     pub fn load<E: From<TlsError> + From<CredentialsError>>(sources: Sources) -> Result<Self, E> {
         let load = if sources.is_managed { Tls::load_requesting_certificates } else { Tls::load };

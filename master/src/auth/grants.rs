@@ -21,6 +21,8 @@ enum Standing {
     Unknown,
     Administrator,
     Node,
+    /// It has only these ACLs.
+    Framework(Arc<Acls>),
     /// It has only what an entry of the ACLs or one of these memberships grants.
     Limited(Vec<(Arc<str>, bool)>),
 }
@@ -45,6 +47,7 @@ impl Access {
             Standing::Unknown => with(self.acls(principal)),
             Standing::Administrator => with(None),
             Standing::Node => with(Some(NOTHING.clone())),
+            Standing::Framework(acls) => with(Some(acls)),
             Standing::Limited(namespaces) => {
                 let acls = match self.acls(principal) {
                     // A module decides for each principal, so its default is deliberate.
@@ -76,6 +79,10 @@ impl Access {
                 let (namespaces, groups) = (&platform.namespaces, platform.people.groups_of(name));
                 if namespaces.is_administrator(name, groups) {
                     return Standing::Administrator;
+                }
+                let grant = namespaces.frameworks().get(&**name);
+                if let Some(acls) = grant.and_then(|grant| self.granted_acls.of(name, grant)) {
+                    return Standing::Framework(acls);
                 }
                 namespaces.memberships_of(name, groups).map_or(stranger, |all| {
                     let operates = |(name, level)| (name, level == Level::Operator);

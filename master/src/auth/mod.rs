@@ -2,6 +2,7 @@
 
 pub(crate) mod committed;
 mod exposure;
+mod frameworks;
 mod grants;
 pub(crate) mod peer;
 pub(crate) mod permissions;
@@ -33,6 +34,7 @@ pub(crate) struct Access {
     authorizer: Option<Authorizer>,
     committed: Arc<OnceLock<Weak<dyn committed::Committed>>>,
     strict_acls: grants::StrictAcls,
+    granted_acls: frameworks::GrantedAcls,
     is_managed: bool,
     accepts_unmanaged_agents: bool,
     /// Whether the leader rejects this master as a node.

@@ -5,6 +5,7 @@ mod discovery;
 mod dns_port;
 mod error;
 mod node;
+mod plaintext;
 pub(crate) mod server;
 
 use std::net::SocketAddr;

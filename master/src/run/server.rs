@@ -27,6 +27,7 @@ use tonic::Status;
 use tower::ServiceExt;
 
 use super::capacity::{Capacity, Slot, link_descriptors};
+use super::plaintext;
 use crate::auth::{self, Realm};
 use crate::config::Options;
 use crate::frontends::agents::AgentsService;
@@ -243,7 +244,11 @@ pub(crate) async fn serve(
                         // Boxed, so that an established connection does not keep the handshake's memory.
                         let opening = Box::pin(async {
                             let wrap = |it| socket.wrap(handoff.wrap(it));
-                            let accepted = match &tls {
+                            let is_exempt = match services.master.get().filter(|_| tls.is_some()) {
+                                Some(open) => plaintext::is_exempt(&open.master, &stream).await,
+                                None => false,
+                            };
+                            let accepted = match tls.as_ref().filter(|_| !is_exempt) {
                                 Some(tls) => tls.accept_wrapped(stream, wrap).await,
                                 None => Ok(Accepted::Left(wrap(stream))),
                             };
@@ -251,13 +256,12 @@ pub(crate) async fn serve(
                                 tracing::debug!(%error, %address, "TLS handshake failed");
                             });
                             let stream = stream.ok()?;
-                            let presented = services.presented(&stream);
+                            let client = Client { address, presented: services.presented(&stream), is_exempt };
                             let stream =
-                                select_protocol(stream, address, local, &services, &slot, &socket);
-                            Some((stream.await?, presented))
+                                select_protocol(stream, &client, local, &services, &slot, &socket).await?;
+                            Some((stream, client))
                         });
-                        let Some((stream, presented)) = opening.await else { return };
-                        let client = (Peer(address.ip()), presented);
+                        let Some((stream, client)) = opening.await else { return };
                         serve_http(stream, client, services, &slot, &socket, handoff).await;
                     });
                     tokio::select! {
@@ -276,19 +280,28 @@ pub(crate) async fn serve(
     }
 }
 
+/// The other end of a connection.
+struct Client {
+    address: SocketAddr,
+    presented: Option<Arc<Presented>>,
+    /// Whether it was accepted without the TLS that the port requires.
+    is_exempt: bool,
+}
+
 /// Returns the connection if its first bytes are HTTP, and serves it to its end if they are v0.
 async fn select_protocol(
     stream: Accepted<MeteredStream>,
-    peer: SocketAddr,
+    client: &Client,
     local: SocketAddr,
     services: &Services,
     slot: &Slot,
     socket: &Socket,
 ) -> Option<Box<Replay<Accepted<MeteredStream>>>> {
+    let peer = client.address;
     let origin = Origin { peer, is_tls: matches!(stream, Accepted::Right(_)) };
     match tokio::time::timeout(IDLE_TIMEOUT, libprocess::sniff(stream)).await {
         Ok(Ok((Protocol::Http, stream))) => return Some(Box::new(stream)),
-        Ok(Ok((Protocol::V0, _))) if slot.is_reserved => {}
+        Ok(Ok((Protocol::V0, _))) if slot.is_reserved || client.is_exempt => {}
         // A driver does not replace a closed connection, so it waits for the master to start.
         Ok(Ok((Protocol::V0, stream))) => loop {
             if let Some(open) = services.master.get() {
@@ -305,7 +318,7 @@ async fn select_protocol(
 
 async fn serve_http(
     stream: Box<Replay<Accepted<MeteredStream>>>,
-    (peer, presented): (Peer, Option<Arc<Presented>>),
+    Client { address, presented, is_exempt }: Client,
     services: Arc<Services>,
     slot: &Slot,
     socket: &Socket,
@@ -329,14 +342,18 @@ async fn serve_http(
         .initial_connection_window_size(16 << 20);
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (services, handoff) = (services.clone(), handoff.clone());
-        request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(Peer(address.ip()));
         services.identify(&mut request, presented.as_ref());
         request.extensions_mut().insert(socket.clone());
         let (active, is_allowed) =
             (slot.connection.start_request(), slot.allows(request.uri().path()));
         let request = Upload::wrap(request, socket, &active);
         Box::pin(async move {
-            let response = if is_allowed {
+            let restricted = services.master.get().filter(|_| is_exempt);
+            let denial = restricted.and_then(|open| plaintext::admit(&open.master, &request).err());
+            let response = if let Some(error) = denial {
+                error.into_response()
+            } else if is_allowed {
                 services.handle(request, &active, &handoff).await
             } else {
                 overloaded()

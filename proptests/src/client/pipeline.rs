@@ -28,6 +28,10 @@ pub(super) fn run(quorum: &Quorum, env: &mut Environment) {
         let start = UserRequest::new("root", "POST", "/mesolith/jobs/root/start".into(), env);
         env.after(after_ms, SimEvent::User(Box::new(start)));
     }
+    if let Some(slow) = env.oracle.services.state().jobs.get("slow") {
+        let path = format!("/mesolith/runs/slow/{}/scale", slow.totals.runs);
+        UserRequest::new("slow", "POST", path, env).send(quorum, env);
+    }
     let has_failed = |it: &Run| it.outcome.is_some_and(|(_, it)| it == RunOutcome::Failed);
     let history = env.oracle.services.state().jobs.get("fast").map(|it| it.history.clone());
     if let Some(failed) = history.iter().flatten().rfind(|it| has_failed(it)) {

@@ -5,7 +5,7 @@
 
 use docker_options::{Flag, LogDriver, Namespace, Options, capability_names};
 use platform_state::images::{REGISTRY, Reference, namespace_of};
-use platform_state::namespaces::prefix_of;
+use platform_state::namespaces::{ShareMode, prefix_of};
 use scheduler_core::template::{
     Container, ExternalVolume, Image, IpcMode, Linux, Mount, MountSource, Network, Parameter,
     PortReference, Probe, Template, Vantage, Variable,
@@ -29,7 +29,25 @@ pub(crate) fn check(
     let Template { containers, pod, network, volumes: _, routes: _ } = template;
     containers.iter().try_for_each(|it| check_container(namespace, template, it))?;
     pod.iter().try_for_each(|it| check_linux(it.linux.as_ref()))?;
+    check_shares(context, namespace, template)?;
     check_network(context, network)
+}
+
+/// Checks that each mounted path of the host is one of the namespace's shared directories.
+pub(crate) fn check_shares(context: Context<'_>, namespace: &str, template: &Template) -> Result<(), String> {
+    for mount in template.containers.iter().flat_map(|it| &it.mounts) {
+        if let MountSource::Host(path) = &mount.source
+            && path.starts_with('/')
+        {
+            let mode = context.state.platform.namespaces.share_of(namespace, path).ok_or(
+                "it mounts a path of the host; use a persistent volume, or exactly a directory that \
+                 an administrator has granted with `mesolith namespace share`",
+            )?;
+            let is_allowed = mount.read_only || mode == ShareMode::ReadWrite;
+            require(is_allowed, "the directory is shared read-only; mount it with :ro")?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether a namespace may have a port on the hosts. The others are privileged, or by default those of masters
@@ -168,7 +186,8 @@ fn climbs(path: &str) -> bool {
 fn check_mount(namespace: &str, template: &Template, mount: &Mount) -> Result<(), String> {
     match &mount.source {
         MountSource::Host(path) => require(
-            template.volumes.iter().any(|it| mount.shows(it)) && !climbs(path),
+            // `check_shares` decides about absolute paths.
+            path.starts_with('/') || template.volumes.iter().any(|it| mount.shows(it)) && !climbs(path),
             "it mounts a path of the host; use a persistent volume",
         ),
         MountSource::Secret(name) => check_secret(namespace, name),

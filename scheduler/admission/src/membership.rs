@@ -26,6 +26,8 @@ pub(crate) fn check_definition(
             "it was defined before the namespace existed; apply its definition again".into()
         );
     }
+    // An earlier version can have a directory that is no longer shared.
+    confinement::check_shares(context, namespace, &spec.template)?;
     if spec.priority > current.map_or(0, |it| it.priority.max(0)) {
         return Err("its priority is above 0".into());
     }

@@ -81,6 +81,11 @@ viewer   GET    /namespaces/zebra
 admin    PUT    /namespaces/zebra {"members": [{"name": "bob", "level": "operator"}]}
 admin    DELETE /namespaces/zebra
 admin    POST   /namespaces/zebra/members {"name": "bob", "level": "operator"}
+admin    POST   /namespaces/zebra/share {"path": "/srv/zebra"}
+admin    POST   /namespaces/zebra/unshare {"path": "/srv/zebra"}
+admin    GET    /framework-grants
+admin    PUT    /framework-grants/spark {"role": "spark", "users": ["nobody"]}
+admin    DELETE /framework-grants/spark
 admin    GET    /administrators
 admin    PUT    /administrators/bob
 admin    DELETE /administrators/admin

@@ -1,4 +1,4 @@
-//! The flags `--secret` and `--file` of `service run` and `job run`.
+//! The flags `--secret`, `--file` and `--mount` of `service run` and `job run`.
 
 use std::path::Path;
 
@@ -20,6 +20,10 @@ pub(crate) struct ContentFlags {
     /// A relative PATH is in the sandbox
     #[arg(long, value_name = "PATH=LOCAL", value_parser = parts)]
     file: Vec<(String, String)>,
+
+    /// Mount a directory of the host, by default at the same path; repeatable. Members need `namespace share`
+    #[arg(long, value_name = "DIRECTORY[:PATH][:ro]", value_parser = host_mount)]
+    mount: Vec<Mount>,
 }
 
 impl ContentFlags {
@@ -39,11 +43,22 @@ impl ContentFlags {
                 ensure!(earlier.is_none(), "the variable {place} is set more than once");
             }
         }
+        container.mounts.extend(self.mount.iter().cloned());
         for (inside, local) in &self.file {
             container.mounts.push(files.add(Path::new(local), inside.trim_start_matches("./"))?);
         }
         Ok(files)
     }
+}
+
+fn host_mount(text: &str) -> Result<Mount, &'static str> {
+    let paths = text.strip_suffix(":ro").or(text.strip_suffix(":rw")).unwrap_or(text);
+    let (host, path) = paths.split_once(':').unwrap_or((paths, paths));
+    if !host.starts_with('/') || path.is_empty() || path.contains(':') {
+        return Err("expected an absolute path of the host, such as /mnt/data:/data:ro");
+    }
+    let (source, read_only) = (MountSource::Host(host.into()), text.ends_with(":ro"));
+    Ok(Mount { path: path.into(), source, read_only, mode: None })
 }
 
 fn parts(text: &str) -> Result<(String, String), &'static str> {

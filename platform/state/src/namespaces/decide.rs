@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use statemachine::Time;
 
-use super::names::{FIRST_ADMINISTRATOR, check_member, check_name};
+use super::grants::{FrameworkGrant, GRANTED_MAX, ShareMode, check_path, controls};
+use super::names::{FIRST_ADMINISTRATOR, GROUP_PREFIX, check_member, check_name, prefix_of};
 use super::{Command, Event, Level, Member, Name, State};
 use crate::Rejection;
 
@@ -36,6 +37,17 @@ pub(crate) fn decide(
                 event => Ok(event.into_iter().collect()),
             }
         }
+        Command::SetShare { namespace, path, mode } => {
+            let namespace = find(state, namespace)?;
+            check_share(state, &namespace, path, *mode)?;
+            Ok(vec![Event::ShareChanged { namespace, path: path.clone(), mode: *mode }])
+        }
+        Command::SetFrameworkGrant { principal, grant } => {
+            admit(state, [principal].into_iter())?;
+            check_framework(state, principal, grant.as_ref())?;
+            let (principal, grant) = (principal.clone(), grant.clone());
+            Ok(vec![Event::FrameworkGrantChanged { principal, grant }])
+        }
         Command::SetAdministrator { member, is_administrator } => {
             admit(state, [member].into_iter())?;
             match (state.administrators.contains(member), *is_administrator) {
@@ -50,6 +62,51 @@ pub(crate) fn decide(
                 }]),
             }
         }
+    }
+}
+
+fn check_share(state: &State, namespace: &str, path: &str, mode: Option<ShareMode>) -> Result<(), Rejection> {
+    check_path(path).map_err(Rejection::Invalid)?;
+    let current = state.share_of(namespace, path);
+    let Some(mode) = mode else {
+        let missing = || Rejection::NotFound(format!("shared directory '{path}' of '{namespace}'"));
+        return current.map(drop).ok_or_else(missing);
+    };
+    if current.is_none() && state.shares_of(namespace).count() >= GRANTED_MAX {
+        let cause = format!("a namespace can have at most {GRANTED_MAX} shared directories");
+        return Err(Rejection::Conflict(cause));
+    }
+    for (other, other_mode) in state.shares.values().flatten() {
+        if controls(other, *other_mode, path) || controls(path, mode, other) {
+            return Err(Rejection::Conflict(format!(
+                "'{other}' is shared too, and a writer of the outer directory could replace the inner one by a symlink"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn check_framework(state: &State, principal: &str, grant: Option<&FrameworkGrant>) -> Result<(), Rejection> {
+    let Some(FrameworkGrant { role, users, .. }) = grant else {
+        let missing = || Rejection::NotFound(format!("framework principal '{principal}'"));
+        return state.frameworks.get(principal).map(drop).ok_or_else(missing);
+    };
+    let is_person = principal == FIRST_ADMINISTRATOR
+        || principal.starts_with(GROUP_PREFIX)
+        || state.administrators.contains(principal)
+        || state.memberships.get(principal).is_some_and(|own| !own.is_empty());
+    if is_person {
+        let cause = format!("'{principal}' is a member or an administrator; choose another name");
+        Err(Rejection::Conflict(cause))
+    } else if let Some(namespace) = state.namespace_of(role) {
+        let cause = format!("the role belongs to the namespace '{namespace}'; choose another role");
+        Err(Rejection::Conflict(cause))
+    } else if !(1..=GRANTED_MAX).contains(&users.len())
+        || users.iter().chain([role]).any(|name| check_member(name).is_err())
+    {
+        Err(Rejection::Invalid(format!("a framework needs a role, and 1 to {GRANTED_MAX} user names")))
+    } else {
+        Ok(())
     }
 }
 
@@ -68,6 +125,10 @@ fn create(
         return Err(Rejection::Invalid(format!("a request can add at most {ADDED_MAX} members")));
     }
     let is_new = !state.contains(name);
+    if let Some((other, _)) = state.frameworks.iter().find(|(_, it)| prefix_of(&it.role) == &**name) {
+        let cause = format!("the framework '{other}' has that role; choose another name");
+        return Err(Rejection::Conflict(cause));
+    }
     if is_new && state.namespaces.len() >= NAMESPACES_MAX {
         let cause = format!("the cluster can have at most {NAMESPACES_MAX} namespaces");
         return Err(Rejection::Conflict(cause));

@@ -1,6 +1,7 @@
 //! Administrators, and the namespaces that teams own.
 
 mod decide;
+mod grants;
 mod names;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ use statemachine::Time;
 
 pub(crate) use self::decide::decide;
 pub use self::decide::{MEMBERS_MAX, NAMESPACES_MAX};
+pub use self::grants::{FrameworkGrant, ShareMode};
 pub use self::names::{
     FIRST_ADMINISTRATOR, GROUP_PREFIX, is_node, prefix_of, prefix_of_job, prefix_of_task,
     principal_of,
@@ -43,6 +45,11 @@ pub struct State {
     administrators: OrdSet<Member>,
     /// A former member keeps its empty entry. Otherwise a cluster without ACLs would allow it everything.
     memberships: OrdMap<Member, OrdMap<Name, Level>>,
+    /// The directories of the hosts that each namespace may mount.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    shares: OrdMap<Name, OrdMap<Arc<str>, ShareMode>>,
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    frameworks: OrdMap<Member, FrameworkGrant>,
 }
 
 named! {
@@ -57,6 +64,10 @@ named! {
         SetMember { namespace: Name, member: Member, level: Option<Level> },
         /// Adds or removes an administrator.
         SetAdministrator { member: Member, is_administrator: bool },
+        /// Lets a namespace mount a directory of the hosts. `None` revokes that.
+        SetShare { namespace: Name, path: Arc<str>, mode: Option<ShareMode> },
+        /// Lets a principal run a framework. `None` revokes that.
+        SetFrameworkGrant { principal: Member, grant: Option<FrameworkGrant> },
     }
 }
 
@@ -72,6 +83,10 @@ named! {
         MembershipChanged { namespace: Name, member: Member, level: Option<Level> },
         /// An administrator was added or removed.
         AdministratorChanged { member: Member, is_administrator: bool },
+        /// A namespace got or lost a directory of the hosts. Requires feature level 6.
+        ShareChanged { namespace: Name, path: Arc<str>, mode: Option<ShareMode> },
+        /// A principal got or lost the permissions of a framework. Requires feature level 6.
+        FrameworkGrantChanged { principal: Member, grant: Option<FrameworkGrant> },
     }
 }
 
@@ -119,6 +134,21 @@ impl State {
 
     fn find(&self, name: &str) -> Option<&Name> {
         self.namespaces.get_key_value(name).map(|(name, _)| name)
+    }
+
+    /// Iterates over the directories of the hosts that a namespace may mount.
+    pub fn shares_of(&self, name: &str) -> impl Iterator<Item = (&Arc<str>, &ShareMode)> {
+        self.shares.get(name).into_iter().flatten()
+    }
+
+    /// Returns how a namespace may mount exactly this directory. A path in it could be a member's symlink.
+    pub fn share_of(&self, name: &str, path: &str) -> Option<ShareMode> {
+        self.shares.get(name)?.get(path.trim_end_matches('/')).copied()
+    }
+
+    /// Returns the principals that may run frameworks.
+    pub fn frameworks(&self) -> &OrdMap<Member, FrameworkGrant> {
+        &self.frameworks
     }
 
     /// Iterates over the administrators that were added.
@@ -184,6 +214,7 @@ impl State {
             }
             Event::NamespaceDeleted { name } => {
                 self.namespaces.remove(name);
+                self.shares.remove(name);
                 let members: Vec<Member> =
                     self.members_of(name).map(|(member, _)| member.clone()).collect();
                 for member in members {
@@ -204,6 +235,20 @@ impl State {
             Event::AdministratorChanged { member, is_administrator: false } => {
                 self.administrators.remove(member);
             }
+            Event::ShareChanged { namespace, path, mode } => {
+                let own = self.shares.entry(namespace.clone()).or_default();
+                match mode {
+                    Some(mode) => own.insert(path.clone(), *mode),
+                    None => own.remove(path),
+                };
+            }
+            Event::FrameworkGrantChanged { principal, grant } => {
+                self.memberships.entry(principal.clone()).or_default();
+                match grant {
+                    Some(grant) => self.frameworks.insert(principal.clone(), grant.clone()),
+                    None => self.frameworks.remove(principal),
+                };
+            }
         }
     }
 }
@@ -219,6 +264,22 @@ impl Event {
                 ("member", member.to_string()),
                 ("level", level.map_or("none", Level::as_str).to_owned()),
             ],
+            Self::ShareChanged { namespace, path, mode } => {
+                let mode = match mode {
+                    Some(ShareMode::ReadOnly) => "ro",
+                    Some(ShareMode::ReadWrite) => "rw",
+                    None => "none",
+                };
+                vec![("namespace", namespace.to_string()), ("path", path.to_string()), ("mode", mode.into())]
+            }
+            Self::FrameworkGrantChanged { principal, grant } => {
+                let mut facts = vec![("member", principal.to_string())];
+                if let Some(FrameworkGrant { role, users, allows_plaintext }) = grant {
+                    facts.extend([("role", role.to_string()), ("users", users.join(","))]);
+                    facts.push(("plaintext", allows_plaintext.to_string()));
+                }
+                facts
+            }
             Self::AdministratorChanged { member, is_administrator } => {
                 vec![
                     ("member", member.to_string()),

@@ -50,6 +50,7 @@ proptest! {
                     Command::CreateNamespace { name, members } => {
                         levels.extend(members.into_iter().map(|(it, level)| ((it, name.clone()), Some(level))));
                     }
+                    Command::SetShare { .. } | Command::SetFrameworkGrant { .. } => {}
                     Command::DeleteNamespace { name } => levels.retain(|(_, it), _| *it != name),
                     Command::SetMember { namespace, member, level } => drop(levels.insert((member, namespace), level)),
                     Command::SetAdministrator { member, is_administrator: true } => drop(administrators.insert(member)),

@@ -139,6 +139,10 @@ pub(super) fn namespace(rng: &mut Rng) -> Order {
             (namespaces::Command::CreateNamespace { name, members }, None)
         }
         4 => (namespaces::Command::DeleteNamespace { name }, None),
+        5 if level.is_none() => {
+            let (path, mode) = ("/data".into(), Some(namespaces::ShareMode::ReadWrite));
+            (namespaces::Command::SetShare { namespace: name, path, mode }, None)
+        }
         5 | 6 => (namespaces::Command::SetMember { namespace: name, member, level }, None),
         _ => {
             let is_administrator = rng.chance(500);

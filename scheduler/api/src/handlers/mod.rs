@@ -3,6 +3,7 @@
 pub(crate) mod adoption;
 mod deployments;
 mod drains;
+mod grants;
 mod groups;
 mod jobs;
 mod namespaces;
@@ -35,6 +36,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         jobs::routes,
         webhooks::routes,
         namespaces::routes,
+        grants::routes,
         preemption::routes,
         adoption::routes,
     ];

@@ -1,8 +1,8 @@
 //! The routes of namespaces, their members, and administrators.
 
-use platform_state::namespaces::{Command, FIRST_ADMINISTRATOR, Level, prefix_of_job};
+use platform_state::namespaces::{Command, FIRST_ADMINISTRATOR, Level, ShareMode, prefix_of_job};
 use routes::types::{
-    Administrators, DefineNamespace, Member, MemberLevel, Namespace, Namespaces, SetMember,
+    Administrators, DefineNamespace, Member, MemberLevel, Namespace, Namespaces, SetMember, SharedDirectory,
 };
 use scheduler_admission::json::timestamp;
 use scheduler_admission::permissions::{check_administrator, may_view_path};
@@ -33,7 +33,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-fn intent(command: Command) -> Intent {
+pub(super) fn intent(command: Command) -> Intent {
     Intent::services(services::Command::Platform(command.into()), 204, Body::Empty)
 }
 
@@ -56,7 +56,12 @@ fn show(context: Context<'_>, name: &str) -> Result<Namespace, Error> {
     let limits =
         context.view.cluster.quotas.get(&Role::from(name)).into_iter().flat_map(|it| &it.limits);
     let unconfined = services().chain(jobs()).filter(|(_, spec)| !spec.is_confined);
+    let shares = namespaces.shares_of(name).map(|(path, mode)| SharedDirectory {
+        path: path.to_string(),
+        read_only: *mode == ShareMode::ReadOnly,
+    });
     Ok(Namespace {
+        shares: shares.collect(),
         name: name.to_owned(),
         created: timestamp(created),
         members: namespaces.members_of(name).map(member).collect(),
@@ -76,7 +81,7 @@ fn level(given: MemberLevel) -> Result<Level, Error> {
 }
 
 /// Keeps the caller from limiting itself to a namespace, which it could not undo.
-fn check_not_caller(context: Context<'_>, member: &str) -> Result<(), Error> {
+pub(super) fn check_not_caller(context: Context<'_>, member: &str) -> Result<(), Error> {
     check_administrator(context.permissions).map_err(Error::Forbidden)?;
     let platform = &context.state.platform;
     let is_lasting =

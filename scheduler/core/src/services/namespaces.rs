@@ -1,11 +1,12 @@
 //! Keeps namespaces consistent with the services, jobs and volumes that they own.
 
 use platform_state::images::namespace_of;
-use platform_state::namespaces::{Command, prefix_of, prefix_of_job, principal_of};
+use platform_state::namespaces::{Command, ShareMode, prefix_of, prefix_of_job, principal_of};
 use statemachine::Principal;
 
 use super::command::Rejection;
-use crate::model::{Path, State, VolumeOwner};
+use crate::model::{Path, Spec, State, VolumeOwner};
+use crate::template::MountSource;
 
 /// Rejects a new namespace whose name or role is in use outside it, and the deletion of one that is not empty.
 pub(super) fn check(state: &State, command: &platform_state::Command) -> Result<(), Rejection> {
@@ -35,9 +36,34 @@ pub(super) fn check(state: &State, command: &platform_state::Command) -> Result<
             });
             own.map(|(kind, name)| format!("it contains {kind} '{name}'; remove that first"))
         }
+        Command::SetShare { namespace, path, mode } if *mode != Some(ShareMode::ReadWrite) => {
+            let user = share_user(state, namespace, path, mode.is_some());
+            user.map(|name| format!("'{name}' mounts the directory; change or remove that first"))
+        }
         _ => None,
     };
     obstacle.map_or(Ok(()), |cause| Err(Rejection::Conflict(cause)))
+}
+
+/// Finds a service or job that runs with a shared directory, or can.
+fn share_user<'a>(state: &'a State, namespace: &str, path: &str, only_writers: bool) -> Option<&'a str> {
+    let mounts = |spec: &Spec| {
+        let mut all = spec.template.containers.iter().flat_map(|it| &it.mounts);
+        spec.is_confined
+            && all.any(|mount| {
+                matches!(&mount.source, MountSource::Host(own) if own.trim_end_matches('/') == path)
+                    && !(only_writers && mount.read_only)
+            })
+    };
+    let mut services = state.services.values().filter(|it| prefix_of(it.id.as_str()) == namespace);
+    let service = services.find(|service| {
+        let used = service.instances.values().map(|it| it.version).chain(service.stable);
+        let mut versions = used.filter_map(|at| service.versions.get(&at)).chain([&service.current]);
+        versions.any(|version| mounts(&version.spec))
+    });
+    let mut jobs = state.jobs.values().filter(|it| prefix_of_job(&it.name) == Some(namespace));
+    let job = jobs.find(|job| job.specs().any(|spec| mounts(&spec.task)));
+    service.map(|it| it.id.as_str()).or(job.map(|it| &*it.name))
 }
 
 struct Object<'a> {

@@ -137,6 +137,16 @@ routes! {
     DELETE_NAMESPACE = DELETE "namespaces/{name}", () => () | Plan, Administrator, LARGE, Replayed;
     /// Add or remove a member
     SET_MEMBER = POST "namespaces/{name}/members", SetMember => () | Plan, Administrator, LARGE, Replayed;
+    /// Let a namespace mount a directory of the hosts
+    SHARE = POST "namespaces/{name}/share", SharedDirectory => () | Plan, Administrator, LARGE, Replayed;
+    /// Revoke a directory that no workload mounts
+    UNSHARE = POST "namespaces/{name}/unshare", SharedDirectory => () | Plan, Administrator, LARGE, Replayed;
+    /// List the principals that may run frameworks
+    FRAMEWORK_GRANTS = GET "framework-grants", () => FrameworkGrants, Administrator, LARGE, Safe;
+    /// Let a principal run a framework
+    GRANT_FRAMEWORK = PUT "framework-grants/{name}", FrameworkGrant => () | Plan, Administrator, LARGE, Replayed;
+    /// Revoke the permissions of a framework's principal
+    REVOKE_FRAMEWORK = DELETE "framework-grants/{name}", () => () | Plan, Administrator, LARGE, Replayed;
     /// List the administrators
     ADMINISTRATORS = GET "administrators", () => Administrators, Administrator, LARGE, Safe;
     /// Add an administrator

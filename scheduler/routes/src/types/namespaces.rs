@@ -22,6 +22,30 @@ body! {
         pub limits: BTreeMap<String, f64>,
         /// The services and jobs that members can view and remove, but not start or enter.
         pub unconfined: Vec<String>,
+        /// The directories of the hosts that it may mount.
+        pub shares: Vec<SharedDirectory>,
+    }
+
+    #[serde(deny_unknown_fields)]
+    pub struct SharedDirectory {
+        /// The absolute path on every host.
+        pub path: String,
+        pub read_only: bool,
+    }
+
+    /// What the principal of a Mesos framework may do.
+    #[serde(deny_unknown_fields)]
+    pub struct FrameworkGrant {
+        /// The role that it may use, with its descendants.
+        pub role: String,
+        /// The Unix users of its tasks.
+        pub users: Vec<String>,
+        /// Whether it may call the scheduler API without TLS.
+        pub allow_plaintext: bool,
+    }
+
+    pub struct FrameworkGrants {
+        pub principals: BTreeMap<String, FrameworkGrant>,
     }
 
     pub struct Member {

@@ -95,6 +95,7 @@ impl Isolator for HostPaths {
     fn validate(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         for path in container.volumes().filter_map(named_by).map(Path::new) {
             let may_create = (spec.docker.is_some() || !self.creatable.is_empty())
+                && !container.is_confined()
                 && path.extension().is_none_or(|extension| extension != "sock");
             if !may_create && path.try_exists().is_ok_and(|exists| !exists) {
                 return Err(IsolateError::Refused(format!(
@@ -109,10 +110,13 @@ impl Isolator for HostPaths {
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         for volume in container.info.iter().flat_map(|info| &info.volumes) {
             if let Some(path) = named_by(volume) {
+                // In the place of a missing shared directory, a new one would keep the results on this host.
+                if !container.is_confined() {
                 self.create_missing(Path::new(path), spec).map_err(|source| IsolateError::Io {
                     doing: format!("cannot create host path '{path}'"),
                     source,
                 })?;
+                }
                 let shows_all = self.allows_agent_directories && spec.has_root_authority();
                 mount_host_path(container, volume, path, shows_all, spec)?;
             }

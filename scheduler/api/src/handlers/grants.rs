@@ -1,0 +1,57 @@
+//! The routes that grant directories to namespaces, and roles to frameworks.
+
+use platform_state::namespaces::{Command, FrameworkGrant, ShareMode};
+use routes::types::{self, FrameworkGrants, SharedDirectory};
+use scheduler_admission::{Context, Error, Intent};
+
+use super::Route;
+use super::namespaces::{check_not_caller, intent};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::change(routes::SHARE, |reader, _, name, body: SharedDirectory| {
+            let mode = if body.read_only { ShareMode::ReadOnly } else { ShareMode::ReadWrite };
+            set_share(reader.context, name, &body.path, Some(mode))
+        }),
+        Route::change(routes::UNSHARE, |reader, _, name, body: SharedDirectory| {
+            set_share(reader.context, name, &body.path, None)
+        }),
+        Route::get(routes::FRAMEWORK_GRANTS, |context, _| {
+            let all = context.state.platform.namespaces.frameworks().iter();
+            let principals = all.map(|(name, grant)| (name.to_string(), render(grant))).collect();
+            Ok(FrameworkGrants { principals })
+        }),
+        Route::change(routes::GRANT_FRAMEWORK, |reader, _, name, body| {
+            grant_framework(reader.context, name, body)
+        }),
+        Route::action(routes::REVOKE_FRAMEWORK, |_, _, name| {
+            Ok(intent(Command::SetFrameworkGrant { principal: name.into(), grant: None }))
+        }),
+    ]
+}
+
+fn set_share(context: Context<'_>, name: &str, path: &str, mode: Option<ShareMode>) -> Result<Intent, Error> {
+    context.require_level_6("A shared directory")?;
+    let path = path.trim_end_matches('/').into();
+    Ok(intent(Command::SetShare { namespace: name.into(), path, mode }))
+}
+
+fn grant_framework(context: Context<'_>, name: &str, body: types::FrameworkGrant) -> Result<Intent, Error> {
+    check_not_caller(context, name)?;
+    context.require_level_6("A framework's principal")?;
+    protocol::role::validate(&body.role).map_err(|error| Error::invalid("/role", error.to_string()))?;
+    let grant = FrameworkGrant {
+        role: body.role.into(),
+        users: body.users.into_iter().map(Into::into).collect(),
+        allows_plaintext: body.allow_plaintext,
+    };
+    Ok(intent(Command::SetFrameworkGrant { principal: name.into(), grant: Some(grant) }))
+}
+
+fn render(grant: &FrameworkGrant) -> types::FrameworkGrant {
+    types::FrameworkGrant {
+        role: grant.role.to_string(),
+        users: grant.users.iter().map(ToString::to_string).collect(),
+        allow_plaintext: grant.allows_plaintext,
+    }
+}
