@@ -96,6 +96,7 @@ from scenarios import (
     task_slots,
     tasks,
     team_acls,
+    team_batch,
     tokens,
     tutorial,
     tutorials,
@@ -124,6 +125,7 @@ SCENARIOS = {
     "tokens": tokens.run,
     "relay": relay.run,
     "team-acls": team_acls.run,
+    "team-batch": team_batch.run,
     "namespaces": namespaces.run,
     "routes": routes.run,
     "serving": serving.run,
@@ -227,6 +229,7 @@ ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isola
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
 ON_REQUEST |= {"other-builders": compose_build.run_others}
 ON_REQUEST |= {"tutorials": tutorials.run}
+ON_REQUEST |= {"spark-managed": team_batch.run_spark}
 ON_REQUEST |= {"mpi": batch_queue.run_mpi}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}

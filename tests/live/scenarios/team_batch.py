@@ -1,0 +1,132 @@
+"""A member runs pipelines on a shared directory, and frameworks run beside a team's application, on a managed cluster."""
+
+import json
+import os
+import random
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+from builtin import http
+from client import Client
+from daemons import wait
+from jvm import JVM_OPTIONS, library, python_package
+from managed import GATEWAY
+from tenants.site import Site, site_of
+
+
+def job(site: Site, name: str, *words: str, status: int = 0) -> subprocess.CompletedProcess:
+    return site.ann.run("job", "run", f"zebra.{name}", "--image", "plain", *words, status=status)
+
+
+def shared_directory(site: Site, data: Path) -> None:
+    write = ("--mount", f"{data}:/data", "--", "sh", "-c", "echo one two >/data/words")
+    assert "namespace share" in job(site, "write", *write, status=1).stderr
+    site.admin.run("namespace", "share", "zebra", data, "--read-only")
+    assert "read-only" in job(site, "write", *write, status=1).stderr
+    site.admin.run("namespace", "share", "zebra", data)
+    job(site, "write", *write)
+    assert (data / "words").read_text() == "one two\n"
+    assert "exactly" in job(site, "inner", "--mount", f"{data}/words", "--", "true", status=1).stderr
+    assert "symlink" in site.admin.run("namespace", "share", "blog", data / "inner", status=1).stderr
+    site.bob.run("job", "run", "blog.write", "--image", "plain", *write, status=1)
+    assert "zebra.write" in site.admin.run("namespace", "unshare", "zebra", data, status=1).stderr
+    absent = site.directory / "absent"
+    site.admin.run("namespace", "share", "zebra", absent)
+    assert "does not exist" in job(site, "absent", "--mount", str(absent), "--", "true", status=1).stderr
+
+
+def pipeline(site: Site, data: Path) -> None:
+    job(site, "extract", "--no-start", "--", "true")
+    job(site, "transform", "--after", "zebra.extract", "--retries", "0", "--mount", f"{data}:/data", "--", "test -e /data/words")
+    job(site, "load", "--after", "zebra.transform", "--", "true")
+    for status in (0, 1):
+        site.ann.run("job", "start", "zebra.extract", "--detach")
+        waited = site.ann.run("job", "wait", "zebra.load", status=status)
+        (data / "words").unlink(missing_ok=True)
+    assert "run 2 of zebra.transform failed" in waited.stderr, waited
+    (data / "words").touch()
+    site.ann.run("job", "repeat", "zebra.transform", "--detach")
+    assert "run 2 succeeded" in site.ann.run("job", "wait", "zebra.load").stderr
+    site.ann.run("job", "suspend", "zebra.load")
+    assert "stays suspended" in job(site, "load", "--after", "zebra.transform", "--", "echo").stderr
+    site.ann.run("job", "start", "zebra.extract", "--detach")
+    assert "does not reach" in site.ann.run("job", "wait", "zebra.load", status=1).stderr
+
+
+def pause(site: Site, data: Path) -> None:
+    def shown() -> dict:
+        return site.ann.workloads("GET", "runs/zebra.array/1")
+
+    command = "until [ -e /data/go ]; do sleep 0.2; done"
+    job(site, "array", "--count", "4", "--parallelism", "1", "--detach", "--mount", f"{data}:/data", "--", command)
+    site.ann.run("job", "scale", "zebra.array", "2")
+    wait("two tasks", lambda: shown()["running"] == 2)
+    site.ann.run("job", "pause", "zebra.array")
+    (data / "go").touch()
+    wait("their end", lambda: shown()["succeeded"] >= 2)
+    assert [shown()[key] for key in ("succeeded", "running", "reasonCode")] == [2, 0, "paused"], shown()
+    site.ann.run("job", "unpause", "zebra.array")
+    site.ann.run("job", "wait", "zebra.array")
+
+
+def application(site: Site) -> None:
+    file = site.directory / "compose.yaml"
+    file.write_text(json.dumps({"name": "zebra", "services": {"web": {"image": "plain", "command": "sleep 1000"}}}))
+    site.ann.run("compose", "-f", file, "up", "--wait")
+
+
+def pymesos(site: Site) -> None:
+    address = site.host.address
+    credential = json.loads(site.admin.run("framework", "create", "py", "--user", "root", "--allow-plaintext").stdout)
+    with Client([address], role="py", **credential) as client:
+        client.run("hello", "true")
+        client.wait_state("hello", "TASK_FINISHED")
+    subscribe = {"type": "SUBSCRIBE", "subscribe": {"framework_info": {"name": "a", "user": "root", "role": "zebra"}}}
+    for path, token in (("/api/v1/scheduler", site.admin.token), ("/api/v1", credential["secret"])):
+        status, text = http(address + path, "POST", subscribe, Authorization=f"Bearer {token}")
+        assert status == 403 and "TLS is required" in text, (status, text)
+    assert "Not authorized" in site.hosts.request("POST", "/api/v1/scheduler", subscribe, token=credential["secret"])[1]
+    assert "zebra" not in site.hosts.request("GET", "/api/workloads/services", token=credential["secret"])[1]
+    site.admin.run("framework", "create", "other", "--role", "zebra", status=1)
+    site.admin.run("framework", "revoke", "py")
+    assert site.hosts.request("POST", "/api/v1/scheduler", subscribe, token=credential["secret"])[0] == 401
+
+
+def run(mesolith: str, rng: random.Random) -> None:
+    with site_of(mesolith, 1) as site:
+        data = site.directory / "data"
+        data.mkdir()
+        application(site)
+        shared_directory(site, data)
+        pipeline(site, data)
+        pause(site, data)
+        pymesos(site)
+        site.healthy("zebra/web")
+
+
+def run_spark(mesolith: str, rng: random.Random) -> None:
+    packages = python_package("pyspark==3.5.9")
+    with site_of(mesolith, 1) as site:
+        application(site)
+        credential = json.loads(site.admin.run("framework", "create", "spark", "--user", "root").stdout)
+        settings = {f"mesos.{key}": value for key, value in credential.items()}
+        settings |= {"mesos.role": "spark", "mesos.executor.home": packages / "pyspark", "cores.max": 1, "ui.enabled": "false"}
+        settings |= {"driver.host": GATEWAY, "executorEnv.SPARK_LOCAL_IP": site.host.ip}
+        settings |= {f"{side}.extraJavaOptions": " ".join(JVM_OPTIONS) for side in ("driver", "executor")}
+        options = [word for name, value in settings.items() for word in ("--conf", f"spark.{name}={value}")]
+        variables = {
+            "MESOS_NATIVE_JAVA_LIBRARY": library(mesolith),
+            "LIBPROCESS_SSL_ENABLED": "1",
+            "LIBPROCESS_SSL_VERIFY_SERVER_CERT": "1",
+            "LIBPROCESS_SSL_CA_FILE": str(site.ca),
+            "PYTHONPATH": str(packages),
+            "PYSPARK_PYTHON": sys.executable,
+            "PYSPARK_SUBMIT_ARGS": shlex.join([*options, "pyspark-shell"]),
+            "SPARK_LOCAL_IP": GATEWAY,
+        }
+        program = f"import pyspark; print(pyspark.SparkContext('mesos://{site.host.address}', 'sum').range(101).sum())"
+        output = subprocess.check_output([sys.executable, "-c", program], env=os.environ | variables, cwd=site.directory, timeout=240)
+        assert output.split()[-1] == b"5050", output
+        site.healthy("zebra/web")
