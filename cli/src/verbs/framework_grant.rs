@@ -91,11 +91,14 @@ impl Verb {
                 Self::Principals { masters, json } => {
                     let listed = masters.leader().call(routes::FRAMEWORK_GRANTS).await;
                     let all = listed.context("cannot list the principals")?.principals.into_iter();
-                    let rows: Vec<_> = all.map(|(principal, grant)| Listed { principal, grant }).collect();
+                    let rows: Vec<_> =
+                        all.map(|(principal, grant)| Listed { principal, grant }).collect();
                     table::print(&rows, json.is_set)?;
                 }
                 Self::Revoke { masters, name } => {
-                    revoke(&masters.leader(), &name).await.context("cannot revoke the principal")?;
+                    revoke(&masters.leader(), &name)
+                        .await
+                        .context("cannot revoke the principal")?;
                 }
             }
             Ok(ExitCode::SUCCESS)
@@ -130,6 +133,8 @@ async fn revoke(leader: &Leader, name: &str) -> anyhow::Result<()> {
     if leader.call(routes::TOKENS).await?.tokens.iter().any(|token| token.principal == name) {
         leader.call(routes::REVOKE_TOKENS.query("principal", &name)).await?;
     }
-    say(&format!("revoked {name}; its tasks run until its failover timeout or `framework teardown`"));
+    say(&format!(
+        "revoked {name}; its tasks run until its failover timeout or `framework teardown`"
+    ));
     Ok(())
 }

@@ -5,7 +5,9 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
-use scheduler_api::types::{self, DefineNamespace, Member, MemberLevel, SetMember, SharedDirectory};
+use scheduler_api::types::{
+    self, DefineNamespace, Member, MemberLevel, SetMember, SharedDirectory,
+};
 use serde::Serialize;
 
 use super::details::{fields, section};

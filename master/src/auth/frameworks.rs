@@ -31,7 +31,12 @@ fn build(principal: &str, grant: &FrameworkGrant) -> Option<Acls> {
         acls[action.name()] = objects.iter().map(entry).collect();
     };
     let descendants = format!("{}/%", grant.role);
-    for action in [Action::RegisterFrameworks, Action::ReserveResources, Action::CreateVolumes, Action::ResizeVolumes] {
+    for action in [
+        Action::RegisterFrameworks,
+        Action::ReserveResources,
+        Action::CreateVolumes,
+        Action::ResizeVolumes,
+    ] {
         allow(action, &[&grant.role, &descendants]);
     }
     for action in [Action::UnreserveResources, Action::DestroyVolumes, Action::TeardownFrameworks] {

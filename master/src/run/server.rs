@@ -256,9 +256,14 @@ pub(crate) async fn serve(
                                 tracing::debug!(%error, %address, "TLS handshake failed");
                             });
                             let stream = stream.ok()?;
-                            let client = Client { address, presented: services.presented(&stream), is_exempt };
+                            let client = Client {
+                                address,
+                                presented: services.presented(&stream),
+                                is_exempt,
+                            };
                             let stream =
-                                select_protocol(stream, &client, local, &services, &slot, &socket).await?;
+                                select_protocol(stream, &client, local, &services, &slot, &socket)
+                                    .await?;
                             Some((stream, client))
                         });
                         let Some((stream, client)) = opening.await else { return };

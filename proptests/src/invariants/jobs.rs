@@ -25,7 +25,8 @@ pub(super) fn event(
         (Event::AttemptLaunched { run, attempt, .. }, Some(job)) => {
             let is_free = job.active.get(run).is_some_and(|it| {
                 !it.running.contains_key(&attempt.index)
-                    && it.running.len() < it.parallelism.unwrap_or(job.spec_of(it).parallelism) as usize
+                    && it.running.len()
+                        < it.parallelism.unwrap_or(job.spec_of(it).parallelism) as usize
             });
             require(is_free, "an index has one attempt at a time", || format!("{attempt:?}"))
         }

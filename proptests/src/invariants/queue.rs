@@ -123,7 +123,8 @@ impl Queue {
 fn head(job: &Job, now: Time) -> Option<&Run> {
     job.active.values().take(job.spec.concurrency()).map(AsRef::as_ref).find(|run| {
         let has_task = run.fresh_count() > 0 || run.retries.keys().any(|(due, _)| *due <= now);
-        let has_room = run.running.len() < run.parallelism.unwrap_or(job.spec_of(run).parallelism) as usize;
+        let has_room =
+            run.running.len() < run.parallelism.unwrap_or(job.spec_of(run).parallelism) as usize;
         has_task && has_room && run.stopping.is_none() && !run.is_interrupted
     })
 }

@@ -34,7 +34,11 @@ pub(crate) fn check(
 }
 
 /// Checks that each mounted path of the host is one of the namespace's shared directories.
-pub(crate) fn check_shares(context: Context<'_>, namespace: &str, template: &Template) -> Result<(), String> {
+pub(crate) fn check_shares(
+    context: Context<'_>,
+    namespace: &str,
+    template: &Template,
+) -> Result<(), String> {
     for mount in template.containers.iter().flat_map(|it| &it.mounts) {
         if let MountSource::Host(path) = &mount.source
             && path.starts_with('/')
@@ -187,7 +191,8 @@ fn check_mount(namespace: &str, template: &Template, mount: &Mount) -> Result<()
     match &mount.source {
         MountSource::Host(path) => require(
             // `check_shares` decides about absolute paths.
-            path.starts_with('/') || template.volumes.iter().any(|it| mount.shows(it)) && !climbs(path),
+            path.starts_with('/')
+                || template.volumes.iter().any(|it| mount.shows(it)) && !climbs(path),
             "it mounts a path of the host; use a persistent volume",
         ),
         MountSource::Secret(name) => check_secret(namespace, name),

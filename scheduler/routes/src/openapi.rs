@@ -96,7 +96,10 @@ fn parameters(route: &Route) -> Vec<Value> {
             }
             "index" => ("integer", "Lists only the attempts of this index."),
             "failed" => ("boolean", "Lists only the attempts of failed indexes."),
-            "parallelism" => ("integer", "The maximum number of tasks at a time; by default that of the definition."),
+            "parallelism" => (
+                "integer",
+                "The maximum number of tasks at a time; by default that of the definition.",
+            ),
             "latest" => ("boolean", "Uses the job's latest definition instead of the run's."),
             "destroyVolumes" => ("boolean", "Destroys the volumes of deleted services."),
             "id" | "secret" | "role" | "image" => ("string", "It may contain slashes."),

@@ -54,11 +54,14 @@ def build_layer() -> bytes:
 def save_all(registry: Path) -> None:
     registry.mkdir()
     layer = build_layer()
-    rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
     for name, config in CONFIGS.items():
-        image = {"os": "linux", "config": config | {"Env": ["PATH=/bin", "A=image", "B=image"]}, "rootfs": rootfs}
-        manifest = [{"Config": "config.json", "RepoTags": [f"{name}:latest"], "Layers": ["layer.tar"]}]
-        with tarfile.open(registry / f"{name}.tar", "w") as tar:
-            add(tar, "manifest.json", json.dumps(manifest).encode())
-            add(tar, "config.json", json.dumps(image).encode())
-            add(tar, "layer.tar", layer)
+        save(registry, name, config | {"Env": ["PATH=/bin", "A=image", "B=image"]}, layer)
+
+
+def save(registry: Path, name: str, config: dict, layer: bytes) -> None:
+    rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
+    manifest = [{"Config": "config.json", "RepoTags": [f"{name}:latest"], "Layers": ["layer.tar"]}]
+    with tarfile.open(registry / f"{name}.tar", "w") as tar:
+        add(tar, "manifest.json", json.dumps(manifest).encode())
+        add(tar, "config.json", json.dumps({"os": "linux", "config": config, "rootfs": rootfs}).encode())
+        add(tar, "layer.tar", layer)

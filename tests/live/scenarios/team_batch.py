@@ -1,19 +1,35 @@
 """A member runs pipelines on a shared directory, and frameworks run beside a team's application, on a managed cluster."""
 
+import io
 import json
 import os
 import random
+import re
 import shlex
+import shutil
 import subprocess
 import sys
+import tarfile
 from pathlib import Path
 
 from builtin import http
 from client import Client
 from daemons import wait
-from jvm import JVM_OPTIONS, library, python_package
+from docker_run.images import build_layer, save
+from jvm import CACHE, JVM_OPTIONS, library, python_package
 from managed import GATEWAY
 from tenants.site import Site, site_of
+
+PROFILE = Path(__file__).parents[3] / "docs/examples/snakemake"
+SNAKEFILE = """
+rule merge:
+    input: "a.part", "b.part"
+    output: "all.txt"
+    shell: "cat {input} > {output}"
+rule part:
+    output: "{name}.part"
+    shell: "echo {wildcards.name} > {output}"
+"""
 
 
 def job(site: Site, name: str, *words: str, status: int = 0) -> subprocess.CompletedProcess:
@@ -104,6 +120,41 @@ def run(mesolith: str, rng: random.Random) -> None:
         pause(site, data)
         pymesos(site)
         site.healthy("zebra/web")
+
+
+def run_snakemake(mesolith: str, rng: random.Random) -> None:
+    """The image is Debian's Python with Snakemake."""
+    tools = CACHE / "snakemake"
+    if not (tools / "bin/snakemake").exists():
+        subprocess.run(["/usr/bin/python3", "-m", "venv", "--without-pip", tools], check=True)
+        pip = [sys.executable, "-m", "pip", "--python", tools / "bin/python"]
+        subprocess.run([*pip, "install", "--quiet", "snakemake", "snakemake-executor-plugin-cluster-generic"], check=True)
+    with site_of(mesolith, 1) as site:
+        data = site.directory / "data"
+        shutil.copytree(tools, data / "tools", symlinks=True)
+        (data / "Snakefile").write_text(SNAKEFILE)
+        save_python_image(site.hosts.registry, data / "tools/bin")
+        site.admin.run("namespace", "share", "zebra", data)
+        variables = {"WORKFLOW_NAMESPACE": "zebra", "WORKFLOW_IMAGE": "python"}
+        variables |= {"MESOLITH_MASTER": site.host.address, "MESOLITH_TOKEN": site.ann.token, "MESOLITH_CA": site.ca.read_text()}
+        variables |= {"PATH": f"{PROFILE}:{Path(mesolith).parent}:/usr/bin:/bin", "HOME": str(site.directory / "ann")}
+        command = [data / "tools/bin/python", "-m", "snakemake", "--profile", PROFILE]
+        subprocess.run(command, cwd=data, env=variables, check=True, timeout=400)
+        assert (data / "all.txt").read_text().split() == ["a", "b"]
+        assert site.ann.workloads("GET", "jobs/zebra.part")["successes"] == 2
+
+
+def save_python_image(registry: Path, programs: Path) -> None:
+    (standard,) = Path("/usr/lib").glob("python3.*")
+    files = ["/usr/bin/python3", "/usr/bin/bash"]
+    linked = subprocess.check_output(["ldd", *files, *standard.glob("lib-dynload/*.so")], text=True)
+    files += {"/usr" + path for path in re.findall(r"\s(/lib\S+)", linked)}
+    files += [str(path) for name in ("pthread", "dl", "rt", "gcc_s") for path in Path("/usr/lib").glob(f"*/lib{name}.so.*")]
+    layer = io.BytesIO(build_layer())
+    with tarfile.open(fileobj=layer, mode="a", dereference=True) as tar:
+        for path in {*files, standard}:
+            tar.add(path, filter=lambda entry: None if "/config-" in entry.name else entry)
+    save(registry, "python", {"Env": [f"PATH={programs}:/usr/bin:/bin"]}, layer.getvalue())
 
 
 def run_spark(mesolith: str, rng: random.Random) -> None:

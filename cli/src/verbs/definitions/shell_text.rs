@@ -71,7 +71,10 @@ mod tests {
             (&["sh", "-c", "echo one two"], "one two\n"),
             (&["/bin/sh", "-ec", "echo;"], "\n"),
             (&["printf", "%s,", "print(\"hi\")", "", "it's", "#1"], "print(\"hi\"),,it's,#1,"),
-            (&["echo", "http://a/?b=1&c=2", "<p>", "do", "a  b"], "http://a/?b=1&c=2 <p> do a  b\n"),
+            (
+                &["echo", "http://a/?b=1&c=2", "<p>", "do", "a  b"],
+                "http://a/?b=1&c=2 <p> do a  b\n",
+            ),
             (&["echo", "$PORT0", "&&", "echo", "-p=${PORT0}"], "80\n-p=80\n"),
             (&["echo", "a;", "echo b", "|", "cat", "2>&1"], "a\nb\n"),
             (&["echo", "$(echo a b)", "$((PORT0+1))", "\"$PORT0  x\""], "a b 81 80  x\n"),

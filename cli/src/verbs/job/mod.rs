@@ -100,7 +100,9 @@ impl Job {
                 Verb::Wait(verb) => verb.run(leader).await.context("cannot wait for the run"),
                 Verb::Repeat(verb) => verb.run(leader).await.context("cannot repeat the run"),
                 Verb::Stop(verb) => verb.run(leader).await.context("cannot stop the job"),
-                Verb::Scale { target, parallelism } => target.scale(leader, Some(parallelism)).await,
+                Verb::Scale { target, parallelism } => {
+                    target.scale(leader, Some(parallelism)).await
+                }
                 Verb::Pause(target) => target.scale(leader, Some(0)).await,
                 Verb::Unpause(target) => target.scale(leader, None).await,
                 Verb::Suspend(job) => {

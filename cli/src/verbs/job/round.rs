@@ -90,5 +90,7 @@ fn run_in<'a>(job: &'a Job, round: &Round) -> Option<&'a Run> {
                 && roots.all(|(root, own)| round.get(root).is_none_or(|it| is_match(own, it)))
         })
     };
-    runs(u64::eq).max_by_key(|run| run.number).or_else(|| runs(u64::ge).min_by_key(|run| run.number))
+    runs(u64::eq)
+        .max_by_key(|run| run.number)
+        .or_else(|| runs(u64::ge).min_by_key(|run| run.number))
 }

@@ -90,7 +90,8 @@ pub(super) async fn print_failure(leader: &Leader, service: &Service) {
     if let Some(failure) = failure.filter(|_| summary.serving < summary.desired) {
         let mut logs = definitions::Logs::new(Some(FAILURE_LINES), true);
         let tasks = [failure.task_id.as_str()];
-        let printed = logs.print(leader, service.framework_id.as_deref().unwrap_or_default(), &tasks);
+        let printed =
+            logs.print(leader, service.framework_id.as_deref().unwrap_or_default(), &tasks);
         // The report is complete without the output, and the agent may be down.
         let _ = tokio::time::timeout(FAILURE_TIMEOUT, printed).await;
     }

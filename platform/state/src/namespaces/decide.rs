@@ -65,7 +65,12 @@ pub(crate) fn decide(
     }
 }
 
-fn check_share(state: &State, namespace: &str, path: &str, mode: Option<ShareMode>) -> Result<(), Rejection> {
+fn check_share(
+    state: &State,
+    namespace: &str,
+    path: &str,
+    mode: Option<ShareMode>,
+) -> Result<(), Rejection> {
     check_path(path).map_err(Rejection::Invalid)?;
     let current = state.share_of(namespace, path);
     let Some(mode) = mode else {
@@ -86,7 +91,11 @@ fn check_share(state: &State, namespace: &str, path: &str, mode: Option<ShareMod
     Ok(())
 }
 
-fn check_framework(state: &State, principal: &str, grant: Option<&FrameworkGrant>) -> Result<(), Rejection> {
+fn check_framework(
+    state: &State,
+    principal: &str,
+    grant: Option<&FrameworkGrant>,
+) -> Result<(), Rejection> {
     let Some(FrameworkGrant { role, users, .. }) = grant else {
         let missing = || Rejection::NotFound(format!("framework principal '{principal}'"));
         return state.frameworks.get(principal).map(drop).ok_or_else(missing);
@@ -104,7 +113,9 @@ fn check_framework(state: &State, principal: &str, grant: Option<&FrameworkGrant
     } else if !(1..=GRANTED_MAX).contains(&users.len())
         || users.iter().chain([role]).any(|name| check_member(name).is_err())
     {
-        Err(Rejection::Invalid(format!("a framework needs a role, and 1 to {GRANTED_MAX} user names")))
+        Err(Rejection::Invalid(format!(
+            "a framework needs a role, and 1 to {GRANTED_MAX} user names"
+        )))
     } else {
         Ok(())
     }
@@ -125,7 +136,8 @@ fn create(
         return Err(Rejection::Invalid(format!("a request can add at most {ADDED_MAX} members")));
     }
     let is_new = !state.contains(name);
-    if let Some((other, _)) = state.frameworks.iter().find(|(_, it)| prefix_of(&it.role) == &**name) {
+    if let Some((other, _)) = state.frameworks.iter().find(|(_, it)| prefix_of(&it.role) == &**name)
+    {
         let cause = format!("the framework '{other}' has that role; choose another name");
         return Err(Rejection::Conflict(cause));
     }

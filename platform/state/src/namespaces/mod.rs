@@ -270,7 +270,11 @@ impl Event {
                     Some(ShareMode::ReadWrite) => "rw",
                     None => "none",
                 };
-                vec![("namespace", namespace.to_string()), ("path", path.to_string()), ("mode", mode.into())]
+                vec![
+                    ("namespace", namespace.to_string()),
+                    ("path", path.to_string()),
+                    ("mode", mode.into()),
+                ]
             }
             Self::FrameworkGrantChanged { principal, grant } => {
                 let mut facts = vec![("member", principal.to_string())];

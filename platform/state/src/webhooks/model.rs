@@ -89,8 +89,13 @@ pub struct Notification {
 
 impl Kind {
     /// The kinds that a webhook can select.
-    pub const SELECTABLE: [Self; 5] =
-        [Self::RunFailed, Self::RunMissed, Self::RunSkipped, Self::DeploymentFailed, Self::RunSucceeded];
+    pub const SELECTABLE: [Self; 5] = [
+        Self::RunFailed,
+        Self::RunMissed,
+        Self::RunSkipped,
+        Self::DeploymentFailed,
+        Self::RunSucceeded,
+    ];
 
     /// Returns its name in requests and notifications.
     pub fn as_str(self) -> &'static str {

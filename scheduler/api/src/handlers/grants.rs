@@ -30,16 +30,26 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-fn set_share(context: Context<'_>, name: &str, path: &str, mode: Option<ShareMode>) -> Result<Intent, Error> {
+fn set_share(
+    context: Context<'_>,
+    name: &str,
+    path: &str,
+    mode: Option<ShareMode>,
+) -> Result<Intent, Error> {
     context.require_level_6("A shared directory")?;
     let path = path.trim_end_matches('/').into();
     Ok(intent(Command::SetShare { namespace: name.into(), path, mode }))
 }
 
-fn grant_framework(context: Context<'_>, name: &str, body: types::FrameworkGrant) -> Result<Intent, Error> {
+fn grant_framework(
+    context: Context<'_>,
+    name: &str,
+    body: types::FrameworkGrant,
+) -> Result<Intent, Error> {
     check_not_caller(context, name)?;
     context.require_level_6("A framework's principal")?;
-    protocol::role::validate(&body.role).map_err(|error| Error::invalid("/role", error.to_string()))?;
+    protocol::role::validate(&body.role)
+        .map_err(|error| Error::invalid("/role", error.to_string()))?;
     let grant = FrameworkGrant {
         role: body.role.into(),
         users: body.users.into_iter().map(Into::into).collect(),

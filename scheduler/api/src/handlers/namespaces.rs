@@ -2,7 +2,8 @@
 
 use platform_state::namespaces::{Command, FIRST_ADMINISTRATOR, Level, ShareMode, prefix_of_job};
 use routes::types::{
-    Administrators, DefineNamespace, Member, MemberLevel, Namespace, Namespaces, SetMember, SharedDirectory,
+    Administrators, DefineNamespace, Member, MemberLevel, Namespace, Namespaces, SetMember,
+    SharedDirectory,
 };
 use scheduler_admission::json::timestamp;
 use scheduler_admission::permissions::{check_administrator, may_view_path};

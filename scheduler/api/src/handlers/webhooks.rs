@@ -30,7 +30,12 @@ fn intent(command: Command) -> Intent {
     Intent::services(services::Command::Platform(command.into()), 204, Body::Empty)
 }
 
-fn set(reader: &mut Reader<'_>, _: &Request, name: &str, body: SetWebhook) -> Result<Intent, Error> {
+fn set(
+    reader: &mut Reader<'_>,
+    _: &Request,
+    name: &str,
+    body: SetWebhook,
+) -> Result<Intent, Error> {
     let kind = |text: &String| {
         let names = Kind::SELECTABLE.map(Kind::as_str).join(", ");
         let found = Kind::SELECTABLE.into_iter().find(|it| it.as_str() == text);

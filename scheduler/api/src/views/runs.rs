@@ -126,7 +126,8 @@ pub(super) fn wait_reason(context: Context<'_>, job: &Job) -> Option<(ReasonCode
 
 fn pause(job: &Job, run: &Run) -> Option<(ReasonCode, String)> {
     (run.parallelism == Some(0) && run.outcome.is_none()).then(|| {
-        let remedy = format!("`mesolith job unpause {} --run {}` continues it", job.name, run.number);
+        let remedy =
+            format!("`mesolith job unpause {} --run {}` continues it", job.name, run.number);
         (ReasonCode::Paused, format!("it is paused; {remedy}"))
     })
 }

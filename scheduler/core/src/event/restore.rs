@@ -12,7 +12,8 @@ impl State {
         self.restored_at = Some(at);
         for job in self.jobs.clone().values() {
             let could_launch = |run: &&Arc<Run>| {
-                let has_room = run.running.len() < job.parallelism_of(run).max(job.spec_of(run).parallelism as usize);
+                let has_room = run.running.len()
+                    < job.parallelism_of(run).max(job.spec_of(run).parallelism as usize);
                 let has_slots = run.running.values().any(|it| it.open_slot().is_some());
                 run.due < at && run.has_work() && (has_room || has_slots)
             };

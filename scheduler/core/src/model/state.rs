@@ -207,9 +207,10 @@ impl State {
             Workload::Service(id) => Some(&self.services.get(id)?.current.spec),
             Workload::Job(name) => {
                 let job = self.jobs.get(name)?;
-                let next = job.active.values().find(|it| {
-                    it.has_work() && it.running.len() < job.parallelism_of(it)
-                });
+                let next = job
+                    .active
+                    .values()
+                    .find(|it| it.has_work() && it.running.len() < job.parallelism_of(it));
                 Some(&next.map_or(&job.spec, |it| job.spec_of(it)).task)
             }
         }

@@ -41,7 +41,11 @@ pub(super) fn deploy(
     for (group, dependencies) in &change.groups {
         // The group may be empty, and would then reject every service that is created in it.
         if group.ancestors().chain([group.clone()]).any(|it| dependencies.contains(&it)) {
-            return Err(invalid(group, "dependencies", format!("form a cycle: {group} -> {group}")));
+            return Err(invalid(
+                group,
+                "dependencies",
+                format!("form a cycle: {group} -> {group}"),
+            ));
         }
     }
     Builder::new(state, now, seed).change(change)

@@ -46,7 +46,12 @@ pub(super) fn check(state: &State, command: &platform_state::Command) -> Result<
 }
 
 /// Finds a service or job that runs with a shared directory, or can.
-fn share_user<'a>(state: &'a State, namespace: &str, path: &str, only_writers: bool) -> Option<&'a str> {
+fn share_user<'a>(
+    state: &'a State,
+    namespace: &str,
+    path: &str,
+    only_writers: bool,
+) -> Option<&'a str> {
     let mounts = |spec: &Spec| {
         let mut all = spec.template.containers.iter().flat_map(|it| &it.mounts);
         spec.is_confined
@@ -58,7 +63,8 @@ fn share_user<'a>(state: &'a State, namespace: &str, path: &str, only_writers: b
     let mut services = state.services.values().filter(|it| prefix_of(it.id.as_str()) == namespace);
     let service = services.find(|service| {
         let used = service.instances.values().map(|it| it.version).chain(service.stable);
-        let mut versions = used.filter_map(|at| service.versions.get(&at)).chain([&service.current]);
+        let mut versions =
+            used.filter_map(|at| service.versions.get(&at)).chain([&service.current]);
         versions.any(|version| mounts(&version.spec))
     });
     let mut jobs = state.jobs.values().filter(|it| prefix_of_job(&it.name) == Some(namespace));

@@ -112,10 +112,12 @@ impl Isolator for HostPaths {
             if let Some(path) = named_by(volume) {
                 // In the place of a missing shared directory, a new one would keep the results on this host.
                 if !container.is_confined() {
-                self.create_missing(Path::new(path), spec).map_err(|source| IsolateError::Io {
-                    doing: format!("cannot create host path '{path}'"),
-                    source,
-                })?;
+                    self.create_missing(Path::new(path), spec).map_err(|source| {
+                        IsolateError::Io {
+                            doing: format!("cannot create host path '{path}'"),
+                            source,
+                        }
+                    })?;
                 }
                 let shows_all = self.allows_agent_directories && spec.has_root_authority();
                 mount_host_path(container, volume, path, shows_all, spec)?;
