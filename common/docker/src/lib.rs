@@ -18,7 +18,7 @@ mod values;
 pub use flag::Flag;
 pub use linux::{CAPABILITIES, Namespace, Sysctl, Ulimit, capability_names, signal};
 pub use logging::{LogDriver, LogOptions, SyslogAddress};
-pub use mounts::{MountOptions, SANDBOX, Tmpfs, Volume, check_volume};
+pub use mounts::{LocalMount, MountOptions, SANDBOX, Tmpfs, Volume, check_volume};
 pub use network::{DnsOptions, NetworkOptions, Published, is_hostname};
 pub use options::{LimitOptions, Options, ProcessOptions, SecurityOptions};
 pub use values::{DeviceMapping, Error};

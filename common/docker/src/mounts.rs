@@ -107,8 +107,50 @@ impl MountOptions {
     }
 }
 
+/// The filesystem that a volume of the local driver mounts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LocalMount<'a> {
+    pub kind: &'a str,
+    pub device: &'a str,
+    /// Separated by commas, as for mount(8).
+    pub options: &'a str,
+}
+
+impl<'a> LocalMount<'a> {
+    /// Parses the driver's options, if there are any. Other types, such as `overlay`, could expose the agent's directories.
+    pub fn parse(
+        options: impl Iterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Option<Self>, String> {
+        let mut parsed: Option<Self> = None;
+        for (key, value) in options {
+            let mount = parsed.get_or_insert_default();
+            match key {
+                "type" => mount.kind = value,
+                "device" => mount.device = value,
+                "o" => mount.options = value,
+                _ => {
+                    return Err(
+                        "the local driver supports only the 'driver_options' type, device and o"
+                            .into(),
+                    );
+                }
+            }
+        }
+        if parsed.is_some_and(|it| {
+            it.device.is_empty() || !["nfs", "nfs4", "cifs", "tmpfs"].contains(&it.kind)
+        }) {
+            return Err("the local driver's 'driver_options' require a device, and the type nfs, nfs4, cifs or tmpfs".into());
+        }
+        Ok(parsed)
+    }
+}
+
 /// Checks a named volume. The agent uses the names of the volume and its driver as file names.
-pub fn check_volume(name: &str, driver: &str, has_options: bool) -> Result<(), String> {
+pub fn check_volume<'a>(
+    name: &str,
+    driver: &str,
+    options: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Result<(), String> {
     let check = |name: &str, allows_slash: bool| {
         let is_valid = name.starts_with(|first: char| first.is_ascii_alphanumeric())
             && name.chars().all(|letter| letter.is_ascii_graphic())
@@ -116,8 +158,7 @@ pub fn check_volume(name: &str, driver: &str, has_options: bool) -> Result<(), S
         if is_valid { Ok(()) } else { Err(format!("invalid name '{name}'")) }
     };
     match driver {
-        "" | "local" if has_options => Err("the local driver supports no 'driver_options'".into()),
-        "" | "local" => check(name, false),
+        "" | "local" => LocalMount::parse(options).and(check(name, false)),
         _ => check(driver, false).and(check(name, true)),
     }
 }

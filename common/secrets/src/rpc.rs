@@ -31,6 +31,9 @@ pub struct Fetch {
     /// Reports that the agent has a `--secret-resolver`, instead of requesting anything.
     #[prost(bool, tag = "6")]
     pub announces_resolver: bool,
+    /// Whether the agent reads [`Fetched::layout`]. Release 0.3.0 does not.
+    #[prost(bool, tag = "7")]
+    pub reads_trees: bool,
 }
 
 /// What a reference stands for.
@@ -42,6 +45,19 @@ pub struct Fetched {
     pub is_directory: bool,
     #[prost(message, repeated, tag = "2")]
     pub entries: Vec<Entry>,
+    /// Set if the entries have metadata, or the mount has a subpath.
+    #[prost(message, optional, tag = "3")]
+    pub layout: Option<Layout>,
+}
+
+/// How a tree of files is mounted.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Layout {
+    #[prost(bool, tag = "1")]
+    pub is_writable: bool,
+    /// The part of a group volume that is mounted.
+    #[prost(string, optional, tag = "2")]
+    pub subpath: Option<String>,
 }
 
 /// A secret or a file.
@@ -53,12 +69,22 @@ pub struct Entry {
     pub path: String,
     #[prost(uint32, tag = "2")]
     pub mode: u32,
-    /// Empty for a secret.
+    /// Empty for a secret, a directory and a symlink.
     #[prost(string, tag = "3")]
     pub digest: String,
-    /// Set for a secret, and for a file that was wanted.
+    /// Unset only for a regular file that was not wanted.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub content: Option<Bytes>,
+    #[prost(uint32, tag = "5")]
+    pub uid: u32,
+    #[prost(uint32, tag = "6")]
+    pub gid: u32,
+    /// In seconds since 1970.
+    #[prost(uint32, tag = "7")]
+    pub mtime: u32,
+    /// The target of a symlink.
+    #[prost(string, optional, tag = "8")]
+    pub link: Option<String>,
 }
 
 impl std::fmt::Debug for Fetched {

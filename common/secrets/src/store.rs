@@ -14,7 +14,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use crate::cache::Cache;
-use crate::rpc::{Entry, Fetch, Fetched, call};
+use crate::rpc::{Entry, Fetch, Fetched, Layout, call};
 
 /// How long a launch waits for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -44,6 +44,8 @@ pub enum Content {
     File(File),
     /// The files by their relative paths.
     Directory(BTreeMap<String, File>),
+    /// Files, directories and symlinks with their metadata and content, sorted by path. The root has the empty path.
+    Tree(Vec<Entry>, Layout),
 }
 
 /// A secret or a configuration file.
@@ -96,8 +98,13 @@ impl Store {
         reference: Reference<'_>,
     ) -> Result<Content, StoreError> {
         let (framework_id, task_id) = (framework_id.to_owned(), task_id.to_owned());
-        let request =
-            Fetch { framework_id, task_id, reference: reference.name(), ..Fetch::default() };
+        let request = Fetch {
+            framework_id,
+            task_id,
+            reference: reference.name(),
+            reads_trees: true,
+            ..Fetch::default()
+        };
         let mut fetched = self.send(&request).await?;
         if !self.complete(&mut fetched).is_empty() {
             let _download = self.0.download.acquire().await;
@@ -108,6 +115,12 @@ impl Store {
             }
         }
         let incomplete = || StoreError("the definition changed during the launch".into());
+        if let Some(layout) = fetched.layout {
+            let is_complete = fetched.entries.iter().all(|it| it.content.is_some());
+            return is_complete
+                .then_some(Content::Tree(fetched.entries, layout))
+                .ok_or_else(incomplete);
+        }
         let file = |Entry { path, mode, content, .. }| Some((path, File { mode, bytes: content? }));
         let files: Option<BTreeMap<_, _>> = fetched.entries.into_iter().map(file).collect();
         let mut files = files.ok_or_else(incomplete)?;

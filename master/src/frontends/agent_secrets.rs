@@ -9,10 +9,10 @@ use platform_state::secrets::{Command, context, normalize};
 use scheduler_core::model::Spec;
 use scheduler_core::services::prepared_on;
 use scheduler_core::services::secrets::launched_on;
-use scheduler_core::template::{Mount, MountSource};
+use scheduler_core::template::{FileMetadata, Mount, MountSource};
 use statemachine::{AgentId, TaskId};
 use task_launch::Reference;
-use task_secrets::rpc::{Entry, Fetch, Fetched};
+use task_secrets::rpc::{Entry, Fetch, Fetched, Layout};
 use tonic::{Request, Response, Status};
 
 use super::agent_health;
@@ -96,7 +96,7 @@ fn deliver(
             (normalize(name), mount.mode.unwrap_or(Mount::SECRET_MODE)),
         ),
         MountSource::File(_) | MountSource::Directory(_) | MountSource::Group(_) => {
-            Ok(files(machines, mount, &request.wanted))
+            files(machines, mount, request)
         }
         _ => Err(denied()),
     }
@@ -116,7 +116,7 @@ fn secret(
         Status::failed_precondition(format!("{error}, or set the secret '{name}' again"))
     })?;
     let entry = Entry { mode, content: Some(Bytes::from_owner(value)), ..Entry::default() };
-    Ok(Fetched { is_directory: false, entries: vec![entry] })
+    Ok(Fetched { entries: vec![entry], ..Fetched::default() })
 }
 
 fn image(
@@ -127,23 +127,37 @@ fn image(
     let location = locate(master, reference, agent)
         .ok_or_else(|| Status::failed_precondition("the image was removed; push it again"))?;
     let content = Some(serde_json::to_vec(&location).unwrap_or_default().into());
-    Ok(Fetched { is_directory: false, entries: vec![Entry { content, ..Entry::default() }] })
+    Ok(Fetched { entries: vec![Entry { content, ..Entry::default() }], ..Fetched::default() })
 }
 
-fn files(machines: &Machines, mount: &Mount, wanted: &[String]) -> Fetched {
+fn files(machines: &Machines, mount: &Mount, request: &Fetch) -> Result<Fetched, Status> {
     let stored = &machines.scheduler.platform.secrets.files;
-    let mut wanted: BTreeSet<&str> = wanted.iter().map(String::as_str).collect();
-    let entries = mount.files().map(|(path, digest, mode)| {
+    let mut wanted: BTreeSet<&str> = request.wanted.iter().map(String::as_str).collect();
+    let mut entry = |path: &str, digest: &str, mode: u32| {
         let file = stored.get(digest).filter(|_| wanted.remove(digest));
-        Entry {
-            path: path.into(),
-            mode,
-            digest: digest.into(),
-            content: file.map(|it| it.content.clone()),
-        }
-    });
-    Fetched {
-        is_directory: matches!(mount.source, MountSource::Directory(_) | MountSource::Group(_)),
-        entries: entries.collect(),
+        let content = file.map(|it| it.content.clone()).or(digest.is_empty().then(Bytes::new));
+        Entry { path: path.into(), mode, digest: digest.into(), content, ..Entry::default() }
+    };
+    let subpath =
+        if let MountSource::Group(it) = &mount.source { it.subpath.clone() } else { None };
+    let mut all = mount.entries().into_iter().flatten();
+    if request.reads_trees && (mount.has_metadata() || subpath.is_some()) {
+        let entries = all.filter_map(|(path, file)| {
+            let FileMetadata { uid, gid, mtime, link } = file.metadata.clone()?;
+            Some(Entry { uid, gid, mtime, link, ..entry(path, &file.digest, file.mode) })
+        });
+        let layout = Some(Layout { is_writable: !mount.read_only, subpath });
+        return Ok(Fetched { is_directory: true, entries: entries.collect(), layout });
+    } else if subpath.is_some() || all.any(|(_, file)| file.link().is_some()) {
+        return Err(Status::failed_precondition(
+            "the agent supports neither symlinks nor a part of a volume; upgrade the agent",
+        ));
     }
+    let entries: Vec<_> =
+        mount.files().map(|(path, digest, mode)| entry(path, digest, mode)).collect();
+    Ok(Fetched {
+        is_directory: entries.iter().all(|it| !it.path.is_empty()),
+        entries,
+        layout: None,
+    })
 }

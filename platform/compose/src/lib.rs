@@ -21,6 +21,6 @@ pub mod yaml;
 pub use load::{Options, Project};
 pub use node::{Diagnostic, Node, Place, Value, plain_scalar};
 pub use translate::{
-    ANONYMOUS_SUFFIX, Application, BIND_SUFFIX, Build, Definition, Kind, Names, OneOff, Secret,
-    Source, Target, Upload, Workload, volume_name,
+    ANONYMOUS_SUFFIX, Application, BIND_SUFFIX, Build, Definition, Existing, Kind, Names, OneOff,
+    Secret, Source, Target, Upload, Workload, volume_name,
 };

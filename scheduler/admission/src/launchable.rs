@@ -88,7 +88,7 @@ impl Whole<'_> {
             check_volume(
                 &volume.name,
                 driver.unwrap_or_default(),
-                !volume.driver_options.is_empty(),
+                volume.driver_options.iter().map(|(key, value)| (key.as_str(), value.as_str())),
             )?;
         }
         let cause = match flag {
@@ -164,10 +164,11 @@ fn check_mount(container: &Container, mount: &Mount) -> Result<(), String> {
         MountSource::External(volume)
             if !(container.is_docker() && volume.name.starts_with('/')) =>
         {
+            let options = volume.options.iter().map(|(key, value)| (key.as_str(), value.as_str()));
             check_volume(
                 &volume.name,
                 &volume.driver,
-                !volume.options.is_empty() || volume.size.is_some(),
+                options.chain(volume.size.map(|_| ("size", ""))),
             )
         }
         _ => Ok(()),

@@ -2,14 +2,14 @@
 //!
 //! Errors name a field of the typed definition, such as `template/containers(0)/command`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use platform_state::secrets::is_digest;
 use scheduler_core::model::Path;
 use scheduler_core::services::DEPENDENCIES_MAX;
 use scheduler_core::template::{
-    Amount, Command, Container, Lifecycle, Limit, Limits, MountSource, Network, PortReference,
-    Probe, Restart, Runtime, Template, Variable,
+    Amount, Command, Container, File, Lifecycle, Limit, Limits, MountSource, Network,
+    PortReference, Probe, Restart, Runtime, Template, Variable,
 };
 use task_checks::CHECKS_MAX;
 
@@ -26,6 +26,7 @@ const ROUTES_MAX: usize = 100;
 const PATH_BYTES_MAX: usize = 1024;
 const FILE_NAME_BYTES_MAX: usize = 255;
 const MODE_MAX: u32 = 0o777;
+const DIRECTORY_MODE_MAX: u32 = 0o7777;
 const GPUS_MAX: u32 = 1024;
 const VOLUME_MB_MAX: u64 = 1 << 40;
 
@@ -319,13 +320,36 @@ fn check_mounts(template: &Template, container: &Container, error: Errors<'_>) {
     }
 }
 
+fn is_relative(path: &str) -> bool {
+    path.len() <= PATH_BYTES_MAX
+        && !path.contains('\0')
+        && path
+            .split('/')
+            .all(|it| !matches!(it, "" | "." | "..") && it.len() <= FILE_NAME_BYTES_MAX)
+}
+
+/// Checks files with metadata. None is below a symlink, so an agent that writes them follows none.
+fn check_tree(files: &BTreeMap<String, File>, is_seed: bool) -> Result<(), &'static str> {
+    let root = files.get("").filter(|it| it.is_directory() || !is_seed && it.link().is_none());
+    root.ok_or("the empty path must be a directory or, outside a seed, a regular file")?;
+    if files.len() > 2 * ITEMS_MAX + 1 {
+        return Err("it has too many files and directories");
+    }
+    for (path, file) in files {
+        let parent = files.get(path.rsplit_once('/').map_or("", |(parent, _)| parent));
+        let is_target = |it: &str| (1..=PATH_BYTES_MAX).contains(&it.len()) && !it.contains('\0');
+        if !(path.is_empty() || is_relative(path) && parent.is_some_and(File::is_directory)) {
+            return Err("each path must be relative, and in a listed directory");
+        } else if file.metadata.is_none() || file.mode > DIRECTORY_MODE_MAX {
+            return Err("each entry must have metadata and a valid mode");
+        } else if file.link().is_some_and(|it| !is_target(it) || !file.digest.is_empty()) {
+            return Err("a symlink must have a valid target, and no digest");
+        }
+    }
+    Ok(())
+}
+
 fn check_files(container: &Container, error: Errors<'_>) {
-    let is_relative = |path: &str| {
-        path.len() <= PATH_BYTES_MAX
-            && path
-                .split('/')
-                .all(|it| !matches!(it, "" | "." | "..") && it.len() <= FILE_NAME_BYTES_MAX)
-    };
     for (index, mount) in container.mounts.iter().enumerate() {
         let mut error = |cause: &str| error(&format!("mounts({index})"), cause);
         let is_single = matches!(mount.source, MountSource::Secret(_) | MountSource::File(_));
@@ -341,11 +365,22 @@ fn check_files(container: &Container, error: Errors<'_>) {
                 "a file must have a SHA-256 hash in lowercase hexadecimal, and a mode of at most 511 (0o777)",
             );
         }
-        let files = match &mount.source {
-            MountSource::Directory(files) => files,
-            MountSource::Group(volume) => &volume.seed,
-            _ => continue,
-        };
+        if let MountSource::Group(volume) = &mount.source {
+            if volume.subpath.as_deref().is_some_and(|it| !is_relative(it)) {
+                error("its subpath must be relative, without '.' and '..'");
+            }
+            if volume.subpath.is_some() && !volume.seed.is_empty() && !mount.has_metadata() {
+                error("with a subpath, its seed must have metadata");
+            }
+            if volume.origin.iter().chain(&volume.host).any(|it| it.len() > PATH_BYTES_MAX) {
+                error(&format!("its origin and its host must have at most {PATH_BYTES_MAX} bytes"));
+            }
+        }
+        let Some(files) = mount.entries() else { continue };
+        if mount.has_metadata() {
+            check_tree(files, !mount.is_uploaded()).unwrap_or_else(error);
+            continue;
+        }
         let is_below_file =
             |path: &str| path.match_indices('/').any(|(end, _)| files.contains_key(&path[..end]));
         if files.len() > ITEMS_MAX || files.keys().any(|it| !is_relative(it) || is_below_file(it)) {

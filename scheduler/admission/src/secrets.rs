@@ -135,6 +135,15 @@ fn check_files<'a>(
     earlier: impl Iterator<Item = &'a Spec>,
     is_dry_run: bool,
 ) -> Result<(), Error> {
+    let mut mounts = spec.template.containers.iter().flat_map(|it| &it.mounts);
+    if !crate::data::accepts_metadata(context)
+        && let Some(mount) = mounts.find(|it| it.requires_level_6())
+    {
+        return Err(Error::Conflict(format!(
+            "The mount at {} requires feature level 6; finish upgrading the masters",
+            mount.path
+        )));
+    }
     if spec.template.files().next().is_none() {
         return Ok(());
     }

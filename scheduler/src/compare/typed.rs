@@ -23,6 +23,7 @@ pub(super) fn without_files(mut fields: Value) -> Value {
             let source = &mut mount["source"];
             if let Some(volume) = source.get_mut("group") {
                 volume.extract("seed");
+                volume.extract("origin");
             }
             source["file"].is_null() && source["directory"].entries().next().is_none()
         });

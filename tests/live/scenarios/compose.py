@@ -45,7 +45,7 @@ services:
     command: sh -c 'echo "started $$RELEASE"; exec ${SERVER:-httpd} -f -p 80 -h /site'
     environment: [RELEASE]
     ports: ["8080:80"]
-    volumes: ["./site:/site"]
+    volumes: ["./site:/site:ro"]
     secrets: [password]
     networks: [default, back]
     depends_on: {migrate: {condition: service_completed_successfully}}
@@ -120,7 +120,7 @@ def check_first_deployment(project: Project) -> None:
     assert project.rows() == project.read("reader", "/home/app/seed").split() == ["seed", "migrated-1"]
     assert {"started 1", "migrated-1"} <= set(project.run("compose", "logs", "web", "migrate").stdout.splitlines())
     project.run("compose", "exec", "reader", "sh", "-c", "echo -n , remote >>/data/a/b")
-    project.write({"state/a/b": "changed"})
+    project.write({"state/a/b": "local"})
     before = project.changes()
     assert "no changes" in project.run("compose", "up", "-d").stderr
     assert before == project.changes()

@@ -52,6 +52,8 @@ pub struct Container {
     pub image_volumes: Vec<ImageVolume>,
     /// Its Docker volumes, with their directories on the host.
     pub docker_volumes: Vec<(v1::Volume, PathBuf)>,
+    /// The paths in its group volumes whose uploaded edits conflict with what containers have written.
+    pub skipped_edits: Vec<String>,
     pub docker: docker::DockerOptions,
     /// Overrides the default location of the sandbox in an image.
     pub sandbox_mount_point: Option<PathBuf>,

@@ -50,7 +50,7 @@ impl Requester<'_> {
         let reference = Reference::Image(name);
         match self.leader.fetch((self.framework_id, self.task_id), reference).await {
             Ok(Content::File(file)) => Ok(serde_json::from_slice(&file.bytes)?),
-            Ok(Content::Directory(_)) => {
+            Ok(Content::Directory(_) | Content::Tree(..)) => {
                 Err(ImageError::Fetch("the leader's response is invalid".into()))
             }
             Err(error) => Err(ImageError::Fetch(error.to_string())),

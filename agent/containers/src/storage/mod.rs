@@ -2,9 +2,11 @@
 
 pub(crate) mod agent_directories;
 pub(crate) mod confined_path;
+pub(crate) mod merge;
 pub mod root_volumes;
 pub(crate) mod sandbox;
 pub mod secret_resolver;
 pub(crate) mod seed;
+pub(crate) mod tree;
 pub mod volume_directories;
 pub mod volume_paths;

@@ -106,7 +106,7 @@ impl Log {
 }
 
 /// Opens both output files, for a program that writes to them directly.
-pub(crate) fn open_both(sandbox: &Path, owner: Option<&Credentials>) -> Result<[File; 2], String> {
+pub fn open_both(sandbox: &Path, owner: Option<&Credentials>) -> Result<[File; 2], String> {
     let sandbox = file::open(sandbox)?;
     let open = |name| open(&sandbox, name, None, OFlag::empty());
     let both = || Ok(open("stdout").and_then(|stdout| Ok([stdout, open("stderr")?])));

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::Args;
-use compose::{ANONYMOUS_SUFFIX, BIND_SUFFIX};
 use scheduler_api::template::Template;
 use scheduler_api::types::{DefineGroup, ServiceState, Volume, VolumeState, Volumes, WipeVolumes};
 
 use super::inspect::details;
 use super::project::{Deployed, ProjectFlags};
+use super::seeds::volumes_of;
 use super::stack::delete_job;
 use super::up::Timeout;
 use crate::client::Leader;
@@ -23,7 +23,7 @@ pub(super) struct Down {
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
 
-    /// Also destroy their named volumes; those that stand for local directories are kept
+    /// Also destroy their named volumes; external ones and those of local paths are kept
     #[arg(long, short)]
     volumes: bool,
 
@@ -92,7 +92,7 @@ impl Down {
         Ok(Some(templates.flat_map(Template::group_volumes).map(|it| it.name.clone()).collect()))
     }
 
-    /// Destroys or names the volumes that nothing mounts any more. As in Docker, `-v` spares local directories, and
+    /// Destroys or names the volumes that nothing mounts any more. As in Docker, `-v` spares local paths, external volumes and
     /// the volumes that the files lack.
     async fn settle_volumes(
         &self,
@@ -101,23 +101,20 @@ impl Down {
         group: &str,
         mounted: Option<BTreeSet<String>>,
     ) -> anyhow::Result<()> {
-        let (Volumes { volumes }, declared) =
-            (leader.call(routes::VOLUMES).await?, flags.volumes()?);
+        let all: Volumes = leader.call(routes::VOLUMES).await?;
+        let (existing, project) = (volumes_of(&all, group), flags.load_if_any()?);
         let is_meant = |it: &Volume| {
             it.shared
                 && it.service == group
                 && it.state != VolumeState::Destroying
                 && mounted.as_ref().is_none_or(|all| all.contains(&it.name))
         };
-        for Volume { name, instance, retained, .. } in volumes.into_iter().filter(is_meant) {
-            let is_declared = !name.ends_with(BIND_SUFFIX)
-                && (name.ends_with(ANONYMOUS_SUFFIX)
-                    || declared.as_ref().is_none_or(|all| all.contains(&name)));
+        for Volume { name, instance, retained, .. } in all.volumes.into_iter().filter(is_meant) {
             if !retained {
                 say(&format!(
                     "the volume '{name}' is kept, because another service or job mounts it"
                 ));
-            } else if !is_declared {
+            } else if !existing.is_owned(project.as_ref(), &name) {
                 say(&format!(
                     "the volume '{name}' is kept; `mesolith service wipe {group} {name}` destroys it"
                 ));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use compose::{Diagnostic, Names, Options, Project, volume_name};
+use compose::{Diagnostic, Names, Options, Project};
 use scheduler_api::types::{JobSummary, Jobs, ServiceSummary, Services};
 
 use crate::client::Leader;
@@ -93,13 +93,12 @@ impl ProjectFlags {
         Ok((Names::new(self.namespace.as_deref(), &name), declared))
     }
 
-    /// Returns the names on the cluster of the volumes that the files declare, or `None` without a file.
-    pub(super) fn volumes(&self) -> anyhow::Result<Option<BTreeSet<String>>> {
+    /// Loads the project, unless only its name is given.
+    pub(super) fn load_if_any(&self) -> anyhow::Result<Option<Project>> {
         if self.project_name.is_some() && self.files.is_empty() {
             return Ok(None);
         }
-        let project = Project::load(&self.options(&[])?)?;
-        Ok(Some(project.model.entries_of("volumes").map(|(it, _)| volume_name(it)).collect()))
+        Ok(Some(Project::load(&self.options(&[])?)?))
     }
 
     pub(super) async fn deployed(&self, leader: &Leader) -> anyhow::Result<Deployed> {

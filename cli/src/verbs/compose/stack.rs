@@ -2,25 +2,22 @@
 
 use std::fs::File;
 use std::io::Read;
-use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{anyhow, bail};
 use compose::{Definition, Project, Secret, Source, Target, Workload};
-use scheduler_api::types::{JobChanges, Plan, Secrets, VolumeState, Volumes};
+use scheduler_api::types::{JobChanges, Plan, Secrets};
 use serde_json::json;
 
 use super::images::{self, Policy};
 use super::project::warn;
-use super::seeds::add_seeds;
+use super::seeds::{add_files, read_existing};
 use crate::client::Leader;
 use crate::say::say;
 use crate::verbs::definitions::files::Files;
 use crate::verbs::service::{DeployFlags, Submission, WaitFlags};
 
 const SECRET_BYTES_MAX: u64 = platform_state::secrets::VALUE_BYTES_MAX as u64;
-/// The permissions of a config that is not a file.
-const CONTENT_MODE: u32 = 0o444;
 
 pub(super) struct Stack {
     group: String,
@@ -42,9 +39,8 @@ impl Stack {
         mut target: Target,
         policy: Policy,
     ) -> anyhow::Result<Self> {
-        let Volumes { volumes } = leader.call(routes::VOLUMES).await?;
-        let kept = volumes.into_iter().filter(|it| it.state != VolumeState::Destroying);
-        target.volumes = kept.map(|it| (it.service, it.name)).collect();
+        let names = compose::Names::new(target.namespace.as_deref(), &project.name);
+        target.existing = Box::pin(read_existing(leader, names.clone())).await?;
         let application = match project.translate(&target) {
             Ok(application) => application,
             Err(mut errors) if errors.len() == 1 => return Err(errors.remove(0).into()),
@@ -58,15 +54,11 @@ impl Stack {
         warn(&application.warnings);
         application.notes.iter().for_each(|it| say(&it.to_string()));
         let (mut workloads, mut files) = (application.workloads, Files::default());
-        workloads.iter_mut().try_for_each(|it| add_uploads(it, &mut files))?;
-        for workload in workloads.iter_mut().filter(|it| !it.seeds.is_empty()) {
-            add_seeds(leader, (workload, &target.volumes), &mut files).await?;
-        }
+        workloads.iter_mut().try_for_each(|it| add_files(it, &target.existing, &mut files))?;
         let secrets =
             application.secrets.into_iter().map(read_secret).collect::<anyhow::Result<_>>()?;
         let namespace = target.namespace.as_deref();
         Box::pin(images::resolve(leader, project, namespace, &mut workloads, policy)).await?;
-        let names = compose::Names::new(namespace, &project.name);
         let others = project.service_names.iter().map(|name| names.service(name));
         let others = others.filter(|id| workloads.iter().all(|selected| selected.id != *id));
         let (group, shares_with) = (names.group(), others.collect());
@@ -189,17 +181,6 @@ fn locate(error: anyhow::Error, list: &str, workloads: &[&Workload]) -> anyhow::
     located
         .extend(parts.map(|detail| place(detail).unwrap_or_else(|| format!("{prefix}{detail}"))));
     if located == original { error } else { anyhow!(located) }
-}
-
-fn add_uploads(workload: &mut Workload, files: &mut Files) -> anyhow::Result<()> {
-    workload.mount_uploads(|upload| match &upload.source {
-        Source::Content(text) => {
-            Ok(files.add_content(text.clone().into_bytes(), &upload.target, CONTENT_MODE))
-        }
-        Source::Path(path) => files
-            .add(Path::new(path), &upload.target)
-            .map_err(|error| upload.place.report(format!("{error:#}")).into()),
-    })
 }
 
 fn read_secret(Secret { name, source, place }: Secret) -> anyhow::Result<(String, Vec<u8>)> {

@@ -54,6 +54,10 @@ pub(super) struct Up {
     #[command(flatten)]
     images: BuildFlags,
 
+    /// Create the external volumes that the project lacks; `down -v` keeps them
+    #[arg(long)]
+    create_external: bool,
+
     /// Show what would change and whether it fits, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -97,6 +101,7 @@ impl Up {
             namespace: flags.namespace.clone(),
             services: self.services.clone(),
             skips_dependencies: self.no_deps,
+            creates_external: self.create_external,
             scales: self.scale.clone(),
             ..Target::default()
         };

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};
 use std::io::Read;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use futures::{StreamExt, TryStreamExt};
 use platform_state::secrets::FILE_BYTES_MAX;
-use scheduler_api::template::{File, Mount, MountSource};
+use scheduler_api::template::{File, FileMetadata, Mount, MountSource};
 
 use crate::client::Leader;
 
@@ -33,6 +33,11 @@ impl Files {
                 .map(|it| mount(inside, MountSource::File(it.digest), Some(it.mode)))
         };
         added.with_context(|| format!("cannot upload {}", local.display()))
+    }
+
+    /// Reads a file or a whole directory with its metadata. It keeps the symlinks inside, and omits sockets, pipes and devices.
+    pub(crate) fn add_tree(&mut self, local: &Path) -> anyhow::Result<BTreeMap<String, File>> {
+        self.read_tree(local).with_context(|| format!("cannot upload {}", local.display()))
     }
 
     /// Adds a file with this content, and returns its mount at `inside`.
@@ -86,7 +91,45 @@ impl Files {
             );
         };
         *remaining = rest;
-        Ok(File { digest: self.insert(content), mode: found.permissions().mode() & 0o777 })
+        Ok(File {
+            digest: self.insert(content),
+            mode: found.permissions().mode() & 0o777,
+            metadata: None,
+        })
+    }
+
+    fn read_tree(&mut self, root: &Path) -> anyhow::Result<BTreeMap<String, File>> {
+        let (mut tree, mut remaining, mut directories) = (BTreeMap::new(), FILE_BYTES_MAX, 0);
+        let mut pending = vec![(root.to_owned(), metadata(root)?)];
+        while let Some((path, found)) = pending.pop() {
+            let (mut digest, mut mode, mut link) = (String::new(), found.mode() & 0o777, None);
+            let text = |it: &Path| {
+                it.to_str()
+                    .map(str::to_owned)
+                    .with_context(|| format!("the name {} is not UTF-8", it.display()))
+            };
+            if found.is_dir() {
+                (directories, mode) = (directories + 1, found.mode() & 0o3777);
+                for entry in fs::read_dir(&path).with_context(|| unreadable(&path))? {
+                    let entry = entry.and_then(|it| Ok((it.path(), it.metadata()?)));
+                    pending.push(entry.with_context(|| unreadable(&path))?);
+                }
+            } else if found.is_symlink() {
+                link = Some(text(&fs::read_link(&path).with_context(|| unreadable(&path))?)?);
+            } else if found.is_file() || tree.is_empty() {
+                digest = self.read(&path, &mut remaining)?.digest;
+            } else {
+                continue;
+            }
+            let mtime = u32::try_from(found.mtime().max(0)).unwrap_or(u32::MAX);
+            let metadata = Some(FileMetadata { uid: found.uid(), gid: found.gid(), mtime, link });
+            tree.insert(text(path.strip_prefix(root)?)?, File { digest, mode, metadata });
+            ensure!(
+                tree.len() - directories <= ENTRIES_MAX && directories <= ENTRIES_MAX + 1,
+                "it has more than {ENTRIES_MAX} files or directories; put it into the image"
+            );
+        }
+        Ok(tree)
     }
 
     fn read_directory(

@@ -40,7 +40,7 @@ impl Target {
 
     /// Finds the volume. `if_used` is the error for one that a task uses, unless that is allowed.
     async fn find(&self, leader: &Leader, if_used: Option<&str>) -> anyhow::Result<AgentVolume> {
-        let Volumes { mut volumes } = leader.call(routes::VOLUMES).await?;
+        let Volumes { mut volumes, .. } = leader.call(routes::VOLUMES).await?;
         let is_instance = |it: &Volume, wanted: &String| {
             it.instance == *wanted || it.index.is_some_and(|it| it.to_string() == *wanted)
         };

@@ -52,7 +52,7 @@ impl Row for Undefined {
 
 impl List {
     pub(super) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
-        let Volumes { mut volumes } = leader.call(routes::VOLUMES).await?;
+        let Volumes { mut volumes, .. } = leader.call(routes::VOLUMES).await?;
         volumes.retain(|it| self.id.as_ref().is_none_or(|id| id.0 == it.service));
         table::print(&volumes, self.json.is_set)?;
         Ok(ExitCode::SUCCESS)

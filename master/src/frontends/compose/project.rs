@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use compose::{Diagnostic, Names, Place, Project, Source, Target, Workload};
+use compose::{Diagnostic, Existing, Names, Place, Project, Source, Target, Workload};
 use scheduler_api::types::{ComposeFile, VolumeState, Volumes};
 use scheduler_api::{Api, Context, Error, Request};
 use scheduler_core::template::{Mount, MountSource};
@@ -68,13 +68,32 @@ fn load(body: &[u8]) -> Result<(ComposeFile, Project), Error> {
     Ok((pasted, project))
 }
 
-/// Lists the volumes that the principal may view, each as its service and its name.
-fn volumes(context: Context<'_>) -> Vec<(String, String)> {
+/// Returns the project's volumes and mounts that the principal may view.
+fn existing(context: Context<'_>, names: &Names) -> Existing {
     let request = Request { path: "volumes".into(), ..Request::default() };
     let response = scheduler_api::read(context, Api::Workloads, request);
-    let Volumes { volumes } = serde_json::from_slice(&response.body).unwrap_or_default();
-    let kept = volumes.into_iter().filter(|it| it.state != VolumeState::Destroying);
-    kept.map(|it| (it.service, it.name)).collect()
+    let Volumes { volumes, accepts_metadata } =
+        serde_json::from_slice(&response.body).unwrap_or_default();
+    let kept = volumes.into_iter().filter(|it| {
+        it.shared && it.service == names.group() && it.state != VolumeState::Destroying
+    });
+    let mut existing =
+        Existing::new(kept.map(|it| (it.name, it.origin)).collect(), accepts_metadata);
+    for it in context.state.services.values() {
+        if !it.is_removed
+            && names.of_service(it.id.as_str()).is_some()
+            && context.may_view_service(it)
+        {
+            let host = it.instances.values().next().map(|it| context.hostname(it.agent));
+            existing.add(it.id.as_str(), &it.current.spec.template, host);
+        }
+    }
+    for it in context.state.jobs.values() {
+        if !it.is_removed && names.of_job(&it.name).is_some() && context.may_view_job(it) {
+            existing.add(&it.name, &it.spec.task.template, None);
+        }
+    }
+    existing
 }
 
 /// Mounts the inline configs of a workload, and adds their contents to `files`.
@@ -100,8 +119,11 @@ impl Translated {
         scheduler_api::authorize_any_change(context)?;
         let ((pasted, project), state) = (load(body)?, context.state);
         let names = Names::new(pasted.namespace.as_deref(), &project.name);
-        let target =
-            Target { namespace: pasted.namespace, volumes: volumes(context), ..Target::default() };
+        let target = Target {
+            namespace: pasted.namespace,
+            existing: existing(context, &names),
+            ..Target::default()
+        };
         let mut application = project.translate(&target).map_err(|it| invalid(&it))?;
         let mut files = BTreeMap::new();
         application.workloads.iter_mut().try_for_each(|it| mount_configs(it, &mut files))?;

@@ -16,7 +16,7 @@ use crate::syntax::dotenv::Variables;
 use crate::syntax::paths::{clean, resolve};
 
 /// The names that are searched for, in the order of preference.
-const FILE_NAMES: [&str; 4] =
+pub(crate) const FILE_NAMES: [&str; 4] =
     ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 const OVERRIDE_NAMES: [&str; 4] = [
     "compose.override.yml",

@@ -1,5 +1,6 @@
 //! What a translation takes and returns.
 
+use super::existing::Existing;
 use super::workload::Workload;
 use crate::node::{Diagnostic, Place};
 
@@ -15,8 +16,9 @@ pub struct Target {
     pub skips_dependencies: bool,
     /// The numbers of instances that replace those of the files.
     pub scales: Vec<(String, u32)>,
-    /// The persistent volumes that exist, each as the id of its group or service and its name.
-    pub volumes: Vec<(String, String)>,
+    pub existing: Existing,
+    /// Whether the `external` volumes that do not exist are created.
+    pub creates_external: bool,
 }
 
 /// A copy of a service that runs once.
@@ -66,12 +68,15 @@ impl Kind {
     }
 }
 
-/// Content that is mounted read-only.
+/// Content that is versioned with a service.
 #[derive(Clone, Debug)]
 pub struct Upload {
     pub source: Source,
     pub target: String,
     pub mode: Option<u32>,
+    /// Whether it is a bind mount, whose files keep their metadata.
+    pub is_bind: bool,
+    pub is_writable: bool,
     pub place: Place,
 }
 

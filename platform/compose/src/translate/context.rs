@@ -8,6 +8,7 @@ use scheduler_admission::definition::{JobDefinition, ServiceDefinition};
 use scheduler_core::template::{Container, Image, Mount, MountSource, Parameter, Rule};
 
 use super::application::{Application, Kind, Secret, Target, Upload};
+use super::existing::{Backing, Deployed};
 use super::names::Names;
 use super::workload::Workload;
 use crate::load::Project;
@@ -36,6 +37,8 @@ pub(super) struct Context<'a> {
     pub(super) notes: Vec<Diagnostic>,
     /// The source in the files of each group volume.
     pub(super) volumes: BTreeMap<String, String>,
+    /// The storage of each bind mount, by its source.
+    pub(super) binds: BTreeMap<&'a str, Backing>,
     /// The services whose success another one waits for.
     steps: BTreeSet<&'a str>,
     pub(super) errors: Vec<Diagnostic>,
@@ -80,6 +83,7 @@ impl<'a> Context<'a> {
             secrets: BTreeMap::new(),
             notes: Vec::new(),
             volumes: BTreeMap::new(),
+            binds: BTreeMap::new(),
             errors: Vec::new(),
             warnings: Vec::new(),
         }
@@ -176,8 +180,18 @@ impl<'a> Context<'a> {
 
     /// Returns whether the project has a group volume on the cluster.
     pub(super) fn has_volume(&self, name: &str) -> bool {
-        let group = self.names.group();
-        self.target.volumes.iter().any(|(owner, it)| *owner == group && it == name)
+        self.target.existing.volumes.contains_key(name)
+    }
+
+    /// Returns what the cluster runs for a service of the files.
+    pub(super) fn deployed(&self, name: &str) -> Option<&'a Deployed> {
+        let all = &self.target.existing.workloads;
+        all.get(&self.names.service(name)).or_else(|| all.get(&self.names.job(name)))
+    }
+
+    /// Returns what a service has deployed at a path.
+    pub(super) fn deployed_at(&self, name: &str, path: &str) -> Option<&'a MountSource> {
+        self.deployed(name)?.mount(path).map(|it| &it.source)
     }
 
     pub(super) fn kind(&self, name: &str) -> Kind {

@@ -3,11 +3,14 @@
 mod application;
 mod context;
 mod deploy;
+mod existing;
 mod extension;
 mod host_paths;
+mod identity;
 mod image;
 mod image_check;
 mod lifecycle;
+mod local_paths;
 mod mounts;
 mod names;
 mod network;
@@ -25,6 +28,7 @@ use scheduler_core::template::Container;
 
 pub use self::application::{Application, Kind, OneOff, Secret, Source, Target, Upload};
 use self::context::{Context, Draft};
+pub use self::existing::Existing;
 pub use self::image::Build;
 pub use self::names::{ANONYMOUS_SUFFIX, BIND_SUFFIX, Names, volume_name};
 pub use self::workload::{Definition, Workload};
@@ -65,6 +69,7 @@ impl Project {
             *services.get_mut(name).ok_or_else(missing)?.entry("scale") = place.plain(count);
         }
         let mut context = Context::new(self, &model, target);
+        context.binds = identity::resolve_binds(&context);
         let all = context.services.keys().map(|it| (*it).to_owned());
         let roots = match &target.one_off {
             Some(run) => vec![run.name.clone()],

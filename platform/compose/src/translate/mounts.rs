@@ -6,11 +6,11 @@ use scheduler_core::template::{Mount, MountSource};
 use super::application::{Secret, Source, Upload};
 use super::context::{Context, Draft};
 use super::host_paths::{host, is_local};
-use super::volumes::{local, named, warn_of_image_volume};
+use super::local_paths::local;
+use super::volumes::{complete, named};
 use crate::node::Node;
 
 pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
-    warn_of_image_volume(context, draft);
     for it in draft.take_items("volumes_from") {
         if it.as_str().starts_with("container:") {
             context.error(it, "the cluster has no such container; name a service");
@@ -29,7 +29,7 @@ pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         }
         for (key, harmless) in [
             ("bind", &["create_host_path", "selinux", "propagation"][..]),
-            ("volume", &["nocopy", "labels"][..]),
+            ("volume", &["nocopy", "labels", "subpath"][..]),
         ] {
             mount.get(key).into_iter().for_each(|it| context.only(it, harmless));
         }
@@ -57,6 +57,7 @@ pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             }
             _ => context.error(mount, "the type is not supported; use volume, bind or tmpfs"),
         }
+        complete(context, draft, mount);
     }
 }
 
@@ -90,6 +91,8 @@ pub(super) fn files<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                     source,
                     target,
                     mode,
+                    is_bind: false,
+                    is_writable: false,
                     place: mount.place.clone(),
                 }));
             }

@@ -20,7 +20,7 @@ pub struct Workload {
     /// It lacks the mounts of `uploads`.
     pub definition: Definition,
     pub uploads: Vec<Upload>,
-    /// The local directories that its new volumes start with. `definition` has their mounts, without the files.
+    /// The local paths that are merged into its volumes. `definition` has their mounts, with the deployed files.
     pub seeds: Vec<Upload>,
     /// By field, without the prefix of the container. A mount is listed by its path, because its position changes.
     pub(super) origins: BTreeMap<String, Place>,

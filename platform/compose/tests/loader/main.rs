@@ -4,6 +4,7 @@ mod bad_input;
 mod generated;
 mod images;
 mod reference;
+mod storage;
 mod translation;
 
 use std::fs;

@@ -5,8 +5,9 @@ use scheduler_admission::definition::ServiceDefinition;
 use serde_json::{Value, json};
 
 use crate::project;
+use crate::storage::having;
 
-fn translate(text: &str, target: &Target) -> Result<Application, String> {
+pub(crate) fn translate(text: &str, target: &Target) -> Result<Application, String> {
     let files = [("compose.yaml", text), ("site/index.html", "a"), ("empty/.gitkeep", "")];
     let (_root, options) = project(&files);
     let result = Project::load(&options).expect("it loads").translate(target);
@@ -109,22 +110,27 @@ fn only_direct_members_belong_to_a_project() {
 }
 
 #[test]
-fn a_local_mount_is_uploaded_unless_it_holds_data() {
+fn a_local_mount_is_uploaded_unless_it_is_writable() {
     for (mount, is_upload) in [
-        ("./site:/app", true),
-        ("./site/index.html:/data/a", true),
+        ("./site:/app", false),
+        ("./site/index.html:/data/a", false),
+        ("./site:/app\ndeploy: {mode: global}", true),
         ("./site:/data:ro", true),
         ("./site:/var/lib/db", false),
         ("./empty:/app", false),
         ("../absent:/app", false),
         ("{type: bind, source: ./site, target: /data, x-mesolith: {upload: true}}", true),
     ] {
-        let Application { workloads, notes, .. } =
+        let Application { workloads, notes, warnings, .. } =
             web(&format!("volumes:\n- {mount}")).expect("valid");
         assert_eq!(workloads[0].uploads.len(), usize::from(is_upload), "{mount}");
         assert_eq!(volume(&json!(workloads[0].definition)).is_null(), is_upload, "{mount}");
         assert_eq!(workloads[0].seeds.is_empty(), is_upload || mount.contains("absent"), "{mount}");
-        assert_eq!(notes[0].message.contains("uploaded"), is_upload, "{mount}");
+        assert_eq!(
+            [notes, warnings].concat()[0].message.contains("uploaded"),
+            is_upload,
+            "{mount}"
+        );
     }
 }
 
@@ -134,13 +140,9 @@ fn volume(definition: &Value) -> &Value {
 
 #[test]
 fn existing_data_is_never_replaced_by_an_upload_or_an_empty_volume() {
-    let target = |owner: &str, name: &str| Target {
-        volumes: vec![(owner.into(), name.into())],
-        ..Target::default()
-    };
     let bound = translate(
         "services: {web: {image: a, volumes: ['./site:/app:ro']}}",
-        &target("/shop", "site.bind"),
+        &having("site.bind", None),
     );
     assert_eq!(volume(&json!(bound.expect("valid").workloads[0].definition))["name"], "site.bind");
     let named = |volume| {
@@ -148,17 +150,17 @@ fn existing_data_is_never_replaced_by_an_upload_or_an_empty_volume() {
             "services: {{web: {{image: a, volumes: ['data:/a']}}}}\nvolumes: {{data: {volume}}}"
         )
     };
-    for (volume, owner, is_valid) in
-        [("{}", "/shop", true), ("{}", "/other/db", true), ("{driver: nfs}", "/shop", false)]
+    for (volume, is_valid) in
+        [("{}", true), ("{driver_opts: {o: bind, device: /a}}", false), ("{driver: nfs}", false)]
     {
-        let error = translate(&named(volume), &target(owner, "data")).err();
+        let error = translate(&named(volume), &having("data", None)).err();
         assert_eq!(error.map(|it| it.contains("export and wipe")), (!is_valid).then_some(true));
     }
 }
 
 #[test]
 fn data_that_would_be_lost_split_or_exposed_is_reported() {
-    let target = Target { volumes: vec![("/shop".into(), "old".into())], ..Target::default() };
+    let target = having("old", None);
     let report = |text: &str| {
         let warnings = |it: Application| it.warnings.iter().map(ToString::to_string).collect();
         translate(text, &target).map_or_else(|error| format!("error: {error}"), warnings)
@@ -172,7 +174,6 @@ fn data_that_would_be_lost_split_or_exposed_is_reported() {
     assert!(renamed("{name: precious}").starts_with("error: "));
     let nested = "services: {a: {image: a, volumes: ['./files/in:/in']}, b: {image: a, volumes: ['./files:/a']}}";
     assert!(report(nested).contains("shares no files with ./files/in"));
-    assert!(report("services: {a: {image: 'postgres:15'}}").contains("in /var/lib/postgresql is"));
     let secret = "services: {a: {image: a, volumes: ['./site:/a'], secrets: [b]}}\nsecrets: {b: {file: site/index.html}}";
     assert!(report(secret).contains("upload the secret 'b' unencrypted"));
     assert_eq!(report("services: {a: {image: redis, volumes: ['./data:/data']}}"), "");
@@ -219,6 +220,7 @@ fn the_users_of_written_host_paths_stay_on_one_agent() {
         ("/srv/db:/a:ro", "", false),
         ("/etc/localtime:/a", "", false),
         ("/srv/db:/a", ", deploy: {placement: {constraints: [node.hostname == a]}}", false),
+        ("/srv/db:/a", ", deploy: {placement: {max_replicas_per_node: 1}}", true),
         ("/srv/db:/a", ", deploy: {mode: global}", false),
     ] {
         let text = format!("services:\n  web: {{image: a, volumes: ['{mount}']{rest}}}");

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use routes::types::{MoveVolumes, UndefinedWorkloads, Volumes, WipeVolumes};
+use scheduler_admission::data::accepts_metadata;
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request};
 use scheduler_core::model::{Path, PathError, Uuid};
 use scheduler_core::services::Command;
@@ -24,7 +25,10 @@ pub(super) fn routes() -> Vec<Route> {
 
 #[expect(clippy::unnecessary_wraps, reason = "the signature of a handler")]
 fn list(context: Context<'_>, _: &str) -> Result<Volumes, Error> {
-    Ok(Volumes { volumes: views::visible(context).map(|it| views::volume(context, &it)).collect() })
+    Ok(Volumes {
+        volumes: views::visible(context).map(|it| views::volume(context, &it)).collect(),
+        accepts_metadata: accepts_metadata(context),
+    })
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "the signature of a handler")]

@@ -223,3 +223,38 @@ fn other_formats_lose_no_file() {
     assert_eq!(spec.template.files().collect::<Vec<_>>(), [digest("a")]);
     assert_eq!(spec.secrets[NAME], state.platform.secrets.secrets[NAME].current);
 }
+
+#[test]
+fn files_with_metadata_must_form_a_tree_and_need_level_6() {
+    use statemachine::cluster::FeatureLevel;
+
+    let entry = |link: Option<&str>| json!({"mode": 493, "metadata": {"uid": 1, "gid": 2, "mtime": 3, "link": link}});
+    let (directory, link) = (entry(None), entry(Some("/etc")));
+    let valid = json!({"": directory, "a": directory, "a/b": link});
+    for (level, files, cause) in [
+        (FeatureLevel::TYPED_LAUNCH, valid.clone(), ""),
+        (FeatureLevel::WORKLOADS, valid, "feature level 6"),
+        (FeatureLevel::TYPED_LAUNCH, json!({"": link}), "the empty path"),
+        (
+            FeatureLevel::TYPED_LAUNCH,
+            json!({"": directory, "a": link, "a/b": directory}),
+            "listed directory",
+        ),
+        (FeatureLevel::TYPED_LAUNCH, json!({"": directory, "..": directory}), "must be relative"),
+    ] {
+        let mut client = Client::new(Api::Workloads);
+        client.harness = scheduler_core::testing::Harness::at_level(level, &[super::AGENT; 1]);
+        let container = json!({
+            "command": {"shell": "serve"}, "resources": {"cpus": 0.1, "mem": 32},
+            "mounts": [{"path": "files", "source": {"directory": files}}],
+        });
+        let (status, body) = client.send(
+            "PUT services",
+            json!({"services": [{"id": "a", "template": {"containers": [container]}}]}),
+        );
+        assert!(
+            (status < 300) == cause.is_empty() && body.to_string().contains(cause),
+            "{status} {body}"
+        );
+    }
+}

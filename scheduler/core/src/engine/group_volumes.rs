@@ -62,8 +62,10 @@ impl Step<'_> {
             let needs = Needs { accepts_unreserved, volumes, ..Needs::clone(&spec.needs) };
             let (seed, now) = (self.host.random(), self.now());
             let place = Instance::new(Uuid::new(seed, now), agent, Time(0), now);
-            let record =
+            let mut record =
                 VolumeRecord::new(VolumeOwner::Group, &group, owner.as_ref(), &needs, &place);
+            let mounted = spec.template.group_volumes().find(|it| it.name == name);
+            record.origin = mounted.and_then(|it| it.origin.clone());
             if self.create_volume(record, &needs).is_none() {
                 return;
             }
@@ -85,7 +87,13 @@ impl Step<'_> {
             !state.faults.contains_key(&agent.id)
                 && !agent.description.is_apache_mesos()
                 && eventual_copies((state, view), demand, agent) > 0
-                && new.all(|it| group_volume_on(agent, it).is_none())
+                && new.all(|it| {
+                    group_volume_on(agent, it).is_none()
+                        && it
+                            .host
+                            .as_deref()
+                            .is_none_or(|host| *host == *agent.description.hostname)
+                })
         };
         let rank = |agent: &&Arc<Agent>| {
             let free = available_quantities(agent);

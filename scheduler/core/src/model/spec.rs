@@ -72,6 +72,17 @@ impl Spec {
                         format!("{digest:.12} {mode:04o}"),
                     );
                 }
+                for (path, file) in mount.entries().into_iter().flatten() {
+                    let Some(metadata) = &file.metadata else { continue };
+                    let content = match file.link() {
+                        Some(target) => format!("link to {target}"),
+                        None if file.is_directory() => format!("directory {:04o}", file.mode),
+                        None => format!("{:.12} {:04o}", file.digest, file.mode),
+                    };
+                    let name = format!("file {owner}{}/{path}", mount.path);
+                    let text = format!("{content} {}:{}", metadata.uid, metadata.gid);
+                    contents.insert(name.trim_end_matches('/').into(), text);
+                }
             }
         }
         contents

@@ -28,6 +28,9 @@ pub struct VolumeRecord {
     pub is_discarded: bool,
     #[serde(rename = "is_group", default, skip_serializing_if = "is_default")]
     pub owner: VolumeOwner,
+    /// What a group volume stands for, from the definition that created it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub origin: Option<String>,
 }
 
 /// What volumes belong to. The stored form is whether that is a group.
@@ -84,6 +87,7 @@ impl VolumeRecord {
             is_found: false,
             is_discarded: false,
             owner,
+            origin: None,
         }
     }
 

@@ -1,8 +1,10 @@
 //! Finds the secrets and files that a template names.
 
+use std::collections::BTreeMap;
+
 use platform_state::secrets::normalize;
 
-use super::{Container, Mount, MountSource, Template, Variable};
+use super::{Container, File, Mount, MountSource, Template, Variable};
 
 impl Template {
     /// Iterates over the names of the secrets that it uses, with repetitions.
@@ -53,17 +55,36 @@ impl Mount {
         matches!(self.source, MountSource::File(_) | MountSource::Directory(_))
     }
 
-    /// Iterates over the relative path, the digest and the mode of each uploaded file. A single file has no path.
+    /// Returns the entries of an uploaded directory or a seed.
+    pub fn entries(&self) -> Option<&BTreeMap<String, File>> {
+        match &self.source {
+            MountSource::Directory(files) => Some(files),
+            MountSource::Group(volume) => Some(&volume.seed),
+            _ => None,
+        }
+    }
+
+    /// Returns whether it has entries with metadata.
+    pub fn has_metadata(&self) -> bool {
+        self.entries().is_some_and(|all| all.values().any(|it| it.metadata.is_some()))
+    }
+
+    /// Returns whether it has a field that masters below feature level 6 cannot read.
+    pub fn requires_level_6(&self) -> bool {
+        self.has_metadata()
+            || matches!(&self.source, MountSource::Group(it) if it.subpath.is_some() || it.origin.is_some() || it.host.is_some())
+    }
+
+    /// Iterates over the relative path, the digest and the mode of each uploaded regular file. A single file has no path.
     pub fn files(&self) -> impl Iterator<Item = (&str, &str, u32)> {
-        let (single, directory) = match &self.source {
+        let single = match &self.source {
             MountSource::File(digest) => {
-                (Some(("", digest.as_str(), self.mode.unwrap_or(Self::FILE_MODE))), None)
+                Some(("", digest.as_str(), self.mode.unwrap_or(Self::FILE_MODE)))
             }
-            MountSource::Directory(files) => (None, Some(files)),
-            MountSource::Group(volume) => (None, Some(&volume.seed)),
-            _ => (None, None),
+            _ => None,
         };
-        let files = directory.into_iter().flatten();
+        let entries = self.entries().into_iter().flatten();
+        let files = entries.filter(|(_, it)| it.metadata.is_none() || !it.digest.is_empty());
         single
             .into_iter()
             .chain(files.map(|(path, it)| (path.as_str(), it.digest.as_str(), it.mode)))

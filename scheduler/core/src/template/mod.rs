@@ -28,7 +28,9 @@ pub use placement::{Placement, Rule};
 pub use route::{Route, RouteProtocol};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-pub use storage::{Disk, ExternalVolume, File, GroupVolume, Mount, MountSource, Volume};
+pub use storage::{
+    Disk, ExternalVolume, File, FileMetadata, GroupVolume, Mount, MountSource, Volume,
+};
 pub use units::{Amount, SECONDS_MAX, Seconds, is_default};
 
 /// Keys and values that the scheduler does not interpret.

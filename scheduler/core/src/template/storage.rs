@@ -95,14 +95,14 @@ pub enum MountSource {
     Secret(String),
     /// A read-only file that was uploaded, by the SHA-256 hash of its content.
     File(String),
-    /// A read-only directory of uploaded files, by their relative paths.
+    /// Uploaded files, by their relative paths. Only files with metadata can be writable, as each container's own copy.
     Directory(BTreeMap<String, File>),
     External(ExternalVolume),
     Group(Box<GroupVolume>),
 }
 
 /// A persistent volume that the services and jobs of a group share. They all run on its agent, and it outlasts them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct GroupVolume {
     /// The id of the group that the service or job is directly in.
@@ -116,19 +116,58 @@ pub struct GroupVolume {
     /// Whether the volume starts with `seed`, instead of the image's files at its path.
     #[serde(default, skip_serializing_if = "is_default")]
     pub no_copy: bool,
-    /// The uploaded files that a new volume starts with, by their relative paths.
+    /// The uploaded files that a new volume starts with, by their relative paths. If they have metadata, later changes
+    /// to them are merged into the volume.
     #[serde(default, skip_serializing_if = "is_default")]
     pub seed: BTreeMap<String, File>,
+    /// The file or directory in the volume that is mounted, instead of all of it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub subpath: Option<String>,
+    /// What a new volume stands for, such as a client's directory. The list of volumes returns it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub origin: Option<String>,
+    /// The hostname of the agent that a new volume is created on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host: Option<String>,
 }
 
 /// An uploaded file in a directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct File {
-    /// The SHA-256 hash of its content, in lowercase hexadecimal.
+    /// The SHA-256 hash of its content, in lowercase hexadecimal. A directory and a symlink have none.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub digest: String,
     /// The permission bits, as a number.
     pub mode: u32,
+    /// If one file has it, all do, every directory is listed, and the empty path is the mounted directory or file itself.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub metadata: Option<FileMetadata>,
+}
+
+/// The attributes of an uploaded file, directory or symlink.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FileMetadata {
+    pub uid: u32,
+    pub gid: u32,
+    /// In seconds since 1970.
+    pub mtime: u32,
+    /// The target of a symlink.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub link: Option<String>,
+}
+
+impl File {
+    /// Returns the target of a symlink.
+    pub fn link(&self) -> Option<&str> {
+        self.metadata.as_ref()?.link.as_deref()
+    }
+
+    /// Returns whether it is neither a regular file nor a symlink.
+    pub fn is_directory(&self) -> bool {
+        self.digest.is_empty() && self.link().is_none()
+    }
 }
 
 /// A volume of a Docker volume plugin.

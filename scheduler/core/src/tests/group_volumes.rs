@@ -20,7 +20,8 @@ fn mounting(fingerprint: u64, names: &[&str], exclusive: bool) -> Spec {
     let mount = |name: &&str| {
         let (group, name, seed) = ("/a".into(), (*name).to_owned(), BTreeMap::new());
         let path = format!("/{name}");
-        let volume = GroupVolume { group, name, size: 10, exclusive, no_copy: false, seed };
+        let volume =
+            GroupVolume { group, name, size: 10, exclusive, seed, ..GroupVolume::default() };
         Mount { path, source: MountSource::Group(Box::new(volume)), read_only: false, mode: None }
     };
     let containers =
@@ -190,4 +191,21 @@ fn a_volume_that_moves_to_another_service_never_has_two_writers() {
         );
     });
     assert_eq!((fingerprints(&harness, "a/db"), harness.serving("a/next")), (vec![2], 1));
+}
+
+#[test]
+fn a_volume_keeps_the_host_and_the_origin_of_its_creation() {
+    let mut harness = Harness::new(&[AGENT; 3]);
+    for (fingerprint, host, origin) in [(1, "node-1", "/first"), (2, "node-2", "/second")] {
+        let mut spec = mounting(fingerprint, &["data"], true);
+        let mount = &mut Arc::make_mut(&mut spec.template).containers[0].mounts[0];
+        let MountSource::Group(volume) = &mut mount.source else { panic!("a group volume") };
+        (volume.host, volume.origin) = (Some(host.into()), Some(origin.into()));
+        harness.deploy("a/db", spec, Scale::Count(1));
+        harness.run(5, |_| ());
+    }
+    remove(&mut harness, "a/db");
+    harness.run(5, |_| ());
+    let kept: Vec<_> = volumes(&harness).into_iter().map(|it| (it.agent, it.origin)).collect();
+    assert_eq!(kept, [(AgentId(1), Some("/first".to_owned()))]);
 }

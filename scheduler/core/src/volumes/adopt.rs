@@ -49,6 +49,7 @@ pub(crate) fn found_on(
             is_found: true,
             is_discarded: false,
             owner: volume.volume_id().is_some_and(|(_, id)| is_group_volume(id)).into(),
+            origin: None,
         };
         found.insert(id, retained);
     }

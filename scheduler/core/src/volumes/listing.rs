@@ -38,6 +38,8 @@ pub struct Listed {
     pub is_retained: bool,
     /// Whether it is a group volume. `service` is then the group.
     pub is_group: bool,
+    /// What a group volume stands for.
+    pub origin: Option<String>,
 }
 
 /// What a volume is used for.
@@ -152,6 +154,7 @@ fn describe(
         state: VolumeState::Lost,
         is_retained,
         is_group: record.owner == VolumeOwner::Group,
+        origin: record.origin.clone(),
     };
     let lost = lost.iter().cloned().map(named);
     let Some(holding) = locate(cluster, &record.instance) else { return lost.collect() };

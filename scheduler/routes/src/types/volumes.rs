@@ -34,6 +34,8 @@ pub struct MoveVolumes {
 body! {
     pub struct Volumes {
         pub volumes: Vec<Volume>,
+        /// Whether the feature level allows files with metadata, and the `origin`, `subpath` and `host` of a group volume.
+        pub accepts_metadata: bool,
     }
 
     /// A persistent volume of the built-in scheduler.
@@ -60,6 +62,8 @@ body! {
         pub retained: bool,
         /// Whether it is a group volume. `service` is then the group.
         pub shared: bool,
+        /// What a group volume stands for, from the definition that created it.
+        pub origin: Option<String>,
     }
 
     pub struct UndefinedWorkloads {

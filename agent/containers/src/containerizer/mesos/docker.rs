@@ -158,9 +158,10 @@ impl Components {
                 )
             })?;
             if let Some(Mount::Group(volume)) = container.message.mounts.get(&index) {
-                let directory =
-                    self.acquire_group_volume((container, support), mount, volume).await;
-                acquired.push((mount.clone(), directory.map_err(unavailable(&volume.id))?));
+                let found = self.acquire_group_volume((container, support), mount, volume).await;
+                let (source, skipped) = found.map_err(unavailable(&volume.id))?;
+                container.skipped_edits.extend(skipped);
+                acquired.push((mount.clone(), source));
                 continue;
             }
             let key = (source.driver(), &source.name);
@@ -168,7 +169,11 @@ impl Components {
                 Some(directory) => directory.clone(),
                 None => support
                     .volumes
-                    .acquire(&container.id, source)
+                    .acquire(
+                        &container.id,
+                        source,
+                        container.docker.has_root_authority && !container.message.is_confined,
+                    )
                     .await
                     .map_err(unavailable(&source.name))?,
             };

@@ -1,11 +1,15 @@
 //! Provisions the group volumes of the built-in scheduler's tasks.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use agent_model::container_id::is_name;
 use agent_model::volume::{DiskSource, Volume};
+use agent_shim::container::log;
+use agent_shim::container::spec::Spec;
+use agent_sys::resolve;
+use nix::fcntl::{OFlag, ResolveFlag};
 use protocol::v1;
 use task_launch::{GroupVolume, Reference};
 use task_secrets::Content;
@@ -14,16 +18,22 @@ use tokio::task::block_in_place;
 use super::Components;
 use crate::container::Container;
 use crate::isolators::registry::DockerSupport;
+use crate::storage::merge::merge;
 use crate::storage::seed::seed;
+use crate::storage::tree;
+
+/// The maximum number of paths in a warning.
+const PATHS_SHOWN_MAX: usize = 20;
 
 impl Components {
-    /// Returns the directory of a group volume, which is seeded if it is new.
+    /// Gives a group volume its uploaded files. Returns the path to mount, and the paths in the container whose edits
+    /// were not applied.
     pub(super) async fn acquire_group_volume(
         &self,
         (container, support): (&Container, &DockerSupport),
         mount: &v1::Volume,
         GroupVolume { role, id, no_copy }: &GroupVolume,
-    ) -> io::Result<PathBuf> {
+    ) -> io::Result<(PathBuf, Vec<String>)> {
         let path = &mount.container_path;
         // The leader authorizes the path, so no other mount may have it.
         let is_unique = container.volumes().filter(|it| it.container_path == *path).count() == 1;
@@ -34,25 +44,70 @@ impl Components {
         }
         let reference = Reference::Mount(path);
         let fetched = self.store.fetch((&task.framework_id, &task.task_id), reference).await;
-        let files = match fetched.map_err(io::Error::other)? {
-            Content::Directory(files) => files,
-            Content::File(_) => BTreeMap::new(),
+        let (files, entries, subpath) = match fetched.map_err(io::Error::other)? {
+            Content::Directory(files) => (files, Vec::new(), None),
+            Content::Tree(entries, layout) => (BTreeMap::new(), entries, layout.subpath),
+            Content::File(_) => (BTreeMap::new(), Vec::new(), None),
         };
         let disk = DiskSource::Shared(PathBuf::new());
         let volume = Volume { role: role.into(), id: id.into(), disk };
         block_in_place(|| {
             let (directory, opened) = support.directories.find(&volume)?;
             let has_root = container.docker.has_root_authority;
-            if let Some(image) = container.image.as_ref().filter(|_| has_root && !no_copy) {
+            let owner = || match &container.image_user {
+                Some(user) => Ok(Some(user.clone())),
+                None => self.users.of(container).map_err(io::Error::other),
+            };
+            let mut skipped = Vec::new();
+            if !entries.is_empty() {
+                let entries = tree::restrict(&entries, has_root, owner()?.as_ref())?;
+                let (message, record) =
+                    (&container.message, support.directories.merge_record(&volume));
+                let workload = (message.workload.as_deref().unwrap_or_default(), message.is_job);
+                skipped = merge((&directory, &opened), &record, &entries, workload)?;
+            } else if let Some(image) =
+                container.image.as_ref().filter(|_| has_root && !no_copy && subpath.is_none())
+            {
                 self.images.seed_volume(image, Path::new(path), &directory)?;
             } else {
-                let owner = match &container.image_user {
-                    Some(user) => Some(user.clone()),
-                    None => self.users.of(container).map_err(io::Error::other)?,
-                };
-                seed((&directory, &opened), &files, owner.as_ref())?;
+                seed((&directory, &opened), &files, owner()?.as_ref())?;
             }
-            Ok(directory)
+            let shown = |it: &String| {
+                let rest =
+                    Path::new(it).strip_prefix(subpath.as_deref().unwrap_or_default()).ok()?;
+                Some(format!("{path}/{}", rest.display()).trim_end_matches('/').to_owned())
+            };
+            let skipped: Vec<String> = skipped.iter().filter_map(shown).collect();
+            let Some(subpath) = &subpath else { return Ok((directory, skipped)) };
+            // The shim follows no symlink either.
+            let rules = ResolveFlag::RESOLVE_NO_SYMLINKS | ResolveFlag::RESOLVE_BENEATH;
+            resolve::open(&opened, Path::new(subpath), OFlag::O_PATH, rules).map_err(|error| {
+                io::Error::other(format!("cannot open its subpath '{subpath}': {error}"))
+            })?;
+            Ok((directory.join(subpath), skipped))
         })
     }
+}
+
+/// Starts the container's stderr with the edits that its volumes have not received.
+pub(super) fn report_skipped_edits(container: &Container, spec: &Spec) {
+    let (count, paths) = (container.skipped_edits.len(), &container.skipped_edits);
+    if count == 0 {
+        return;
+    }
+    let paths = paths[..count.min(PATHS_SHOWN_MAX)].join(", ");
+    tracing::warn!(
+        container_id = container.id.as_str(),
+        count,
+        ?paths,
+        "edits conflict with a volume's files"
+    );
+    block_in_place(|| {
+        if let Ok([_, mut stderr]) = log::open_both(&spec.directory, spec.user.as_ref()) {
+            let _ = writeln!(
+                stderr,
+                "mesolith: {count} of the local edits cannot be deployed over what the service wrote: {paths}"
+            );
+        }
+    });
 }

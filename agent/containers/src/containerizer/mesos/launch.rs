@@ -57,6 +57,7 @@ impl MesosContainerizer {
                 return Err(LaunchError::Cancelled);
             }
             fetched?;
+            super::group_volumes::report_skipped_edits(&container, &spec);
             parts.post_fetch(&container, &spec)?;
             super::docker::load_env_files(&container, &mut spec)?;
             if owner.is_some() {

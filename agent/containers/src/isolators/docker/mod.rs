@@ -1,6 +1,7 @@
 //! The isolators that give DOCKER containers the semantics of `docker run`, whatever `--isolation` selects.
 
 mod capabilities;
+mod local_mount;
 mod plugin;
 pub(crate) mod runtime;
 pub(crate) mod volume;

@@ -1,10 +1,10 @@
 //! Isolator `docker/volume`: mounts local named volumes and the volumes of Docker plugins.
 //!
-//! A plugin volume is recorded as `<checkpoint dir>/<container>/<driver>/<name>` before it is mounted, so that it
+//! A volume of a plugin, or a local one with options, is recorded as `<checkpoint dir>/<container>/<driver>/<name>` before it is mounted, so that it
 //! is unmounted even if the agent crashes. Volume data is never deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::{Path, PathBuf};
@@ -13,12 +13,14 @@ use std::thread;
 use agent_config::Config;
 use agent_model::launch::IsolateError;
 use agent_shim::container::spec::Spec;
-use agent_sys::directory_id;
+use agent_sys::{directory_id, file};
+use docker_options::LocalMount;
 use protocol::v1;
 use protocol::v1::volume::source::{self, DockerVolume};
 use serde_json::json;
 use tokio::task::block_in_place;
 
+use super::local_mount;
 use super::plugin::Plugin;
 use crate::container::Container;
 use crate::isolators::Isolator;
@@ -26,6 +28,7 @@ use crate::isolators::filesystem::linux::MountTarget;
 
 /// Replaces `/` in the name of a record. Volume names contain no spaces.
 const SLASH: &str = " ";
+const LOCAL: &str = "local";
 
 #[derive(Debug, Clone)]
 pub(crate) struct DockerVolumes {
@@ -66,22 +69,30 @@ impl DockerVolumes {
         &self,
         container_id: &str,
         volume: &DockerVolume,
+        may_mount: bool,
     ) -> io::Result<PathBuf> {
         let options: BTreeMap<_, _> = volume
             .driver_options
             .iter()
             .flat_map(|it| &it.parameter)
-            .map(|it| (&it.key, &it.value))
+            .map(|it| (it.key.as_str(), it.value.as_str()))
             .collect();
         let driver = volume.driver();
-        docker_options::check_volume(&volume.name, driver, !options.is_empty()).map_err(
+        docker_options::check_volume(&volume.name, driver, options.clone().into_iter()).map_err(
             |cause| match driver {
                 "" => io::Error::other(cause),
                 _ => io::Error::other(format!("{cause} (volume_driver '{driver}')")),
             },
         )?;
-        if ["", "local"].contains(&driver) {
-            return block_in_place(|| self.create_local(&volume.name));
+        if ["", LOCAL].contains(&driver) {
+            let mount = LocalMount::parse(options.into_iter()).map_err(io::Error::other)?;
+            return block_in_place(|| match mount {
+                None => self.create_local(&volume.name),
+                Some(mount) if may_mount => self.mount_local(container_id, &volume.name, mount),
+                Some(_) => Err(io::Error::other(
+                    "the local driver's 'driver_options' require a DOCKER container with root authority",
+                )),
+            });
         }
         let plugin = Plugin::discover(&self.plugin_dirs, driver)?;
         let (name, record_name) = (&volume.name, volume.name.replace('/', SLASH));
@@ -113,12 +124,43 @@ impl DockerVolumes {
         fs::canonicalize(data)
     }
 
-    /// Unmounts a container's plugin volumes. The record of a failed one stays for the next agent start.
+    /// Mounts the filesystem of a local volume, unless another container has.
+    fn mount_local(
+        &self,
+        container_id: &str,
+        name: &str,
+        mount: LocalMount<'_>,
+    ) -> io::Result<PathBuf> {
+        let name = local_mount::directory_name(name, mount);
+        let data = self.create_local(&name)?;
+        let lock = File::open(self.local.join(&name))?;
+        lock.lock()?;
+        fs::create_dir_all(self.records.join(container_id).join(LOCAL).join(name))?;
+        local_mount::attach(&data, mount)?;
+        Ok(data)
+    }
+
+    /// Unmounts the filesystem of a local volume, unless another container uses it.
+    fn unmount_local(&self, container_id: &str, name: &str) -> io::Result<()> {
+        let lock = File::open(self.local.join(name))?;
+        lock.lock()?;
+        let record = |id: &str| self.records.join(id).join(LOCAL).join(name);
+        if names_in(&self.records).iter().all(|id| id == container_id || !record(id).exists()) {
+            local_mount::detach(&self.local.join(name).join("_data"))?;
+        }
+        fs::remove_dir(record(container_id))
+    }
+
+    /// Unmounts a container's volumes. The record of a failed one stays for the next agent start.
     fn unmount_all(&self, container_id: &str) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (records, mut result) = (self.records.join(container_id), Ok(()));
         for driver in names_in(&records) {
             for name in names_in(&records.join(&driver)) {
+                if driver == LOCAL {
+                    result = result.and(self.unmount_local(container_id, &name));
+                    continue;
+                }
                 let unmount = async {
                     let request = json!({ "Name": name.replace(SLASH, "/"), "ID": container_id });
                     Plugin::discover(&self.plugin_dirs, &driver)?
@@ -163,12 +205,14 @@ impl Isolator for DockerVolumes {
                 && self.changes_owner
                 && volume.mode() == v1::volume::Mode::Rw
             {
-                chown(directory, Some(user.user), Some(user.group)).map_err(|source| {
-                    IsolateError::Io {
+                // Another container can replace the subpath of a volume with a symlink.
+                let opened = file::open(directory).map_err(IsolateError::Refused)?;
+                chown(file::proc_fd_path(&opened), Some(user.user), Some(user.group)).map_err(
+                    |source| IsolateError::Io {
                         doing: format!("cannot change the owner of {}", directory.display()),
                         source,
-                    }
-                })?;
+                    },
+                )?;
             }
             spec.no_new_privileges |= !spec.has_root_authority();
             MountTarget::new(&container.sandbox, &volume.container_path, volume.mode())

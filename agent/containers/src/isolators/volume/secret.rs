@@ -1,4 +1,4 @@
-//! Isolator `volume/secret`: mounts secrets, and the files of services and jobs, read-only and from memory.
+//! Isolator `volume/secret`: mounts secrets, and the files of services and jobs, from memory.
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write};
@@ -10,6 +10,7 @@ use agent_shim::container::spec::Spec;
 use agent_shim::memory_directory;
 use agent_sys::impersonate::{Credentials, as_user};
 use agent_sys::remove::remove;
+use agent_sys::root::Root;
 use protocol::v1;
 use protocol::v1::volume::Mode;
 use task_secrets::Content;
@@ -17,7 +18,7 @@ use task_secrets::Content;
 use crate::container::Container;
 use crate::isolators::Isolator;
 use crate::isolators::filesystem::linux::MountTarget;
-use crate::storage::sandbox;
+use crate::storage::{sandbox, tree};
 
 /// The mode of a secret that the task or a resolver provides.
 const RESOLVED_MODE: u32 = 0o400;
@@ -40,6 +41,7 @@ struct Written<'a> {
     inside: &'a str,
     /// Whether the masters provided it.
     is_stored: bool,
+    is_writable: bool,
 }
 
 impl SecretVolumes {
@@ -64,6 +66,10 @@ impl SecretVolumes {
                 write_file(&path, data, RESOLVED_MODE, owner)?;
             }
             Some(Content::File(file)) => write_file(&path, &file.bytes, file.mode, owner)?,
+            Some(Content::Tree(entries, _)) => {
+                fs::remove_file(&path).or_else(|_| remove(&path))?;
+                tree::write(&path, &tree::restrict(entries, spec.has_root_authority(), owner)?)?;
+            }
             Some(Content::Directory(files)) => {
                 fs::create_dir_all(&path)?;
                 for (name, file) in files {
@@ -89,7 +95,8 @@ impl Isolator for SecretVolumes {
             let (inside, is_stored) =
                 (volume.container_path.as_str(), container.contents.contains_key(&number));
             let source = self.write(container, number, secret, spec).map_err(failed(inside))?;
-            written.push(Written { source, inside, is_stored });
+            let is_writable = matches!(container.contents.get(&number), Some(Content::Tree(_, it)) if it.is_writable);
+            written.push(Written { source, inside, is_stored, is_writable });
         }
         // A directory is mounted before what is inside it.
         written.sort_by_key(|it| Path::new(it.inside).components().count());
@@ -131,7 +138,7 @@ fn mount(
                 .link(&it.source, spec);
         }
         Some(file_system) if is_inner => {
-            file_system.bind(&it.source, &absolute, true);
+            file_system.bind(&it.source, &absolute, !it.is_writable);
             spec.no_new_privileges |= !is_root;
             return Ok(());
         }
@@ -149,7 +156,8 @@ fn mount(
         }
         _ => {}
     }
-    MountTarget::new(&container.sandbox, it.inside, Mode::Ro).mount(&it.source, spec)
+    let mode = if it.is_writable { Mode::Rw } else { Mode::Ro };
+    MountTarget::new(&container.sandbox, it.inside, mode).mount(&it.source, spec)
 }
 
 /// Gives a container without an image its own [`SECRETS_DIRECTORY`] if it needs one, and returns whether it does.
@@ -185,9 +193,16 @@ fn keep_inner_volumes(
         let inside = volume.container_path.as_str();
         let own = all.iter().find(|it| it.inside == inside).map(|it| it.source.as_path());
         let on_host = volume.host_path.as_deref().map(Path::new).filter(|it| it.is_absolute());
-        let is_file = own.or(on_host).is_some_and(|it| it.exists() && !it.is_dir());
+        let named = container.docker_volumes.iter().find(|(it, _)| it.container_path == inside);
+        let is_file = own
+            .or(on_host)
+            .or(named.map(|(_, source)| source.as_path()))
+            .is_some_and(|it| it.exists() && !it.is_dir());
         let rest = Path::new(inside).strip_prefix(outer.inside).map_err(io::Error::other)?;
-        create_mount_point(&below(&outer.source, rest)?, !is_file)?;
+        // The directory may have symlinks.
+        let (root, rest) = (Root::open(&outer.source)?, below(Path::new("/"), rest)?);
+        let _mount_point =
+            if is_file { root.make_file(&rest)? } else { root.make_directory(&rest)? };
         let target = spec.sandbox().join(inside);
         spec.file_system.iter_mut().for_each(|it| it.kept_visible.push(target.clone()));
     }

@@ -124,6 +124,11 @@ impl VolumeDirectories {
         Self { checkpointed: directive, ..self }
     }
 
+    /// Returns the path of the record of the uploaded files that a volume has received.
+    pub(crate) fn merge_record(&self, volume: &Volume) -> PathBuf {
+        self.work_dir.join("meta/merges").join(volume.role.replace('/', " ")).join(&*volume.id)
+    }
+
     /// Returns the oldest volume whose directory has not been created yet, with the directive that created it.
     pub fn first_missing(&self) -> Option<(u64, Volume)> {
         let desired = lock(&self.desired).clone()?;

@@ -1,0 +1,131 @@
+//! Merges of uploads into a directory that a container also changes.
+
+use std::fs::{self, File};
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+
+use task_secrets::rpc::Entry;
+
+use super::merge;
+use crate::storage::tree::restrict;
+
+struct Fixture(tempfile::TempDir);
+
+/// Parses words such as `directory`, `file=content` and `link>target`.
+fn entries(text: &str) -> Vec<Entry> {
+    let entry = |word: &str| {
+        let (path, rest) = word.split_once(['=', '>']).unwrap_or((word, ""));
+        Entry {
+            path: path.into(),
+            mode: 0o755,
+            digest: if word.contains('=') { "set".into() } else { String::new() },
+            content: Some(rest.to_owned().into()),
+            link: word.contains('>').then(|| rest.into()),
+            ..Entry::default()
+        }
+    };
+    std::iter::once("").chain(text.split_whitespace()).map(entry).collect()
+}
+
+impl Fixture {
+    fn new(upload: &str) -> Self {
+        let fixture = Self(tempfile::tempdir().expect("a directory"));
+        fs::create_dir(fixture.path("")).expect("created");
+        assert_eq!(fixture.start("web", upload), "");
+        fixture
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join("volume").join(name)
+    }
+
+    /// Returns the paths whose edits were not applied.
+    fn start(&self, workload: &str, upload: &str) -> String {
+        let (directory, record) = (self.path(""), self.0.path().join("records/volume"));
+        let entries = restrict(&entries(upload), false, None).expect("valid");
+        let opened = File::open(&directory).expect("opened");
+        merge((&directory, &opened), &record, &entries, (workload, workload == "job"))
+            .expect("merged")
+            .join(" ")
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).expect("written");
+    }
+
+    fn read(&self, names: &str) -> String {
+        let read = |name: &str| fs::read_to_string(self.path(name)).unwrap_or_else(|_| "-".into());
+        names.split(' ').map(read).collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[test]
+fn an_edit_applies_unless_the_container_has_written_the_file() {
+    let states = ["-", "1", "2", "3"];
+    let upload = |state: &str| if state == "-" { "z=0".into() } else { format!("a={state} z=0") };
+    for case in 0..32_usize {
+        let (old, new, actual) = (states[case / 16], states[case / 4 % 4], states[case % 4]);
+        let volume = Fixture::new(&upload(old));
+        volume.write("a", actual);
+        if actual == "-" {
+            fs::remove_file(volume.path("a")).expect("removed");
+        }
+        let expected = if new != old && [old, "-"].contains(&actual) { new } else { actual };
+        for _ in 0..2 {
+            let skipped = volume.start("web", &upload(new));
+            assert_eq!(volume.read("a"), expected, "{old} {new} {actual}");
+            assert_eq!(skipped == "a", new != old && new != expected, "{old} {new} {actual}");
+        }
+    }
+}
+
+#[test]
+fn two_databases_are_not_mixed() {
+    let volume = Fixture::new("conf=1 control=\0a table=\0a version=1");
+    volume.write("control", "\0own");
+    assert_eq!(
+        volume.start("web", "conf=2 control=\0b log=\0b table=\0b"),
+        "control log table version"
+    );
+    assert_eq!(volume.read("conf control log table version"), "2 \0own - \0a 1");
+    let volume = Fixture::new("db=\0a");
+    volume.write("db-wal", "own");
+    assert_eq!(volume.start("web", "db=\0b"), "db");
+}
+
+#[test]
+fn a_path_changes_its_type_and_a_placeholder_deletes_nothing() {
+    let volume = Fixture::new("a=1 b b/c=1 d>a e e/f=1");
+    volume.write("e/own", "3");
+    for upload in ["a a/c=2 b=2 d>b", ".gitkeep="] {
+        assert_eq!(volume.start("web", upload), "");
+        assert_eq!(volume.read("a/c b d e/f e/own"), "2 2 2 - 3");
+    }
+}
+
+#[test]
+fn a_restart_undoes_only_the_edits_of_a_job() {
+    let volume = Fixture::new("a=1");
+    for (workload, upload, expected) in [
+        ("worker", "a=2", "2"),
+        ("web", "a=1", "2"),
+        ("job", "a=3", "3"),
+        ("worker", "a=2", "2"),
+        ("worker", "a=1", "1"),
+    ] {
+        volume.start(workload, upload);
+        assert_eq!(volume.read("a"), expected, "{workload} {upload}");
+    }
+}
+
+#[test]
+fn no_symlink_is_followed() {
+    let volume = Fixture::new("a a/b=1 a/c=1");
+    fs::rename(volume.path("a"), volume.path("../outside")).expect("moved");
+    symlink("../outside", volume.path("a")).expect("a link");
+    assert_eq!(volume.start("web", "a a/b=2 a/d=2"), "a/b a/d");
+    assert_eq!(volume.read("a/b a/c a/d"), "1 1 -");
+    for invalid in ["a>b a/c=1", "..", "/a=1", "a/b=1"] {
+        assert!(restrict(&entries(invalid), true, None).is_err(), "{invalid}");
+    }
+}

@@ -1,0 +1,73 @@
+//! The storage that a project already has on the cluster.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use scheduler_core::template::{Mount, Template};
+
+/// The volumes and the deployed mounts of a project.
+#[derive(Clone, Debug, Default)]
+pub struct Existing {
+    /// The origin of each group volume, by its name. The volumes of release 0.3.0 have none.
+    pub volumes: BTreeMap<String, Option<String>>,
+    /// Whether the masters accept only the mounts of release 0.3.0.
+    pub has_older_masters: bool,
+    /// By the id of the service, or the name of the job.
+    pub(super) workloads: BTreeMap<String, Deployed>,
+}
+
+/// The current definition of a service or job.
+#[derive(Clone, Debug)]
+pub(super) struct Deployed {
+    pub(super) mounts: Vec<Mount>,
+    /// The hostname of one of its instances.
+    pub(super) host: Option<String>,
+}
+
+/// The storage that the source of a bind mount stands for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Backing {
+    /// A path on the agent.
+    Host,
+    /// A local path, with the name that its volume has or would get.
+    Local(String),
+    /// A local path that may be new, or that of an `existing` volume from another directory.
+    Ambiguous { existing: String, new: String },
+}
+
+impl Existing {
+    /// Starts with the volumes, and with whether the masters accept the metadata of files and volumes.
+    pub fn new(volumes: BTreeMap<String, Option<String>>, accepts_metadata: bool) -> Self {
+        Self { volumes, has_older_masters: !accepts_metadata, workloads: BTreeMap::new() }
+    }
+
+    /// Adds a service or job, with the hostname of one of its instances.
+    pub fn add(&mut self, id: &str, template: &Template, host: Option<&str>) {
+        let mounts = template.containers.iter().flat_map(|it| it.mounts.clone()).collect();
+        let host = host.filter(|it| !it.is_empty()).map(str::to_owned);
+        self.workloads.insert(id.into(), Deployed { mounts, host });
+    }
+
+    /// Returns the deployed mount of a service or job at a path.
+    pub fn mount(&self, id: &str, path: &str) -> Option<&Mount> {
+        self.workloads.get(id)?.mount(path)
+    }
+
+    pub(super) fn origin(&self, name: &str) -> Option<&str> {
+        self.volumes.get(name)?.as_deref()
+    }
+
+    /// Iterates over the names of the volumes with an origin.
+    pub(super) fn with_origin<'a>(&'a self, origin: &'a str) -> impl Iterator<Item = &'a String> {
+        self.volumes
+            .iter()
+            .filter(move |(_, it)| it.as_deref() == Some(origin))
+            .map(|(name, _)| name)
+    }
+}
+
+impl Deployed {
+    pub(super) fn mount(&self, path: &str) -> Option<&Mount> {
+        self.mounts.iter().find(|it| Path::new(&it.path) == Path::new(path))
+    }
+}

@@ -1,0 +1,92 @@
+//! Which existing volume a mount gets, and which ones `down -v` destroys.
+
+use compose::{Existing, Project, Target};
+
+use crate::translation::translate;
+
+pub(crate) fn having(name: &str, origin: Option<&str>) -> Target {
+    let volumes = [(name.to_owned(), origin.map(str::to_owned))].into();
+    Target { existing: Existing::new(volumes, true), ..Target::default() }
+}
+
+fn file(source: &str, volumes: &str) -> String {
+    format!("services: {{web: {{image: a, volumes: ['{source}:/a']}}}}\nvolumes: {{{volumes}}}")
+}
+
+fn volume(text: &str, target: &Target) -> Result<String, String> {
+    let workload = translate(text, target)?.workloads.remove(0);
+    Ok(workload.template().group_volumes().map(|it| it.name.as_str()).collect())
+}
+
+#[test]
+fn a_name_identifies_a_volume() {
+    for (origin, key, entry, mounted, is_destroyed) in [
+        (Some("live"), "data", "{name: live}", "data", true),
+        (Some("live"), "other", "{name: live}", "data", true),
+        (Some("live"), "data", "{name: scratch}", "data.scratch", false),
+        (Some("live"), "data", "{}", "data.shop_data", false),
+        (Some("shop_data"), "data", "{external: true}", "data", false),
+        (Some("external:live"), "live", "{external: true}", "data", false),
+        (None, "data", "{}", "data", true),
+        (None, "data", "{name: scratch}", "data", false),
+        (None, "other", "{name: shop_data, external: true}", "data", false),
+    ] {
+        let (text, target) = (file(key, &format!("{key}: {entry}")), having("data", origin));
+        assert_eq!(volume(&text, &target), Ok(mounted.to_owned()), "{origin:?} {text}");
+        let project = Project::from_text(&text, Some("shop".into()), "").expect("it loads");
+        assert_eq!(
+            target.existing.is_owned(Some(&project), "data"),
+            is_destroyed,
+            "{origin:?} {text}"
+        );
+    }
+}
+
+#[test]
+fn a_volume_without_an_origin_stays_behind_its_mount() {
+    let mut target = having("state.bind", None);
+    let error = volume(&file("../state", ""), &target).expect_err("ambiguous");
+    assert!(error.contains("`volume: state.bind` to keep it"), "{error}");
+    let deployed = translate(&file("./state", ""), &target).expect("valid").workloads.remove(0);
+    assert!(deployed.template().containers[0].mounts.iter().all(|it| !it.requires_level_6()));
+    target.existing.add(&deployed.id, deployed.template(), None);
+    for (source, name) in [
+        ("../state", "state.bind"),
+        ("/first/shop/state", "state.bind"),
+        ("./estate", "estate.bind"),
+    ] {
+        assert_eq!(volume(&file(source, ""), &target), Ok(name.to_owned()), "{source}");
+    }
+}
+
+#[test]
+fn a_pasted_file_keeps_the_volume_of_an_absolute_path() {
+    for (source, name) in [("/first/state", "state.bind"), ("/srv/state", "host-paths.bind")] {
+        let project =
+            Project::from_text(&file(source, ""), Some("shop".into()), "").expect("it loads");
+        let web = project
+            .translate(&having("state.bind", Some("/first/state")))
+            .expect("valid")
+            .workloads
+            .remove(0);
+        assert!(
+            web.seeds.is_empty() && web.template().group_volumes().any(|it| it.name == name),
+            "{source}"
+        );
+    }
+}
+
+#[test]
+fn the_local_driver_mounts_only_network_and_memory_filesystems() {
+    for (options, is_valid) in [
+        ("type: nfs, o: 'addr=a,rw', device: ':/b'", true),
+        ("type: tmpfs, device: tmpfs", true),
+        ("type: none, o: bind, device: /srv", true),
+        ("size: 1", true),
+        ("type: nfs", false),
+        ("type: overlay, device: a", false),
+    ] {
+        let text = file("data", &format!("data: {{driver_opts: {{{options}}}}}"));
+        assert_eq!(volume(&text, &Target::default()).is_ok(), is_valid, "{options}");
+    }
+}
