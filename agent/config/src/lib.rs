@@ -6,6 +6,7 @@ pub mod cluster_dns;
 mod compat;
 pub mod dns;
 pub mod docker;
+pub mod eviction;
 mod executors;
 pub mod fetcher;
 mod flags;

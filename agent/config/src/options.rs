@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use crate::cluster_dns::ClusterDnsFlags;
+use crate::eviction::EvictionFlags;
 use crate::ingress::IngressFlags;
 use crate::listing::{self, choice, listed_as};
 
@@ -84,6 +85,10 @@ pub struct Options {
     )]
     #[serde(serialize_with = "listing::path")]
     pub node_dir: Option<PathBuf>,
+
+    /// The protection of reservations.
+    #[command(flatten)]
+    pub eviction: EvictionFlags,
 
     /// The proxy of the ingress.
     #[command(flatten)]

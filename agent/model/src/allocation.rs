@@ -8,6 +8,8 @@ pub struct Allocation {
     /// The requested resources.
     pub resources: Vec<v1::Resource>,
     pub limits: Limits,
+    /// How many of the first resources are the allowance of a command task, which is not deducted from offers.
+    pub unreserved: usize,
 }
 
 /// Limits above the request (`TaskInfo.limits`). `f64::INFINITY` means unlimited.
@@ -51,6 +53,11 @@ pub fn ports(resources: &[v1::Resource]) -> Ranges {
 }
 
 impl Allocation {
+    /// Returns the resources that the allocator has given the container.
+    pub fn reserved(&self) -> &[v1::Resource] {
+        self.resources.get(self.unreserved..).unwrap_or_default()
+    }
+
     /// Returns the requested CPUs.
     pub fn cpus(&self) -> f64 {
         scalar(&self.resources, "cpus")

@@ -44,6 +44,10 @@ pub enum LimitedResource {
     Memory {
         limit_mb: u64,
     },
+    /// Memory above the reservation, which the host or a quota ran out of.
+    UnreservedMemory {
+        reserved_mb: u64,
+    },
     Disk {
         limit_mb: u64,
     },
@@ -51,6 +55,6 @@ pub enum LimitedResource {
     Ports(Vec<(u64, u64)>),
     /// The container's limits could not be updated.
     Unheld,
-    /// A limit that an isolator module enforces.
+    /// A limit that an isolator module enforces, or the share of the host's PIDs.
     Custom,
 }

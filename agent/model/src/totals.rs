@@ -50,7 +50,7 @@ impl TaskTotals {
         let cpus = self.cpus.total(scalar(executor, "cpus"));
         let mem = self.mem.total(scalar(executor, "mem"));
         let resources = executor.iter().cloned().chain(of_tasks).collect();
-        Allocation { resources, limits: Limits { cpus, mem } }
+        Allocation { resources, limits: Limits { cpus, mem }, unreserved: 0 }
     }
 
     fn change(&mut self, task: &v1::TaskInfo, sign: i128) {

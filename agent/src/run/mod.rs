@@ -39,7 +39,7 @@ use crate::runtime::modules::AgentModules;
 use crate::runtime::oversubscribe::Oversubscription;
 use crate::runtime::recovery_fence::RecoveryFence;
 use crate::runtime::session::Session;
-use crate::runtime::{gc, history_file, info};
+use crate::runtime::{eviction, gc, history_file, info};
 
 /// Runs an agent until `shutdown` completes. Its tasks keep running, and an agent with the same work directory recovers
 /// them.
@@ -89,8 +89,11 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
     let member = Arc::clone(&isolation.network);
     let networking = Arc::clone(&member)
         .run(cluster_network::config(&config, address.ip(), &isolation)?, feed.clone());
+    // Unused images go before any task does, and pushed ones leave another part of the reserve by themselves.
+    let (min_free, reserve) =
+        (config.options.min_free_disk.unwrap_or(0), eviction::disk_reserve_bytes(&config));
     let pushed = agent_containers::images::pushed::node(&config.work_dir, tls.clone())
-        .reserving(config.options.min_free_disk.unwrap_or(0));
+        .reserving(min_free.max(reserve / 2));
     let containerizer =
         Arc::new(startup::containerizer(&config, address, isolation, &modules, pushed.clone())?);
     let oversubscription =
@@ -128,7 +131,9 @@ async fn run_agent(mut config: Flags, stop: CancellationToken) -> Result<(), Run
         cgroups.as_deref().ok(),
         &containerizer,
     )?;
-    containerizer.watch_disk(config.options.min_free_disk.unwrap_or(0));
+    containerizer.watch_disk(min_free.max(reserve.saturating_mul(2)));
+    let monitored = (event_loop.data.clone(), containerizer.clone(), feed.clone());
+    let _monitors = eviction::start(&config, cgroups.clone().ok(), monitored);
     let estimate = oversubscription.estimate(&event_loop.data);
     event_loop.decide(|transition| transition.estimated(estimate))?;
     let pruned = gc::prune_images(&config, containerizer.clone());

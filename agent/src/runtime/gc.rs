@@ -249,7 +249,7 @@ fn collect(
 }
 
 /// Expands a path below `root` in which `*` matches every name.
-fn descend(root: &Path, path: &[&str]) -> io::Result<Vec<PathBuf>> {
+pub(super) fn descend(root: &Path, path: &[&str]) -> io::Result<Vec<PathBuf>> {
     let mut level = vec![root.to_owned()];
     for part in path {
         let mut next = Vec::new();

@@ -5,6 +5,7 @@ pub(crate) mod channels;
 mod confirmations;
 pub(crate) mod effects;
 pub(crate) mod event_loop;
+pub(crate) mod eviction;
 mod failure_log;
 mod feed;
 pub(crate) mod gc;

@@ -135,6 +135,7 @@ impl Daemon {
                 flag("hostname", &profile.node.name),
                 flag("containerizers", "docker,mesos"),
                 flag("isolation", ISOLATION),
+                flag("protect-reservations", true),
                 flag("cluster-dns", dns_port),
             ]),
         }

@@ -8,11 +8,12 @@ use crate::values::{Error, Parsed, integer, size};
 const FACILITIES: &str = "kern user mail daemon auth syslog lpr news uucp cron authpriv ftp ntp audit alert clock \
     local0 local1 local2 local3 local4 local5 local6 local7";
 
-/// Where output goes. Every driver also writes it to the sandbox.
+/// Where output goes. Every driver but `none` also writes it to the sandbox.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum LogDriver {
     #[default]
     Sandbox,
+    None,
     Journald,
     Syslog,
 }
@@ -21,7 +22,8 @@ impl LogDriver {
     /// Looks up one of Docker's drivers.
     pub fn parse(name: &str) -> Parsed<Self> {
         match name {
-            "json-file" | "local" | "none" => Ok(Self::Sandbox),
+            "json-file" | "local" => Ok(Self::Sandbox),
+            "none" => Ok(Self::None),
             "journald" => Ok(Self::Journald),
             "syslog" => Ok(Self::Syslog),
             _ => Err(Error::only("json-file, local, none, journald, syslog")),

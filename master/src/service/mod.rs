@@ -25,4 +25,5 @@ pub(crate) mod render;
 pub(crate) mod scheduler;
 pub(crate) mod secrets;
 pub(crate) mod takeover;
+pub(crate) mod usage;
 pub(crate) mod webhooks;

@@ -144,6 +144,11 @@ impl Coordinator {
         (bytes, keys.iter().map(|it| catalog.hosts(it)).min().unwrap_or(0))
     }
 
+    /// Returns the bytes that the blobs of a namespace count for in a quota.
+    pub fn usage(&self, namespace: &str) -> u64 {
+        self.catalog().usage(namespace)
+    }
+
     /// Returns the agents that a blob can be read from. `turn` rotates their order.
     pub fn sources(&self, key: &Key, turn: usize) -> Vec<Source> {
         let read = Call::Read(key.clone());

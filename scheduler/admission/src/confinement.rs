@@ -170,7 +170,7 @@ fn is_harmless(Parameter { key, value }: &Parameter) -> bool {
         Flag::SecurityOpt => {
             value.trim_end_matches("true").trim_end_matches([':', '=']) == "no-new-privileges"
         }
-        Flag::LogDriver => logging.driver == LogDriver::Sandbox,
+        Flag::LogDriver => matches!(logging.driver, LogDriver::Sandbox | LogDriver::None),
         Flag::LogOpt => logging.option("max-size").or(logging.option("max-file")).is_some(),
         _ => flag.is_local(),
     }

@@ -124,6 +124,12 @@ impl Container {
         }
     }
 
+    /// Returns whether it is an instance of a service.
+    pub(crate) fn is_service(&self) -> bool {
+        !self.message.is_job
+            && self.task.as_ref().is_some_and(|task| task.task_id.contains(".instance-"))
+    }
+
     /// Returns whether the container is of type DOCKER.
     pub(crate) fn is_docker(&self) -> bool {
         self.info.as_ref().is_some_and(|info| info.r#type() == v1::container_info::Type::Docker)

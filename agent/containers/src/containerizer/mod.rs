@@ -1,6 +1,6 @@
 //! The containerizer interface: launches, monitors and destroys containers.
 
-mod failed_updates;
+mod forced_stops;
 pub mod mesos;
 pub mod nested;
 pub mod nested_isolated;

@@ -15,6 +15,7 @@ mod namespaces;
 mod network;
 mod posix;
 pub mod registry;
+pub(crate) mod reservations;
 pub(crate) mod volume;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ use agent_shim::container::spec::Spec;
 use futures::future::BoxFuture;
 use protocol::v1;
 
+pub(crate) use self::disk::du::unlinked::unlinked_bytes;
 pub use self::linux::seccomp::{default_seccomp_profile_error, seccomp_profile_errors};
 pub use self::network::cluster_dns::Resolver;
 pub use self::network::helper::network_helper_main;

@@ -47,6 +47,7 @@ use super::network::port_mapping::PortMapping;
 use super::network::ports::Ports;
 use super::posix::rlimits::ResourceLimits;
 use super::posix::usage::ProcessUsage;
+use super::reservations::{FullVolumes, Reservations};
 use super::volume::host_path::HostPaths;
 use super::volume::image::ImageVolumes;
 use super::volume::sandbox_path::SandboxPaths;
@@ -120,6 +121,11 @@ const ISOLATORS: &[Entry] = &[
     Entry::Always(|it| Box::new(SecretVolumes::new(it.config.runtime_dir()))),
     Entry::Always(|it| Box::new(ImageVolumes::new(it.config))),
     Entry::IfNeeded(|it| Some(Box::new(ImageChanges::new(it.config)?))),
+    // Reads the mounts of all others.
+    Entry::IfNeeded(|it| {
+        let is_enabled = it.config.options.eviction.is_enabled();
+        is_enabled.then(|| Box::new(Reservations::new(it.full_volumes.clone())) as _)
+    }),
 ];
 
 /// One row of [`ISOLATORS`].
@@ -141,6 +147,7 @@ struct BuildContext<'a> {
     uses_linux_launcher: bool,
     limit: Option<Limit>,
     volumes: Arc<VolumeDirectories>,
+    full_volumes: FullVolumes,
     /// The optional isolators of earlier rows that are enabled.
     enabled: Vec<IsolatorKind>,
 }
@@ -166,6 +173,7 @@ pub struct Isolation {
     pub hidden: AgentDirectories,
     /// Attaches containers to the cluster network.
     pub network: Arc<Member>,
+    pub(crate) full_volumes: FullVolumes,
     /// Present if containers can have mount namespaces.
     pub(crate) docker: Option<DockerSupport>,
     /// Why containers cannot have mount namespaces, although the flags imply them.
@@ -208,13 +216,13 @@ impl Isolation {
         limit: Option<Limit>,
         volumes: Arc<VolumeDirectories>,
     ) -> Result<Self, IsolationError> {
-        let uses_linux_launcher = uses_linux_launcher(config, cgroups)?;
         let hidden = AgentDirectories::of(config)
             .map_err(|why| IsolationError { what: "--resources".to_owned(), why })?;
         let mut context = BuildContext {
             config,
             cgroups: cgroups.as_ref().ok(),
-            uses_linux_launcher,
+            uses_linux_launcher: uses_linux_launcher(config, cgroups)?,
+            full_volumes: FullVolumes::default(),
             limit,
             volumes,
             enabled: Vec::new(),
@@ -261,21 +269,20 @@ impl Isolation {
         if config.isolation.is_named(IsolatorKind::FileSystem) {
             context.volumes.close();
         }
-        let bandwidth = Bandwidth::new(config)
-            .map_err(|why| IsolationError { what: "rate limits".to_owned(), why })?;
-        isolators.push(Box::new(bandwidth));
-        for path in config.isolation.programs() {
-            let what = || format!("--isolation={}", path.display());
-            let program =
-                ExternalIsolator::new(path).map_err(|why| IsolationError { what: what(), why })?;
-            isolators.push(Box::new(program));
-        }
-        let names: Vec<&str> = isolators.iter().map(|isolator| isolator.name()).collect();
-        tracing::info!(isolators = names.join(","), "isolators enabled");
+        complete(&mut isolators, config)?;
         let has_mounts = context.enabled.contains(&IsolatorKind::FileSystem);
         let docker = has_mounts.then(|| DockerSupport::new(config, context.volumes.clone()));
         let (optional, allows_slots) = (context.enabled, config.options.task_slots != Some(false));
-        Ok(Self { isolators, optional, hidden, network, docker, mounts_error, allows_slots })
+        Ok(Self {
+            isolators,
+            optional,
+            hidden,
+            network,
+            full_volumes: context.full_volumes,
+            docker,
+            mounts_error,
+            allows_slots,
+        })
     }
 
     pub(crate) fn has(&self, kind: IsolatorKind) -> bool {
@@ -292,6 +299,22 @@ impl Isolation {
     pub(crate) fn enforces_limits(&self) -> bool {
         self.limited().len() == 2
     }
+}
+
+/// Adds the isolators that follow the table, and logs all.
+fn complete(isolators: &mut Vec<Box<dyn Isolator>>, config: &Flags) -> Result<(), IsolationError> {
+    let bandwidth = Bandwidth::new(config)
+        .map_err(|why| IsolationError { what: "rate limits".to_owned(), why })?;
+    isolators.push(Box::new(bandwidth));
+    for path in config.isolation.programs() {
+        let what = || format!("--isolation={}", path.display());
+        let program =
+            ExternalIsolator::new(path).map_err(|why| IsolationError { what: what(), why })?;
+        isolators.push(Box::new(program));
+    }
+    let names: Vec<&str> = isolators.iter().map(|isolator| isolator.name()).collect();
+    tracing::info!(isolators = names.join(","), "isolators enabled");
+    Ok(())
 }
 
 fn warn(what: &dyn Display, why: &str) {
@@ -372,7 +395,10 @@ fn build_optional(
             let cgroups = cgroups?;
             cgroups.open(Subsystem::Cpu)?;
             cgroups.open(Subsystem::Cpuacct)?;
-            Box::new(Cpu::new(cgroups, flags))
+            Box::new(
+                Cpu::new(cgroups, flags)
+                    .weighing_only_reservations(config.options.eviction.is_enabled()),
+            )
         }
         IsolatorKind::Memory => {
             let cgroups = cgroups?;

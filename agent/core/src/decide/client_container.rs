@@ -429,7 +429,7 @@ pub(super) fn own_allocation(id: &str, launch: &LaunchContainer) -> Allocation {
 fn share(launch: &LaunchContainer) -> Allocation {
     let limit = |name: &str| launch.limits.get(name).map(|limit| limit.value);
     let limits = Limits { cpus: limit("cpus"), mem: limit("mem") };
-    Allocation { resources: launch.resources.clone(), limits }
+    Allocation { resources: launch.resources.clone(), limits, unreserved: 0 }
 }
 
 /// Builds the `WAIT_CONTAINER` response. A termination that the program did not cause gets a reason and a message.

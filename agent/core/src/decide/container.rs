@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use agent_model::environment::{self, ExecutorContext};
 use agent_model::error_text::error_chain;
-use agent_model::exit::Exit;
+use agent_model::exit::{Exit, LimitedResource};
 use agent_model::keys::{ExecutorKey, TaskKey};
 use agent_model::launch::{ContainerLaunch, LaunchFailure, ParentExecutor, Process};
 use agent_model::sandbox_layout;
@@ -284,7 +284,10 @@ impl Transition<'_> {
         let preemption = self.killed_by_agent(key, container_id, exit);
         let mut limit_exceeded = limit_exceeded(exit, self.gone_state(&key.framework_id));
         if let Some(termination) = &mut limit_exceeded
-            && termination.reason == Reason::ContainerLimitationMemory
+            && exit
+                .limitation
+                .as_ref()
+                .is_some_and(|it| matches!(it.resource, LimitedResource::Memory { .. }))
             && self.state.executors.get(key).is_some_and(|executor| executor.is_command)
         {
             termination.message.push_str(ALLOWANCE_NOTE);

@@ -32,7 +32,8 @@ pub(super) fn limit_exceeded(exit: &Exit, gone: v1::TaskState) -> Option<Termina
     let Limitation { resource, message } = exit.limitation.as_ref()?;
     let megabytes = |name, limit_mb: &u64| v1::Resource::scalar(name, *limit_mb as f64);
     let (reason, limited) = match resource {
-        LimitedResource::Memory { limit_mb } => {
+        LimitedResource::Memory { limit_mb }
+        | LimitedResource::UnreservedMemory { reserved_mb: limit_mb } => {
             (Reason::ContainerLimitationMemory, megabytes("mem", limit_mb))
         }
         LimitedResource::Disk { limit_mb } => {

@@ -238,8 +238,12 @@ impl State {
         }
         let task = self.task_in(key, container_id);
         let task = task.and_then(|task| self.tasks.get(&task)?.info.as_deref());
-        task.map(|task| Allocation { resources: task.resources.clone(), limits: Limits::of(task) })
-            .unwrap_or_default()
+        task.map(|task| Allocation {
+            resources: task.resources.clone(),
+            limits: Limits::of(task),
+            unreserved: 0,
+        })
+        .unwrap_or_default()
     }
 
     /// Returns the combined resources and limits of an executor and its non-terminal tasks.
@@ -252,7 +256,8 @@ impl State {
         if executor.is_default() && tasks.iter().any(|task| has_own_cgroups(task)) {
             limits.cpus = Some(f64::INFINITY);
         }
-        Allocation { resources, limits }
+        let unreserved = if executor.is_command { executor.info.resources.len() } else { 0 };
+        Allocation { resources, limits, unreserved }
     }
 
     /// Returns the resources of an executor and its non-terminal tasks.

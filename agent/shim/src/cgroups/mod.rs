@@ -10,6 +10,7 @@
 //!
 //! No state is stored: the kernel is queried instead, so an agent finds all its cgroups after a crash.
 
+mod capacity;
 mod delegation;
 pub mod files;
 pub(crate) mod leaf;

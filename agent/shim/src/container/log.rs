@@ -18,6 +18,7 @@ use super::program::context;
 /// The maximum size of a log file, and the number of rotated files to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
+    /// 0 discards the output.
     pub size_bytes: u64,
     pub kept: u32,
 }
@@ -76,6 +77,9 @@ impl Log {
             let _ = self.file.write_all(data);
             return;
         };
+        if rotation.size_bytes == 0 {
+            return;
+        }
         for chunk in data.chunks(rotation.size_bytes as usize) {
             if self.size_bytes + chunk.len() as u64 > rotation.size_bytes {
                 self.rotate(rotation.kept);

@@ -113,6 +113,9 @@ pub struct Spec {
     /// Its `oom_score_adj`; `None` inherits the shim's.
     #[serde(default)]
     pub oom_score: Option<i32>,
+    /// Whether it counts towards its namespace's quota. One that started without `--protect-reservations` does not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_metered: bool,
     /// Resource limits, applied in order.
     pub limits: Vec<Limit>,
     /// The maximum run time, after which the container is killed with that reason.

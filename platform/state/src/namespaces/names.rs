@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+pub use task_usage::prefix_of_task;
+
 /// The administrator that every managed cluster has.
 pub const FIRST_ADMINISTRATOR: &str = "admin";
 /// The start of a member that is a single sign-on group.
@@ -32,14 +34,6 @@ pub fn prefix_of(path: &str) -> &str {
 /// Returns the part of a job's name before the first dot.
 pub fn prefix_of_job(job: &str) -> Option<&str> {
     job.split_once('.').map(|(prefix, _)| prefix)
-}
-
-/// Returns the prefix of the service or job that the built-in scheduler's id of a task or executor names.
-pub fn prefix_of_task(id: &str) -> Option<&str> {
-    match id.strip_prefix("ct~").or_else(|| id.strip_prefix("ct:")) {
-        Some(rest) => prefix_of_job(rest.split(['~', ':']).nth(2)?),
-        None => id.split_once(".instance-")?.0.split_once('_').map(|(prefix, _)| prefix),
-    }
 }
 
 /// Iterates over the members that stand for a principal. A principal cannot pose as a group.

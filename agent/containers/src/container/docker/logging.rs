@@ -24,7 +24,14 @@ pub(crate) fn apply(container: &Container, spec: &mut Spec) -> Result<(), String
             Some(Rotation { size_bytes: bytes.max(ROTATION_BYTES_MIN), kept: files - 1 });
         spec.rotations = Rotations { stdout: rotation, stderr: rotation };
     }
-    let driver = (options.driver != Kind::Sandbox).then(|| driver(container)).transpose();
+    // Only a service's output is discarded: the clients of jobs and frameworks read theirs from the sandbox.
+    if options.driver == Kind::None && container.is_service() {
+        let discarded = Some(Rotation { size_bytes: 0, kept: 0 });
+        spec.rotations = Rotations { stdout: discarded, stderr: discarded };
+    }
+    let driver = matches!(options.driver, Kind::Journald | Kind::Syslog)
+        .then(|| driver(container))
+        .transpose();
     spec.docker.get_or_insert_default().log_driver =
         driver.map_err(|why| parameter_error("log-driver", why))?;
     Ok(())

@@ -20,7 +20,7 @@ impl MesosContainerizer {
     ) -> BoxFuture<'static, Result<Process, LaunchError>> {
         let parts = Arc::clone(&self.parts);
         // An earlier container may have had the same id.
-        parts.failed_updates.remove(&container.id);
+        parts.forced_stops.remove(&container.id);
         let cancelled = {
             let mut containers = parts.containers();
             let tracked = containers.entry(container.id.clone()).or_default();

@@ -11,6 +11,7 @@
 
 mod docker;
 mod docker_config;
+pub mod eviction;
 mod group_volumes;
 mod launch;
 mod provision;
@@ -42,7 +43,7 @@ use protocol::v1;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::failed_updates::FailedUpdates;
+use super::forced_stops::ForcedStops;
 use super::nested_isolated::{self, NestedPlan};
 use super::pending_cleanup::PendingCleanups;
 use super::unsupported::reject_unsupported;
@@ -80,7 +81,7 @@ struct Components {
     preparations: Semaphore,
     network_joins: Semaphore,
     containers: Mutex<HashMap<String, TrackedContainer>>,
-    failed_updates: FailedUpdates,
+    forced_stops: ForcedStops,
     pending_cleanups: PendingCleanups,
     /// Number of containers whose cleanup failed.
     destroy_errors: AtomicU64,
@@ -119,7 +120,7 @@ impl MesosContainerizer {
                 preparations,
                 network_joins,
                 containers,
-                failed_updates: FailedUpdates::default(),
+                forced_stops: ForcedStops::default(),
                 pending_cleanups: PendingCleanups::default(),
                 destroy_errors,
             }),
@@ -342,7 +343,7 @@ impl Containerizer for MesosContainerizer {
         }
         self.parts.images.release(container_id);
         self.parts.containers().remove(container_id);
-        self.parts.failed_updates.remove(container_id);
+        self.parts.forced_stops.remove(container_id);
     }
 
     fn remove_sandbox(&self, work_dir: &Path, container_id: &str, executor_sandbox: Option<&Path>) {

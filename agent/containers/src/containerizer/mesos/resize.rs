@@ -2,6 +2,7 @@
 
 use agent_model::allocation::Allocation;
 use agent_model::error_text::error_chain;
+use agent_model::exit::{Limitation, LimitedResource};
 use agent_model::launch::IsolateError;
 use agent_sys::kernel::is_shortage;
 
@@ -44,7 +45,10 @@ impl Components {
                 if is_out_of_descriptors {
                     continue;
                 }
-                self.failed_updates.add(container_id, format!("{isolator}: {error}"));
+                let message =
+                    format!("Failed to update resources for container: {isolator}: {error}");
+                self.forced_stops
+                    .add(container_id, Limitation { resource: LimitedResource::Unheld, message });
             }
         }
     }

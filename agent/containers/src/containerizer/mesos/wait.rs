@@ -21,7 +21,7 @@ impl Components {
         let isolators = || self.isolation.isolators.iter();
         let watched = isolators().filter_map(|isolator| isolator.watch(container_id));
         let mut watched: FuturesUnordered<_> =
-            watched.chain([self.failed_updates.watch(container_id)]).collect();
+            watched.chain([self.forced_stops.watch(container_id)]).collect();
         let fatal = async {
             while let Some(limitation) = watched.next().await {
                 if !self.is_survivable(container_id, &limitation) {

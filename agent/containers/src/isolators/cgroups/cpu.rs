@@ -41,6 +41,8 @@ pub(crate) struct Cpu {
     /// Whether the request is also the limit if the task sets none.
     limits_requests: bool,
     deprioritizes_revocable: bool,
+    /// Whether the allowance of command tasks has no weight. That of many small tasks would outweigh a reservation.
+    weighs_only_reservations: bool,
 }
 
 impl Cpu {
@@ -49,17 +51,24 @@ impl Cpu {
             cgroups,
             limits_requests: flags.cgroups_enable_cfs,
             deprioritizes_revocable: flags.revocable_cpu_low_priority,
+            weighs_only_reservations: false,
         }
+    }
+
+    pub(crate) fn weighing_only_reservations(self, weighs_only_reservations: bool) -> Self {
+        Self { weighs_only_reservations, ..self }
     }
 
     fn apply(&self, directory: &Path, share: &Allocation) -> Result<(), IsolateError> {
         let is_unified = self.cgroups.is_unified();
         let controller = CpuController::new(directory.to_owned(), is_unified);
         let failed = not_set(directory);
+        let resources =
+            if self.weighs_only_reservations { share.reserved() } else { &share.resources[..] };
         let shares = if self.deprioritizes_revocable {
-            weight(&share.resources, is_unified)
+            weight(resources, is_unified)
         } else {
-            weight(&[v1::Resource::scalar("cpus", share.cpus())], is_unified)
+            weight(&[v1::Resource::scalar("cpus", scalar(resources, "cpus"))], is_unified)
         };
         controller.set_shares(shares).map_err(&failed)?;
         let limit = share.limits.cpus.or(self.limits_requests.then(|| share.cpus()));

@@ -120,7 +120,9 @@ impl Isolator for Memory {
     }
 
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
-        spec.oom_score = spec.oom_score.or(oom_score(&container.share));
+        spec.oom_score = spec.oom_score.or(oom_score(&container.share, || {
+            self.cgroups.shared_limits(Subsystem::Memory).iter().map(|(_, limit)| *limit).min()
+        }));
         match prepare(&self.cgroups, Subsystem::Memory, container, spec)? {
             Some(directory) => self.apply(&container.id, &directory, &container.share),
             None => Ok(()),
@@ -154,6 +156,15 @@ impl Isolator for Memory {
     fn exceeded_limit(&self, container_id: &str) -> Option<Limitation> {
         let directory = self.cgroups.limiting(Subsystem::Memory, container_id)?;
         oom::has_killed(&directory, self.cgroups.is_unified()).then(|| self.limitation(&directory))
+    }
+
+    fn explain_failure(&self, container_id: &str) -> Option<String> {
+        let directory = self.cgroups.own(Subsystem::Memory, container_id)?;
+        let file =
+            if self.cgroups.is_unified() { "memory.events.local" } else { "memory.oom_control" };
+        let is_victim = Numbers::read(&directory, file)?.get("oom_kill")? > 0;
+        (is_victim && self.exceeded_limit(container_id).is_none())
+            .then(|| "a process was OOM-killed because the host ran out of memory".to_owned())
     }
 
     fn usage(&self, container_id: &str, _: &[i32], statistics: &mut v1::ResourceStatistics) {
@@ -233,12 +244,14 @@ fn hard_limit(share: &Allocation) -> Option<u64> {
 }
 
 /// Returns the OOM score of a container whose limit exceeds its request. It is killed before other containers, and the
-/// smaller its request, the sooner.
-fn oom_score(share: &Allocation) -> Option<i32> {
+/// smaller its request, the sooner. The kernel scales the score by the limit that is reached, so with the `shared_limit`
+/// of all containers it ranks processes by their memory above the request.
+fn oom_score(share: &Allocation, shared_limit: impl FnOnce() -> Option<u64>) -> Option<i32> {
     share.limits.mem.filter(|limit| *limit > share.mem())?;
     let pages = nix::unistd::sysconf(nix::unistd::SysconfVar::_PHYS_PAGES).ok().flatten()?;
     let page = nix::unistd::sysconf(nix::unistd::SysconfVar::PAGE_SIZE).ok().flatten()?;
-    let total_mb = (pages as f64) * (page as f64) / MEBIBYTE as f64;
+    let total_mb = (pages as u64 * page as u64).min(shared_limit().unwrap_or(u64::MAX)) as f64
+        / MEBIBYTE as f64;
     Some(score(share.mem(), total_mb))
 }
 
@@ -258,6 +271,7 @@ mod tests {
         let share = Allocation {
             resources: vec![v1::Resource::scalar("mem", mem)],
             limits: Limits { cpus: None, mem: limit },
+            unreserved: 0,
         };
         assert_eq!(soft_limit(&share), (soft_mb * MEBIBYTE) as i64);
         assert_eq!(hard_limit(&share), hard_mb.map(|limit| limit * MEBIBYTE));
@@ -276,6 +290,10 @@ mod tests {
     fn burstable_containers_have_higher_oom_scores() {
         assert_eq!(score(500.0, 1000.0), 500);
         assert_eq!((score(1000.0, 1000.0), score(0.0, 1000.0)), (2, 999));
-        assert_eq!(oom_score(&Allocation::default()), None, "its limit equals its request");
+        assert_eq!(
+            oom_score(&Allocation::default(), || None),
+            None,
+            "its limit equals its request"
+        );
     }
 }

@@ -142,6 +142,14 @@ impl FileSystem {
         self.mounts.iter().filter(is_same).filter(|it| !it.is_read_only).map(|it| &*it.target)
     }
 
+    /// Returns the host paths that are mounted writable.
+    pub fn writable_sources(&self) -> impl Iterator<Item = &Path> {
+        self.mounts.iter().filter_map(|mount| match &mount.source {
+            Source::Path(path) | Source::Alone(path) if !mount.is_read_only => Some(path.as_path()),
+            _ => None,
+        })
+    }
+
     /// Returns whether a directory contains a hidden one.
     pub fn hides_in(&self, path: &Path) -> bool {
         self.hidden.iter().any(|hidden| hidden.starts_with(path))

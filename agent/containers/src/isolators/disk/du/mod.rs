@@ -4,7 +4,7 @@
 mod scan;
 #[cfg(test)]
 mod tests;
-mod unlinked;
+pub(crate) mod unlinked;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};

@@ -47,6 +47,15 @@ pub(super) fn within<'a>(
     .collect()
 }
 
+/// Returns the size of the deleted files from these host directories that a container holds open.
+pub(crate) fn unlinked_bytes(
+    container: &RuntimeDirectory,
+    file_system: Option<&FileSystem>,
+    directories: &[PathBuf],
+) -> u64 {
+    within(held(container, file_system).iter(), directories).values().sum()
+}
+
 /// Returns whether a file uses disk space. In an image, the name could also be a memfd or a file in `/dev`.
 fn is_on_disk(file: &Path, device: u64, directories: &[PathBuf]) -> bool {
     directories.iter().any(|it| fs::metadata(it).is_ok_and(|it| it.dev() == device))

@@ -1,19 +1,19 @@
-//! Tracks containers whose resource update failed. They are killed, because their limits cannot be enforced.
+//! Tracks the containers that the agent has decided to kill: evicted ones, and those whose limits cannot be updated.
 
 use std::collections::BTreeMap;
 
 use agent_model::container_id;
-use agent_model::exit::{Limitation, LimitedResource};
+use agent_model::exit::Limitation;
 use futures::FutureExt;
 use futures::future::{BoxFuture, pending};
 use tokio::sync::watch;
 
-/// The errors by container id.
+/// The causes by container id.
 #[derive(Debug, Default)]
-pub(super) struct FailedUpdates(watch::Sender<BTreeMap<String, String>>);
+pub(super) struct ForcedStops(watch::Sender<BTreeMap<String, Limitation>>);
 
-impl FailedUpdates {
-    pub(super) fn add(&self, container_id: &str, why: String) {
+impl ForcedStops {
+    pub(super) fn add(&self, container_id: &str, why: Limitation) {
         self.0.send_modify(|all| drop(all.insert(container_id.to_owned(), why)));
     }
 
@@ -21,21 +21,18 @@ impl FailedUpdates {
         self.0.send_if_modified(|all| all.remove(container_id).is_some());
     }
 
-    /// Waits until an update of the container or of an ancestor has failed.
+    /// Waits until the container or an ancestor is to be killed.
     pub(crate) fn watch(&self, container_id: &str) -> BoxFuture<'static, Limitation> {
         let (mut failed, id) = (self.0.subscribe(), container_id.to_owned());
         async move {
-            let why = |all: &BTreeMap<String, String>| {
+            let why = |all: &BTreeMap<String, Limitation>| {
                 let found = all.iter().find(|(failed, _)| container_id::belongs(&id, failed));
                 found.map(|(_, why)| why.clone())
             };
             let found = failed.wait_for(|all| why(all).is_some()).await;
             let found = found.ok().and_then(|all| why(&all));
             match found {
-                Some(why) => Limitation {
-                    resource: LimitedResource::Unheld,
-                    message: format!("Failed to update resources for container: {why}"),
-                },
+                Some(why) => why,
                 // The agent is shutting down.
                 None => pending().await,
             }
@@ -46,14 +43,17 @@ impl FailedUpdates {
 
 #[cfg(test)]
 mod tests {
+    use agent_model::exit::LimitedResource;
+
     use super::*;
 
     #[tokio::test]
     async fn nested_containers_inherit_a_failed_update() {
-        let failed = FailedUpdates::default();
+        let failed = ForcedStops::default();
         let mut watches = ["a", "a.b", "ab"].map(|id| failed.watch(id));
         assert!(watches.iter_mut().all(|watch| watch.now_or_never().is_none()));
-        failed.add("a", "why".to_owned());
+        failed
+            .add("a", Limitation { resource: LimitedResource::Unheld, message: "why".to_owned() });
         let found = watches.iter_mut().map(|watch| watch.now_or_never().is_some());
         assert_eq!(found.collect::<Vec<_>>(), [true, true, false]);
         failed.remove("a");

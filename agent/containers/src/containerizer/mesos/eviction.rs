@@ -1,0 +1,50 @@
+//! What the agent's eviction needs of the containerizer.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::PoisonError;
+
+use agent_model::exit::Limitation;
+use agent_shim::container::filesystem::FileSystem;
+
+use super::MesosContainerizer;
+use crate::isolators::reservations::NO_WRITES;
+use crate::isolators::unlinked_bytes;
+
+/// Where a running container writes, apart from its sandbox.
+#[derive(Debug)]
+pub struct Footprint {
+    /// Its writable image layers.
+    pub layers: Vec<PathBuf>,
+    /// The sources of the mounts that it can fill.
+    pub mounts: Vec<PathBuf>,
+    /// The size of the files that it has deleted and holds open.
+    pub unlinked_bytes: u64,
+}
+
+impl MesosContainerizer {
+    /// Kills a container with those nested in it, and reports `limitation` as the cause.
+    pub fn evict(&self, container_id: &str, limitation: Limitation) {
+        self.parts.forced_stops.add(container_id, limitation);
+    }
+
+    /// Replaces the volumes that no new container may fill further.
+    pub fn set_full_volumes(&self, causes: BTreeMap<PathBuf, String>) {
+        *self.parts.isolation.full_volumes.lock().unwrap_or_else(PoisonError::into_inner) = causes;
+    }
+
+    /// Inspects a container that has started. Blocks.
+    pub fn footprint(&self, container_id: &str) -> Option<Footprint> {
+        let directory = self.parts.launcher.directory(container_id);
+        let spec = directory.read_spec().ok()?;
+        let file_system = spec.file_system.as_ref();
+        let images = file_system.into_iter().flat_map(FileSystem::images);
+        let layers: Vec<PathBuf> = images.map(|image| image.changes.clone()).collect();
+        let writer = file_system.filter(|_| !spec.limits.contains(&NO_WRITES));
+        let sources = writer.into_iter().flat_map(FileSystem::writable_sources);
+        let mounts = sources.map(Path::to_path_buf).collect();
+        let own = [layers.clone(), vec![spec.directory.clone()]].concat();
+        let unlinked_bytes = unlinked_bytes(&directory, file_system, &own);
+        Some(Footprint { layers, mounts, unlinked_bytes })
+    }
+}

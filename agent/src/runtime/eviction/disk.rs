@@ -1,0 +1,214 @@
+//! Evicts for disk space. It deletes only the sandboxes of terminated containers: a volume is closed to writers instead.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use agent_config::Flags;
+use agent_model::exit::LimitedResource;
+use agent_sys::remove::remove_within;
+use nix::sys::statvfs::statvfs;
+use task_usage::{Budgets, DISK_TOPIC, Report, Usage, heaviest};
+
+use super::disk_scan::{DiskUser, Kind, Scanner, name_of};
+use super::workloads::{Workload, Workloads};
+
+const RESERVE_BYTES: u64 = 2 << 30;
+const RESERVE_DIVISOR: u64 = 10;
+/// A user with a smaller part of the reserve as its excess is not the cause of the host's shortage.
+const EXCESS_MIN_DIVISOR: u64 = 16;
+/// The pauses allow for a writer of a megabyte per millisecond.
+const PAUSE_MS: (u64, u64) = (250, 5000);
+const QUOTA_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between scans while the free space and the budgets stay the same.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// While the host has space, scans are spaced by this multiple of their duration.
+const SCAN_SPACING: u32 = 20;
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the free space that eviction maintains, or 0 if it is disabled.
+pub(crate) fn reserve_bytes(config: &Flags) -> u64 {
+    let flags = &config.options.eviction;
+    let size = space(&config.work_dir).filter(|_| flags.is_enabled());
+    size.map_or(0, |(size, _)| {
+        flags.host_disk_reserve.unwrap_or(RESERVE_BYTES.min(size / RESERVE_DIVISOR))
+    })
+}
+
+/// Returns the size and the free bytes of a disk. Each free inode stands for its share of the size at most.
+fn space(directory: &Path) -> Option<(u64, u64)> {
+    let disk = statvfs(directory).ok().filter(|disk| disk.blocks() > 0)?;
+    let [size, free] =
+        [disk.blocks(), disk.blocks_available()].map(|it| it.saturating_mul(disk.fragment_size()));
+    let is_scarce = disk.files_available() < disk.files() / RESERVE_DIVISOR;
+    Some((
+        size,
+        if is_scarce { free.min(size / disk.files() * disk.files_available()) } else { free },
+    ))
+}
+
+pub(super) struct DiskMonitor {
+    workloads: Workloads,
+    scanner: Scanner,
+    reserve_mb: u64,
+    /// The megabytes of each volume before the host's shortage. Stopping its writers frees nothing, so only growth counts.
+    baselines: BTreeMap<PathBuf, u64>,
+    last: Option<LastScan>,
+}
+
+struct LastScan {
+    ended_at: Instant,
+    duration: Duration,
+    free_mb: u64,
+    budgets: Budgets,
+    was_short: bool,
+}
+
+/// What one scan has decided.
+#[derive(Default)]
+struct Relief<'a> {
+    evicted: Vec<&'a Workload>,
+    full_volumes: BTreeMap<PathBuf, String>,
+    is_needed: bool,
+}
+
+impl DiskMonitor {
+    pub(super) fn new(config: &Flags, workloads: Workloads) -> Self {
+        let (scanner, reserve_mb) = (Scanner::new(config), reserve_bytes(config) >> 20);
+        Self { workloads, scanner, reserve_mb, baselines: BTreeMap::new(), last: None }
+    }
+
+    fn free_mb(&self) -> u64 {
+        space(&self.scanner.work_dir).map_or(u64::MAX, |(_, free)| free >> 20)
+    }
+
+    /// Checks once, and returns the pause until the next check.
+    pub(super) fn check(&mut self) -> Duration {
+        let (free_mb, (agent, budgets)) = (self.free_mb(), self.workloads.budgets());
+        let spare_mb = free_mb.saturating_sub(2 * self.reserve_mb);
+        let pause = Duration::from_millis(spare_mb.clamp(PAUSE_MS.0, PAUSE_MS.1));
+        if spare_mb > 0 && budgets.disk.is_empty() {
+            (self.last, self.baselines) = (None, BTreeMap::new());
+            self.workloads.containerizer.set_full_volumes(BTreeMap::new());
+            return pause;
+        }
+        let is_due = self.last.as_ref().is_none_or(|last| {
+            let has_changed = last.was_short || last.free_mb != free_mb || last.budgets != budgets;
+            let spacing =
+                if free_mb < self.reserve_mb.min(last.free_mb) { 1 } else { SCAN_SPACING };
+            let age = last.ended_at.elapsed();
+            age >= last.duration * spacing && (has_changed || age >= IDLE_INTERVAL)
+        });
+        if is_due {
+            let began = Instant::now();
+            let users = self.scanner.scan(&mut self.workloads, &budgets, spare_mb == 0);
+            let (duration, ended_at, mut relief) =
+                (began.elapsed(), Instant::now(), Relief::default());
+            self.enforce_quotas(&users, (&agent, &budgets), &mut relief);
+            self.relieve_host(&users, free_mb, &mut relief);
+            self.workloads.containerizer.set_full_volumes(relief.full_volumes);
+            self.workloads.await_removal(&relief.evicted, REMOVAL_TIMEOUT);
+            self.last = Some(LastScan {
+                ended_at,
+                duration,
+                free_mb,
+                budgets,
+                was_short: relief.is_needed,
+            });
+        }
+        pause.min(QUOTA_INTERVAL)
+    }
+
+    fn enforce_quotas<'a>(
+        &self,
+        users: &'a [DiskUser],
+        (agent, budgets): (&str, &Budgets),
+        relief: &mut Relief<'a>,
+    ) {
+        let mut report = Report::new();
+        for (namespace, budget) in &budgets.disk {
+            let own = || users.iter().filter(|user| user.namespace.as_ref() == Some(namespace));
+            let used = own().map(|user| user.bytes).fold(0, u64::saturating_add) >> 20;
+            if used > 0 {
+                report.insert(namespace.clone(), Usage::new(used, own().map(DiskUser::excess_mb)));
+            }
+            let mut deficit = budget.deficit(agent, used);
+            for victim in heaviest(own().map(|user| (user.excess_mb(), user)), deficit) {
+                let shortage =
+                    format!("namespace '{namespace}' exceeded its quota of disk:{}", budget.quota);
+                self.stop(victim, own(), (&shortage, deficit), relief);
+                deficit = deficit.saturating_sub(victim.excess_mb());
+            }
+        }
+        self.workloads.feed.report(DISK_TOPIC, &report);
+    }
+
+    /// Relieves a shortage that lasted from before the scan, when `free_mb` were free, until now.
+    fn relieve_host<'a>(&mut self, users: &'a [DiskUser], free_mb: u64, relief: &mut Relief<'a>) {
+        let now_mb = self.free_mb();
+        let mut deficit = self.reserve_mb.saturating_sub(free_mb.max(now_mb));
+        let (before, mut suspects) = (std::mem::take(&mut self.baselines), Vec::new());
+        for user in users {
+            let mut excess = user.excess_mb();
+            if let Kind::Volume(path) = &user.kind {
+                let used = user.bytes >> 20;
+                let earlier = before.get(path).filter(|_| now_mb < self.reserve_mb);
+                let baseline = earlier.map_or(used, |earlier| used.min(*earlier));
+                self.baselines.insert(path.clone(), baseline);
+                excess = excess.min(used - baseline);
+            }
+            if excess >= self.reserve_mb / EXCESS_MIN_DIVISOR {
+                suspects.push((excess, (excess, user)));
+            }
+        }
+        for (excess, victim) in heaviest(suspects, deficit) {
+            self.stop(victim, users.iter(), ("the host ran out of disk space", deficit), relief);
+            deficit = deficit.saturating_sub(excess);
+        }
+    }
+
+    /// Stops one user of the disk. For a volume, that evicts its writers among `neighbors`.
+    fn stop<'a>(
+        &self,
+        victim: &'a DiskUser,
+        neighbors: impl Iterator<Item = &'a DiskUser>,
+        (shortage, deficit_mb): (&str, u64),
+        relief: &mut Relief<'a>,
+    ) {
+        let limit_mb = victim.reserved_mb;
+        let amounts = format!("used {}MB with {limit_mb}MB reserved", victim.bytes >> 20);
+        relief.is_needed = true;
+        match &victim.kind {
+            Kind::Running(workload, _) => {
+                let cause = format!("{shortage}, and this task {amounts}");
+                self.workloads.evict(workload, LimitedResource::Disk { limit_mb }, &cause);
+                relief.evicted.push(workload);
+            }
+            Kind::Volume(path) => {
+                let cause = format!("{shortage}, and the volume '{}' {amounts}", name_of(path, 0));
+                for neighbor in neighbors {
+                    if let Kind::Running(workload, mounts) = &neighbor.kind
+                        && mounts.iter().any(|mount| mount.starts_with(path))
+                    {
+                        self.workloads.evict(workload, LimitedResource::Disk { limit_mb }, &cause);
+                        relief.evicted.push(workload);
+                    }
+                }
+                relief.full_volumes.insert(path.clone(), cause);
+            }
+            Kind::Terminated(sandboxes) => {
+                let all = sandboxes.iter().map(|(bytes, path)| (*bytes, path));
+                let largest = heaviest(all, deficit_mb.saturating_mul(1 << 20));
+                tracing::warn!(
+                    count = largest.len(),
+                    "removing the largest sandboxes of terminated tasks: {shortage}"
+                );
+                for path in largest {
+                    if let Err(error) = remove_within(path, REMOVAL_TIMEOUT) {
+                        tracing::warn!(sandbox = %path.display(), %error, "cannot remove sandbox");
+                    }
+                }
+            }
+        }
+    }
+}

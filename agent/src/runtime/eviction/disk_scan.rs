@@ -1,0 +1,161 @@
+//! Measures who uses the work directory's disk: workloads, volumes, and the sandboxes of terminated containers.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use agent_config::Flags;
+use agent_containers::storage::volume_paths::VolumePath;
+use agent_model::allocation::scalar;
+use agent_model::container_id;
+use agent_model::sandbox_layout::{self, LATEST};
+use agent_model::volume::Volume;
+use agent_sys::du;
+use protocol::v1;
+use task_usage::{Budgets, prefix_of_task};
+
+use super::workloads::{Workload, Workloads};
+use crate::runtime::gc;
+
+/// What a tree counts for that is too deep to be measured.
+const UNMEASURABLE_BYTES: u64 = 1 << 40;
+
+/// One user of the disk.
+#[derive(Debug)]
+pub(super) struct DiskUser {
+    pub(super) kind: Kind,
+    pub(super) namespace: Option<String>,
+    pub(super) bytes: u64,
+    pub(super) reserved_mb: u64,
+}
+
+#[derive(Debug)]
+pub(super) enum Kind {
+    /// The sandboxes and writable layers of a workload, which can also fill these mounts.
+    Running(Workload, Vec<PathBuf>),
+    Volume(PathBuf),
+    /// The sandboxes of a namespace's terminated containers, with their bytes.
+    Terminated(Vec<(u64, PathBuf)>),
+}
+
+impl DiskUser {
+    pub(super) fn excess_mb(&self) -> u64 {
+        (self.bytes >> 20).saturating_sub(self.reserved_mb)
+    }
+}
+
+pub(super) struct Scanner {
+    pub(super) work_dir: PathBuf,
+    docker_volumes: PathBuf,
+    /// The sandboxes of terminated containers do not change, and are measured once.
+    terminated: BTreeMap<PathBuf, u64>,
+}
+
+impl Scanner {
+    pub(super) fn new(config: &Flags) -> Self {
+        let docker_volumes = config.work_dir.join(&config.docker.docker_volume_dir);
+        Self { work_dir: config.work_dir.clone(), docker_volumes, terminated: BTreeMap::new() }
+    }
+
+    /// Measures the namespaces that have a budget, or with `is_complete` all users.
+    pub(super) fn scan(
+        &mut self,
+        workloads: &mut Workloads,
+        budgets: &Budgets,
+        is_complete: bool,
+    ) -> Vec<DiskUser> {
+        let is_wanted = |namespace: Option<&str>| {
+            is_complete || namespace.is_some_and(|it| budgets.disk.contains_key(it))
+        };
+        let pattern = ["slaves", "*", "frameworks", "*", "executors", "*", "runs", "*"];
+        let mut sandboxes = BTreeMap::<String, Vec<PathBuf>>::new();
+        for path in gc::descend(&self.work_dir, &pattern).unwrap_or_default() {
+            let id = container_id::outermost(name_of(&path, 0)).to_owned();
+            sandboxes.entry(id).or_default().push(path);
+        }
+        sandboxes.remove(LATEST);
+        let mut users = Vec::new();
+        // Listed after the sandboxes, since a container is in the state before it has one.
+        for workload in workloads.list(budgets) {
+            let own = sandboxes.remove(&workload.id);
+            let own = own
+                .unwrap_or_else(|| vec![sandbox_layout::standalone(&self.work_dir, &workload.id)]);
+            if is_wanted(workload.namespace.as_deref()) {
+                users.push(running(workloads, workload, own));
+            }
+        }
+        let known = std::mem::take(&mut self.terminated);
+        let mut left = BTreeMap::<Option<String>, Vec<(u64, PathBuf)>>::new();
+        for path in sandboxes.into_values().flatten() {
+            let namespace = prefix_of_task(name_of(&path, 2))
+                .filter(|_| name_of(&path, 4) == budgets.framework);
+            if is_wanted(namespace) {
+                let bytes = known.get(&path).copied().unwrap_or_else(|| measure(&path));
+                left.entry(namespace.map(str::to_owned)).or_default().push((bytes, path.clone()));
+                self.terminated.insert(path, bytes);
+            }
+        }
+        for (namespace, own) in left {
+            let bytes = own.iter().map(|(bytes, _)| *bytes).fold(0, u64::saturating_add);
+            users.push(DiskUser { kind: Kind::Terminated(own), namespace, bytes, reserved_mb: 0 });
+        }
+        for (path, namespace, reserved_mb) in self.volumes(workloads) {
+            if is_wanted(namespace.as_deref()) {
+                users.push(DiskUser {
+                    bytes: measure(&path),
+                    kind: Kind::Volume(path),
+                    namespace,
+                    reserved_mb,
+                });
+            }
+        }
+        users
+    }
+
+    /// Lists the directories of the volumes on this disk, with their namespaces and sizes.
+    fn volumes(&self, workloads: &Workloads) -> Vec<(PathBuf, Option<String>, u64)> {
+        let (total, mut all) = (workloads.data.read().state.total.clone(), Vec::new());
+        for resource in &total {
+            let resource: &v1::Resource = resource;
+            if let Some(volume) = Volume::of(resource).filter(|it| it.disk.is_work_dirs()) {
+                let size = scalar(std::slice::from_ref(resource), "disk").ceil() as u64;
+                all.push((volume.directory(&self.work_dir), Some(volume.role), size));
+            }
+        }
+        for path in gc::descend(&self.docker_volumes, &["*"]).unwrap_or_default() {
+            let namespace = name_of(&path, 0).split_once('_').map(|(prefix, _)| prefix.to_owned());
+            all.push((path, namespace, 0));
+        }
+        let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
+        all.retain(|(path, ..)| device(path) == device(&self.work_dir));
+        all
+    }
+}
+
+fn running(workloads: &Workloads, workload: Workload, mut directories: Vec<PathBuf>) -> DiskUser {
+    let (mut mounts, mut unlinked_bytes) = (Vec::new(), 0);
+    for footprint in
+        workload.containers.iter().filter_map(|id| workloads.containerizer.footprint(id))
+    {
+        directories.extend(footprint.layers);
+        mounts.extend(footprint.mounts);
+        unlinked_bytes += footprint.unlinked_bytes;
+    }
+    directories.sort();
+    directories.dedup_by(|inner, outer| inner.starts_with(outer));
+    let bytes =
+        directories.iter().map(|path| measure(path)).fold(unlinked_bytes, u64::saturating_add);
+    let (namespace, reserved_mb) = (workload.namespace.clone(), workload.reserved("disk"));
+    DiskUser { kind: Kind::Running(workload, mounts), namespace, bytes, reserved_mb }
+}
+
+fn measure(directory: &Path) -> u64 {
+    du::measure(directory)
+        .map_or(0, |it| if it.is_complete { it.bytes } else { UNMEASURABLE_BYTES })
+}
+
+/// Returns the component of a path that is `up` levels above the last.
+pub(super) fn name_of(path: &Path, up: usize) -> &str {
+    path.iter().nth_back(up).and_then(std::ffi::OsStr::to_str).unwrap_or_default()
+}

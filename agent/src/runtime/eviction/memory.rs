@@ -1,0 +1,198 @@
+//! Evicts for memory and PIDs, before the kernel kills or rejects a process of its own choice.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use agent_config::Flags;
+use agent_model::exit::LimitedResource;
+use agent_shim::cgroups::{Cgroups, Subsystem, files};
+use agent_sys::kernel_files;
+use task_usage::{Budgets, MEMORY_TOPIC, Report, Usage, heaviest};
+
+use super::workloads::{Workload, Workloads};
+
+const HOST_RESERVE_BYTES: u64 = 1 << 30;
+const HOST_RESERVE_DIVISOR: u64 = 8;
+/// Eviction begins when less than this part of a limit is free, or less than the maximum of a large one.
+const MARGIN_DIVISOR: u64 = 10;
+const MARGIN_MB_MAX: u64 = 256;
+/// The fastest consumption that the pauses allow for, per millisecond.
+const MB_RATE: u64 = 2;
+const PID_RATE: u64 = 5;
+const PAUSE_MS: (u64, u64) = (20, 5000);
+const QUOTA_INTERVAL: Duration = Duration::from_secs(1);
+const REMOVAL_TIMEOUT: Duration = Duration::from_millis(500);
+
+pub(super) struct MemoryMonitor {
+    cgroups: Arc<Cgroups>,
+    workloads: Workloads,
+    /// The limit for all containers, until it is set.
+    pending_limit: Option<u64>,
+    quotas_checked_at: Instant,
+}
+
+/// What is free under the tightest of some limits.
+#[derive(Debug, Clone, Copy)]
+struct Headroom {
+    limit: u64,
+    free: u64,
+    margin: u64,
+}
+
+impl Headroom {
+    fn tightest(limits: impl Iterator<Item = (u64, u64)>, margin_max: u64) -> Self {
+        let all = limits.map(|(limit, free)| Self {
+            limit,
+            free,
+            margin: margin_max.min(limit / MARGIN_DIVISOR),
+        });
+        let tightest = all.min_by_key(|it| i128::from(it.free) - i128::from(it.margin));
+        tightest.unwrap_or(Self { limit: u64::MAX, free: u64::MAX, margin: 0 })
+    }
+
+    fn deficit(self) -> u64 {
+        self.margin.saturating_sub(self.free)
+    }
+
+    fn spare(self) -> u64 {
+        self.free.saturating_sub(self.margin)
+    }
+}
+
+impl MemoryMonitor {
+    pub(super) fn new(config: &Flags, cgroups: Arc<Cgroups>, workloads: Workloads) -> Self {
+        let pending_limit = host_memory_mb().and_then(|(total_mb, _)| {
+            let total = total_mb << 20;
+            let default = HOST_RESERVE_BYTES.min(total / HOST_RESERVE_DIVISOR);
+            let limit = total.saturating_sub(config.options.eviction.host_memory_reserve.unwrap_or(default));
+            let error = cgroups.limit_total_memory(limit).err()?;
+            tracing::warn!(%error, limit, "cannot limit the memory of all containers (--host-memory-reserve)");
+            Some(limit)
+        });
+        Self { cgroups, workloads, pending_limit, quotas_checked_at: Instant::now() }
+    }
+
+    /// Checks once, and returns the pause until the next check.
+    pub(super) fn check(&mut self) -> Duration {
+        self.pending_limit =
+            self.pending_limit.filter(|limit| self.cgroups.limit_total_memory(*limit).is_err());
+        let (memory, pids, (agent, budgets)) =
+            (self.memory(), self.pids(), self.workloads.budgets());
+        let has_quotas = !budgets.memory.is_empty();
+        let are_quotas_due = has_quotas && self.quotas_checked_at.elapsed() >= QUOTA_INTERVAL;
+        let mut pause_ms = (memory.spare() / MB_RATE).min(pids.spare() / PID_RATE);
+        if are_quotas_due || memory.deficit() > 0 || pids.deficit() > 0 {
+            let all = self.workloads.list(&budgets);
+            let mut evicted = self.relieve_memory(&all);
+            evicted.extend(self.relieve_pids(&all));
+            if are_quotas_due && evicted.is_empty() {
+                self.quotas_checked_at = Instant::now();
+                evicted = self.enforce_quotas(&all, &agent, &budgets);
+            }
+            self.workloads.await_removal(&evicted, REMOVAL_TIMEOUT);
+            // Bounds the cost of a shortage that no workload has caused.
+            pause_ms = pause_ms.max(all.len() as u64);
+        }
+        let pause = Duration::from_millis(pause_ms.clamp(PAUSE_MS.0, PAUSE_MS.1));
+        if has_quotas { pause.min(QUOTA_INTERVAL) } else { pause }
+    }
+
+    fn memory(&self) -> Headroom {
+        let limits =
+            self.cgroups.shared_limits(Subsystem::Memory).into_iter().map(|(path, limit)| {
+                (limit >> 20, limit.saturating_sub(self.cgroups.resident_bytes(&path)) >> 20)
+            });
+        Headroom::tightest(limits.chain(host_memory_mb()), MARGIN_MB_MAX)
+    }
+
+    fn pids(&self) -> Headroom {
+        let mut limits = self.cgroups.shared_limits(Subsystem::Pids);
+        let threads = files::number(Path::new("/proc/sys/kernel"), "threads-max");
+        limits.extend(threads.map(|limit| (self.cgroups.top(Subsystem::Pids), limit)));
+        let free =
+            limits.into_iter().map(|(path, limit)| (limit, limit.saturating_sub(pids_in(&path))));
+        Headroom::tightest(free, u64::MAX)
+    }
+
+    /// Returns a workload's excess, and the workload with what it uses.
+    fn measure<'a>(&self, workload: &'a Workload) -> (u64, (&'a Workload, u64)) {
+        let directory = self.cgroups.directory(Subsystem::Memory, &workload.id);
+        let used = self.cgroups.resident_bytes(&directory) >> 20;
+        (used.saturating_sub(workload.reserved("mem")), (workload, used))
+    }
+
+    fn evict<'a>(&self, (workload, used): (&'a Workload, u64), shortage: &str) -> &'a Workload {
+        let reserved_mb = workload.reserved("mem");
+        let cause =
+            format!("{shortage}, and this task used {used}MB with {reserved_mb}MB reserved");
+        self.workloads.evict(workload, LimitedResource::UnreservedMemory { reserved_mb }, &cause);
+        workload
+    }
+
+    fn relieve_memory<'a>(&self, all: &'a [Workload]) -> Vec<&'a Workload> {
+        let before = self.memory().deficit();
+        let users: Vec<_> = all.iter().filter(|_| before > 0).map(|it| self.measure(it)).collect();
+        // The heaviest user may have exited meanwhile.
+        let victims = heaviest(users, before.min(self.memory().deficit()));
+        victims.into_iter().map(|victim| self.evict(victim, "the host ran out of memory")).collect()
+    }
+
+    /// A workload without a `pids` resource has an equal share reserved.
+    fn relieve_pids<'a>(&self, all: &'a [Workload]) -> Vec<&'a Workload> {
+        let pids = self.pids();
+        let share = (pids.limit - pids.margin) / all.len().max(1) as u64;
+        let users = all.iter().filter(|_| pids.deficit() > 0).map(|workload| {
+            let used = pids_in(&self.cgroups.directory(Subsystem::Pids, &workload.id));
+            let reserved = share.max(workload.reserved("pids"));
+            (used.saturating_sub(reserved), (workload, used, reserved))
+        });
+        let mut evicted = Vec::new();
+        for (workload, used, reserved) in heaviest(users, pids.deficit()) {
+            let cause = format!(
+                "the host ran out of processes, and this task had {used} with {reserved} reserved"
+            );
+            self.workloads.evict(workload, LimitedResource::Custom, &cause);
+            evicted.push(workload);
+        }
+        evicted
+    }
+
+    fn enforce_quotas<'a>(
+        &self,
+        all: &'a [Workload],
+        agent: &str,
+        budgets: &Budgets,
+    ) -> Vec<&'a Workload> {
+        let (mut report, mut evicted) = (Report::new(), Vec::new());
+        for (namespace, budget) in &budgets.memory {
+            let own = all.iter().filter(|it| it.namespace.as_ref() == Some(namespace));
+            let users: Vec<_> = own.map(|it| self.measure(it)).collect();
+            let used: u64 = users.iter().map(|(_, (_, used))| *used).sum();
+            if used > 0 {
+                report.insert(namespace.clone(), Usage::new(used, users.iter().map(|user| user.0)));
+            }
+            for victim in heaviest(users, budget.deficit(agent, used)) {
+                let shortage =
+                    format!("namespace '{namespace}' exceeded its quota of mem:{}", budget.quota);
+                evicted.push(self.evict(victim, &shortage));
+            }
+        }
+        self.workloads.feed.report(MEMORY_TOPIC, &report);
+        evicted
+    }
+}
+
+fn pids_in(cgroup: &Path) -> u64 {
+    files::number(cgroup, "pids.current").unwrap_or(0)
+}
+
+/// Returns the host's memory, and what is available of it and of swap.
+fn host_memory_mb() -> Option<(u64, u64)> {
+    let text = kernel_files::read("/proc/meminfo").ok()?;
+    let field = |name: &str| {
+        let value = text.lines().find_map(|line| line.strip_prefix(name))?;
+        Some(value.split_whitespace().next()?.parse::<u64>().ok()? >> 10)
+    };
+    Some((field("MemTotal:")?, field("MemAvailable:")? + field("SwapFree:").unwrap_or(0)))
+}

@@ -1,0 +1,53 @@
+//! `--protect-reservations`: stops the heaviest users above their reservations when the host or a quota runs out.
+//!
+//! Each monitor sleeps for as long as the fastest consumer would need to use up what is free, so an idle host is rarely
+//! checked. Disk scans have their own thread, because they can take long.
+
+mod disk;
+mod disk_scan;
+mod memory;
+mod workloads;
+
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use agent_config::Flags;
+use agent_containers::containerizer::mesos::MesosContainerizer;
+use agent_shim::cgroups::Cgroups;
+use network::feed::Feed;
+
+use self::disk::DiskMonitor;
+pub(crate) use self::disk::reserve_bytes as disk_reserve_bytes;
+use self::memory::MemoryMonitor;
+use self::workloads::Workloads;
+use super::event_loop::SharedData;
+
+/// Starts the monitors, which run until the result is dropped.
+pub(crate) fn start(
+    config: &Flags,
+    cgroups: Option<Arc<Cgroups>>,
+    (data, containerizer, feed): (SharedData, Arc<MesosContainerizer>, Feed),
+) -> Vec<mpsc::Sender<()>> {
+    if !config.options.eviction.is_enabled() {
+        return Vec::new();
+    }
+    let workloads = Workloads::new(data, containerizer, feed);
+    let mut disk = DiskMonitor::new(config, workloads.clone());
+    let mut running = vec![repeat("evict-disk", move || disk.check())];
+    if let Some(cgroups) = cgroups {
+        let mut memory = MemoryMonitor::new(config, cgroups, workloads);
+        running.push(repeat("evict-memory", move || memory.check()));
+    }
+    running
+}
+
+/// Runs `check` on a thread, with the pauses that it returns.
+fn repeat(name: &str, mut check: impl FnMut() -> Duration + Send + 'static) -> mpsc::Sender<()> {
+    let (running, stopped) = mpsc::channel();
+    let run =
+        move || while stopped.recv_timeout(check()) == Err(mpsc::RecvTimeoutError::Timeout) {};
+    if let Err(error) = std::thread::Builder::new().name(name.into()).spawn(run) {
+        tracing::error!(name, %error, "cannot start a thread; reservations are not protected");
+    }
+    running
+}

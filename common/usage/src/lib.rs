@@ -1,0 +1,126 @@
+//! Bounds what namespaces really use. Agents report their [`Usage`], and the leader divides each quota into a [`Budget`].
+//! Both choose who gives way with [`heaviest`]. Amounts are in megabytes.
+#![forbid(unsafe_code)]
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The key of the [`Budgets`] in the feed.
+pub const KEY: &str = "quotas";
+/// The topics of an agent's [`Report`]s.
+pub const MEMORY_TOPIC: &str = "memory-usage";
+pub const DISK_TOPIC: &str = "disk-usage";
+/// The maximum length of [`Usage::excesses`].
+const EXCESSES_MAX: usize = 16;
+
+/// An agent's usage of one resource, by namespace.
+pub type Report = BTreeMap<String, Usage>;
+
+/// What a namespace uses on one agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Usage {
+    pub used: u64,
+    /// How far its users are above their reservations, in descending order. The last is the sum of the remaining users.
+    excesses: Vec<u64>,
+}
+
+/// The budgets of the namespaces that have a quota.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Budgets {
+    /// The id of the built-in scheduler's framework. Only its tasks belong to namespaces.
+    pub framework: String,
+    pub memory: BTreeMap<String, Budget>,
+    pub disk: BTreeMap<String, Budget>,
+}
+
+/// What a namespace may use on each agent. It has amounts instead of orders, so applying it twice stops nothing twice.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Budget {
+    pub quota: u64,
+    /// What the namespace uses outside the agents' reports.
+    fixed: u64,
+    /// The limits of the agents that have the heaviest users, while the quota is exceeded.
+    lowered: BTreeMap<String, u64>,
+}
+
+impl Usage {
+    pub fn new(used: u64, excesses: impl Iterator<Item = u64>) -> Self {
+        let mut excesses: Vec<u64> = excesses.filter(|excess| *excess > 0).collect();
+        excesses.sort_unstable_by_key(|excess| Reverse(*excess));
+        if excesses.len() > EXCESSES_MAX {
+            let rest = excesses.drain(EXCESSES_MAX - 1..).fold(0, u64::saturating_add);
+            excesses.push(rest);
+        }
+        Self { used, excesses }
+    }
+
+    /// Iterates over the excesses. No part of the last sum outweighs a user before it.
+    fn weighted(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.excesses.iter().scan(u64::MAX, |weight, excess| {
+            *weight = u64::min(*weight, *excess);
+            Some((*weight, *excess))
+        })
+    }
+}
+
+impl Budget {
+    /// Divides a quota between agents, by their numbers.
+    pub fn divide(quota: u64, fixed: u64, agents: &[(String, &Usage)]) -> Self {
+        let total = agents.iter().map(|(_, usage)| usage.used).fold(fixed, u64::saturating_add);
+        let (mut deficit, mut lowered) = (total.saturating_sub(quota), BTreeMap::new());
+        let mut users = Vec::new();
+        for (agent, usage) in agents.iter().filter(|_| total > quota) {
+            users.extend(
+                usage.weighted().map(|(weight, excess)| (weight, excess, agent, usage.used)),
+            );
+        }
+        users.sort_by_key(|user| Reverse(user.0));
+        for (_, excess, agent, used) in users {
+            let part = excess.min(deficit);
+            if part > 0 {
+                let limit: &mut u64 = lowered.entry(agent.clone()).or_insert(used);
+                (*limit, deficit) = (limit.saturating_sub(part), deficit - part);
+            }
+        }
+        Self { quota, fixed, lowered }
+    }
+
+    /// Returns how much of `used` an agent has to free. One that exceeds the whole quota needs no leader to know that.
+    pub fn deficit(&self, agent: &str, used: u64) -> u64 {
+        let whole = self.quota.saturating_sub(self.fixed);
+        used.saturating_sub(self.lowered.get(agent).map_or(whole, |limit| whole.min(*limit)))
+    }
+}
+
+/// Returns the fewest users whose excesses over their reservations cover `deficit`, heaviest first. A user without an
+/// excess is never among them.
+pub fn heaviest<T>(users: impl IntoIterator<Item = (u64, T)>, mut deficit: u64) -> Vec<T> {
+    let mut users: Vec<_> = users.into_iter().filter(|(excess, _)| *excess > 0).collect();
+    users.sort_by_key(|(excess, _)| Reverse(*excess));
+    let mut chosen = Vec::new();
+    for (excess, user) in users {
+        if deficit == 0 {
+            break;
+        }
+        deficit = deficit.saturating_sub(excess);
+        chosen.push(user);
+    }
+    chosen
+}
+
+/// Returns the prefix of the service or job that the built-in scheduler's id of a task or executor names.
+pub fn prefix_of_task(id: &str) -> Option<&str> {
+    let split = match id.strip_prefix("ct~").or_else(|| id.strip_prefix("ct:")) {
+        Some(rest) => rest.split(['~', ':']).nth(2)?.split_once('.'),
+        None => id.split_once(".instance-")?.0.split_once('_'),
+    };
+    split.map(|(prefix, _)| prefix)
+}

@@ -1,0 +1,71 @@
+//! Publishes what each namespace may really use on each agent, from its quota and the agents' reports.
+
+use std::collections::BTreeMap;
+
+use network::feed::Table;
+use statemachine::Role;
+use statemachine::resources::Name;
+use task_usage::{Budget, Budgets, DISK_TOPIC, KEY, MEMORY_TOPIC, Report};
+
+use super::feed_source::Source;
+use super::master::Master;
+use crate::quorum::replica::Machines;
+
+#[derive(Debug, Default)]
+pub(crate) struct UsageSource {
+    is_published: bool,
+}
+
+impl Source for UsageSource {
+    fn is_used(&self, machines: &Machines) -> bool {
+        self.is_published || machines.scheduler.platform.namespaces.names().next().is_some()
+    }
+
+    fn update(&mut self, master: &Master, machines: &Machines, table: &mut Table) {
+        let memory = divide(master, machines, &Name::Mem, MEMORY_TOPIC);
+        let disk = divide(master, machines, &Name::Disk, DISK_TOPIC);
+        self.is_published = !memory.is_empty() || !disk.is_empty();
+        if self.is_published {
+            let frameworks = &machines.cluster.state.frameworks;
+            let own = machines.scheduler.framework.and_then(|id| frameworks.get(&id));
+            let framework = own.map(|own| own.wire_id.to_string()).unwrap_or_default();
+            table.set(KEY, &Budgets { framework, memory, disk });
+        } else {
+            table.remove(KEY);
+        }
+    }
+}
+
+fn divide(
+    master: &Master,
+    machines: &Machines,
+    name: &Name,
+    topic: &str,
+) -> BTreeMap<String, Budget> {
+    let (mut budgets, reports) = (BTreeMap::new(), master.feed.reports::<Report>(topic));
+    for namespace in machines.scheduler.platform.namespaces.names() {
+        let Some(quota) = quota_mb(machines, namespace, name) else { continue };
+        let agents: Vec<_> = (reports.iter())
+            .filter_map(|(agent, report)| Some((agent.0.to_string(), report.get(&**namespace)?)))
+            .collect();
+        let images = if *name == Name::Disk { master.images.usage(namespace) >> 20 } else { 0 };
+        budgets.insert(namespace.to_string(), Budget::divide(quota, images, &agents));
+    }
+    budgets
+}
+
+fn quota_mb(machines: &Machines, namespace: &str, name: &Name) -> Option<u64> {
+    let quota = machines.cluster.state.quotas.get(&Role::from(namespace))?;
+    let exists = machines.scheduler.platform.namespaces.contains(namespace);
+    quota.limits.get(name).filter(|_| exists).map(|limit| limit.to_f64() as u64)
+}
+
+/// Returns the bytes that the `disk` quota of a namespace leaves for its pushed images.
+pub(crate) fn image_budget(master: &Master, namespace: &str) -> u64 {
+    let Some(quota) = quota_mb(&master.committed.machines(), namespace, &Name::Disk) else {
+        return u64::MAX;
+    };
+    let reports = master.feed.reports::<Report>(DISK_TOPIC);
+    let used = reports.iter().filter_map(|(_, report)| Some(report.get(namespace)?.used));
+    used.fold(quota, u64::saturating_sub).saturating_mul(1 << 20)
+}
