@@ -35,7 +35,7 @@ pub use service::backup::{
 pub use service::journal::Journal;
 pub use storage::identity::Identity;
 pub use storage::snapshot::SnapshotReader;
-pub use storage::store::{Disk, RealDisk};
+pub use storage::store::{Disk, RealDisk, preallocate};
 pub use types::chain::Hash;
 pub use types::config::{Config, Retention};
 pub use types::entry::{Entry, EntryError, Kind};

@@ -18,6 +18,7 @@ use crate::config::Flags;
 use crate::quorum::rpc::JoinState;
 
 const JOIN_INTERVAL: Duration = Duration::from_secs(1);
+const PREALLOCATION_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Takes the certificates from `--node-dir`, if it is set.
 pub(super) fn sources(config: &Flags, sources: Sources) -> Sources {
@@ -45,15 +46,28 @@ pub(super) fn spawn(
     let (own, joins, options) = (config.address(), config.join, security.connect_options());
     let renewal = Renewal::new(dir, Arc::new(move || security.reload_certificates()))
         .reporting_to(is_rejected);
-    let masters = renewal.masters();
+    let (masters, journal_dir) = (renewal.masters(), config.work_dir.clone());
     Some(AbortOnDropHandle::new(tokio::spawn(async move {
         let joining = async {
             if joins {
                 join_quorum((&own, &options), &masters, &join_state).await;
             }
         };
-        tokio::join!(Box::pin(renewal.run()), Box::pin(joining));
+        tokio::join!(Box::pin(renewal.run()), Box::pin(joining), reserve_disk(journal_dir));
     })))
+}
+
+/// Keeps disk space reserved for the journal, which shares its disk with tasks. Never completes.
+async fn reserve_disk(journal_dir: std::path::PathBuf) {
+    loop {
+        tokio::time::sleep(PREALLOCATION_INTERVAL).await;
+        let dir = journal_dir.clone();
+        if let Ok(Err(error)) =
+            tokio::task::spawn_blocking(move || journal::preallocate(&dir)).await
+        {
+            tracing::debug!(%error, "cannot reserve disk space for the journal");
+        }
+    }
 }
 
 /// Asks to be added whenever this master has no quorum, or is only a learner. Never completes.
