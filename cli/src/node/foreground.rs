@@ -7,6 +7,7 @@ use anyhow::{Context, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::daemons::Daemon;
@@ -57,6 +58,7 @@ impl Children {
 
     /// Restarts each daemon that fails. Returns when all have exited successfully.
     pub(super) async fn supervise(&mut self) -> anyhow::Result<()> {
+        let mut exits = signal(SignalKind::child())?;
         loop {
             let mut is_done = true;
             for (daemon, child, restart) in &mut self.running {
@@ -83,7 +85,11 @@ impl Children {
             if is_done {
                 return Ok(());
             }
-            sleep(POLL_INTERVAL).await;
+            if self.running.iter().any(|(.., restart)| restart.is_some()) {
+                sleep(POLL_INTERVAL).await;
+            } else {
+                exits.recv().await;
+            }
         }
     }
 

@@ -9,6 +9,7 @@ use openraft::{Instant as _, ReadPolicy, ServerState};
 use tokio::sync::watch;
 
 use crate::raft::Raft;
+use crate::raft::idle::rest_while_alone;
 use crate::raft::role::MemberRole;
 use crate::raft::run::{JournalContext, RaftInstance};
 use crate::runtime;
@@ -99,9 +100,15 @@ pub(crate) async fn watch(
             metrics.changed().await
         };
         // Silence does not change the metrics, so it has to be polled for.
+        let poll = async {
+            if is_stable {
+                rest_while_alone(core, run).await;
+            }
+            runtime::sleep(Duration::from_millis(core.config.heartbeat_ms)).await;
+        };
         tokio::select! {
             biased;
-            () = runtime::sleep(Duration::from_millis(core.config.heartbeat_ms)) => {}
+            () = poll => {}
             _ = closed.changed() => {}
             changed = change => if changed.is_err() {
                 return ExitReason::Failed("openraft terminated".into());

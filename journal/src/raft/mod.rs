@@ -5,6 +5,7 @@ pub(crate) mod closed_entries;
 pub(crate) mod cluster_clock;
 pub(crate) mod election;
 pub(crate) mod fingerprint;
+mod idle;
 pub(crate) mod leader_contact;
 pub(crate) mod leadership;
 pub(crate) mod membership;

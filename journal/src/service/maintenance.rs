@@ -16,6 +16,9 @@ use crate::storage::space::{DiskSpace, allocate_reserve, mark_auto_prune};
 use crate::types::error::Report;
 
 const INTERVAL: Duration = Duration::from_millis(200);
+/// After this many rounds without a new entry, a round waits for one, for at most the interval.
+const IDLE_ROUNDS: u32 = 10;
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 /// The entries between two snapshots are at least this many times the size of a snapshot.
@@ -39,6 +42,7 @@ async fn maintain(core: &JournalContext, run: &RaftInstance) {
     let mut snapshot_at = run.replica.store.appended_bytes();
     let mut recovery_term = lineage::recovery_term(core.dir());
     let (mut pruner, mut warned_at) = (Pruner::default(), None);
+    let (mut applied, mut idle_rounds) = (core.applied.subscribe(), 0);
     loop {
         // Every step runs even if another fails: pruning frees the space that the others lack.
         let steps = [
@@ -55,7 +59,14 @@ async fn maintain(core: &JournalContext, run: &RaftInstance) {
                 interval = RETRY_INTERVAL;
             }
         }
+        let index = *applied.borrow_and_update();
+        if idle_rounds == IDLE_ROUNDS
+            && runtime::timeout(IDLE_INTERVAL, applied.changed()).await.is_err()
+        {
+            continue;
+        }
         runtime::sleep(interval).await;
+        idle_rounds = if *applied.borrow() == index { IDLE_ROUNDS.min(idle_rounds + 1) } else { 0 };
     }
 }
 

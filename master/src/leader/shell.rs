@@ -33,6 +33,9 @@ const BATCH_REQUESTS_MAX: usize = 1024;
 const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The interval at which deadlines are checked.
 const TICK: Duration = Duration::from_millis(50);
+/// After this many ticks without a request, up to [`SKIPPED_TICKS_MAX`] in a row are skipped if nothing is due at them.
+const IDLE_TICKS: u32 = 40;
+const SKIPPED_TICKS_MAX: u32 = 9;
 /// The delay before a leader that failed to propose tries to lead again.
 const RETRY: Duration = Duration::from_millis(100);
 /// How long a new leader delays its first decision to find out whether it can raise the feature level.
@@ -142,6 +145,7 @@ impl Shell {
             done,
             allocator: self.allocator.clone(),
             allocation: JoinSet::new(),
+            idle_ticks: 0,
         };
         let raising = raised.map(|level| raise(level, term_start));
         leader.turn(std::iter::once(lead).chain(raising)).await?;
@@ -175,6 +179,7 @@ impl Shell {
                 }
                 more = self.take(&mut batch, &mut pacer, leader.core.in_flight()), if !leader.core.is_full() => {
                     more?;
+                    if std::mem::take(&mut leader.idle_ticks) > IDLE_TICKS { tick.set(runtime::sleep(Duration::ZERO)) }
                     deferred.note_switch(leader.core.switched_at());
                     for command in batch.iter_mut().filter_map(Request::command_mut) {
                         deferred.defer(leader.core.state(), leader.clock.now(), command);
@@ -322,6 +327,8 @@ struct LeaderTerm {
     allocator: Option<Arc<AllocatorModule>>,
     /// The cycle that the allocator module is working on.
     allocation: JoinSet<Command>,
+    /// The ticks since the last request.
+    idle_ticks: u32,
 }
 
 impl LeaderTerm {
@@ -352,10 +359,18 @@ impl LeaderTerm {
     }
 
     /// Returns the time until deadlines are checked again. A scheduled run does not wait for a whole tick.
-    fn until_next_tick(&self) -> Duration {
+    fn until_next_tick(&mut self) -> Duration {
         let now = self.clock.now();
+        self.idle_ticks = self.idle_ticks.saturating_add(1);
+        let is_idle = self.idle_ticks > IDLE_TICKS
+            && self.core.in_flight() == 0
+            && self.allocation.is_empty();
+        let is_skipped = |ticks: &u32| {
+            is_idle && !self.core.is_due(Time(now.0 + (TICK * *ticks).as_millis() as u64))
+        };
+        let pause = TICK * (1 + (1..=SKIPPED_TICKS_MAX).take_while(is_skipped).count() as u32);
         let timer = self.core.scheduler.next_timer().filter(|at| *at > now);
-        timer.map_or(TICK, |at| Duration::from_millis(at.since_ms(now)).min(TICK))
+        timer.map_or(pause, |at| Duration::from_millis(at.since_ms(now)).min(pause))
     }
 
     /// Runs an iteration if a deadline or a deferred reconciliation is due.

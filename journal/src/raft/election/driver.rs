@@ -8,6 +8,7 @@ use openraft::{Instant as _, ServerState};
 
 use super::timer::Latency;
 use super::{current_vote, probe, release_leader};
+use crate::raft::idle::{rest_while_alone, wait_for_peers};
 use crate::raft::network::{Connection, PeerRequest, PeerResponse};
 use crate::raft::run::{JournalContext, RaftInstance};
 use crate::runtime;
@@ -38,12 +39,14 @@ async fn send_heartbeats(
             run.raft.trigger().heartbeat().await?;
         }
         runtime::sleep(Duration::from_millis(core.config.heartbeat_ms)).await;
+        rest_while_alone(core, run).await;
     }
 }
 
 async fn campaign(core: &JournalContext, run: &RaftInstance) -> Result<(), Fatal<TypeConfig>> {
     let mut vote = current_vote(&run.raft).await?;
     loop {
+        rest_while_alone(core, run).await;
         let wait = check_timer(core, run, &mut vote).await?.min(poll_interval(core));
         let before = runtime::now();
         runtime::sleep(wait).await;
@@ -116,6 +119,7 @@ async fn probe_leader(core: &JournalContext, run: &RaftInstance) {
     let timer = &run.server.elections.0;
     let mut peer: Option<(Vote, Connection)> = None;
     loop {
+        wait_for_peers(run).await;
         runtime::sleep(poll_interval(core)).await;
         let (leader, contact) = {
             let timer = timer.lock().await;

@@ -24,7 +24,7 @@ use crate::model::DNS_PORT;
 pub const VERB: &str = "network-helper";
 pub(super) const INSTRUCTIONS_FILE: &str = "helper.json";
 pub(super) const LOCK_FILE: &str = "helper.lock";
-const INTERVAL: Duration = Duration::from_millis(250);
+const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a new helper waits for its predecessor, and how often it checks.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOCK_INTERVAL: Duration = Duration::from_millis(2);

@@ -9,16 +9,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ipnet::Ipv4Net;
+use tokio::sync::Notify;
 
 use super::containers::{self, Container};
 use super::plane::{Config, Plane};
 use super::{DIRECTORY, probe};
 use crate::feed::Feed;
-use crate::kernel::veth;
+use crate::kernel::{nft, veth};
 use crate::model::{FINDINGS_TOPIC, Finding, Probe, STATUS_TOPIC, Workload, gateway};
 
 /// How often the kernel is checked for changes by other programs, while the network is on.
 const INSPECTION_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval once nothing has changed for the delay. A change of any nftables rule ends it at once.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_DELAY: Duration = Duration::from_secs(5);
 /// How long a container waits for the network, and how often it checks.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
 const ATTACH_INTERVAL: Duration = Duration::from_millis(10);
@@ -40,6 +44,7 @@ pub struct Member {
     containers: Mutex<BTreeMap<Ipv4Addr, Container>>,
     /// Whether `containers` has changed since the plane read it. Concurrent launches share one update of the rules.
     has_other_containers: AtomicBool,
+    detached: Notify,
     last_address: Mutex<Option<Ipv4Addr>>,
     /// `None` for a probe that is running.
     findings: Mutex<BTreeMap<String, Option<Vec<Finding>>>>,
@@ -47,6 +52,14 @@ pub struct Member {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Waits for a datagram, or for the error that reports lost ones.
+async fn receive(socket: Option<&tokio::net::UdpSocket>) {
+    match socket {
+        Some(socket) => drop(socket.recv(&mut [0; 1]).await),
+        None => std::future::pending().await,
+    }
 }
 
 impl Member {
@@ -65,14 +78,23 @@ impl Member {
     pub async fn run(self: Arc<Self>, config: Config, feed: Feed) {
         let mut views = feed.subscribe();
         *lock(&self.plane) = Some(Plane::new(&self.work_dir, config, feed.subscribe()));
+        let (mut changed_at, mut rules) = (Instant::now(), None);
         loop {
             views.mark_unchanged();
             let (own, feed) = (Arc::clone(&self), feed.clone());
             let is_on = tokio::task::spawn_blocking(move || own.step(&feed)).await.unwrap_or(true);
+            let interval = if rules.is_some() { IDLE_INTERVAL } else { INSPECTION_INTERVAL };
+            // A busy host does not subscribe, because the kernel would then describe each of its own changes.
+            if is_on && rules.is_none() && changed_at.elapsed() >= IDLE_DELAY {
+                rules = nft::subscribe().ok();
+            }
             tokio::select! {
                 _ = views.changed() => {}
-                () = tokio::time::sleep(INSPECTION_INTERVAL), if is_on => {}
+                () = self.detached.notified(), if rules.is_some() => {}
+                () = receive(rules.as_ref()) => {}
+                () = tokio::time::sleep(interval), if is_on => continue,
             }
+            (changed_at, rules) = (Instant::now(), None);
         }
     }
 
@@ -188,6 +210,7 @@ impl Member {
         let removed = lock(&self.containers).remove(&address);
         containers::remove(&self.work_dir.join(DIRECTORY), address);
         self.has_other_containers.store(true, Ordering::Release);
+        self.detached.notify_waiters();
         veth::disconnect(address)
             .inspect_err(|_| lock(&self.containers).extend(removed.map(|it| (address, it))))
     }

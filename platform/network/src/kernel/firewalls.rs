@@ -56,6 +56,11 @@ pub(super) fn open(range: Ipv4Net) -> Vec<String> {
     warnings
 }
 
+/// Returns whether legacy iptables is in use, whose changes the generation of nftables does not count.
+pub(super) fn can_change_unnoticed() -> bool {
+    std::fs::read("/proc/thread-self/net/ip_tables_names").is_ok_and(|names| !names.is_empty())
+}
+
 /// Removes the iptables rules.
 pub(super) fn close() {
     if let Some(iptables) = tool::find("iptables") {

@@ -6,7 +6,7 @@ mod firewalls;
 pub mod guard;
 pub mod links;
 pub mod netlink;
-mod nft;
+pub(crate) mod nft;
 mod rules;
 mod ruleset;
 mod state;

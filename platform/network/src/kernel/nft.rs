@@ -1,8 +1,11 @@
 //! Runs `nft`, and detects changes that other programs make.
 
 use std::io;
+use std::os::fd::AsRawFd;
 
+use nix::sys::socket::{NetlinkAddr, bind};
 use rustix::net::netlink::NETFILTER;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 
 use super::netlink::Netlink;
 use super::tool;
@@ -12,6 +15,7 @@ const GET_GENERATION: u16 = 0x0a10;
 /// `NFT_MSG_GETRULE`, and its attributes `NFTA_RULE_TABLE` and `NFTA_RULE_CHAIN`.
 const GET_RULE: u16 = 0x0a07;
 const RULE_ATTRIBUTES: [u16; 2] = [1, 2];
+const NFNLGRP_NFTABLES: u32 = 7;
 const NFPROTO_IPV4: u8 = 2;
 const NLM_F_REQUEST: u16 = 1;
 const NLM_F_DUMP: u16 = 0x300;
@@ -29,6 +33,15 @@ pub(super) fn run(script: &str) -> io::Result<String> {
 /// Runs one command that lists objects.
 pub(super) fn list(what: &str) -> io::Result<String> {
     tool::run(command()?.arg("list").args(what.split(' ')), "")
+}
+
+/// Opens a socket that receives a datagram for each change in this network namespace. Requires a tokio runtime.
+pub(crate) fn subscribe() -> io::Result<tokio::net::UdpSocket> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, Some(NETFILTER))?;
+    bind(socket.as_raw_fd(), &NetlinkAddr::new(0, 1 << (NFNLGRP_NFTABLES - 1)))?;
+    // Receiving is the same for every family of datagram sockets.
+    tokio::net::UdpSocket::from_std(socket.into())
 }
 
 /// Returns a counter of all transactions in this network namespace. It costs two system calls, and no process.

@@ -17,6 +17,8 @@ use crate::model::{Host, HostPort, Settings};
 const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
 /// Limits the work on a host where another program changes its rules constantly.
 const FIREWALLS_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Checking the other firewalls starts processes, so it is rare while nftables reports their changes.
+const FIREWALLS_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
 /// The endpoints of each published port, and of each service address that has any.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -133,7 +135,11 @@ impl Kernel {
         let (generation, is_due) =
             (nft::generation(), self.repaired_at.elapsed() >= REPAIR_INTERVAL);
         if generation != self.generation || is_due {
-            (self.generation, self.are_firewalls_due) = (generation, true);
+            self.are_firewalls_due |= generation != self.generation
+                || !self.warnings.is_empty()
+                || firewalls::can_change_unnoticed()
+                || self.firewalls_at.is_none_or(|it| it.elapsed() >= FIREWALLS_INTERVAL_MAX);
+            self.generation = generation;
             let name = TABLE.trim_start_matches("ip ");
             if !nft::has_comment(name, "stamp", &self.stamp.to_string()).unwrap_or(false) {
                 tracing::warn!(
