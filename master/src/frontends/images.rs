@@ -21,14 +21,14 @@ use crate::frontends::tasks::relay::Relay;
 use crate::frontends::transport::Upload;
 use crate::frontends::ui::proxy;
 use crate::quorum::leadership::LeaderStatus;
-use crate::service::images::{agents, blobs};
+use crate::service::images::{agents, blobs, make_space};
 use crate::service::master::Master;
 
 /// Serves `PUT blobs/{namespace}/{digest}`.
 pub(crate) async fn upload(call: &Call<'_>, upload: Upload) -> Result<Response<Body>, ApiError> {
     let (master, parts, bytes) = (call.master, call.parts, upload.declared_bytes());
     let admission = async {
-        call.term()?;
+        let term = call.term()?;
         let key = Key::try_from(call.parameter.clone()).map_err(failure)?;
         check_namespace(key.namespace()).map_err(ApiError::BadRequest)?;
         check_use(&call.permissions(), key.namespace()).map_err(ApiError::Forbidden)?;
@@ -36,6 +36,7 @@ pub(crate) async fn upload(call: &Call<'_>, upload: Upload) -> Result<Response<B
             bytes.ok_or_else(|| ApiError::BadRequest("A blob needs a Content-Length".into()))?;
         let relay = Relay::open(master, parts)?;
         master.images.catch_up(agents(master)).await;
+        make_space(master, term, &key, bytes).await.map_err(failure)?;
         Ok::<_, ApiError>((relay, master.images.admit(key, bytes).await.map_err(failure)?))
     };
     let (relay, admitted) = match admission.await {

@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 use images::api::{Endpoint, Location};
 use images::{Agent, Key};
 use platform_state::images::{Digest, Reference, namespace_of};
-use scheduler_core::services::pushed::collection;
+use scheduler_core::services::pushed::{collection, reclamation};
 use statemachine::{AgentId, Connection};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::builtin::decide_platform;
 use super::master::Master;
+use super::usage::image_budget;
 use crate::leader::Caller;
 use crate::quorum::leadership::LeaderStatus;
 use crate::sessions::token;
@@ -22,6 +23,9 @@ use crate::sessions::token;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which other masters check whether that is so.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The maximum number of images that are deleted for one blob.
+const RECLAIMED_MAX: usize = 50;
 
 /// Returns the blobs of an image.
 pub(crate) fn blobs(repository: &str, id: &str, layers: &[Digest]) -> BTreeSet<Key> {
@@ -67,6 +71,38 @@ pub(crate) fn locate(
         id: id.to_string(),
         sources: blobs(reference.repository, id, &image.layers).iter().map(sources).collect(),
     })
+}
+
+/// Deletes the images of a namespace's old releases while a blob lacks space. Fails if it exceeds the `disk` quota.
+pub(crate) async fn make_space(
+    master: &Master,
+    term: u64,
+    key: &Key,
+    bytes: u64,
+) -> Result<(), images::Error> {
+    let namespace = key.namespace();
+    let budget = image_budget(master, namespace);
+    for _ in 0..RECLAIMED_MAX {
+        let oldest = reclamation(&master.committed.machines().scheduler, namespace);
+        let Some(command) = oldest else { break };
+        if !master.images.is_crowded(key, bytes, budget).await {
+            break;
+        }
+        tracing::info!(?command, "deleting the image of an old release to free space");
+        let decided = decide_platform(master, term, Caller::default(), command.into()).await;
+        if !matches!(decided, Ok(Ok(()))) {
+            break;
+        }
+        maintain(master, term).await;
+    }
+    if master.images.usage_with(namespace, bytes) > budget {
+        return Err(images::Error::Limit(format!(
+            "the disk quota of namespace '{namespace}' leaves {}MB for its images; remove some with `mesolith image \
+             remove`, or raise the quota",
+            budget >> 20
+        )));
+    }
+    Ok(())
 }
 
 /// Maintains the images whenever this master leads. Dropping the handle stops it.

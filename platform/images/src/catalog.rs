@@ -12,7 +12,7 @@ use crate::blob::Key;
 use crate::peer::Call;
 
 /// The number of hosts that keep a blob.
-const COPIES: usize = 2;
+pub(crate) const COPIES: usize = 2;
 /// Copies beyond this number are deleted. One more than [`COPIES`] stays, so that a host that comes and goes causes no
 /// further transfers.
 const COPIES_MAX: usize = 3;
@@ -258,6 +258,11 @@ impl Catalog {
             (lacks_space, it.agent.is_leaving, shares_host(&it.agent), hasher.finish())
         });
         all.into_iter().map(|it| it.agent.clone()).collect()
+    }
+
+    pub(crate) fn has_blobs_of(&self, agent: &Agent, namespace: &str) -> bool {
+        let known = self.agents.get(&agent.id);
+        known.is_some_and(|it| it.blobs.iter().any(|key| key.namespace() == namespace))
     }
 
     pub(crate) fn has_space(&self, agent: &Agent, bytes: u64) -> bool {

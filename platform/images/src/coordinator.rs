@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::api::{Inventory, Source};
 use crate::blob::{BLOB_BYTES_MAX, Error, Key};
-use crate::catalog::{Agent, Catalog, UPLOAD_LEASE, charge};
+use crate::catalog::{Agent, COPIES, Catalog, UPLOAD_LEASE, charge};
 use crate::peer::{self, Body, Call, PROMPT_TIMEOUT};
 
 /// The numbers of inventories and deletions, and of copies, that run at a time.
@@ -30,6 +30,9 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(30);
 const SLOWEST_RATE: u64 = 256 << 10;
 /// How long the blobs of a committed image keep their lease.
 const COMMITTED_LEASE: Duration = Duration::from_secs(2);
+
+/// A layer needs about this multiple of its size on an agent that stores and extracts it.
+const SPACE_FACTOR: u64 = 4;
 
 /// Maintains the blobs on the agents.
 #[derive(Debug)]
@@ -156,6 +159,32 @@ impl Coordinator {
         let first = turn.checked_rem(sources.len()).unwrap_or(0);
         sources.rotate_left(first);
         sources
+    }
+
+    /// Returns what the blobs and the running uploads of a namespace count for with a further blob.
+    pub fn usage_with(&self, namespace: &str, bytes: u64) -> u64 {
+        let reserved = self.reserved.lock().unwrap_or_else(PoisonError::into_inner);
+        let uploads = reserved.get(namespace).copied().unwrap_or(0);
+        (self.usage(namespace) + uploads).saturating_add(charge(bytes))
+    }
+
+    /// Returns whether a blob lacks space within `budget_bytes`, the quota or on an agent, which deleting the namespace's
+    /// other blobs could provide.
+    pub async fn is_crowded(&self, key: &Key, bytes: u64, budget_bytes: u64) -> bool {
+        let limit = budget_bytes.min(self.quota_bytes);
+        if charge(bytes) > limit.min(BLOB_BYTES_MAX) {
+            return false;
+        }
+        let mut is_crowded = self.usage_with(key.namespace(), bytes) > limit;
+        let candidates = self.catalog().candidates(key, bytes);
+        for agent in candidates.into_iter().take(COPIES) {
+            let is_current = self.survey(&agent).await.is_ok();
+            let catalog = self.catalog();
+            is_crowded |= is_current
+                && !catalog.has_space(&agent, bytes * SPACE_FACTOR)
+                && catalog.has_blobs_of(&agent, key.namespace());
+        }
+        is_crowded
     }
 
     /// Checks the limits for a blob of `bytes`, and chooses a responsive agent for it.

@@ -122,11 +122,17 @@ fn secrets(state: &State) -> Result<(), String> {
     Ok(())
 }
 
-/// The administrator names each pushed image by its id.
+/// The administrator names each pushed image by its id, and frees space only among the old releases of `kept/api`.
 fn images(state: &State) -> Result<(), String> {
     let stored = state.platform.images.all().map(|(name, id, _)| format!("{REGISTRY}/{name}@{id}"));
     let stored: BTreeSet<String> = stored.collect();
-    let versions = state.services.values().flat_map(|service| service.versions.values());
+    let versions = state.services.values().flat_map(|service| {
+        service.versions.values().filter(move |version| {
+            let mut images = version.spec.template.containers.iter().flat_map(|it| &it.image);
+            [Some(service.current.at), service.stable].contains(&Some(version.at))
+                || !images.any(|image| image.name.contains("/kept/api@"))
+        })
+    });
     let versions = versions.chain(state.archive.values().map(|archived| &archived.version));
     let specs = versions.map(|version| &*version.spec).chain(pending(state));
     let images =

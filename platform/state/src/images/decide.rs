@@ -27,6 +27,8 @@ named! {
         RemoveImage { repository: Arc<str>, tag: Arc<str> },
         /// Deletes images without a tag. The scheduler spares those that a version runs.
         CollectImages { images: Vec<(Arc<str>, Digest)> },
+        /// Deletes an image without a tag to free space. The scheduler allows that only if older versions alone run it.
+        ReclaimImage { repository: Arc<str>, id: Digest },
     }
 }
 
@@ -51,6 +53,10 @@ pub(crate) fn decide(
                 return Err(Rejection::NotFound(format!("image '{repository}:{tag}'")));
             }
             Some(Event::ImageRemoved { repository, tag })
+        }
+        Command::ReclaimImage { repository, id } => {
+            let is_old = state.is_reclaimable(&repository, &id);
+            is_old.then(|| Event::ImagesCollected { images: vec![(repository, id)] })
         }
         Command::CollectImages { mut images } => {
             images.retain(|(repository, id)| state.is_collectable(repository, id, now));

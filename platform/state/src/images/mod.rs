@@ -66,6 +66,14 @@ impl State {
             .flat_map(|(name, it)| it.images.iter().map(move |(id, image)| (name, id, image)))
     }
 
+    /// Returns whether an image has no tag, and is not the last of its name that lost one to a push.
+    pub fn is_reclaimable(&self, repository: &str, id: &str) -> bool {
+        let Some(repository) = self.repositories.get(repository) else { return false };
+        let last = repository.images.values().filter_map(|it| it.superseded_at).max();
+        repository.images.get(id).is_some_and(|it| last.is_none() || it.superseded_at < last)
+            && repository.tags.values().all(|it| **it != *id)
+    }
+
     /// Returns whether an image has no tag, and lost none to a push recently.
     pub fn is_collectable(&self, repository: &str, id: &str, now: Time) -> bool {
         let Some(repository) = self.repositories.get(repository) else { return false };

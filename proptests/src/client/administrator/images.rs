@@ -10,7 +10,7 @@ use crate::rng::Rng;
 const REPOSITORIES: [&str; 2] = ["kept/web", "kept/api"];
 const TAGS: [&str; 2] = ["1", "2"];
 
-/// Pushes or removes a tag, or asks for the collection of every image.
+/// Pushes or removes a tag, or asks for the deletion of images.
 pub(super) fn command(state: &State, rng: &mut Rng) -> Command {
     let (repository, tag): (Arc<str>, Arc<str>) =
         (one_of(&REPOSITORIES, rng).into(), one_of(&TAGS, rng).into());
@@ -21,6 +21,9 @@ pub(super) fn command(state: &State, rng: &mut Rng) -> Command {
         },
         _ => {
             let id: Digest = format!("sha256:{:064x}", rng.below(4)).into();
+            if *repository == *REPOSITORIES[1] && rng.below(3) == 0 {
+                return Command::ReclaimImage { repository, id };
+            }
             Command::PushImage { repository, tag, layers: [id.clone()].into(), id }
         }
     }

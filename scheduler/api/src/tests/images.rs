@@ -96,6 +96,30 @@ fn an_image_stays_while_a_rollback_can_restore_it() {
 }
 
 #[test]
+fn a_lack_of_space_deletes_only_the_images_before_the_previous_release() {
+    let mut client = shop();
+    let release = |number| service(&format!("mesolith.internal/shop/web@{}", id(number)));
+    for number in 1..=5 {
+        client.harness.pass_ms(1000);
+        client.push("shop/web", number);
+        if number <= 3 {
+            client.apply("PUT /services", release(number));
+        }
+    }
+    assert!(pushed::reclamation(client.harness.state(), "blog").is_none());
+    for number in 2..=5 {
+        assert!(client.platform(Command::ReclaimImage {
+            repository: "shop/web".into(),
+            id: id(number).into()
+        }));
+    }
+    assert_eq!(client.harness.state().platform.images.all().count(), 5);
+    let command = pushed::reclamation(client.harness.state(), "shop").expect("an old release");
+    assert!(client.platform(command));
+    assert_eq!(client.collect_images(), [2, 3]);
+}
+
+#[test]
 fn a_new_login_restarts_no_instance() {
     use platform_state::secrets::Command::SetSecret;
     let mut client = shop();

@@ -1,15 +1,15 @@
-//! Connects pushed images to the versions that run them, so that none is deleted while a rollback can restore it.
+//! Connects pushed images to the versions that run them, so that only a lack of space deletes one that a rollback can restore.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use platform_state::images::{Command, Digest, Reference};
+use platform_state::images::{Command, Digest, Reference, namespace_of};
 use statemachine::Time;
 
 use super::command::Rejection;
 use super::secrets::in_use;
 use crate::event::Event;
-use crate::model::{Images, Spec, State, Workload};
+use crate::model::{Images, Spec, State, Version, Workload};
 
 /// The maximum number of images that one command collects.
 const COLLECTED_MAX: usize = 1000;
@@ -55,6 +55,50 @@ pub fn collection(state: &State, now: Time) -> Option<Command> {
     unused(state, now, all.collect())
 }
 
+/// Returns the command that deletes the oldest image of a namespace that only a rollback by several releases needs.
+pub fn reclamation(state: &State, namespace: &str) -> Option<Command> {
+    let (images, needed) = (&state.platform.images, needed(state));
+    let old = images.all().filter(|&(name, id, _)| {
+        namespace_of(name) == namespace
+            && images.is_reclaimable(name, id)
+            && !needed.contains(&**id)
+    });
+    let (repository, id, _) = old.min_by_key(|(.., image)| image.pushed_at)?;
+    Some(Command::ReclaimImage { repository: repository.clone(), id: id.clone() })
+}
+
+/// Returns the ids of the images that are retained for more than the history of a service, and of each previous release.
+fn needed(state: &State) -> BTreeSet<&str> {
+    fn ids(version: &Version) -> Vec<&str> {
+        pinned(&version.spec, Some(&version.images)).filter_map(|it| it.id).collect()
+    }
+    let of_jobs = retained(state).filter(|(workload, _)| matches!(workload, Workload::Job(_)));
+    let mut needed: BTreeSet<&str> = of_jobs.filter_map(|(_, it)| it.id).collect();
+    for action in state.deployments.values().flat_map(|it| it.actions()) {
+        needed.extend(action.previous.iter().flat_map(|it| ids(it)));
+    }
+    needed.extend(state.archive.iter().flat_map(|(_, it)| ids(&it.version)));
+    for service in state.services.values() {
+        let deployed = service.stable.unwrap_or(service.current.at);
+        let own = service.versions.get(&deployed).map(|it| ids(it)).unwrap_or_default();
+        let earlier = service.versions.values().filter(|it| it.at < deployed && ids(it) != own);
+        let previous = earlier.map(|it| it.at).max();
+        let running = service.instances.values().map(|it| it.version);
+        let kept: BTreeSet<Time> = running
+            .chain([deployed, service.current.at])
+            .chain(
+                [previous, service.target, service.rollout.and_then(|it| it.previous)]
+                    .into_iter()
+                    .flatten(),
+            )
+            .collect();
+        needed.extend(
+            service.versions.values().filter(|it| kept.contains(&it.at)).flat_map(|it| ids(it)),
+        );
+    }
+    needed
+}
+
 fn unused(state: &State, now: Time, mut images: Vec<(Arc<str>, Digest)>) -> Option<Command> {
     images.retain(|(name, id)| state.platform.images.is_collectable(name, id, now));
     if !images.is_empty() {
@@ -68,6 +112,9 @@ fn unused(state: &State, now: Time, mut images: Vec<(Arc<str>, Digest)>) -> Opti
 pub(super) fn decide(state: &State, now: Time, command: &Command) -> Result<Vec<Event>, Rejection> {
     let checked = match command {
         Command::CollectImages { images } => unused(state, now, images.clone()),
+        Command::ReclaimImage { id, .. } => {
+            (!needed(state).contains(&**id)).then(|| command.clone())
+        }
         Command::RemoveImage { repository, tag } => {
             let is_it = |it: Reference<'_>| (it.repository, it.tag) == (&**repository, &**tag);
             let exists =
