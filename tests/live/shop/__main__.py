@@ -2,14 +2,13 @@
 
 import os
 import statistics
-import subprocess
 import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
 
+from contained import private_hosts
 from daemons import wait
-from managed import Hosts
 from web.clients import Load
 
 from shop import images
@@ -103,11 +102,7 @@ def measure(shop: Cluster, reference: Side) -> None:
 
 
 def main(mesolith: str, directory: Path, mode: str) -> None:
-    assert os.getpid() == 1, "the namespaces are not private; use tests/live/run compose-proof"
-    for path in filter(os.path.isdir, ("/run", "/etc/docker")):
-        subprocess.run(["mount", "-t", "tmpfs", "none", path], check=True)
-    with Hosts(mesolith, 3) as hosts:
-        (directory / "cgroups").write_text(hosts.directory.name)
+    with private_hosts(mesolith, directory, 3) as hosts:
         images.save_all(hosts.registry)
         docker = Docker(directory, hosts.registry)
         reference = Side(directory / "shop", [os.environ["DOCKER_COMPOSE"]], os.environ | docker.variables)

@@ -1,0 +1,80 @@
+"""The intended differences. Each is a row of the manual's table, under the same subject."""
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from comparison.generate import EDITABLE, MIGRATION, Step, local_sources
+from comparison.play import is_crash_without_policy
+
+MANUAL = Path(__file__).parents[3] / "docs/start/from-compose.md"
+HEADING = "## What behaves differently"
+
+
+@dataclass
+class Difference:
+    # The sequence up to the step that shows the difference.
+    steps: list[Step]
+    key: str
+    docker: object
+    mesolith: object
+
+    def __post_init__(self) -> None:
+        self.step = self.steps[-1]
+        self.name, self.kind, self.detail = [*self.key.split(" ", 2), ""][:3]
+        self.service = self.step.project["services"].get(self.name, {"volumes": []})
+
+    def __str__(self) -> str:
+        return f"{self.key}: Docker {self.docker!r}, Mesolith {self.mesolith!r}"
+
+    def follows_from_replacement(self) -> bool:
+        """Returns whether replacing the container on only one side explains the difference."""
+        kinds = ("process", "hostname", "signals", "starts", "stops-first", "starts-after", "post_start")
+        return self.kind in kinds or self.detail.startswith(("/layer/", "/scratch/"))
+
+
+def updates(it: Difference) -> bool:
+    return it.kind == "stops-first" and it.mesolith is False and it.step.words[0] == "up" and "container_name" not in it.service
+
+
+def no_restart_key(it: Difference) -> bool:
+    crash = next((step for step in it.steps[-2:] if is_crash_without_policy(step)), None)
+    if crash is it.step and it.kind == "reach":
+        return crash.service in (it.name, *(it.mesolith or []))
+    kinds = ("running", "published", "starts") if crash is it.step else ("starts", "starts-after", "post_start")
+    return crash is not None and it.name == crash.service and it.kind in kinds
+
+
+def relative_mounts(it: Difference) -> bool:
+    sources = local_sources(it.service)
+    is_edited = any(path in it.step.edits for source in sources for path in EDITABLE.get(source, []))
+    return (is_edited or (it.step.action == "checkout" and bool(sources))) and it.follows_from_replacement()
+
+
+def steps(it: Difference) -> bool:
+    is_first = len(it.steps) == 1 or it.steps[-2].action == "down"
+    return not is_first and it.mesolith is None and (it.key == f"{MIGRATION} starts" or it.key.endswith(f"starts-after {MIGRATION}"))
+
+
+def environment(it: Difference) -> bool:
+    return it.kind == "env" and it.docker is None and it.detail.startswith(("MESOS_", "MESOLITH_", "MARATHON_", "LIBPROCESS_"))
+
+
+ALLOWANCES: dict[str, Callable[[Difference], bool]] = {
+    "updates": updates,
+    "no `restart` key": no_restart_key,
+    "relative bind mounts": relative_mounts,
+    "completed dependencies": steps,
+    "environment": environment,
+}
+
+
+def subject_of(difference: Difference) -> str | None:
+    return next((subject for subject, allows in ALLOWANCES.items() if allows(difference)), None)
+
+
+def check_manual() -> None:
+    section = MANUAL.read_text().split(HEADING)[1].split("\n## ")[0]
+    subjects = set(re.findall(r"^\| (.+?) \|", section, re.MULTILINE)[1:])
+    assert subjects >= ALLOWANCES.keys(), f"{MANUAL} lacks {ALLOWANCES.keys() - subjects}"
