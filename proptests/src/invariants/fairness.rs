@@ -45,6 +45,16 @@ impl Fairness {
         Ok(())
     }
 
+    /// Starts a new round for the clients from which a hold withholds an agent's resources.
+    pub(super) fn note_holds(&mut self, scheduler: &scheduler_core::State) {
+        for hold in scheduler.holds.values() {
+            let Some(bound) = &hold.bound else { continue };
+            self.skipped.retain(|(_, role, agent), _| {
+                !bound.contains(role) || !hold.agents.contains_key(agent)
+            });
+        }
+    }
+
     /// Starts a new round for each agent whose used or total resources changed.
     fn reset_changed_agents(&mut self, before: &State, after: &State) {
         for (id, agent) in &after.agents {

@@ -100,6 +100,8 @@ impl Queue {
             let places = places(state, clusters, spec);
             let is_satisfiable = places.values().sum::<i64>() >= together(spec);
             if spec.task.priority < launched.task.priority
+                || spec.task.priority == launched.task.priority
+                    && cpus_in_use(job) > state.jobs.get(name).map_or(0, |it| cpus_in_use(it))
                 || !places.contains_key(&agent)
                 || !is_satisfiable
             {
@@ -157,6 +159,14 @@ fn cpus_of(spec: &JobSpec) -> i64 {
     spec.task.needs.total().cpus.0
 }
 
+fn cpus_in_use(job: &Job) -> i64 {
+    job.started()
+        .map(|run| {
+            (run.running.len() as i64 - run.gang_ends.len() as i64) * cpus_of(job.spec_of(run))
+        })
+        .sum()
+}
+
 fn unreserved_cpus(resources: &Resources) -> i64 {
     amount_of(resources.iter().filter(|it| !it.revocable && it.role().is_none()), &Name::Cpus).0
 }
@@ -192,7 +202,12 @@ fn backfilled(
     let Some(agent) = clusters[1].agents.get(&attempt.agent) else { return Ok(()) };
     for (holder, hold) in &state.holds {
         let Some(tasks) = hold.agents.get(&agent.id) else { continue };
+        let role = &spec.task.needs.role;
+        let is_unbound = *role != hold.role
+            && !hold.urgency.is_replacement
+            && hold.bound.as_ref().is_some_and(|it| !it.contains(role));
         if *holder == Workload::Job(name.clone())
+            || is_unbound
             || spec.task.priority > hold.urgency.priority
             || ends_in_time(spec, at, hold)
         {

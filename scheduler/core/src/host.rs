@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use statemachine::agent::Agent;
+use statemachine::allocator::Exclusions;
 use statemachine::framework::Description;
 use statemachine::offer::Operation;
 use statemachine::resources::Resources;
@@ -43,6 +44,11 @@ impl View<'_> {
         since.max(self.cluster.cluster.elected_at).after_ms(duration_ms)
     }
 
+    /// Returns whether the feature level allows holds that bind only some roles, and gangs that end with their leader.
+    pub(crate) fn has_sharing_level(&self) -> bool {
+        self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::TYPED_LAUNCH
+    }
+
     /// Returns whether the feature level allows the events that release 0.2.0 lacks.
     pub fn has_workloads_level(&self) -> bool {
         self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::WORKLOADS
@@ -68,7 +74,7 @@ pub trait Host {
     fn record(&mut self, event: &Event);
 
     /// Runs the allocator on some agents in this entry, unless an allocator module runs the cycles.
-    fn allocate(&mut self, agents: Vec<AgentId>);
+    fn allocate(&mut self, agents: Vec<AgentId>, exclusions: Exclusions);
 
     /// Rescinds offers of other frameworks in this entry. The scheduler observes the returned events itself.
     fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<statemachine::Event>;

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::exclusions::Hold;
 use super::free_resources::FreeResources;
 use super::trace::Obstacle;
 use super::tree::Client;
@@ -67,6 +68,7 @@ impl<'a> CandidateAgents<'a> {
                 .agent_filters
                 .next(agent.id)
                 .map(|(_, agent_filters)| agent_filters),
+            holds: &[],
             of_free,
             turns,
             free: match sums {
@@ -96,6 +98,7 @@ pub(super) struct CandidateAgent<'a> {
     settings: &'a Settings,
     now: Time,
     pub(super) agent_filters: Option<&'a AgentFilters>,
+    pub(super) holds: &'a [Hold],
     /// The offer rotation for the agent's free resources.
     of_free: Option<&'a Turn>,
     /// All rotations, if the agent has any.
@@ -135,7 +138,10 @@ impl<'a> CandidateAgent<'a> {
         if !framework.constraints.allow(client.role, &self.agent.description) {
             return Err(Obstacle::Constraints);
         }
-        let fit = open.supported_by(capabilities);
+        let mut fit = open.supported_by(capabilities);
+        for hold in self.holds.iter().filter(|hold| hold.binds(framework.id, client.role)) {
+            fit = Cow::Owned(hold.surplus(fit.resources()).into());
+        }
         let lacks_some = matches!(fit, Cow::Owned(_));
         if fit.is_empty() || lacks_some && !fit.meets(minimums) {
             return Err(Obstacle::TooLittle);

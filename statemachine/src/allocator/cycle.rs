@@ -92,7 +92,7 @@ pub(crate) fn run(
 fn candidates<'a>(
     (state, context): (&'a State, &'a Context),
     agents: Option<&[AgentId]>,
-    exclusions: &Exclusions,
+    exclusions: &'a Exclusions,
     lowest_minimums: &[Amounts],
     trace: &mut impl Trace,
 ) -> Vec<CandidateAgent<'a>> {
@@ -109,7 +109,9 @@ fn candidates<'a>(
             .filter(|(_, agent)| agent.is_active() && context.settings.is_whitelisted(agent))
             .filter(|_| exclusions.get(id).is_none())
         {
-            found.push(candidates.next(agent, free));
+            let mut candidate = candidates.next(agent, free);
+            candidate.holds = exclusions.holds_on(id);
+            found.push(candidate);
         } else {
             trace.skipped(id, Skip::Inactive);
         }

@@ -1,10 +1,12 @@
-//! Agents that are not offered for a reason outside the cluster's state.
+//! Agents, and parts of agents, that are not offered for a reason outside the cluster's state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use crate::types::id::AgentId;
+use crate::model::quota::{Amounts, counts};
+use crate::types::id::{AgentId, FrameworkId, Role};
+use crate::types::resources::{Resource, Resources, Scalar, Value};
 
 /// Why an agent is not offered to any framework. It still receives inverse offers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +17,37 @@ pub struct Exclusion {
 
 /// The excluded agents. Allocation cycles and explanations take the same value, so they cannot disagree.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Exclusions(BTreeMap<AgentId, Exclusion>);
+pub struct Exclusions {
+    agents: BTreeMap<AgentId, Exclusion>,
+    holds: BTreeMap<AgentId, Vec<Hold>>,
+}
+
+/// Unreserved resources of one agent that accumulate for a framework's large task.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Hold {
+    pub(super) holder: (FrameworkId, Role),
+    amounts: Amounts,
+    /// The roles in which other frameworks are not offered them.
+    bound: Arc<BTreeSet<Role>>,
+}
+
+impl Hold {
+    pub(super) fn binds(&self, framework: FrameworkId, role: &Role) -> bool {
+        framework != self.holder.0 && self.bound.contains(role)
+    }
+
+    /// Returns the resources beyond the held amounts.
+    pub(super) fn surplus(&self, resources: &Resources) -> Resources {
+        resources.cut(|resource| {
+            let is_plain = counts(resource) && resource.disk.is_none();
+            let Some(held) = self.amounts.get(&resource.name).filter(|_| is_plain) else {
+                return Some(resource.clone());
+            };
+            let left = resource.value.thousandths().saturating_sub(held.0);
+            (left > 0).then(|| Resource { value: Value::Scalar(Scalar(left)), ..resource.clone() })
+        })
+    }
+}
 
 impl Exclusion {
     /// Creates the exclusion of an agent that reports that it cannot run tasks.
@@ -49,26 +81,41 @@ impl fmt::Display for Exclusion {
 }
 
 impl Exclusions {
+    /// Withholds unreserved amounts of an agent from the frameworks in the `bound` roles, other than the holder.
+    pub fn hold(
+        &mut self,
+        agent: AgentId,
+        holder: (FrameworkId, Role),
+        amounts: Amounts,
+        bound: Arc<BTreeSet<Role>>,
+    ) {
+        self.holds.entry(agent).or_default().push(Hold { holder, amounts, bound });
+    }
+
+    pub(super) fn holds_on(&self, agent: AgentId) -> &[Hold] {
+        self.holds.get(&agent).map(Vec::as_slice).unwrap_or_default()
+    }
+
     /// Returns why an agent is excluded.
     pub fn get(&self, agent: AgentId) -> Option<&Exclusion> {
-        self.0.get(&agent)
+        self.agents.get(&agent)
     }
 
     /// Iterates over the excluded agents, in order of their ids.
     pub fn iter(&self) -> impl Iterator<Item = (AgentId, &Exclusion)> {
-        self.0.iter().map(|(agent, exclusion)| (*agent, exclusion))
+        self.agents.iter().map(|(agent, exclusion)| (*agent, exclusion))
     }
 
     /// Returns whether no agent is excluded.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.agents.is_empty()
     }
 }
 
 /// A later exclusion of an agent replaces an earlier one.
 impl Extend<(AgentId, Exclusion)> for Exclusions {
     fn extend<I: IntoIterator<Item = (AgentId, Exclusion)>>(&mut self, exclusions: I) {
-        self.0.extend(exclusions);
+        self.agents.extend(exclusions);
     }
 }
 

@@ -137,7 +137,16 @@ impl Exclusions {
         }
         let (tree, headroom) =
             (Tree::new(state, &context.settings, context.seed), Headroom::new(state));
-        let explainer = Explainer { state, context, question, framework, next, tree, headroom };
+        let explainer = Explainer {
+            state,
+            context,
+            question,
+            framework,
+            next,
+            tree,
+            headroom,
+            exclusions: self,
+        };
         let roles = framework.description.roles.iter();
         let roles =
             roles.filter(|role| question.role.as_ref().is_none_or(|explainer| explainer == *role));
@@ -163,6 +172,7 @@ struct Explainer<'a> {
     next: BTreeMap<AgentId, Vec<(FrameworkId, Role)>>,
     tree: Tree<'a>,
     headroom: Headroom<'a>,
+    exclusions: &'a Exclusions,
 }
 
 impl Explainer<'_> {
@@ -220,8 +230,13 @@ impl Explainer<'_> {
         let cut = self.headroom.cut(account, free.resources(), &free.counted());
         let bound = cut.as_ref().map(|(_, cause)| *cause);
         let open = cut.map_or(free, |(part, _)| Cow::Owned(part.into()));
-        let Ok(fit) = self.fit(client, &candidate, &open) else {
+        if self.fit(client, &candidate, &open).is_err() {
             return bound.map_or(Verdict::Unfit(Obstacle::TooLittle), Verdict::Bound);
+        }
+        candidate.holds = self.exclusions.holds_on(agent.id);
+        let Ok(fit) = self.fit(client, &candidate, &open) else {
+            let binding = candidate.holds.iter().filter(|hold| hold.binds(self.framework.id, role));
+            return Verdict::OthersFirst(binding.map(|hold| hold.holder.clone()).collect());
         };
         let now = self.context.now;
         let until =

@@ -269,7 +269,7 @@ impl<'a> Headroom<'a> {
     }
 
     /// Returns how much more of a resource the account may be allocated, and the bound; none if it is unbounded.
-    pub(crate) fn allowance(&self, account: Option<usize>, name: &Name) -> Option<(Scalar, Bound)> {
+    pub fn allowance(&self, account: Option<usize>, name: &Name) -> Option<(Scalar, Bound)> {
         self.allowance_of(account, self.slot(name)?)
     }
 

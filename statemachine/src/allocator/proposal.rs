@@ -69,6 +69,9 @@ impl ProposeOffers {
     ) -> (Vec<OfferSpec>, bool) {
         let mut agents = self.candidates(state, context);
         agents.retain(|agent, _| exclusions.get(*agent).is_none());
+        for (id, (candidate, _)) in &mut agents {
+            candidate.holds = exclusions.holds_on(*id);
+        }
         let minimums: &[Amounts] =
             if state.book.roster.has_minimums() { &[] } else { &context.settings.offer_minimums };
         let headroom = Headroom::new(state);

@@ -3,6 +3,7 @@
 //! It checks each step: a rejected command leaves the state unchanged, and a replica that applies the encoded
 //! batch reaches the same state.
 
+mod cycle;
 pub mod mutation;
 mod restore;
 

@@ -9,7 +9,7 @@ use scheduler_core::services::{
 use scheduler_core::{
     Event as SchedulerEvent, Host, RESCIND_CAUSE, Record, SESSION, Scheduler, View,
 };
-use statemachine::allocator::Allocate;
+use statemachine::allocator::{Allocate, Exclusions};
 use statemachine::offer::OffersRescinded;
 use statemachine::task::Update;
 use statemachine::{
@@ -227,9 +227,11 @@ impl<T> Host for IterationHost<'_, T> {
         self.turn.scheduled.push(event);
     }
 
-    fn allocate(&mut self, agents: Vec<AgentId>) {
+    fn allocate(&mut self, agents: Vec<AgentId>, exclusions: Exclusions) {
         if self.core.delegation.is_none() {
+            self.core.step_exclusions = Some(exclusions);
             self.core.decide(self.turn, &Allocate::of(agents).into(), Caller::default(), None);
+            self.core.step_exclusions = None;
         }
     }
 

@@ -26,7 +26,8 @@ impl<T> Core<T> {
     /// Returns the journaled exclusions and the reported faults. While the scheduler runs, its claims are absent, so
     /// that it can take the offer of an agent that it has claimed.
     pub(super) fn exclusions(&self) -> Exclusions {
-        let mut exclusions = self.scheduler.state().exclusions();
+        let mut exclusions =
+            self.step_exclusions.clone().unwrap_or_else(|| self.scheduler.state().exclusions());
         exclusions.extend(self.reported.iter().map(|(agent, fault)| (*agent, fault.exclusion())));
         if self.is_undiscoverable {
             let exclusion = Exclusion::unhealthy("it cannot discover the leader".into());

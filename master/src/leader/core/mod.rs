@@ -102,6 +102,8 @@ pub struct Proposal {
 pub struct Core<T> {
     state: State,
     pub(super) scheduler: Scheduler,
+    /// The scheduler's exclusions, during a cycle that it runs while it is taken out.
+    step_exclusions: Option<statemachine::allocator::Exclusions>,
     settings: LeaderSettings,
     proposed: u64,
     committed: u64,
@@ -131,6 +133,7 @@ impl<T> Core<T> {
         Self {
             state: committed,
             scheduler: Scheduler::default(),
+            step_exclusions: None,
             demand: Demand::new(settings.allocation_interval_ms),
             settings,
             proposed: 0,

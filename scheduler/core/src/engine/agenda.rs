@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use platform_state::network::Event as Network;
-use statemachine::{AgentId, Event as ClusterEvent, TaskId, Time};
+use statemachine::{AgentId, Event as ClusterEvent, FrameworkId, TaskId, Time};
 
 use super::gangs::Formation;
 use super::queue::{Class, ClassId, Queue, Waiting};
@@ -46,6 +46,8 @@ pub(super) struct Agenda {
     pub(super) gangs: BTreeSet<ClassId>,
     /// Whether an offer has ended since `gangs` were checked.
     pub(super) has_free_offers: bool,
+    /// The roles that could not exchange an offer, and use theirs in place until the next periodic search.
+    pub(super) unrelocatable: BTreeSet<statemachine::Role>,
     /// The gangs whose offers are being accepted.
     pub(super) formations: BTreeMap<JobName, Formation>,
     /// At most the lowest priority of a preemptible task. It is computed on first use.
@@ -154,6 +156,7 @@ impl Agenda {
         self.waiting.search_all();
         self.vacancies.clear();
         self.unholdable.clear();
+        self.unrelocatable.clear();
         self.is_review_due = true;
     }
 
@@ -183,8 +186,11 @@ impl Agenda {
         }
     }
 
-    /// Notes a launch, which can delay the start that a hold promises.
-    fn note_launch(&mut self, state: &State, agent: AgentId) {
+    /// Notes a launch, which can delay the start that a hold promises, or take the capacity that a search has found.
+    fn note_launch(&mut self, state: &State, framework: FrameworkId, agent: AgentId) {
+        if Some(framework) != state.framework {
+            self.waiting.search_ready();
+        }
         if state.holds.values().any(|it| it.agents.contains_key(&agent)) {
             self.agents.insert(agent);
         }
@@ -348,8 +354,8 @@ impl Agenda {
                     }
                 }
             }
-            ClusterEvent::TaskLaunched(it) => self.note_launch(state, it.agent),
-            ClusterEvent::GroupLaunched(it) => self.note_launch(state, it.agent),
+            ClusterEvent::TaskLaunched(it) => self.note_launch(state, it.key.framework, it.agent),
+            ClusterEvent::GroupLaunched(it) => self.note_launch(state, it.framework, it.agent),
             ClusterEvent::OffersAccepted(_)
             | ClusterEvent::OffersDeclined(_)
             | ClusterEvent::OffersRescinded(_) => self.has_free_offers |= !self.gangs.is_empty(),

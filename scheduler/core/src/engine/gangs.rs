@@ -5,16 +5,19 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use statemachine::quota::{Amounts as Caps, Headroom};
+use statemachine::resources::Name;
 use statemachine::{AgentId, Role};
 
-use super::matcher::Match;
+use super::matcher::{Match, counted};
 use super::queue::ClassId;
 use super::search::Gate;
 use super::{Scheduler, Step};
 use crate::jobs::head;
 use crate::model::{Amounts, JobName, Workload};
-use crate::placement::assign;
+use crate::placement::{Demand, assign, usable};
 use crate::preemption::own_pool;
+use crate::queue::Shares;
 
 /// A gang whose tasks are being launched.
 #[derive(Debug)]
@@ -40,23 +43,75 @@ impl Step<'_> {
             agenda.waiting.class(*it).is_some_and(|it| it.shape.is_gang && !it.is_blocked)
         });
         for class in agenda.gangs.clone() {
-            if let Some((role, agents)) = self.free_agents(class) {
+            if let Some((demand, agents)) = self.free_agents(class)
+                && let Some(caps) = self.caps(&demand, &agents)
+            {
                 self.scheduler.agenda.gangs.remove(&class);
-                self.take_offers(&role, agents);
+                self.take_amounts(&demand.needs.role, caps);
                 // The next gang would count on the same offers.
                 return;
             }
         }
     }
 
-    /// Returns agents on which a gang fits without the offers of other frameworks and of earlier work.
-    fn free_agents(&mut self, class: ClassId) -> Option<(Role, Vec<AgentId>)> {
+    /// Returns how much of each agent a gang takes, so that the first ones do not exhaust its quota. Returns `None` if
+    /// the allocator would withhold a part: the gang would take the agents out of turn, and decline them, again and again.
+    fn caps(
+        &self,
+        demand: &Demand,
+        agents: &BTreeMap<AgentId, i64>,
+    ) -> Option<BTreeMap<AgentId, Caps>> {
+        let (state, view, role) = (&self.scheduler.state, self.host.view(), &demand.needs.role);
+        if crate::planted("GangTakesUnusableOffers") {
+            return Some(agents.keys().map(|id| (*id, Caps::new())).collect());
+        }
+        let (mut all, mut charge) = (BTreeMap::new(), Amounts::default());
+        for (id, tasks) in agents {
+            let pool = own_pool(state, view, view.cluster.agents.get(id)?);
+            let needed = Amounts::default().plus(*tasks, demand.needs.total());
+            let reserved = usable(
+                role,
+                pool.iter().filter(|it| it.role().is_some() && demand.needs.accepts_reserved),
+            );
+            charge = charge.plus(1, needed.merge(reserved, |own, other| (own - other).max(0)));
+            let minimums = &view.settings.offer_minimums;
+            let is_offerable = minimums.is_empty()
+                || minimums
+                    .iter()
+                    .any(|it| it.iter().all(|(name, amount)| needed.get(name) >= *amount));
+            // A cap would also cut off reservations and volumes.
+            let names =
+                [Name::Cpus, Name::Mem, Name::Disk, Name::Gpus].into_iter().filter(|name| {
+                    is_offerable
+                        && reserved.get(name).0 == 0
+                        && (*name != Name::Disk || demand.site.is_none())
+                });
+            all.insert(*id, names.map(|name| (name.clone(), needed.get(&name))).collect::<Caps>());
+        }
+        for offer in self.own_offers().iter().filter(|it| it.role == *role) {
+            charge = charge.plus(-1, counted(&offer.resources));
+        }
+        let headroom = Headroom::new(view.cluster);
+        let is_allowed = charge.named().all(|(name, amount)| {
+            headroom.allowance(headroom.account(role), &name).is_none_or(|(left, _)| left >= amount)
+        });
+        is_allowed.then_some(all)
+    }
+
+    /// Counts a gang's tasks on agents where it fits without the offers of other frameworks and of roles that go first.
+    fn free_agents(&mut self, class: ClassId) -> Option<(Demand, BTreeMap<AgentId, i64>)> {
         let (seed, view) = (self.host.random(), self.host.view());
         let Scheduler { state, agenda, contacts, .. } = &mut *self.scheduler;
         let (gate, queue) = (Gate { state, view, contacts }, &agenda.waiting);
         let demand = &queue.head(class)?.1.demand;
         let position = queue.first_ready(&demand.needs.role).filter(|it| it.class == class)?;
-        let is_earlier = |role: &Role| queue.first_ready(role).is_some_and(|it| it < position);
+        let (own, shares) = (&demand.needs.role, Shares::new(gate.state, view));
+        let is_earlier = |role: &Role| {
+            let first = queue.first_ready(role).filter(|_| role != own);
+            first.is_some_and(|it| {
+                shares.compare(role, Amounts::default(), own).then(it.cmp_turns(position)).is_lt()
+            })
+        };
         let mut places = Vec::new();
         agenda.vacancies.search(view.cluster, (demand.needs.total(), seed), |agent| {
             let mut offers = agent.offers.iter().filter_map(|it| view.cluster.offers.get(it));
@@ -69,11 +124,11 @@ impl Step<'_> {
             ControlFlow::Continue(())
         });
         places.sort_by_key(|(agent, _)| (demand.penalty(agent), agent.offers.is_empty()));
-        let mut agents: Vec<AgentId> =
-            assign(view, demand, &places)?.into_iter().map(|it| places[it].0.id).collect();
-        agents.sort_unstable();
-        agents.dedup();
-        Some((demand.needs.role.clone(), agents))
+        let mut agents: BTreeMap<AgentId, i64> = BTreeMap::new();
+        for place in assign(view, demand, &places)? {
+            *agents.entry(places[place].0.id).or_default() += 1;
+        }
+        Some((demand.clone(), agents))
     }
 
     /// Ranks the placements of gangs in the order in which they are launched. Returns whether there is any.

@@ -1,28 +1,28 @@
-//! Holds capacity for the first work that does not fit, and for services in a short launch delay.
+//! Holds capacity for each role's first work that does not fit, and for services in a short launch delay.
 //!
 //! A hold is recorded only when later work is about to overtake, so a queue of equal tasks records none.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use statemachine::AgentId;
+use statemachine::{AgentId, Role};
 
-use super::queue::{Class, ClassId, Position};
+use super::queue::{ClassId, Position};
 use super::{Scheduler, Step};
 use crate::event::Event;
 use crate::model::{Amounts, CapacityHold, Instance, Service, Urgency, Workload};
 use crate::placement::{Demand, binding_holds, consumption, quota_allowance};
-use crate::queue::{Proposal, Wait, eventual_copies, limit_hold, propose, waiting_since};
+use crate::queue::{Proposal, Wait, limit_hold, propose, waiting_since};
 
 /// The maximum number of holds of each kind: for the queue, and for restarts.
-const HOLDS_MAX: usize = 32;
+pub(super) const HOLDS_MAX: usize = 32;
 /// The longest launch delay during which a failed service keeps its capacity.
 const RESTART_DELAY_MAX_MS: u64 = 30_000;
 /// A hold with an unknown start stays on its agents for this long. The time doubles with each move, so it eventually
 /// outlasts any task.
 const PATIENCE_MS: u64 = 30_000;
-/// The number of classes that are checked for a better claim on an agent.
-const RIVALS_MAX: usize = 32;
+/// The number of classes for which one decision seeks agents to hold.
+pub(super) const HOLD_SEARCHES_MAX: usize = 4;
 
 impl Step<'_> {
     /// Gives the queue of a new leader the order that the replicated state implies.
@@ -30,38 +30,42 @@ impl Step<'_> {
         let now = self.now();
         let Scheduler { state, agenda, .. } = &mut *self.scheduler;
         if std::mem::take(&mut agenda.is_unordered) {
-            agenda
-                .waiting
-                .reorder(|it| (!state.holds.contains_key(it), waiting_since(state, now, it)));
+            agenda.waiting.reorder(|it| waiting_since(state, now, it));
+            for holder in state.holds.keys() {
+                agenda.waiting.promote(holder);
+            }
         }
     }
 
-    /// Returns the urgency up to which work gets no hold, because agents are held for earlier work.
-    pub(super) fn protected_urgency(&self) -> Option<Urgency> {
+    /// Returns the urgency up to which a role's work gets no hold, because agents are held for its earlier work.
+    pub(super) fn protected_urgency(&self, role: &Role) -> Option<Urgency> {
         if !self.host.view().has_workloads_level() || crate::planted("CapacityNotHeld") {
             return Some(Urgency { priority: i32::MAX, is_replacement: true });
         }
-        let holds = self.scheduler.state.holds.values();
+        let holds = self.scheduler.state.holds.values().filter(|it| it.role == *role);
         holds.filter(|it| !it.is_restart && !it.agents.is_empty()).map(|it| it.urgency).max()
     }
 
-    /// Returns the first blocked class that must get a hold before later work is launched.
-    pub(super) fn frontier(&self, protected: Option<Urgency>) -> Option<Position> {
+    /// Returns the first blocked class of a role that must get a hold before later work is launched.
+    pub(super) fn frontier(&self, role: &Role) -> Option<Position> {
         let (state, agenda) = (&self.scheduler.state, &self.scheduler.agenda);
-        let mut blocked = agenda.waiting.blocked().take_while(|it| Some(it.urgency.0) > protected);
+        let protected = self.protected_urgency(role);
+        let mut blocked =
+            agenda.waiting.blocked_in(role).take_while(|it| Some(it.urgency.0) > protected);
         blocked.find(|it| {
             !agenda.unholdable.contains(&it.class)
                 && agenda.waiting.head(it.class).is_some_and(|it| !state.holds.contains_key(it.0))
         })
     }
 
-    /// Holds capacity for the first entry of a class, or notes that waiting cannot help it.
-    pub(super) fn hold_for(&mut self, class: ClassId) {
+    /// Holds capacity for the first entry of a class, also against the `bound` roles, or notes that waiting cannot help it.
+    pub(super) fn hold_for(&mut self, class: ClassId, bound: BTreeSet<Role>) {
         let Some((id, waiting)) = self.scheduler.agenda.waiting.head(class) else { return };
         let (id, demand) = (id.clone(), waiting.demand.clone());
         match self.first_proposal(&demand) {
             Some(proposal) => {
-                self.hold(&id, proposal.into_hold(&demand, self.now()));
+                let bound = self.host.view().has_sharing_level().then(|| Arc::new(bound));
+                self.hold(&id, CapacityHold { bound, ..proposal.into_hold(&demand, self.now()) });
                 self.scheduler.agenda.waiting.promote(&id);
                 self.scheduler.agenda.waiting.search(class);
             }
@@ -104,10 +108,15 @@ impl Step<'_> {
         propose((&self.scheduler.state, view), demand, responsive)
     }
 
-    /// Records a hold. Less urgent work loses the agents that were held for it.
+    /// Records a hold. Less urgent work of its role loses the agents that were held for it.
     fn hold(&mut self, id: &Workload, hold: CapacityHold) {
         for (other, it) in &self.scheduler.state.holds.clone() {
-            if other != id && !it.is_restart && !it.agents.is_empty() && !hold.agents.is_empty() {
+            if other != id
+                && it.role == hold.role
+                && !it.is_restart
+                && !it.agents.is_empty()
+                && !hold.agents.is_empty()
+            {
                 self.release_hold(other);
             }
         }
@@ -147,6 +156,7 @@ impl Step<'_> {
             is_restart: true,
             since: view.now,
             moved_at: view.now,
+            bound: None,
         };
         // Each event repeats all agents.
         if hold.agents.len() <= HOLDS_MAX {
@@ -228,7 +238,7 @@ impl Step<'_> {
             return Some(());
         }
         self.scheduler.agenda.waiting.search_for(id);
-        if Some(hold.urgency) > self.protected_urgency() {
+        if Some(hold.urgency) > self.protected_urgency(&hold.role) {
             let proposal = self.seek(demand)?;
             self.update_hold(id, hold, proposal);
         }
@@ -245,31 +255,5 @@ impl Step<'_> {
                 CapacityHold { agents: proposal.agents, start, moved_at, ..hold.clone() },
             );
         }
-    }
-
-    /// Returns whether the resources that a workload frees on an agent are held, or wanted by other work of at least
-    /// its priority.
-    pub(super) fn is_contested(&self, workload: &Workload, agent: AgentId) -> bool {
-        let (state, view) = (&self.scheduler.state, self.host.view());
-        let queue = &self.scheduler.agenda.waiting;
-        let Some((agent, spec)) = view.cluster.agents.get(&agent).zip(state.spec_of(workload))
-        else {
-            return true;
-        };
-        let is_held = state.holds.iter().any(|(holder, it)| {
-            holder != workload
-                && it.urgency.priority >= spec.priority
-                && it.agents.contains_key(&agent.id)
-        });
-        let is_rival = |it: &Position| it.urgency.0.priority >= spec.priority;
-        let blocked = queue.blocked().take_while(is_rival).take(RIVALS_MAX);
-        let mut rivals = blocked.chain(queue.ready(None).take_while(is_rival).take(RIVALS_MAX));
-        is_held
-            || state.is_excluded(agent.id)
-            || rivals.any(|it| {
-                let members = queue.class(it.class).into_iter().flat_map(Class::members);
-                let rival = members.take(2).find(|it| *it != workload).and_then(|it| queue.get(it));
-                rival.is_some_and(|it| eventual_copies((state, view), &it.demand, agent) > 0)
-            })
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use statemachine::offer::Offer;
+use statemachine::quota::counts;
 use statemachine::resources::{Quantities, Resources};
 use statemachine::{AgentId, Role};
 
@@ -12,6 +13,7 @@ use super::queue::{ClassId, DEPTH_MAX, Position, Queue, Waiting};
 use super::search::Gate;
 use crate::model::{Amounts, Urgency, Uuid, Workload};
 use crate::placement::{Demand, assign, consumption, quota_allowance};
+use crate::queue::Shares;
 
 /// The maximum number of instances that one round places.
 pub(super) const LAUNCHES_MAX: usize = 2000;
@@ -24,6 +26,31 @@ pub(super) struct Match {
     pool: Resources,
     quantities: Quantities,
     pub(super) placements: Vec<Placement>,
+}
+
+impl Match {
+    /// Returns the resources of the placements.
+    pub(super) fn used(&self) -> Resources {
+        self.offer.resources.without(&self.pool)
+    }
+}
+
+/// How far a pass may go in a role that has offers.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Scope {
+    /// The first class that must get a hold before it is overtaken.
+    pub(super) frontier: Option<Position>,
+    /// Work that is more urgent than this gets a hold if it does not fit.
+    pub(super) protected: Option<Urgency>,
+    /// The placements that it may still make whatever its share: one for each offer.
+    pub(super) turns: usize,
+    /// What is left of the unreserved amounts that it was offered, if it may [use them elsewhere](super::relocation).
+    pub(super) budget: Option<Amounts>,
+}
+
+/// Sums the resources that count against quota.
+pub(super) fn counted(resources: &Resources) -> Amounts {
+    Amounts::of(&Quantities::of(resources.iter().filter(|it| counts(it))))
 }
 
 /// Why a pass over the queue ended.
@@ -53,10 +80,13 @@ pub(super) struct Matcher<'a> {
     next: usize,
     /// The lowest penalty at which each workload may still find an offer.
     levels: BTreeMap<Workload, u32>,
-    /// What the placements use of each agent, and in each role. Both are kept only while capacity is held.
+    /// What the placements use of each agent, and in each role.
     taken: BTreeMap<AgentId, Amounts>,
     charged: BTreeMap<Role, Amounts>,
     consumption: BTreeMap<&'a str, Quantities>,
+    scopes: BTreeMap<Role, Scope>,
+    /// The shares before the pass. They are computed on first use.
+    shares: Option<Shares<'a>>,
 }
 
 impl<'a> Matcher<'a> {
@@ -77,6 +107,8 @@ impl<'a> Matcher<'a> {
             levels: BTreeMap::new(),
             taken: BTreeMap::new(),
             charged: BTreeMap::new(),
+            scopes: BTreeMap::new(),
+            shares: None,
             consumption: if has_holds {
                 consumption(gate.state, gate.view)
             } else {
@@ -89,26 +121,28 @@ impl<'a> Matcher<'a> {
         self.result
     }
 
-    /// Places work in the order of the queue, up to `frontier`. Work that is more urgent than `protected` gets a hold
-    /// before it is overtaken.
-    pub(super) fn run(
-        &mut self,
-        queue: &mut Queue,
-        frontier: Option<Position>,
-        protected: Option<Urgency>,
-    ) -> End {
+    /// Places work in the order of the queue, within the scopes of its roles.
+    pub(super) fn run(&mut self, queue: &mut Queue, scopes: BTreeMap<Role, Scope>) -> End {
+        if scopes.values().any(|scope| scope.budget.is_some()) {
+            // The first offers need no exchange.
+            self.next = self.result.matches.len().saturating_sub(1);
+        }
+        self.scopes = scopes;
         let (mut cursor, mut may_be_blocked) = (None, false);
         loop {
             let Some(position) = queue.ready(cursor).next() else { return End::Complete };
-            if let Some(frontier) = frontier.filter(|it| *it < position) {
+            cursor = Some(position);
+            let Some((id, waiting)) = queue.head(position.class) else { continue };
+            let (id, role) = (id.clone(), waiting.demand.needs.role.clone());
+            let scope = self.scopes.get(&role).copied().unwrap_or_default();
+            if let Some(frontier) = scope.frontier.filter(|it| *it < position) {
                 return End::Overtaking(frontier.class);
             }
             if may_be_blocked || self.result.placed >= LAUNCHES_MAX {
                 return End::Interrupted;
             }
-            cursor = Some(position);
-            let Some(id) = queue.head(position.class).map(|(it, _)| it.clone()) else { continue };
-            if self.place(queue, &id) {
+            let is_open = scope.turns > 0 || self.may_continue(queue, &role);
+            if is_open && self.place(queue, &id) {
                 // Its hold no longer binds the others, and the next work may need one.
                 if self.gate.state.holds.contains_key(&id) {
                     return End::Interrupted;
@@ -119,8 +153,24 @@ impl<'a> Matcher<'a> {
             if self.result.unplaced.len() >= DEPTH_MAX {
                 return End::Complete;
             }
-            may_be_blocked = self.result.placed > 0 && Some(position.urgency.0) > protected;
+            may_be_blocked =
+                is_open && self.result.placed > 0 && Some(position.urgency.0) > scope.protected;
         }
+    }
+
+    /// Returns whether a role may use more of its offers. The rest returns to the allocator once a role with a smaller
+    /// share has work that fits.
+    fn may_continue(&mut self, queue: &Queue, role: &Role) -> bool {
+        let Some(more) = self.charged.get(role).copied() else { return false };
+        let Gate { state, view, .. } = self.gate;
+        let mut rivals =
+            queue.roles().filter(|other| *other != role && queue.first_ready(other).is_some());
+        rivals.all(|other| {
+            self.shares
+                .get_or_insert_with(|| Shares::new(state, view))
+                .compare(role, more, other)
+                .is_le()
+        })
     }
 
     /// Places the next instance of a workload, or its whole gang. Returns whether that fits.
@@ -128,6 +178,12 @@ impl<'a> Matcher<'a> {
         let Some(waiting) = queue.get(id) else { return false };
         let demand = &waiting.demand;
         if demand.pinned.is_empty() && self.quota_allowance(demand) < demand.together() {
+            return false;
+        }
+        // Offers are exchanged one at a time, so a gang collects its own once it is the first of its role.
+        if demand.is_gang
+            && self.scopes.get(&demand.needs.role).is_some_and(|it| it.budget.is_some())
+        {
             return false;
         }
         let is_gang = demand.is_gang && !crate::planted("GangLaunchedInPart");
@@ -216,15 +272,20 @@ impl<'a> Matcher<'a> {
         let agent = view.cluster.agents.get(&it.offer.agent)?;
         let seed = self.seed.wrapping_add(offset);
         let (allocation, rest, pinned) = demand.fit(view, agent, &it.pool, seed).ok()?;
+        if let Some(scope) = self.scopes.get_mut(&demand.needs.role) {
+            if let Some(budget) = &mut scope.budget {
+                let needed = counted(&it.pool).plus(-1, counted(&rest));
+                *budget = (budget.copies(needed) > 0).then_some(budget.plus(-1, needed))?;
+            }
+            scope.turns = scope.turns.saturating_sub(1);
+        }
         (it.quantities, it.pool) = (Quantities::of(&rest), rest);
         let (workload, version) = (id.clone(), waiting.version.clone());
         it.placements.push(Placement { workload, version, allocation, pinned });
         self.result.placed += 1;
-        if !self.gate.state.holds.is_empty() {
-            let role = self.charged.entry(demand.needs.role.clone()).or_default();
-            for sum in [self.taken.entry(agent.id).or_default(), role] {
-                *sum = sum.plus(1, demand.needs.total());
-            }
+        let role = self.charged.entry(demand.needs.role.clone()).or_default();
+        for sum in [self.taken.entry(agent.id).or_default(), role] {
+            *sum = sum.plus(1, demand.needs.total());
         }
         Some((agent.id, pinned))
     }

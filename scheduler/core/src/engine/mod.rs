@@ -18,8 +18,10 @@ mod matcher;
 mod offers;
 mod preparation;
 mod queue;
+mod relocation;
 mod reservations;
 mod search;
+mod sharing;
 mod subscription;
 mod supervise;
 mod survey;
@@ -292,6 +294,7 @@ impl Step<'_> {
                     Workload::Service(id) => self.supervise(id),
                     Workload::Job(name) => self.supervise_job(name),
                 }
+                self.note_usage(&workload);
             } else if let Some((agent, reports)) = self.scheduler.reports.pop_first() {
                 self.answer_slots(agent, reports);
             } else {

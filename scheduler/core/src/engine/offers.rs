@@ -1,6 +1,6 @@
 //! Answers the scheduler's offers. Every offer is accepted or declined in the entry that made it, if it fits.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use statemachine::allocator::{Allocate, OfferProposal, ProposeOffers, Recipient};
@@ -10,10 +10,13 @@ use statemachine::offer::{Decline, Offer};
 use statemachine::quota::Amounts;
 use statemachine::{AgentId, OfferId, Role};
 
-use super::matcher::{End, Match, Matched, Matcher};
+use super::holds::HOLD_SEARCHES_MAX;
+use super::matcher::{End, Match, Matched, Matcher, Scope};
+use super::relocation::PROSPECTIVE;
 use super::search::Gate;
+use super::sharing::outranks;
 use super::{Scheduler, Step};
-use crate::model::{Urgency, Workload};
+use crate::model::Workload;
 use crate::placement::Demand;
 
 /// The duration of the filter on an offer that suits nothing. New demand clears it.
@@ -22,8 +25,6 @@ const DECLINE_SECONDS: f64 = 120.0;
 const GANG_DECLINE_SECONDS: f64 = 5.0;
 /// The scheduler reads the maintenance schedule itself, so it needs no further inverse offer.
 const INVERSE_FILTER_SECONDS: f64 = 86_400.0;
-/// The number of classes for which one round seeks agents to hold.
-const HOLD_SEARCHES_MAX: usize = 4;
 
 impl Step<'_> {
     pub(super) fn use_offers(&mut self) {
@@ -37,7 +38,9 @@ impl Step<'_> {
         let mut hold_searches = 0;
         let (end, matched) = loop {
             match self.match_offers(hold_searches < HOLD_SEARCHES_MAX) {
-                (End::Overtaking(class), matched) if matched.placed == 0 => self.hold_for(class),
+                (End::Overtaking(class), matched) if matched.placed == 0 => {
+                    self.hold_for(class, BTreeSet::new())
+                }
                 done => break done,
             }
             hold_searches += 1;
@@ -69,18 +72,28 @@ impl Step<'_> {
     }
 
     fn match_offers(&mut self, may_hold: bool) -> (End, Matched) {
-        let protected = self.protected_urgency();
-        let frontier = self.frontier(protected).filter(|_| may_hold);
-        let (offers, seed, view) = (self.own_offers(), self.host.random(), self.host.view());
+        let mut scopes: BTreeMap<Role, Scope> = BTreeMap::new();
+        for offer in self.own_offers() {
+            let scope = scopes.entry(offer.role.clone()).or_insert_with(|| Scope {
+                frontier: self.frontier(&offer.role).filter(|_| may_hold),
+                protected: self.protected_urgency(&offer.role),
+                ..Scope::default()
+            });
+            scope.turns += 1;
+        }
+        let offers = self.prospective_offers(&mut scopes);
+        let (seed, view) = (self.host.random(), self.host.view());
         let Scheduler { state, agenda, contacts, .. } = &mut *self.scheduler;
         let mut matcher = Matcher::new(Gate { state, view, contacts }, offers.into_iter(), seed);
-        let end = matcher.run(&mut agenda.waiting, frontier, protected);
+        let end = matcher.run(&mut agenda.waiting, scopes);
         (end, matcher.finish())
     }
 
     /// Accepts the offers that have placements, and returns the others. The offers of a gang are accepted together,
     /// even if that overfills the entry.
     pub(super) fn launch_matches(&mut self, matches: Vec<Match>) -> Vec<OfferId> {
+        let prospective = matches.iter().filter(|it| it.offer.id == PROSPECTIVE);
+        let relocated: BTreeSet<Role> = prospective.map(|it| it.offer.role.clone()).collect();
         let (used, unused): (Vec<_>, Vec<_>) =
             matches.into_iter().partition(|it| !it.placements.is_empty());
         let placements = used.iter().flat_map(|it| &it.placements);
@@ -91,8 +104,13 @@ impl Step<'_> {
                 self.release_hold(workload);
             }
             for it in used {
-                if has_gang || !self.host.is_full() {
-                    self.accept(&it.offer, it.placements);
+                if has_gang || it.offer.id == PROSPECTIVE {
+                    self.scheduler.agenda.waiting.refresh_role(&it.offer.role);
+                }
+                if (has_gang || !self.host.is_full())
+                    && let Some(offer) = self.obtain(&it)
+                {
+                    self.accept(&offer, it.placements);
                 }
             }
         }
@@ -100,25 +118,53 @@ impl Step<'_> {
         agenda.formations.clear();
         agenda.roles |= !workloads.is_empty();
         agenda.workloads.extend(workloads);
-        unused.into_iter().map(|it| it.offer.id).collect()
+        let mut ids: Vec<OfferId> =
+            unused.iter().map(|it| it.offer.id).filter(|id| *id != PROSPECTIVE).collect();
+        if !relocated.is_empty() {
+            ids.extend(
+                self.own_offers().iter().filter(|it| relocated.contains(&it.role)).map(|it| it.id),
+            );
+        }
+        ids
     }
 
     /// Takes the free resources of agents for a role, as far as quotas allow, before any other framework.
     pub(super) fn take_offers(&mut self, role: &Role, agents: Vec<AgentId>) {
+        self.take_amounts(role, agents.into_iter().map(|agent| (agent, Amounts::new())).collect());
+    }
+
+    /// Like [`Self::take_offers`], with a maximum for some resources of each agent. It returns the role's other offers,
+    /// which would count against its quota.
+    pub(super) fn take_amounts(&mut self, role: &Role, caps: BTreeMap<AgentId, Amounts>) {
+        let has_quotas = !self.host.view().cluster.quotas.is_empty();
+        self.return_offers(|it| caps.contains_key(&it.agent) || has_quotas && it.role == *role);
+        self.propose(role, caps);
+    }
+
+    /// Declines some offers without a filter.
+    pub(super) fn return_offers(&mut self, is_returned: impl Fn(&Offer) -> bool) {
         let Some(framework) = self.scheduler.state.framework else { return };
-        let own = self.own_offers().into_iter().filter(|it| agents.contains(&it.agent));
-        let offers: Vec<OfferId> = own.map(|it| it.id).collect();
+        let offers: Vec<OfferId> =
+            self.own_offers().iter().filter(|it| is_returned(it)).map(|it| it.id).collect();
         if !offers.is_empty() {
             self.send(Decline { framework, offers, refuse_seconds: Some(0.0) });
         }
-        self.send(Revive { framework, roles: vec![role.clone()] });
-        let recipients = vec![Recipient { framework, role: role.clone(), at_most: Amounts::new() }];
-        let cycle = Allocate::of(agents.clone());
-        self.send(ProposeOffers { cycle, proposals: vec![OfferProposal { agents, recipients }] });
     }
 
-    /// Moves offers to another of the scheduler's roles if more urgent work there fits. What that role's quota
-    /// withholds returns to the first role.
+    /// Offers the free resources of agents to a role, up to these amounts and its quota.
+    pub(super) fn propose(&mut self, role: &Role, caps: BTreeMap<AgentId, Amounts>) {
+        let Some(framework) = self.scheduler.state.framework else { return };
+        self.send(Revive { framework, roles: vec![role.clone()] });
+        let cycle = Allocate::of(caps.keys().copied().collect());
+        let proposals = caps.into_iter().map(|(agent, at_most)| OfferProposal {
+            agents: vec![agent],
+            recipients: vec![Recipient { framework, role: role.clone(), at_most }],
+        });
+        self.send(ProposeOffers { cycle, proposals: proposals.collect() });
+    }
+
+    /// Moves offers to another of the scheduler's roles if work there [`outranks`] theirs and fits. What that role's
+    /// quota withholds returns to the first role.
     fn hand_over(&mut self) {
         let Some(own) =
             self.framework().filter(|it| !it.offers.is_empty() && it.description.roles.len() > 1)
@@ -127,25 +173,20 @@ impl Step<'_> {
         };
         let (framework, view) = (own.id, self.host.view());
         let (state, queue) = (&self.scheduler.state, &self.scheduler.agenda.waiting);
-        let first = |role: &Role| {
-            let (id, waiting) = queue.head(queue.first_ready(role)?.class)?;
-            Some(((waiting.demand.urgency(), state.holds.contains_key(id)), &waiting.demand))
-        };
-        let firsts: Vec<((Urgency, bool), &Demand)> =
-            own.description.roles.iter().filter_map(first).collect();
+        let first = |role: &Role| Some(&queue.head(queue.first_ready(role)?.class)?.1.demand);
+        let firsts: Vec<&Demand> = own.description.roles.iter().filter_map(first).collect();
         let (mut offers, mut proposals) = (Vec::new(), Vec::new());
         for offer in own.offers.iter().filter_map(|id| view.cluster.offers.get(id)) {
-            let Some(((rank, _), agent)) =
+            let Some((offered, agent)) =
                 first(&offer.role).zip(view.cluster.agents.get(&offer.agent))
             else {
                 continue;
             };
-            let outranks = |(other, it): &&((Urgency, bool), &Demand)| {
-                *other > rank && it.fit(view, agent, &offer.resources, 0).is_ok()
-            };
-            let Some((_, urgent)) = firsts.iter().filter(outranks).max_by_key(|(it, _)| *it) else {
-                continue;
-            };
+            let fitting = firsts.iter().filter(|it| {
+                outranks(state, it.urgency(), (&offer.role, offered.urgency()))
+                    && it.fit(view, agent, &offer.resources, 0).is_ok()
+            });
+            let Some(urgent) = fitting.max_by_key(|it| it.urgency()) else { continue };
             let recipient =
                 |role: &Role| Recipient { framework, role: role.clone(), at_most: Amounts::new() };
             let recipients = vec![recipient(&urgent.needs.role), recipient(&offer.role)];

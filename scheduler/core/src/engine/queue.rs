@@ -10,27 +10,38 @@ use std::sync::Arc;
 
 use statemachine::{Role, Time};
 
-use crate::model::{Urgency, Version, Workload};
+use crate::model::{Amounts, Urgency, Version, Workload};
 use crate::placement::Demand;
 
 /// The number of classes that one decision considers. The periodic search reaches the rest.
 pub(super) const DEPTH_MAX: usize = 1000;
 /// The number of classes with equal amounts among which a new entry seeks its own.
 const SIMILAR_CLASSES_MAX: usize = 8;
+/// The number of classes that search again although they are not blocked.
+const READY_SEARCHES_MAX: usize = 16;
 
 pub(super) type ClassId = u64;
+
+/// Orders the entries of one urgency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Turn {
+    /// The dominant share of the workload's tasks. It is zero for a promoted entry.
+    usage: u64,
+    /// Counts submissions and launches. It is negative for a promoted entry.
+    sequence: i64,
+}
 
 /// The position of a class, which is that of its first entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
     pub(super) urgency: Reverse<Urgency>,
-    turn: i64,
+    turn: Turn,
     pub(super) class: ClassId,
 }
 
 const FRONT: Position = Position {
     urgency: Reverse(Urgency { priority: i32::MAX, is_replacement: true }),
-    turn: i64::MIN,
+    turn: Turn { usage: 0, sequence: i64::MIN },
     class: 0,
 };
 
@@ -42,7 +53,9 @@ pub(super) struct Waiting {
     pub(super) demand: Demand,
     /// The earliest time at which it evicts tasks.
     pub(super) preempts_at: Time,
-    turn: i64,
+    /// The resources of the workload's tasks.
+    pub(super) used: Amounts,
+    turn: Turn,
     class: ClassId,
 }
 
@@ -50,7 +63,7 @@ pub(super) struct Waiting {
 #[derive(Debug)]
 pub(super) struct Class {
     pub(super) shape: Demand,
-    members: BTreeMap<i64, Workload>,
+    members: BTreeMap<Turn, Workload>,
     /// The number of waiting instances of all members.
     pub(super) instances: usize,
     /// Whether the last search found no agent.
@@ -73,12 +86,22 @@ pub(super) struct Queue {
     classes: BTreeMap<ClassId, Class>,
     keys: BTreeSet<(Key, ClassId)>,
     ready: BTreeSet<Position>,
-    ready_by_role: BTreeSet<(Role, Position)>,
     blocked: BTreeSet<Position>,
+    /// The classes of each role, with whether they are blocked.
+    by_role: BTreeMap<Role, BTreeSet<(bool, Position)>>,
+    /// The approximate size of the cluster, of which usages are shares.
+    capacity: Amounts,
     /// The classes that must search for agents or victims.
     searches: BTreeSet<Position>,
     /// Numbers turns and classes.
     counter: i64,
+}
+
+impl Position {
+    /// Compares the classes of two roles, between which urgency does not count.
+    pub(super) fn cmp_turns(self, other: Self) -> std::cmp::Ordering {
+        self.turn.cmp(&other.turn)
+    }
 }
 
 impl Class {
@@ -147,11 +170,58 @@ impl Queue {
 
     /// Returns the first class of a role that is not blocked.
     pub(super) fn first_ready(&self, role: &Role) -> Option<Position> {
-        let (found, position) = self.ready_by_role.range((role.clone(), FRONT)..).next()?;
-        (found == role).then_some(*position)
+        self.ready_in(role).next()
     }
 
-    /// Adds or replaces the entry of a workload. A new one is the last of its urgency.
+    /// Iterates over the roles with waiting work.
+    pub(super) fn roles(&self) -> impl Iterator<Item = &Role> {
+        self.by_role.keys()
+    }
+
+    /// Iterates over the classes of a role that are not blocked.
+    pub(super) fn ready_in(&self, role: &Role) -> impl Iterator<Item = Position> + use<'_> {
+        let all = self.by_role.get(role).into_iter();
+        all.flat_map(|classes| classes.range(..(true, FRONT))).map(|(_, position)| *position)
+    }
+
+    /// Iterates over the first classes of a role that fit on no agent.
+    pub(super) fn blocked_in(&self, role: &Role) -> impl Iterator<Item = Position> + use<'_> {
+        let all = self.by_role.get(role).into_iter();
+        all.flat_map(|classes| classes.range((true, FRONT)..))
+            .map(|(_, position)| *position)
+            .take(DEPTH_MAX)
+    }
+
+    /// Orders an entry by the resources that its workload uses.
+    pub(super) fn set_used(&mut self, id: &Workload, used: Amounts) {
+        let Some(waiting) = self.entries.get_mut(id) else { return };
+        waiting.used = used;
+        let sequence = waiting.turn.sequence;
+        self.set_turn(id, sequence);
+    }
+
+    /// Follows the size of the cluster. That reorders all entries, so a change of less than an eighth is ignored.
+    pub(super) fn set_capacity(&mut self, capacity: Amounts) {
+        let mut pairs = self.capacity.thousandths().into_iter().zip(capacity.thousandths());
+        if pairs.any(|(known, new)| known.abs_diff(new) > known.unsigned_abs() / 8) {
+            self.capacity = capacity;
+            let all: Vec<(Workload, i64)> = self
+                .entries
+                .iter()
+                .map(|(id, waiting)| (id.clone(), waiting.turn.sequence))
+                .collect();
+            for (id, sequence) in all {
+                self.set_turn(&id, sequence);
+            }
+        }
+    }
+
+    /// Returns the dominant share of some resources, by which entries are ordered.
+    pub(super) fn usage(&self, used: Amounts) -> u64 {
+        if crate::planted("TurnsCountLaunches") { 0 } else { used.share_of(self.capacity) }
+    }
+
+    /// Adds or replaces the entry of a workload. A new one is the last of its urgency and usage.
     pub(super) fn set(&mut self, id: &Workload, version: Option<Arc<Version>>, demand: Demand) {
         if let Some(known) = self.entries.get_mut(id).filter(|it| it.demand == demand) {
             known.version = version;
@@ -159,8 +229,10 @@ impl Queue {
         }
         let (was_blocked, shape) = (self.is_blocked(id), demand.shape());
         let earlier = self.entries.remove(id);
-        let (turn, preempts_at) =
-            earlier.as_ref().map_or_else(|| (self.next(), Time(0)), |it| (it.turn, it.preempts_at));
+        let (turn, preempts_at, used) = match &earlier {
+            Some(known) => (known.turn, known.preempts_at, known.used),
+            None => (Turn { usage: 0, sequence: self.next() }, Time(0), Amounts::default()),
+        };
         let class = self.find_class(&shape).unwrap_or_else(|| self.add_class(shape, was_blocked));
         let (kept, left) = match earlier {
             Some(it) if it.class == class => (it.demand.len(), None),
@@ -174,7 +246,8 @@ impl Queue {
         if let Some(earlier) = left {
             self.leave(&earlier);
         }
-        self.entries.insert(id.clone(), Waiting { version, demand, preempts_at, turn, class });
+        self.entries
+            .insert(id.clone(), Waiting { version, demand, preempts_at, used, turn, class });
         self.searches.extend(self.classes.get(&class).and_then(|it| it.position(class)));
     }
 
@@ -183,12 +256,13 @@ impl Queue {
         self.entries.remove(id).inspect(|it| self.leave(it)).is_some()
     }
 
-    /// Counts instances as launched with `place`, and moves their workload behind the others of its urgency.
+    /// Counts instances as launched with `place`, and moves their workload behind the others that use as much.
     pub(super) fn launch(&mut self, id: &Workload, place: impl FnOnce(&mut Demand)) {
         let Some(waiting) = self.entries.get_mut(id) else { return };
         let (class, before) = (waiting.class, waiting.demand.len());
         place(&mut waiting.demand);
         let after = waiting.demand.len();
+        waiting.used = waiting.used.plus((before - after) as i64, waiting.demand.needs.total());
         self.change(class, |it| it.instances -= before - after);
         self.refresh(class);
         if after == 0 {
@@ -249,6 +323,20 @@ impl Queue {
         }
     }
 
+    /// Requests a search for the first classes that are not blocked, whose capacity other work may have taken.
+    pub(super) fn search_ready(&mut self) {
+        for position in self.ready(None).take(READY_SEARCHES_MAX).collect::<Vec<_>>() {
+            self.search(position.class);
+        }
+    }
+
+    /// Requests new offers for the first classes of a role that has returned its own.
+    pub(super) fn refresh_role(&mut self, role: &Role) {
+        for position in self.ready_in(role).take(READY_SEARCHES_MAX).collect::<Vec<_>>() {
+            self.refresh(position.class);
+        }
+    }
+
     pub(super) fn search_all(&mut self) {
         self.classes.values_mut().for_each(|it| it.is_stale = true);
         self.searches = self.ready.union(&self.blocked).copied().collect();
@@ -276,7 +364,12 @@ impl Queue {
         if let Some(position) = before.0 {
             self.blocked.remove(&position);
             self.ready.remove(&position);
-            self.ready_by_role.remove(&(role.clone(), position));
+            if let Some(classes) = self.by_role.get_mut(role) {
+                classes.remove(&(before.1, position));
+                if classes.is_empty() && after.0.is_none() {
+                    self.by_role.remove(role);
+                }
+            }
             is_searching = self.searches.remove(&position);
         }
         let Some(position) = after.0 else {
@@ -285,11 +378,11 @@ impl Queue {
             return;
         };
         self.searches.extend(is_searching.then_some(position));
+        self.by_role.entry(role.clone()).or_default().insert((class.is_blocked, position));
         if class.is_blocked {
             self.blocked.insert(position);
         } else {
             self.ready.insert(position);
-            self.ready_by_role.insert((role.clone(), position));
         }
     }
 
@@ -321,8 +414,13 @@ impl Queue {
         });
     }
 
-    fn set_turn(&mut self, id: &Workload, turn: i64) {
-        let Some(waiting) = self.entries.get_mut(id) else { return };
+    fn set_turn(&mut self, id: &Workload, sequence: i64) {
+        let usage =
+            self.get(id).filter(|_| sequence > 0).map_or(0, |waiting| self.usage(waiting.used));
+        let turn = Turn { usage, sequence };
+        let Some(waiting) = self.entries.get_mut(id).filter(|waiting| waiting.turn != turn) else {
+            return;
+        };
         let (class, earlier) = (waiting.class, std::mem::replace(&mut waiting.turn, turn));
         self.change(class, |it| {
             it.members.remove(&earlier);

@@ -85,13 +85,16 @@ impl Step<'_> {
             ready.push((id, found));
         }
         self.preempt_all(&blocked);
+        if !changed.is_empty() || !ready.is_empty() {
+            self.hold_against_roles();
+        }
         if std::mem::take(&mut self.scheduler.agenda.roles) || visits > 0 {
             self.update_suppression(&refreshed);
         }
         candidates.retain(|it| !self.scheduler.state.is_excluded(*it));
         let has_candidates = !candidates.is_empty();
         if has_candidates {
-            self.host.allocate(candidates.into_iter().collect());
+            self.host.allocate(candidates.into_iter().collect(), self.scheduler.state.exclusions());
         }
         for (id, found) in &ready {
             self.reclaim_offers(*id, found);
@@ -150,9 +153,15 @@ impl Step<'_> {
                 && vacant.any(|(agent, _)| gate.copies(demand, agent) > 0)
         };
         let most = UNBLOCKED_MAX + changed.len();
-        let classes = agenda.waiting.blocked().map(|it| it.class);
-        let fitting: Vec<ClassId> = classes.filter(fits).take(most).collect();
-        agenda.has_overlooked_classes |= fitting.len() == most;
+        let mut fitting: Vec<ClassId> = Vec::new();
+        for role in agenda.waiting.roles() {
+            // Every role gets at least one, so that the allocator can choose among all.
+            let left = most.saturating_sub(fitting.len()).max(1);
+            fitting.extend(
+                agenda.waiting.blocked_in(role).map(|it| it.class).filter(&fits).take(left),
+            );
+        }
+        agenda.has_overlooked_classes |= fitting.len() >= most;
         for id in fitting {
             agenda.waiting.search(id);
         }
@@ -160,7 +169,7 @@ impl Step<'_> {
 }
 
 /// Finds a few more suitable agents than `wanted`, the best ones first. A gang gets none unless all of it fits.
-fn find(
+pub(super) fn find(
     gate: Gate<'_>,
     vacancies: &mut Vacancies,
     (demand, wanted): (&Demand, usize),

@@ -38,6 +38,13 @@ impl Amounts {
         self.merge(other, |own, other| own.saturating_add(other.saturating_mul(times)))
     }
 
+    /// Returns the largest fraction of any resource of `total`, in trillionths.
+    pub(crate) fn share_of(self, total: Self) -> u64 {
+        let pairs = self.thousandths().into_iter().zip(total.thousandths());
+        let shares = pairs.filter(|(_, all)| *all > 0).map(|(own, all)| own as f64 / all as f64);
+        (shares.fold(0.0, f64::max) * 1e12) as u64
+    }
+
     /// Counts how often `needed` fits. Resources that it does not need may be overdrawn.
     pub(crate) fn copies(self, needed: Self) -> usize {
         let pairs = self.thousandths().into_iter().zip(needed.thousandths());

@@ -1,13 +1,15 @@
 //! Capacity that is kept for work which cannot start yet.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use statemachine::{AgentId, Role, Time};
+use statemachine::allocator::Exclusions;
+use statemachine::{AgentId, FrameworkId, Role, Time};
 
 use super::needs::Amounts;
 
-/// What orders waiting work before turns do. The greater one is first.
+/// What orders a role's waiting work before the resources in use do. The greater one is first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Urgency {
     pub priority: i32,
@@ -15,7 +17,7 @@ pub struct Urgency {
     pub is_replacement: bool,
 }
 
-/// Capacity that work of at most the same urgency may use only if that cannot delay the holder.
+/// Capacity that the work which it binds may use only if that cannot delay the holder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CapacityHold {
     pub urgency: Urgency,
@@ -33,9 +35,23 @@ pub struct CapacityHold {
     pub since: Time,
     /// When `agents` were chosen.
     pub moved_at: Time,
+    /// The roles that have had a larger share than `role`. It binds their services, jobs and frameworks, and includes
+    /// `role` if it binds that role's other frameworks. With `None`, for a restart and below feature level 6, it binds
+    /// the services and jobs of all roles.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bound: Option<Arc<BTreeSet<Role>>>,
 }
 
 impl CapacityHold {
+    /// Adds the capacity to the allocator's input.
+    pub(super) fn withhold(&self, framework: FrameworkId, exclusions: &mut Exclusions) {
+        let Some(bound) = &self.bound else { return };
+        for (agent, tasks) in &self.agents {
+            let amounts = Amounts::default().plus((*tasks).into(), self.amounts).named().collect();
+            exclusions.hold(*agent, (framework, self.role.clone()), amounts, bound.clone());
+        }
+    }
+
     /// Returns whether one quota can limit both the holder and a role.
     pub fn shares_quota(&self, role: &Role) -> bool {
         self.role.split('/').next() == role.split('/').next()

@@ -177,12 +177,20 @@ impl State {
         self.faults.contains_key(&agent) || self.claims.contains_key(&agent)
     }
 
-    /// Returns the allocator's input for those agents. A fault takes precedence over a claim.
+    /// Returns the allocator's input for those agents, and for held capacity. A fault takes precedence over a claim.
     pub fn exclusions(&self) -> Exclusions {
         let claims = self.claims.iter();
         let claims =
             claims.map(|(id, it)| (*id, Exclusion::claimed(it.claimant.to_string().into())));
-        claims.chain(self.faults.iter().map(|(id, it)| (*id, it.exclusion()))).collect()
+        let mut exclusions: Exclusions =
+            claims.chain(self.faults.iter().map(|(id, it)| (*id, it.exclusion()))).collect();
+        if let Some(framework) = self.framework.filter(|_| !crate::planted("HoldsSpareFrameworks"))
+        {
+            for hold in self.holds.values() {
+                hold.withhold(framework, &mut exclusions);
+            }
+        }
+        exclusions
     }
 
     /// Returns a service unless it is removed.

@@ -5,13 +5,18 @@ use std::collections::BTreeMap;
 use statemachine::agent::Agent;
 use statemachine::resources::{Quantities, Resource};
 use statemachine::task::Task;
-use statemachine::{Role, Time};
+use statemachine::{Role, TaskState, Time};
 
 use super::demand::{Demand, available};
 use crate::host::View;
-use crate::model::{Amounts, CapacityHold, Owner, State, Workload};
+use crate::model::{Amounts, CapacityHold, Owner, State, Urgency, Workload};
 
-/// A job's task, whose resources will be freed.
+/// The number of a framework's latest completed tasks that show how long its tasks run.
+const COMPLETED_SAMPLE: usize = 32;
+/// How much longer than twice that time a framework's task is awaited.
+const OVERRUN_MS: u64 = 10_000;
+
+/// A task whose resources will be freed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Departure<'a> {
     pub(crate) task: &'a Task,
@@ -35,13 +40,52 @@ impl<'a> Departure<'a> {
     }
 }
 
-/// Iterates over the tasks of jobs on an agent. Services and other frameworks are assumed to stay.
+/// Iterates over the tasks of jobs on an agent, and the batch tasks of other frameworks. The rest is assumed to stay.
 pub(crate) fn departures<'a>(
     state: &'a State,
     view: View<'a>,
     agent: &'a Agent,
 ) -> impl Iterator<Item = Departure<'a>> {
-    agent.tasks.iter().filter_map(move |it| Departure::of(state, view.cluster.tasks.get(it)?))
+    agent.tasks.iter().filter_map(move |key| {
+        let task: &Task = view.cluster.tasks.get(key)?;
+        if Some(key.framework) == state.framework {
+            return Departure::of(state, task);
+        }
+        is_batch_task(view, task).then_some(Departure { task, at: None })
+    })
+}
+
+/// Returns whether a framework's task is likely to finish, because it is not much older than others were when they did.
+fn is_batch_task(view: View<'_>, task: &Task) -> bool {
+    let Some(framework) = view.cluster.frameworks.get(&task.key.framework) else { return false };
+    let half_age_ms = view.now.since_ms(task.launched_at).saturating_sub(OVERRUN_MS) / 2;
+    let mut latest = framework.completed.iter().rev().take(COMPLETED_SAMPLE);
+    view.has_sharing_level()
+        && task.holds()
+        && latest.any(|earlier| {
+            earlier.state == TaskState::Finished
+                && earlier
+                    .completed_at
+                    .is_some_and(|end| end.since_ms(earlier.launched_at) >= half_age_ms)
+        })
+}
+
+/// Returns whether a hold binds other work. Urgency decides within a role and for replacements, and shares otherwise.
+/// `is_earlier` is false if that work has an earlier hold.
+pub(crate) fn binds(
+    state: &State,
+    hold: &CapacityHold,
+    (role, urgency): (&Role, Urgency),
+    is_earlier: bool,
+) -> bool {
+    match &hold.bound {
+        Some(bound) if *role != hold.role && !hold.urgency.is_replacement => {
+            let may_preempt = urgency.priority > hold.urgency.priority
+                && state.preemptible_priority(&hold.role).is_some();
+            is_earlier && bound.contains(role) && !urgency.is_replacement && !may_preempt
+        }
+        _ => urgency < hold.urgency || urgency == hold.urgency && is_earlier,
+    }
 }
 
 /// Sums the resources that new tasks of a role can use.
@@ -55,8 +99,8 @@ pub(crate) fn usable<'a>(role: &Role, all: impl IntoIterator<Item = &'a Resource
     Amounts::of(&Quantities::of(all.into_iter().filter(is_open)))
 }
 
-/// Iterates over the holds that a demand must respect: those of other work that is at least as urgent, unless its time
-/// limit ends before that work starts.
+/// Iterates over the holds that a demand must respect: those that [bind](binds) it, unless its time limit ends before
+/// their work starts.
 pub(crate) fn binding_holds<'a>(
     state: &'a State,
     now: Time,
@@ -66,13 +110,13 @@ pub(crate) fn binding_holds<'a>(
     let end = end.map(|it| if crate::planted("BackfillIgnoresLimit") { now } else { it });
     // Of two holders, only the later one yields, so they cannot wait for each other.
     let own = demand.workload.as_ref().and_then(|it| Some((state.holds.get(it)?.since, it)));
-    let binds = move |(holder, hold): &(&Workload, &CapacityHold)| {
+    let is_binding = move |(holder, hold): &(&Workload, &CapacityHold)| {
         let is_earlier = hold.is_restart || own.is_none_or(|own| (hold.since, *holder) < own);
         demand.workload.as_ref() != Some(*holder)
-            && (demand.urgency() < hold.urgency || demand.urgency() == hold.urgency && is_earlier)
+            && binds(state, hold, (&demand.needs.role, demand.urgency()), is_earlier)
             && end.zip(hold.start).is_none_or(|(end, start)| end > start)
     };
-    state.holds.iter().map(|(holder, hold)| (holder, &**hold)).filter(binds)
+    state.holds.iter().map(|(holder, hold)| (holder, &**hold)).filter(is_binding)
 }
 
 /// Counts the instances of a demand that leave enough of an agent for its holds, once `taken` is in use too.

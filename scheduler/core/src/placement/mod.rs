@@ -14,7 +14,7 @@ mod spread;
 pub(crate) use assign::{assign, copies_when_empty, fits_when_empty};
 pub use avoidance::Avoidance;
 pub(crate) use backfill::{
-    Departure, allowance, binding_holds, consumption, departures, quota_allowance, usable,
+    Departure, allowance, binding_holds, binds, consumption, departures, quota_allowance, usable,
 };
 pub use demand::{Demand, MAINTENANCE_LEAD_MS, Obstacle, Pinned};
 pub(crate) use demand::{available, available_quantities, maintenance_period};

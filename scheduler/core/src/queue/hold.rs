@@ -57,6 +57,7 @@ impl Proposal {
             is_restart: false,
             since: now,
             moved_at: now,
+            bound: None,
         }
     }
 }

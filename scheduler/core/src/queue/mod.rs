@@ -6,7 +6,9 @@ mod forecast;
 mod hold;
 mod listing;
 mod order;
+mod shares;
 
 pub(crate) use hold::{Proposal, Wait, eventual_copies, limit_hold, propose};
 pub use listing::{Cause, Entry, Listing, list};
 pub(crate) use order::waiting_since;
+pub(crate) use shares::{Shares, shared_total, used_by};

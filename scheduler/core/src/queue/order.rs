@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use statemachine::Time;
 
+use super::shares::{shared_total, used_by};
 use crate::host::View;
 use crate::jobs::{blocking_stray, head, launchable};
-use crate::model::{Job, Run, Service, Spec, State, Urgency, Workload};
+use crate::model::{Amounts, Job, Run, Service, Spec, State, Urgency, Workload};
 use crate::placement::Demand;
 use crate::services::{Hold, status};
 
@@ -91,10 +92,14 @@ pub(super) fn items<'a>(
         add_runs((state, view), job, is_visible, &mut items);
         unlisted += usize::from(is_visible) * job.queued_count().saturating_sub(ENTRIES_MAX);
     }
+    let (capacity, mut usages) = (Amounts::of(&shared_total(view)), BTreeMap::new());
     items.sort_by_cached_key(|it| {
+        let usage = *usages
+            .entry(it.workload.clone())
+            .or_insert_with(|| used_by(state, &it.workload).share_of(capacity));
         let is_placeable = it.stage == Stage::Placeable;
         let is_holder = it.round == 0 && state.holds.contains_key(&it.workload);
-        (Reverse((is_placeable, it.urgency, is_holder)), it.round, it.turn)
+        (Reverse((is_placeable, it.urgency, is_holder)), it.round, usage, it.turn)
     });
     let total = unlisted + items.iter().filter(|it| it.is_visible).count();
     (items, total)

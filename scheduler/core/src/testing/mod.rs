@@ -71,8 +71,8 @@ impl Host for TestHost {
         self.events.push(event.clone());
     }
 
-    fn allocate(&mut self, agents: Vec<AgentId>) {
-        self.world.must(statemachine::allocator::Allocate::of(agents));
+    fn allocate(&mut self, agents: Vec<AgentId>, exclusions: statemachine::allocator::Exclusions) {
+        self.world.cycle(&exclusions, &statemachine::allocator::Allocate::of(agents).into());
     }
 
     fn rescind(&mut self, offers: Vec<statemachine::OfferId>) -> Vec<statemachine::Event> {
@@ -153,13 +153,13 @@ impl Harness {
     /// # Panics
     /// If the command is rejected.
     pub fn call(&mut self, command: impl Into<Command>) {
-        let mut command = command.into();
-        if let Command::Allocate(cycle) = &mut command {
-            *cycle = self.state().exclusions().candidates(self.cluster(), cycle);
-        }
+        let command = command.into();
         let command = self.scheduler.annotate(self.cluster(), &command).unwrap_or(command);
-        let (_, events) = self.host.call(command).expect("the command is accepted");
-        self.scheduler.observe(&self.host.world.state, &events);
+        let (before, exclusions) = (self.host.world.events.len(), self.state().exclusions());
+        if self.host.world.cycle(&exclusions, &command).is_none() {
+            self.host.call(command).expect("the command is accepted");
+        }
+        self.scheduler.observe(&self.host.world.state, &self.host.world.events[before..]);
         self.commit(|_, _| ());
     }
 

@@ -10,13 +10,13 @@ use crate::model::{Constraint, Field, JobSpec, Operator, RunOutcome, Verdict};
 use crate::services;
 use crate::testing::Harness;
 
-fn gang(count: u32, cpus: i64, priority: i32) -> JobSpec {
+pub(super) fn gang(count: u32, cpus: i64, priority: i32) -> JobSpec {
     let mut spec = job(count, cpus, priority);
     spec.policy.is_gang = true;
     spec
 }
 
-fn constrained(mut spec: JobSpec, field: Field, operator: Operator) -> JobSpec {
+pub(super) fn constrained(mut spec: JobSpec, field: Field, operator: Operator) -> JobSpec {
     let task = (*spec.task).clone();
     spec.task = with_needs(task, |it| it.constraints.push(Constraint { field, operator })).into();
     spec

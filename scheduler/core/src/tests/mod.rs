@@ -24,6 +24,7 @@ mod restore;
 mod retries;
 mod rounds;
 mod runs;
+mod sharing;
 mod stateful;
 mod supervision;
 mod takeover;

@@ -175,9 +175,10 @@ fn a_limit_or_an_unused_guarantee_does_not_prevent_eviction() {
 }
 
 #[test]
-fn priority_orders_waiting_work_across_roles() {
+fn priority_orders_waiting_work_before_that_of_a_preemptible_role() {
     for (low, high) in [("a", "z"), ("z", "a")] {
         let mut harness = Harness::new(&[AGENT]);
+        allow(&mut harness, low);
         for (name, role, priority) in [("first", "svc", 0), ("low", low, -5), ("high", high, 10)] {
             let task = with_needs(urgent(priority, 4), |it| it.role = role.into()).into();
             harness.start_job(name, JobSpec { task, ..job_spec() });

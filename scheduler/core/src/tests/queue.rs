@@ -103,8 +103,7 @@ fn large_work_gets_the_capacity_that_small_tasks_free() {
         let mut large = job(1, 4, priority);
         large.task = with_needs((*large.task).clone(), |it| it.role = role.into()).into();
         harness.start_job("large", large);
-        // At an equal priority, the array has one more turn.
-        for step in 0..4 + usize::from(priority == 0) {
+        for step in 0..4 {
             assert_eq!(running(&harness, ["large"]), [0]);
             finish(&mut harness, "sweep");
             if step == 2 {

@@ -1,0 +1,193 @@
+//! Keeps holds and task slots within the shares of roles and workloads.
+//!
+//! The allocator decides which role gets free resources. A hold only lets them accumulate for a role that the allocator
+//! would prefer if its task were smaller.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use statemachine::{AgentId, Role};
+
+use super::holds::{HOLD_SEARCHES_MAX, HOLDS_MAX};
+use super::queue::{Class, ClassId, Position, Waiting};
+use super::{Scheduler, Step};
+use crate::event::Event;
+use crate::model::{Amounts, CapacityHold, State, Urgency, Workload};
+use crate::placement::binds;
+use crate::queue::{Shares, eventual_copies, shared_total, used_by, waiting_since};
+
+/// How long work waits before it binds a role whose share its own would reach by starting.
+const OVERSHOOT_DELAY_MS: u64 = 10_000;
+/// The number of a role's blocked classes, and of its others, that are checked for a better claim on an agent.
+const RIVALS_MAX: usize = 32;
+
+/// Returns whether work precedes that of another role whatever their shares: it replaces an instance that its role had,
+/// or it could evict the other.
+pub(super) fn outranks(state: &State, urgency: Urgency, (role, other): (&Role, Urgency)) -> bool {
+    urgency > other
+        && (urgency.is_replacement
+            || state.preemptible_priority(role).is_some()
+            || crate::planted("PriorityCrossesRoles"))
+}
+
+impl Step<'_> {
+    /// Moves a workload that was just planned to the position that its tasks give it.
+    pub(super) fn note_usage(&mut self, workload: &Workload) {
+        let Scheduler { state, agenda, .. } = &mut *self.scheduler;
+        if agenda.waiting.get(workload).is_some() {
+            agenda.waiting.set_capacity(Amounts::of(&shared_total(self.host.view())));
+            agenda.waiting.set_used(workload, used_by(state, workload));
+        }
+    }
+
+    /// Lets each role's first blocked work hold capacity against the roles with larger shares, before those are offered it.
+    pub(super) fn hold_against_roles(&mut self) {
+        let (state, queue) = (&self.scheduler.state, &self.scheduler.agenda.waiting);
+        if queue.blocked().next().is_none() {
+            return;
+        }
+        let (view, foreign) = (self.host.view(), self.foreign_roles());
+        if foreign.is_empty() && queue.roles().nth(1).is_none() {
+            return;
+        }
+        let shares = Shares::new(state, view);
+        let mut extended = Vec::new();
+        for (id, hold) in
+            state.holds.iter().filter(|(_, hold)| !hold.is_restart && view.has_sharing_level())
+        {
+            // A role stays bound while its tasks end. It would otherwise take back what has accumulated.
+            let mut bound = self.larger_roles(&shares, &foreign, id);
+            bound.extend(hold.bound.iter().flat_map(|roles| roles.iter().cloned()));
+            if hold.bound.as_deref() != Some(&bound) {
+                let hold = Arc::new(CapacityHold {
+                    bound: Some(Arc::new(bound)),
+                    ..CapacityHold::clone(hold)
+                });
+                extended.push(Event::CapacityHeld { workload: id.clone(), hold });
+            }
+        }
+        let new = self.new_holders(&shares, &foreign);
+        if !extended.is_empty() || !new.is_empty() {
+            self.scheduler.agenda.waiting.search_ready();
+        }
+        for event in &extended {
+            self.record(event);
+        }
+        for (class, bound) in new {
+            self.hold_for(class, bound);
+        }
+    }
+
+    /// Returns the roles in which other frameworks accept offers.
+    fn foreign_roles(&self) -> BTreeSet<Role> {
+        let mut roles = BTreeSet::new();
+        for other in self.host.view().cluster.frameworks.values() {
+            if Some(other.id) != self.scheduler.state.framework && other.session().is_some() {
+                roles.extend(
+                    other
+                        .description
+                        .roles
+                        .iter()
+                        .filter(|role| !other.suppressed.contains(*role))
+                        .cloned(),
+                );
+            }
+        }
+        roles
+    }
+
+    /// Returns the classes that need a hold against other roles, lowest share first.
+    fn new_holders(
+        &self,
+        shares: &Shares<'_>,
+        foreign: &BTreeSet<Role>,
+    ) -> Vec<(ClassId, BTreeSet<Role>)> {
+        let queue = &self.scheduler.agenda.waiting;
+        let firsts = queue.roles().filter_map(|role| {
+            let first = self.frontier(role)?;
+            let is_next = queue.first_ready(role).is_none_or(|ready| first < ready);
+            is_next.then(|| (shares.at_depth(role, 0, Amounts::default()), first))
+        });
+        let mut firsts: Vec<(f64, Position)> = firsts.collect();
+        firsts.sort_by(|one, other| one.0.total_cmp(&other.0).then(one.1.cmp(&other.1)));
+        let holders = firsts.into_iter().take(HOLDS_MAX).filter_map(|(_, first)| {
+            let bound = self.larger_roles(shares, foreign, queue.head(first.class)?.0);
+            let has_precedence = first.urgency.0.is_replacement && queue.roles().nth(1).is_some();
+            (has_precedence || !bound.is_empty()).then_some((first.class, bound))
+        });
+        holders.take(HOLD_SEARCHES_MAX).collect()
+    }
+
+    /// Returns the roles that want resources, and must let a workload's next task or gang go first.
+    fn larger_roles(
+        &self,
+        shares: &Shares<'_>,
+        foreign: &BTreeSet<Role>,
+        id: &Workload,
+    ) -> BTreeSet<Role> {
+        let (state, queue, now) =
+            (&self.scheduler.state, &self.scheduler.agenda.waiting, self.now());
+        let Some(Waiting { demand, .. }) = queue.get(id) else { return BTreeSet::new() };
+        let (own, none) = (&demand.needs.role, Amounts::default());
+        let may_overshoot = shares.is_idle(own)
+            || now.since_ms(waiting_since(state, now, id)) >= OVERSHOOT_DELAY_MS;
+        let more = if may_overshoot {
+            none
+        } else {
+            none.plus(demand.together() as i64, demand.needs.total())
+        };
+        let rivals = queue.roles().filter(|role| *role != own).chain(foreign);
+        let larger = rivals.filter(|role| {
+            shares.compare(own, more, role).is_lt() && !shares.is_guaranteed(role, own)
+                || crate::planted("HoldsIgnoreShares") && demand.is_gang
+        });
+        larger.cloned().collect()
+    }
+
+    /// Returns whether another service or job would get the resources that one task of a workload frees on an agent.
+    /// Between equal shares the workload keeps them, unless the other has nothing.
+    pub(super) fn is_contested(&self, workload: &Workload, agent: AgentId) -> bool {
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let queue = &self.scheduler.agenda.waiting;
+        let Some((agent, spec)) = view.cluster.agents.get(&agent).zip(state.spec_of(workload))
+        else {
+            return true;
+        };
+        let (own, urgency) =
+            (&spec.needs.role, Urgency { priority: spec.priority, is_replacement: false });
+        let is_held = state.holds.iter().any(|(holder, hold)| {
+            holder != workload
+                && hold.agents.contains_key(&agent.id)
+                && binds(state, hold, (own, urgency), true)
+        });
+        let freed = Amounts::default().plus(-1, spec.needs.total());
+        let shares = LazyCell::new(|| Shares::new(state, view));
+        let usage = LazyCell::new(|| queue.usage(used_by(state, workload).plus(1, freed)));
+        let goes_first = |rival: &Waiting| {
+            let (role, other) = (&rival.demand.needs.role, rival.demand.urgency());
+            if role == own {
+                return other > urgency
+                    || other == urgency && queue.usage(rival.used) < (*usage).max(1);
+            }
+            let is_preferred = shares.is_idle(role)
+                || shares.compare(own, freed, role).is_gt()
+                || shares.is_guaranteed(role, own)
+                || outranks(state, other, (own, urgency));
+            let may_share_quota = role.split('/').next() == own.split('/').next();
+            is_preferred && (may_share_quota || !self.is_limited(&rival.demand))
+        };
+        let mut classes = queue.roles().flat_map(|role| {
+            queue.blocked_in(role).take(RIVALS_MAX).chain(queue.ready_in(role).take(RIVALS_MAX))
+        });
+        is_held
+            || state.is_excluded(agent.id)
+            || classes.any(|position| {
+                let members = queue.class(position.class).into_iter().flat_map(Class::members);
+                let rival = members.take(2).find(|id| *id != workload).and_then(|id| queue.get(id));
+                rival.is_some_and(|rival| {
+                    goes_first(rival) && eventual_copies((state, view), &rival.demand, agent) > 0
+                })
+            })
+    }
+}

@@ -1,0 +1,143 @@
+//! Compares roles as the allocator does, by weighted dominant shares, but counts only the resources in use.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use statemachine::Role;
+use statemachine::resources::Quantities;
+
+use crate::host::View;
+use crate::model::{Amounts, State, Workload};
+
+/// Returns the cluster's resources that count for shares.
+pub(crate) fn shared_total(view: View<'_>) -> Quantities {
+    let mut total = view.cluster.book.total.clone();
+    for name in &view.settings.unshared {
+        total.clear(name);
+    }
+    total
+}
+
+/// Sums the resources of a workload's instances or running tasks.
+pub(crate) fn used_by(state: &State, workload: &Workload) -> Amounts {
+    let none = Amounts::default();
+    match workload {
+        Workload::Service(id) => state.services.get(id).map_or(none, |service| {
+            none.plus(service.instances.len() as i64, service.current.spec.needs.total())
+        }),
+        Workload::Job(name) => state.jobs.get(name).map_or(none, |job| {
+            job.started().fold(none, |sum, run| {
+                let tasks = run.running.len().saturating_sub(run.gang_ends.len());
+                sum.plus(tasks as i64, job.spec_of(run).task.needs.total())
+            })
+        }),
+    }
+}
+
+/// What one role uses.
+#[derive(Default)]
+struct Usage {
+    /// With its descendants.
+    subtree: Quantities,
+    /// Without them.
+    direct: Quantities,
+    /// The built-in scheduler's part of `direct`.
+    builtin: Quantities,
+}
+
+/// What all roles use at one moment.
+pub(crate) struct Shares<'a> {
+    view: View<'a>,
+    total: Quantities,
+    roles: BTreeMap<&'a str, Usage>,
+}
+
+/// Iterates over the ancestors of a role and the role itself, top level first.
+fn lineage(role: &str) -> impl Iterator<Item = &str> {
+    role.match_indices('/').map(move |(end, _)| &role[..end]).chain([role])
+}
+
+impl<'a> Shares<'a> {
+    pub(crate) fn new(state: &State, view: View<'a>) -> Self {
+        let mut roles: BTreeMap<&'a str, Usage> = BTreeMap::new();
+        for ((framework, role), holding) in view.cluster.book.held.iter() {
+            let usage = roles.entry(&**role).or_default();
+            usage.direct.add_all(&holding.quantities);
+            if Some(framework) == state.framework {
+                usage.builtin.add_all(&holding.quantities);
+            }
+        }
+        for offer in view.cluster.offers.values() {
+            let offered =
+                Quantities::of(offer.resources.iter().filter(|resource| !resource.shared));
+            let usage = roles.entry(&*offer.role).or_default();
+            usage.direct.remove_all(&offered);
+            if Some(offer.framework) == state.framework {
+                usage.builtin.remove_all(&offered);
+            }
+        }
+        let direct: Vec<(&'a str, Quantities)> =
+            roles.iter().map(|(role, usage)| (*role, usage.direct.clone())).collect();
+        for (role, used) in direct {
+            for above in lineage(role) {
+                roles.entry(above).or_default().subtree.add_all(&used);
+            }
+        }
+        Self { view, total: shared_total(view), roles }
+    }
+
+    /// Compares the share of `role`, once it also uses `more`, with that of `other`. Nested roles compete where their
+    /// paths part. A role is compared with itself as the built-in scheduler against its other frameworks.
+    pub(crate) fn compare(&self, role: &str, more: Amounts, other: &str) -> Ordering {
+        let none = Amounts::default();
+        if role == other {
+            let Some(usage) = self.roles.get(role) else { return Ordering::Equal };
+            let mut foreign = usage.direct.clone();
+            foreign.remove_all(&usage.builtin);
+            return self
+                .dominant(Some(&usage.builtin), more)
+                .total_cmp(&self.dominant(Some(&foreign), none));
+        }
+        let depth = lineage(role).zip(lineage(other)).take_while(|(one, two)| one == two).count();
+        self.at_depth(role, depth, more).total_cmp(&self.at_depth(other, depth, none))
+    }
+
+    /// Returns the weighted share with which a role competes below this many common ancestors.
+    pub(crate) fn at_depth(&self, role: &str, depth: usize, more: Amounts) -> f64 {
+        let Some(node) = lineage(role).nth(depth) else {
+            return self.dominant(self.roles.get(role).map(|usage| &usage.direct), more);
+        };
+        let weight = self.view.cluster.weights.get(&Role::from(node)).copied().unwrap_or(1000);
+        self.dominant(self.roles.get(node).map(|usage| &usage.subtree), more)
+            / (weight.max(1) as f64 / 1000.0)
+    }
+
+    /// Returns whether no service or job of a role has a task.
+    pub(crate) fn is_idle(&self, role: &str) -> bool {
+        self.roles.get(role).is_none_or(|usage| usage.builtin.is_empty())
+    }
+
+    /// Returns whether a role is within a quota guarantee that `rival` does not share.
+    pub(crate) fn is_guaranteed(&self, role: &Role, rival: &Role) -> bool {
+        role.ancestors().chain([role.clone()]).filter(|above| !rival.is_within(above)).any(
+            |above| {
+                let known = self.view.cluster.quotas.get(&above).zip(self.roles.get(&*above));
+                known.is_some_and(|(quota, usage)| {
+                    !quota.guarantees.is_empty()
+                        && quota
+                            .guarantees
+                            .iter()
+                            .all(|(name, amount)| usage.subtree.get(name) <= *amount)
+                })
+            },
+        )
+    }
+
+    fn dominant(&self, used: Option<&Quantities>, more: Amounts) -> f64 {
+        let shares = self.total.amounts().filter(|(_, total)| total.0 > 0).map(|(name, total)| {
+            let own = used.map_or(0, |used| used.get(&name).0).saturating_add(more.get(&name).0);
+            own as f64 / total.0 as f64
+        });
+        shares.fold(0.0, f64::max)
+    }
+}
