@@ -90,6 +90,7 @@ pub enum Unreachable {
 /// A workload that runs to completion.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent field of the API")]
 pub struct JobDefinition {
     pub name: String,
     /// One container, without ports, checks or persistent volumes.
@@ -140,6 +141,9 @@ pub struct JobDefinition {
     /// Starts all tasks of a run together, and repeats all if one fails.
     #[serde(default, skip_serializing_if = "is_default")]
     pub gang: bool,
+    /// Lets a gang succeed, and kills its other tasks, once rank 0 has exited with 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub end_with_leader: bool,
     /// A task that exits with one of these is not retried.
     #[serde(default, skip_serializing_if = "is_default")]
     pub no_retry_exit_codes: BTreeSet<u8>,

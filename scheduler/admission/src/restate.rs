@@ -99,6 +99,7 @@ impl JobDefinition {
                 .collect(),
             concurrent_runs: spec.policy.concurrent_runs,
             gang: spec.policy.is_gang,
+            end_with_leader: spec.policy.ends_with_leader,
             max_failures: spec.policy.max_failures,
             no_retry_exit_codes: spec.policy.fatal_exit_codes.clone(),
         }

@@ -33,6 +33,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("count", "mesolith/count"),
     ("parallelism", "mesolith/parallelism"),
     ("gang", "mesolith/gang"),
+    ("endWithLeader", "mesolith/endWithLeader"),
     ("parameters", "mesolith/parameters"),
 ];
 
@@ -209,6 +210,7 @@ fn definition(job: &Value, error: &mut dyn FnMut(&str, String)) -> JobDefinition
         parameters: parameters(extensions),
         concurrent_runs: count("concurrentRuns"),
         gang: extensions["gang"].flag(),
+        end_with_leader: extensions["endWithLeader"].flag(),
         max_failures: count("maxFailures"),
         no_retry_exit_codes: codes.map(|it| it.number() as u8).collect(),
     }

@@ -119,5 +119,6 @@ const EXTENSIONS: Rule = Object(&[
     Field("concurrentRuns", Integer(1, 10_000), Optional),
     Field("maxFailures", Integer(1, COUNT_MAX), Optional),
     Field("gang", Flag, Optional),
+    Field("endWithLeader", Flag, Optional),
     Field("noRetryExitCodes", List(&Integer(1, 255)), Optional),
 ]);

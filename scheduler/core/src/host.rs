@@ -156,6 +156,8 @@ pub struct JobLaunch<'a> {
     pub resources: &'a Resources,
     /// The agents of a gang's tasks, by rank. Empty for other runs.
     pub peers: &'a [AgentId],
+    /// The host port that is allocated to a gang's rank 0.
+    pub gang_port: Option<u16>,
 }
 
 impl<'a> JobLaunch<'a> {

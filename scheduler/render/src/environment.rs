@@ -137,6 +137,9 @@ pub(crate) fn add_job(variables: &mut Variables, launch: &JobLaunch<'_>, contain
         .extend(parameters.map(|(name, it)| (format!("MESOLITH_PARAM_{name}"), it.to_string())));
 }
 
+/// The port of a gang without a host port. It is the default of `torchrun`.
+const GANG_PORT: u16 = 29_500;
+
 /// Adds the addresses of a gang's tasks, by rank.
 pub(crate) fn add_peers(
     variables: &mut Variables,
@@ -156,6 +159,8 @@ pub(crate) fn add_peers(
     let peers: Vec<String> = launch.peers.iter().zip(0..).map(address).collect();
     if let Some(first) = peers.first() {
         variables.insert("MESOLITH_GANG_LEADER".into(), first.clone());
+        variables
+            .insert("MESOLITH_GANG_PORT".into(), launch.gang_port.unwrap_or(GANG_PORT).to_string());
         variables.insert("MESOLITH_GANG_PEERS".into(), peers.join(","));
     }
 }

@@ -78,6 +78,10 @@ pub(super) struct Define {
     #[arg(long, conflicts_with = "parallelism")]
     gang: bool,
 
+    /// Let a gang succeed, and kill its other tasks, once rank 0 has exited with 0
+    #[arg(long, requires = "gang")]
+    end_with_leader: bool,
+
     /// Stop a run once this many indexes have failed
     #[arg(long, value_name = "NUMBER")]
     max_failures: Option<u32>,
@@ -223,6 +227,7 @@ impl Define {
             parameters: self.param.iter().map(|it| parameter(it)).collect(),
             concurrent_runs: self.concurrent_runs,
             gang: self.gang,
+            end_with_leader: self.end_with_leader,
             max_failures: self.max_failures,
             no_retry_exit_codes: self.no_retry_exit_code.iter().copied().collect(),
             ..JobDefinition::default()

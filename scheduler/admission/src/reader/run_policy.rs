@@ -46,6 +46,8 @@ pub(super) fn read(given: &JobDefinition, error: Errors<'_>) -> RunPolicy {
     }
     if given.gang {
         check_gang(given, error);
+    } else if given.end_with_leader {
+        error("endWithLeader", "requires a gang");
     }
     let parameters = parameters.iter();
     RunPolicy {
@@ -56,6 +58,7 @@ pub(super) fn read(given: &JobDefinition, error: Errors<'_>) -> RunPolicy {
         max_failures: *max_failures,
         fatal_exit_codes: no_retry_exit_codes.clone(),
         is_gang: given.gang,
+        ends_with_leader: given.end_with_leader,
     }
 }
 

@@ -107,6 +107,7 @@ fn a_task_has_the_arguments_of_its_run_and_chronos_variables() {
     let launch = JobLaunch {
         may_be_slot: false,
         peers: &[],
+        gang_port: None,
         framework,
         substitute_user: None,
         job,

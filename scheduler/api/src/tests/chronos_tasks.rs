@@ -25,6 +25,7 @@ fn task(mut job: Value, query: &str) -> Value {
     let launch = JobLaunch {
         may_be_slot: false,
         peers: &[],
+        gang_port: None,
         framework,
         job,
         run,

@@ -25,6 +25,8 @@ pub(super) struct Formation {
     pub(super) run: u64,
     /// The agents, by rank.
     pub(super) peers: Vec<AgentId>,
+    /// The host port of rank 0.
+    pub(super) port: Option<u16>,
     pub(super) launched: u32,
 }
 
@@ -135,20 +137,21 @@ impl Step<'_> {
     pub(super) fn form_gangs(&mut self, matches: &[Match]) -> bool {
         let now = self.now();
         let Scheduler { state, agenda, .. } = &mut *self.scheduler;
-        let mut jobs: BTreeMap<&JobName, Vec<AgentId>> = BTreeMap::new();
+        let mut jobs: BTreeMap<&JobName, (Option<u16>, Vec<AgentId>)> = BTreeMap::new();
         for it in matches {
             for placement in &it.placements {
                 if let Workload::Job(name) = &placement.workload {
-                    jobs.entry(name).or_default().push(it.offer.agent);
+                    let port = placement.allocation.ports.first().copied();
+                    jobs.entry(name).or_insert((port, Vec::new())).1.push(it.offer.agent);
                 }
             }
         }
-        for (name, peers) in jobs {
+        for (name, (port, peers)) in jobs {
             let Some(job) = state.jobs.get(name) else { continue };
             if let Some(run) = head(job, now).filter(|it| job.spec_of(it).policy.is_gang) {
                 agenda
                     .formations
-                    .insert(name.clone(), Formation { run: run.number, peers, launched: 0 });
+                    .insert(name.clone(), Formation { run: run.number, peers, port, launched: 0 });
             }
         }
         !agenda.formations.is_empty()

@@ -82,6 +82,7 @@ impl Step<'_> {
         allocation: &Allocation,
     ) -> Option<(TaskId, Result<Operation, String>)> {
         let (job, view) = (self.scheduler.state.jobs.get(name)?, self.host.view());
+        let gang_port = self.scheduler.agenda.formations.get(name).and_then(|gang| gang.port);
         let (run, attempt, peers, may_be_slot) =
             if let Some(gang) = self.scheduler.agenda.formations.get_mut(name) {
                 let run = job.active.get(&gang.run)?;
@@ -102,6 +103,7 @@ impl Step<'_> {
             may_be_slot,
             resources: allocation.tasks.first()?,
             peers,
+            gang_port,
         };
         let missing =
             run.round().and_then(|it| missing_parameter(job.spec_of(&run), &it.parameters));
@@ -149,6 +151,10 @@ impl Step<'_> {
         if !spec.policy.is_gang {
             self.record(&Event::AttemptEnded { job: name, run: number, index, task, end });
             return Some(());
+        }
+        if end.verdict != Verdict::Succeeded && crate::jobs::is_complete(spec, run) {
+            (end.verdict, end.message) =
+                (Verdict::Succeeded, "Stopped after rank 0 of its gang had succeeded".into());
         }
         if end.verdict != Verdict::Succeeded && run.stopping.is_none() && is_displaced(state, run) {
             end.verdict = Verdict::Displaced;

@@ -104,6 +104,7 @@ pub fn decide(state: &State, view: View<'_>, command: &Command) -> Result<Vec<Ev
             for (name, spec) in defined {
                 let earlier = state.jobs.get(name).map(|it| &**it);
                 if earlier.is_none_or(|it| it.is_removed || it.spec != *spec) {
+                    gang::check_level(view, spec)?;
                     // Suspending a gang must work while agents are missing.
                     let placed =
                         |it: &JobSpec| (it.policy.is_gang, it.count, it.task.needs.clone());

@@ -10,8 +10,9 @@ use statemachine::{AgentId, TaskKey, Time};
 use super::plan::attempt_after;
 use crate::event::Event;
 use crate::host::View;
-use crate::model::{Attempt, AttemptEnd, Job, JobSpec, Run, State, Verdict};
-use crate::placement::{Demand, fits_when_empty};
+use crate::model::{Attempt, AttemptEnd, Job, JobSpec, Needs, Port, Run, State, Verdict};
+use crate::placement::{Demand, Source, fits_when_empty};
+use crate::services::Rejection;
 
 /// The maximum number of tasks in a gang.
 pub const GANG_TASKS_MAX: u32 = 256;
@@ -21,6 +22,16 @@ pub const GANG_BYTES_MAX: usize = 4 << 20;
 /// Returns the name by which the tasks of a gang on the cluster network resolve a peer.
 pub fn peer_name(run: u64, rank: u32) -> String {
     format!("rank-{rank}-run-{run}")
+}
+
+/// Rejects a definition that masters of an earlier release would run differently.
+pub(super) fn check_level(view: View<'_>, spec: &JobSpec) -> Result<(), Rejection> {
+    if spec.policy.ends_with_leader && !view.has_sharing_level() {
+        return Err(Rejection::Conflict(
+            "endWithLeader requires feature level 6; finish upgrading the masters".into(),
+        ));
+    }
+    Ok(())
 }
 
 /// Returns why a gang could not start even if nothing else ran.
@@ -78,6 +89,27 @@ pub(crate) fn is_displaced(state: &State, run: &Run) -> bool {
 /// Returns whether the tasks of a gang must stop, because one of them does not succeed.
 pub(super) fn is_broken(state: &State, run: &Run) -> bool {
     !crate::planted("GangOutlivesFailure") && (cause(run).is_some() || is_displaced(state, run))
+}
+
+/// Returns whether a gang has succeeded, whatever its remaining tasks do.
+pub(crate) fn is_complete(spec: &JobSpec, run: &Run) -> bool {
+    spec.policy.ends_with_leader && run.gang_end(0).is_some() && cause(run).is_none()
+}
+
+/// Returns what a job's task requires. On the host network, each of a gang's also gets a port, if the agents have any.
+pub(super) fn needs(view: View<'_>, spec: &JobSpec) -> Arc<Needs> {
+    let mut needs = spec.task.needs.clone();
+    if spec.policy.is_gang
+        && spec.task.template.network.cluster().is_none()
+        && view
+            .cluster
+            .agents
+            .values()
+            .any(|agent| Source::Common(view.wire).ports(&needs, &agent.total) > 0)
+    {
+        Arc::make_mut(&mut needs).ports.push(Port { task: 0, fixed: None });
+    }
+    needs
 }
 
 fn cause(run: &Run) -> Option<&(u32, AttemptEnd)> {

@@ -17,7 +17,7 @@ pub use command::{CAUSES, Command, JOBS_MAX, decide};
 pub use dialects::{cron_warnings, normalize_cron, split_zone};
 pub(crate) use ending::{Ending, end_of};
 pub use gang::{GANG_BYTES_MAX, GANG_TASKS_MAX, peer_name};
-pub(crate) use gang::{gang_attempt, is_displaced};
+pub(crate) use gang::{gang_attempt, is_complete, is_displaced};
 pub use iso8601::{java_zone, parse_duration_ms, parse_interval};
 pub(crate) use notices::notice;
 pub use plan::{demand, head, launchable};

@@ -51,7 +51,8 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
         plan.events.extend(conclusion(job, run));
         let spec = job.spec_of(run);
         let is_gang = spec.policy.is_gang;
-        let is_stopping = run.stopping.is_some() || is_gang && gang::is_broken(state, run);
+        let is_stopping = run.stopping.is_some()
+            || is_gang && (gang::is_broken(state, run) || gang::is_complete(spec, run));
         for attempt in
             run.running.values().filter(|it| !is_gang || run.gang_end(it.index).is_none())
         {
@@ -195,7 +196,7 @@ pub(crate) fn demand_of(
 ) -> Demand {
     let spec = job.spec_of(run);
     let task = &spec.task;
-    let mut demand = Demand::new(task.needs.clone(), task.priority, count);
+    let mut demand = Demand::new(gang::needs(view, spec), task.priority, count);
     demand.workload = Some(Workload::Job(job.name.clone()));
     (demand.is_gang, demand.duration_ms) = (spec.policy.is_gang, spec.duration_ms());
     demand.requirements = Requirement::of(task);

@@ -37,6 +37,9 @@ pub struct RunPolicy {
     /// Whether the tasks of a run start, fail and run again together.
     #[serde(skip_serializing_if = "is_default")]
     pub is_gang: bool,
+    /// Whether a gang succeeds, and its other tasks are killed, once rank 0 has succeeded.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ends_with_leader: bool,
 }
 
 /// What a run was created with, from feature level 5 on.

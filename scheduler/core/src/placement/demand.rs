@@ -148,7 +148,11 @@ impl Demand {
         match self.fit(view, agent, pool, 0) {
             Err(_) => 0,
             Ok(_) if !self.is_gang => 1,
-            Ok(_) => Source::Common(view.wire).copies(&self.needs, pool).min(self.count),
+            Ok(_) => {
+                let source = Source::Common(view.wire);
+                let by_ports = source.ports(&self.needs, pool).checked_div(self.needs.ports.len());
+                source.copies(&self.needs, pool).min(by_ports.unwrap_or(usize::MAX)).min(self.count)
+            }
         }
     }
 

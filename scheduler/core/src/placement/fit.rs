@@ -122,6 +122,12 @@ impl Source<'_> {
         Amounts::of(&statemachine::resources::Quantities::of(usable)).copies(needs.total())
     }
 
+    /// Counts the usable ports of `pool`.
+    pub(crate) fn ports(self, needs: &Needs, pool: &Resources) -> usize {
+        (amount_of(pool.iter().filter(|it| self.includes(needs, it)), &Name::Ports).0 / 1000)
+            as usize
+    }
+
     /// Takes the space for a new volume from `pool`.
     pub(crate) fn take_disk(
         self,

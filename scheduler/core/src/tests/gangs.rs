@@ -166,3 +166,31 @@ fn a_gang_that_can_never_fit_is_rejected() {
         assert!(error.to_string().contains(&format!("constraints for {fitting};")), "{error}");
     }
 }
+
+#[test]
+fn a_gang_ends_with_its_leader_unless_a_peer_has_failed() {
+    for (has_failure, expected) in [(false, RunOutcome::Succeeded), (true, RunOutcome::Failed)] {
+        let mut harness = Harness::new(&[AGENT]);
+        let mut spec = gang(3, 1, 0);
+        spec.policy.ends_with_leader = true;
+        harness.start_job("dask", spec);
+        let tasks = harness.job_tasks("dask");
+        if has_failure {
+            harness.report(&tasks[1], TaskState::Failed, None);
+        }
+        harness.report(&tasks[0], TaskState::Finished, None);
+        harness.restart_scheduler();
+        harness.run(1, |_| ());
+        assert_eq!(outcome(&harness, "dask"), Some(expected));
+    }
+}
+
+#[test]
+fn a_gang_waits_until_each_rank_has_a_port() {
+    let mut harness = Harness::new(&["cpus:4;mem:4096;ports:[31000-31002]"]);
+    harness.start_job("a", gang(2, 1, 0));
+    harness.start_job("b", gang(2, 1, 0));
+    assert_eq!(running(&harness, ["a", "b"]), [2, 0]);
+    finish_all(&mut harness, "a");
+    assert_eq!(running(&harness, ["b"]), [2]);
+}
