@@ -115,6 +115,11 @@ impl Stack {
         let (services, jobs): (Vec<&Workload>, Vec<&Workload>) =
             workloads.iter().partition(|it| it.kind.is_service());
         let plan = self.plan(leader, &services, remove).await?;
+        for service in &plan.services {
+            for warning in &service.warnings {
+                crate::say::say(&format!("warning: {}: {warning}", service.id));
+            }
+        }
         Ok((plan, self.define_jobs(leader, &jobs, true).await?))
     }
 

@@ -66,6 +66,9 @@ pub(super) fn print(changes: &JobChanges) -> anyhow::Result<ExitCode> {
         for warning in &job.warnings {
             say(&format!("warning: the schedule of {}: {warning}", job.name));
         }
+        if let Some(cause) = &job.unsatisfiable {
+            say(&format!("warning: {}: {cause}", job.name));
+        }
         let mood = if job.launches.is_some() { "would be " } else { "" };
         let mut lines = vec![format!("{}: {mood}{}", job.name, job.action)];
         lines.extend(job.version.iter().map(|it| format!("  current version: {it}")));

@@ -169,6 +169,9 @@ pub(super) async fn attend(
     started: StartedRun,
     detach: bool,
 ) -> anyhow::Result<ExitCode> {
+    if let Some(cause) = &started.unsatisfiable {
+        crate::say::say(&format!("warning: {name}: {cause}"));
+    }
     if detach {
         writeln!(io::stdout(), "{}", started.run)?;
         return Ok(ExitCode::SUCCESS);

@@ -7,6 +7,7 @@
 
 mod basis;
 mod condition;
+mod oversize;
 mod reply;
 
 use std::sync::Arc;
@@ -101,6 +102,7 @@ pub fn prepare(
     let checked = reader.finish().and_then(|(ignored, ports)| {
         let Intent { mut command, status, body } = intent?;
         restrict_to_level(context, &mut command)?;
+        oversize::unlock(context, api, &mut command);
         let events = admit(context, &command, request.flag("dryRun", false)?);
         // A client must learn of another's change before it overrides that deployment's lock.
         if matches!(events, Ok(_) | Err(Error::Locked(_))) {
@@ -111,7 +113,7 @@ pub fn prepare(
         data::check_new_volumes(context, &command)?;
         Ok((
             command,
-            Success { status, body },
+            Success::new(status, body),
             events,
             ignored,
             ports,
@@ -125,17 +127,15 @@ pub fn prepare(
             if is_dry_run || success.body == Body::Jobs =>
         {
             let jobs = plans::of_jobs(context, defined, &events, is_dry_run);
-            success = Success {
-                status: 200,
-                body: Body::Json(json!(JobChanges { jobs, ignored_fields })),
-            };
+            success = Success::new(200, Body::Json(json!(JobChanges { jobs, ignored_fields })));
         }
         Command::Services(command)
             if is_dry_run && !matches!(command, services::Command::Adopt(_)) =>
         {
             return Err(Response::json(200, &plans::of_services(context, &events, ignored_fields)));
         }
-        _ => {}
+        Command::Jobs(command) => success.unsatisfiable = oversize::of_run(context, command),
+        Command::Services(_) => {}
     }
     if is_dry_run {
         return Err(success.respond(context, &request, next_run(context.state, &command)));

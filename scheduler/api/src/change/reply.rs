@@ -15,9 +15,16 @@ const STORED_BYTES_MAX: usize = 64 << 10;
 pub(super) struct Success {
     pub(super) status: u16,
     pub(super) body: Body,
+    /// Why the run that the request has created cannot start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) unsatisfiable: Option<String>,
 }
 
 impl Success {
+    pub(super) fn new(status: u16, body: Body) -> Self {
+        Self { status, body, unsatisfiable: None }
+    }
+
     /// Returns the form that a receipt stores. The lists of a large body are left empty.
     pub(super) fn encode(&self) -> Box<str> {
         let text = serde_json::to_string(self).unwrap_or_default();
@@ -32,11 +39,11 @@ impl Success {
             }
             _ => Value::Array(Vec::new()),
         };
-        Self { status: self.status, body: Body::Json(body) }.encode()
+        Self::new(self.status, Body::Json(body)).encode()
     }
 
     pub(super) fn decode(text: &str) -> Self {
-        serde_json::from_str(text).unwrap_or(Self { status: 204, body: Body::Empty })
+        serde_json::from_str(text).unwrap_or_else(|_| Self::new(204, Body::Empty))
     }
 
     pub(super) fn respond(self, context: Context<'_>, request: &Request, reply: Reply) -> Response {
@@ -56,7 +63,9 @@ impl Success {
         let mut response = match self.body {
             Body::Empty | Body::Jobs => Response::new(self.status, Vec::new()),
             Body::Deployment | Body::Created(_) => Response::json(self.status, &started),
-            Body::Run => Response::json(self.status, &StartedRun { run }),
+            Body::Run => {
+                Response::json(self.status, &StartedRun { run, unsatisfiable: self.unsatisfiable })
+            }
             Body::Json(body) => Response::json(self.status, &body),
             Body::Service(id) => {
                 Response::json(self.status, &marathon::api::changed_service(context, request, &id))

@@ -10,7 +10,7 @@ use scheduler_admission::json::timestamp;
 use scheduler_core::Event;
 use scheduler_core::jobs::{cron_warnings, split_zone};
 use scheduler_core::model::{ActionKind, JobName, JobSpec, Path, Version, Workload};
-use scheduler_core::placement::{Demand, Site, prohibition, simulate};
+use scheduler_core::placement::{Demand, Site, never_fits, prohibition, simulate};
 use scheduler_core::preemption::{is_withheld, select};
 use scheduler_core::services::{forecast, resize_obstacle};
 use scheduler_core::volumes::{list_of, site};
@@ -78,6 +78,7 @@ pub(crate) fn of_services(
         }
         if matches!(action.kind, ActionKind::Start | ActionKind::Restart) && planned.desired > 0 {
             let spec = after.service(id).map(|service| &service.current.spec);
+            planned.warnings.extend(spec.and_then(|spec| never_fits(context.view, &spec.needs)));
             planned.forbidden =
                 spec.and_then(|spec| prohibition(context.view, spec, site.as_ref()));
             planned.reason = planned.reason.or_else(|| planned.forbidden.clone());
@@ -115,6 +116,9 @@ pub(crate) fn of_jobs(
             context.state.job(name).filter(|_| is_dry_run).map(|it| timestamp(it.defined_at));
         if let Some(timetable) = &spec.timetable {
             change.warnings = cron_warnings(split_zone(timetable.expression.trim()).1);
+        }
+        if position < FORECASTS_MAX {
+            change.unsatisfiable = never_fits(context.view, &spec.task.needs);
         }
         if is_dry_run && position < FORECASTS_MAX {
             predict(context, name, spec, &mut change);

@@ -12,12 +12,15 @@ use super::trigger::{stop_run, stop_runs};
 use crate::event::Event;
 use crate::host::View;
 use crate::model::{
-    Job, JobName, JobSpec, Missed, Parameters, Recurrence, Round, RunOutcome, State, Trigger,
+    Job, JobName, JobSpec, Missed, Needs, Parameters, Recurrence, Round, RunOutcome, State, Trigger,
 };
+use crate::placement::never_fits;
 use crate::services::{CHANGE_BYTES_MAX, Rejection};
 
 /// The maximum number of jobs.
 pub const JOBS_MAX: usize = 100_000;
+/// The number of queued runs that a job's new definition checks.
+const OVERSIZED_RUNS_MAX: usize = 1000;
 
 /// The causes that the journal records for the commands.
 pub const CAUSES: &[&str] = &[
@@ -110,6 +113,11 @@ pub fn decide(state: &State, view: View<'_>, command: &Command) -> Result<Vec<Ev
                         |it: &JobSpec| (it.policy.is_gang, it.count, it.task.needs.clone());
                     if earlier.is_none_or(|it| placed(&it.spec) != placed(spec)) {
                         gang::check(view, spec).map_err(|it| invalid(name, "gang", it))?;
+                        events.extend(
+                            earlier
+                                .map(|job| cancel_oversized(view, job, spec))
+                                .unwrap_or_default(),
+                        );
                     }
                     let next = first_slot(earlier, spec, now)
                         .map_err(|it| invalid(name, "schedule", it))?;
@@ -168,6 +176,29 @@ fn scale(job: &Job, number: u64, parallelism: u32) -> Result<Vec<Event>, Rejecti
         }
     };
     Err(Rejection::Conflict(format!("run {number} of job '{}' {cause}", job.name)))
+}
+
+/// Cancels the queued runs that can never start, if a new definition can. Runs start in order, so they would block it.
+fn cancel_oversized(view: View<'_>, job: &Job, new: &JobSpec) -> Vec<Event> {
+    let mut verdicts: Vec<(Arc<Needs>, bool)> = Vec::new();
+    let mut is_oversized = |spec: &JobSpec| {
+        let needs = &spec.task.needs;
+        if let Some((_, verdict)) = verdicts.iter().find(|(known, _)| known == needs) {
+            return *verdict;
+        }
+        let verdict = never_fits(view, needs).is_some();
+        verdicts.push((needs.clone(), verdict));
+        verdict
+    };
+    if job.active.is_empty() || is_oversized(new) {
+        return Vec::new();
+    }
+    // A run without an input follows the new definition.
+    let runs = job
+        .queued()
+        .take(OVERSIZED_RUNS_MAX)
+        .filter(|run| run.input.is_some() && is_oversized(job.spec_of(run)));
+    runs.filter_map(|run| stop_run(job, run, RunOutcome::Cancelled)).collect()
 }
 
 fn invalid(job: &JobName, field: &'static str, cause: String) -> Rejection {

@@ -6,6 +6,7 @@ mod backfill;
 mod demand;
 mod explain;
 mod fit;
+mod oversize;
 mod permissions;
 mod requirement;
 mod site;
@@ -24,6 +25,7 @@ pub(crate) use fit::{
     Allocation, Source, into_volume, match_volumes, reserved_by, size, volume_name,
 };
 pub use fit::{Shortage, accepts_any};
+pub use oversize::never_fits;
 pub(crate) use permissions::policy;
 pub use permissions::prohibition;
 pub use requirement::Requirement;

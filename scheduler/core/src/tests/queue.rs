@@ -210,3 +210,16 @@ fn queued_runs_are_listed_with_their_expected_start() {
     let expected = |run, ms| (Some(run), Cause::Concurrency, Some(began.after_ms(ms)));
     assert_eq!((listing.total, listed), (2, vec![expected(2, 10_000), expected(3, 20_000)]));
 }
+
+#[test]
+fn a_run_that_can_never_start_does_not_block_its_correction() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.start_job("a", job(1, 5, 0));
+    harness.start_job("a", job(1, 6, 0));
+    assert_eq!(harness.state().jobs["a"].active.len(), 2, "a larger agent may still join");
+    for cpus in [4, 3, 2] {
+        harness.start_job("a", job(1, cpus, 0));
+    }
+    let active: Vec<u64> = harness.state().jobs["a"].active.keys().copied().collect();
+    assert_eq!((active, running(&harness, ["a"])), (vec![3, 4, 5], [1]));
+}

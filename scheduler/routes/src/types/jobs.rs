@@ -204,6 +204,9 @@ body! {
 
     pub struct StartedRun {
         pub run: u64,
+        /// Why its tasks exceed a quota limit or fit on no agent, even an empty one.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub unsatisfiable: Option<String>,
     }
 
     /// What a request did to jobs, or would do.
@@ -234,5 +237,8 @@ body! {
         /// In a dry run, the permission that all eligible agents deny, with the flag that grants it.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub forbidden: Option<String>,
+        /// Why its tasks exceed a quota limit or fit on no agent, even an empty one.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub unsatisfiable: Option<String>,
     }
 }
