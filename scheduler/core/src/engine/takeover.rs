@@ -2,7 +2,7 @@
 
 use statemachine::agent::{Deactivate, DrainAgent, MarkGone};
 use statemachine::cluster::FeatureLevel;
-use statemachine::{AgentId, Command, Rejection};
+use statemachine::{AgentId, Command, Reason, Rejection, Status, TaskId, TaskState};
 
 use super::{Scheduler, Step};
 use crate::event::Event;
@@ -92,6 +92,25 @@ impl Step<'_> {
                 self.apply_mark(agent, mark);
                 self.record(&Event::AgentMarkApplied { agent_id });
             }
+        }
+    }
+
+    /// Deactivates a Mesos agent that has dropped a launch, because it continues a drain that a Mesos master began.
+    /// No message cancels that drain, and the agent reports it in no other way.
+    pub(super) fn follow_mesos_drain(&mut self, task: &TaskId, status: &Status) {
+        if status.state == TaskState::Killed || status.reason != Some(Reason::AGENT_DRAINING) {
+            return;
+        }
+        let cluster = self.host.view().cluster;
+        let agent = self
+            .scheduler
+            .state
+            .task(cluster, task)
+            .and_then(|task| cluster.agents.get(&task.agent));
+        if let Some(agent) =
+            agent.filter(|it| it.description.is_apache_mesos() && it.is_active()).map(|it| it.id)
+        {
+            self.send(Deactivate { agent });
         }
     }
 

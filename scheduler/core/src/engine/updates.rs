@@ -23,7 +23,10 @@ impl Step<'_> {
         let pending = task.as_ref().and_then(|task| task.pending.clone());
         match (&task, &pending) {
             (None, _) => self.end_completed_task(id),
-            (Some(_), Some(status)) if status.state.is_terminal() => self.end_task(id, status),
+            (Some(_), Some(status)) if status.state.is_terminal() => {
+                self.follow_mesos_drain(id, status);
+                self.end_task(id, status);
+            }
             (Some(_), _) => {
                 if let Some(status) = &pending {
                     self.check_image(id, status);

@@ -59,6 +59,9 @@ pub(crate) fn end_of(
         }
         // The drain may have been cancelled since the kill.
         _ if attempt.is_evacuated => Verdict::Displaced,
+        (TaskState::Dropped | TaskState::Lost, _) if reason == Some(Reason::AGENT_DRAINING) => {
+            Verdict::Displaced
+        }
         (TaskState::Killed, None) if is_drained || reason == Some(Reason::AGENT_DRAINING) => {
             Verdict::Displaced
         }

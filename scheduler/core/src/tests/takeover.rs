@@ -5,13 +5,16 @@ use std::sync::Arc;
 use statemachine::adoption::{AdmitAgent, Inventory};
 use statemachine::agent::Reactivate;
 use statemachine::cluster::FeatureLevel;
-use statemachine::{Capabilities, Command, EventNumber, Rejection};
+use statemachine::task::Update;
+use statemachine::{
+    Capabilities, Command, EventNumber, Reason, Rejection, Source, Status, TaskState, UpdateId,
+};
 
 use super::{AGENT, reason};
 use crate::Switch;
 use crate::model::{Feature, ImportedAgents, Mark, Scale, Spec};
 use crate::template::{Container, Image, Runtime, Template};
-use crate::testing::{Harness, spec};
+use crate::testing::{Harness, job_spec, spec};
 
 const DRAINED: Mark = Mark::Drained { max_grace_ns: Some(5), mark_gone: false };
 
@@ -118,4 +121,38 @@ fn work_that_a_mesos_agent_cannot_run_waits_for_another_agent() {
     let own = harness.add_agent(AGENT, &[]);
     harness.run(3, |_| ());
     assert!(harness.instances("/docker").iter().map(|it| it.agent).eq([own]));
+}
+
+#[test]
+fn a_job_that_a_draining_mesos_agent_drops_runs_elsewhere() {
+    let mut harness = Harness::new(&[]);
+    let mut mesos = harness.host.world.hello(None, AGENT);
+    (mesos.description.version, mesos.description.address) =
+        ("1.11.0+mesos".into(), "mesos:5051".into());
+    let session = mesos.session;
+    harness.call(mesos);
+    harness.start_job("a", job_spec());
+    let task = harness.cluster().tasks.values().next().expect("a task").clone();
+    let dropped = Status::by_master(
+        TaskState::Dropped,
+        Reason::AGENT_DRAINING,
+        "draining",
+        harness.host.world.now,
+    );
+    harness.call(Update {
+        agent: task.agent,
+        session,
+        framework: harness.cluster().frameworks[&task.key.framework].wire_id.clone(),
+        task: task.key.task.clone(),
+        executor: None,
+        status: Arc::new(Status {
+            source: Source::Agent,
+            update: Some(UpdateId([1; 16])),
+            ..dropped
+        }),
+        latest: TaskState::Dropped,
+    });
+    harness.run(2, |it| assert!(it.job_tasks("a").is_empty()));
+    let other = harness.add_agent(AGENT, &[]);
+    assert!(harness.cluster().tasks.values().map(|it| it.agent).eq([other]));
 }
