@@ -16,6 +16,7 @@ pub mod network;
 pub mod plan;
 pub mod rng;
 pub mod run;
+pub mod shares;
 pub mod shrink;
 pub mod sim_event;
 pub mod trace;

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use mimalloc::MiMalloc;
 use proptests::bug::{Bug, Hunt};
+use proptests::shares::{Mix, Share, measure};
 use proptests::{Outcome, Plan, PlanError, Shape, run, shrink::shrink, violations};
 
 /// The same allocator as in `mesolith`.
@@ -43,6 +44,10 @@ struct Options {
     /// Also deploy and change services and jobs with the built-in scheduler.
     #[arg(long, conflicts_with_all = ["bugs", "plan"])]
     services: bool,
+    /// Compare the shares of competing tenants with a model of DRF: in known mixes, with and without a planted bug,
+    /// and in one mix for each seed.
+    #[arg(long, conflicts_with_all = ["bugs", "bug", "plan", "services", "hours", "write"])]
+    shares: bool,
     /// Plant each bug in turn, and report which invariant detects it and how quickly.
     #[arg(long, conflicts_with_all = ["hours", "plan", "write"])]
     bugs: bool,
@@ -84,6 +89,7 @@ fn main() -> ExitCode {
     let options = Options::parse();
     let outcome = match &options.plan {
         _ if options.bugs => Ok(hunt(&options)),
+        _ if options.shares => Ok(compare_shares(&options)),
         Some(path) => run_plan_file(path, &options),
         None => run_seeds(&options),
     };
@@ -135,6 +141,37 @@ fn hunt(options: &Options) -> u64 {
     let (all, took) = (bugs.len() as u64, started.elapsed().as_secs_f64());
     print_line(format_args!("{} of {all} planted bugs found in {took:.0} s", all - missed));
     missed
+}
+
+/// Returns the number of unfair mixes and undetected bugs.
+fn compare_shares(options: &Options) -> u64 {
+    let first = options.seed.unwrap_or_else(seed_from_clock);
+    let mut runs = Vec::new();
+    for (mix, bug) in Mix::known() {
+        runs.push((mix.clone(), first, None));
+        runs.extend(bug.map(|name| (mix, first, Some(name))));
+    }
+    runs.extend(
+        (0..options.seeds)
+            .map(|more| first.wrapping_add(more))
+            .map(|seed| (Mix::generate(seed), seed, None)),
+    );
+    let mut failures = 0;
+    for (mix, seed, bug) in runs {
+        let result = measure(&mix, seed, bug);
+        let is_expected =
+            result.as_ref().is_ok_and(|shares| shares.iter().all(Share::is_fair) == bug.is_none());
+        let text =
+            result.map(|shares| shares.iter().map(Share::to_string).collect::<Vec<_>>().join(", "));
+        let planted = bug.map(|name| format!(" with {name}")).unwrap_or_default();
+        print_line(format_args!("seed {seed}{planted}: {}", text.unwrap_or_else(|error| error)));
+        if !is_expected {
+            print_line(format_args!("  unexpected, in {mix:?}"));
+            failures += 1;
+        }
+    }
+    print_line(format_args!("{failures} unfair mixes or undetected bugs"));
+    failures
 }
 
 /// Runs a plan from a file. Returns the number of violations.

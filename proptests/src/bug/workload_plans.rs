@@ -146,6 +146,20 @@ fn job_steps(bug: Bug) -> Option<Steps> {
         Bug::CapacityNotHeld => vec![run(SETTLE_MS, ARRAY), run(500, LARGE), wait(20_000)],
         Bug::BackfillIgnoresLimit => vec![run(SETTLE_MS, LIMITED), run(500, LARGE), wait(10_000)],
         Bug::GangLaunchedInPart => vec![run(SETTLE_MS, ARRAY), run(500, GANG), wait(10_000)],
+        Bug::GangTakesUnusableOffers => vec![
+            (
+                SETTLE_MS,
+                Action::SetQuota {
+                    pick: 2,
+                    guaranteed: 10,
+                    limited: None,
+                    force: true,
+                    for_ms: 60_000,
+                },
+            ),
+            run(500, GANG),
+            wait(60_000),
+        ],
         Bug::GangOutlivesFailure => vec![run(SETTLE_MS, GANG); 6],
         Bug::SlotAssignedUncommitted => vec![run(SETTLE_MS, SHORT_ARRAY), wait(2_000)],
         // The slow disk delays an acknowledgement until the partition.

@@ -8,11 +8,7 @@ use crate::{Command, Context, Reply};
 
 impl World {
     /// Decides a command that makes offers, with exclusions. Returns `None` for any other command.
-    pub fn cycle(
-        &mut self,
-        without: &Exclusions,
-        command: &Command,
-    ) -> Option<Reply> {
+    pub fn cycle(&mut self, without: &Exclusions, command: &Command) -> Option<Reply> {
         let (seed, settings) = (self.events.len() as u64, Arc::new(self.settings.clone()));
         let context = Context { now: self.now, seed, principal: None, settings };
         let before = self.state.clone();

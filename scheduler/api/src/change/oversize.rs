@@ -29,7 +29,8 @@ pub(super) fn unlock(context: Context<'_>, api: Api, command: &mut Command) {
     let lock =
         service.rollout.and_then(|rollout| context.state.deployments.get(&rollout.deployment));
     let is_oversized = |spec: &Spec| never_fits(context.view, &spec.needs).is_some();
-    let is_correction = change.deleted.is_empty() && change.deleted_groups.is_empty()
+    let is_correction = change.deleted.is_empty()
+        && change.deleted_groups.is_empty()
         && lock
             .is_some_and(|lock| lock.steps.iter().flatten().all(|action| action.service == new.id))
         && is_oversized(&service.current.spec)

@@ -1,0 +1,127 @@
+//! The tenants that compete for a cluster.
+
+use crate::rng::Rng;
+
+/// The megabytes that an agent has for each CPU.
+pub(super) const MEM_PER_CPU: u32 = 1024;
+
+/// How a tenant submits its tasks. All but a service always have more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Work {
+    Framework,
+    Array,
+    /// Runs of this many tasks.
+    Gangs(u32),
+    /// This many instances, which never end.
+    Service(u32),
+}
+
+/// One framework, job or service.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Tenant {
+    pub(super) role: &'static str,
+    /// The weight of its role.
+    pub(super) weight: u32,
+    pub(super) work: Work,
+    pub(super) cpus: u32,
+    pub(super) mem: u32,
+    /// The mean duration of a task.
+    pub(super) seconds: u64,
+    pub(super) has_time_limit: bool,
+    pub(super) priority: i32,
+}
+
+impl Tenant {
+    fn new(role: &'static str, work: Work) -> Self {
+        Self {
+            role,
+            weight: 1,
+            work,
+            cpus: 1,
+            mem: 128,
+            seconds: 2,
+            has_time_limit: false,
+            priority: 0,
+        }
+    }
+
+    /// Returns the number of tasks that start together.
+    pub(super) fn together(&self) -> u32 {
+        if let Work::Gangs(size) = self.work { size } else { 1 }
+    }
+}
+
+/// Equal agents, and tenants in the order of their arrival.
+#[derive(Clone, Debug)]
+pub struct Mix {
+    pub(super) agents: u32,
+    /// The CPUs of each agent.
+    pub(super) cpus: u32,
+    pub(super) tenants: Vec<Tenant>,
+}
+
+impl Mix {
+    /// Returns mixes that are hard to share, each with the planted bug that it exposes, if any.
+    pub fn known() -> Vec<(Self, Option<&'static str>)> {
+        let mix = |tenants: &[Tenant]| Self { agents: 3, cpus: 4, tenants: tenants.to_vec() };
+        let [a, b] = ["a", "b"].map(|role| Tenant::new(role, Work::Array));
+        let (gangs, framework) =
+            (Tenant::new("a", Work::Gangs(3)), Tenant::new("c", Work::Framework));
+        vec![
+            (mix(&[b, gangs]), Some("HoldsIgnoreShares")),
+            (
+                Self {
+                    agents: 1,
+                    cpus: 12,
+                    ..mix(&[b, Tenant { cpus: 2, has_time_limit: true, ..a }])
+                },
+                None,
+            ),
+            (mix(&[a, Tenant { priority: -1, ..b }, framework]), Some("PriorityCrossesRoles")),
+            (mix(&[a, Tenant { seconds: 600, ..a }]), Some("TurnsCountLaunches")),
+            (mix(&[framework, Tenant { cpus: 4, ..a }]), Some("HoldsSpareFrameworks")),
+            (mix(&[framework, gangs]), None),
+            (
+                Self {
+                    agents: 6,
+                    ..mix(&[framework, b, gangs, Tenant::new("d", Work::Service(3))])
+                },
+                None,
+            ),
+        ]
+    }
+
+    /// Draws a framework, an array, gangs and a service, with their sizes, weights and priorities.
+    pub fn generate(seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        let (gangs, service) =
+            (Work::Gangs(rng.between(2, 3) as u32), Work::Service(rng.between(1, 3) as u32));
+        let mut tenants = Vec::new();
+        for (role, work) in
+            [("a", Work::Framework), ("b", Work::Array), ("c", gangs), ("d", service)]
+        {
+            let tenant = Tenant {
+                weight: rng.between(1, 2) as u32,
+                cpus: if work == Work::Array { rng.between(1, 2) as u32 } else { 1 },
+                mem: if rng.chance(200) { 1280 } else { 128 },
+                seconds: rng.between(2, 5),
+                has_time_limit: rng.chance(300),
+                priority: rng.below(3) as i32 - 1,
+                ..Tenant::new(role, work)
+            };
+            tenants.insert(rng.below(tenants.len() as u64 + 1) as usize, tenant);
+        }
+        Self { agents: rng.between(3, 4) as u32, cpus: 8, tenants }
+    }
+
+    /// Returns the fractions of the cluster's CPUs and memory that one task of a tenant takes.
+    pub(super) fn fractions(&self, tenant: &Tenant) -> [f64; 2] {
+        let cpus = f64::from(self.agents * self.cpus);
+        [f64::from(tenant.cpus) / cpus, f64::from(tenant.mem) / (cpus * f64::from(MEM_PER_CPU))]
+    }
+
+    /// Returns the dominant share of one task of a tenant.
+    pub(super) fn share(&self, tenant: &Tenant) -> f64 {
+        self.fractions(tenant).into_iter().fold(0.0, f64::max)
+    }
+}

@@ -1,0 +1,94 @@
+//! Compares the shares of frameworks, services, arrays and gangs over a simulated minute with a model of weighted DRF.
+//!
+//! A fair share is defined only while capacity and demand are steady, so the only fault here is a new leader.
+
+mod leader;
+mod mix;
+mod model;
+mod tenants;
+
+use std::fmt;
+
+pub use self::mix::Mix;
+use self::tenants::Tenants;
+
+/// The time that agents and frameworks take to respond.
+const TICK_MS: u64 = 20;
+/// The allocation interval, and the time between the arrivals of two tenants.
+const INTERVAL_MS: u64 = 1000;
+const WARM_UP_MS: u64 = 15_000;
+const MEASURED_MS: u64 = 60_000;
+
+/// What one tenant had, in tasks.
+#[derive(Clone, Debug)]
+pub struct Share {
+    tenant: String,
+    mean: f64,
+    fair: f64,
+    /// A tenth of `fair`, or the size of the largest task or gang in the mix.
+    tolerance: f64,
+}
+
+impl Share {
+    /// Returns whether the mean is within the tolerance of the model, and not below half of it.
+    pub fn is_fair(&self) -> bool {
+        (self.mean - self.fair).abs() <= self.tolerance && self.mean >= self.fair / 2.0
+    }
+}
+
+impl fmt::Display for Share {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {:.1} of {:.1}", self.tenant, self.mean, self.fair)
+    }
+}
+
+/// Runs a mix, optionally with a bug planted in the scheduler.
+///
+/// # Errors
+/// If a call is rejected, or the scheduler does not become idle.
+pub fn measure(mix: &Mix, seed: u64, bug: Option<&'static str>) -> Result<Vec<Share>, String> {
+    scheduler_core::PLANTED.set(bug);
+    let task_ms = simulate(mix, seed);
+    scheduler_core::PLANTED.set(None);
+    let largest = mix
+        .tenants
+        .iter()
+        .map(|tenant| mix.share(tenant) * f64::from(tenant.together()))
+        .fold(0.0, f64::max);
+    let shares =
+        mix.tenants.iter().zip(task_ms?).zip(model::fair_tasks(mix)).map(|((tenant, ms), fair)| {
+            Share {
+                tenant: format!("{}:{:?}", tenant.role, tenant.work),
+                mean: ms as f64 / MEASURED_MS as f64,
+                fair,
+                tolerance: f64::max(fair / 10.0, largest / mix.share(tenant)),
+            }
+        });
+    Ok(shares.collect())
+}
+
+/// Returns the time for which the tasks of each tenant ran in all.
+fn simulate(mix: &Mix, seed: u64) -> Result<Vec<u64>, String> {
+    let (mut tenants, mut task_ms) = (Tenants::new(mix, seed), vec![0; mix.tenants.len()]);
+    let mut arrivals = 0..mix.tenants.len();
+    for elapsed_ms in (0..WARM_UP_MS + MEASURED_MS).step_by(TICK_MS as usize) {
+        let world = &mut tenants.leader.cluster.world;
+        world.now = world.now.after_ms(TICK_MS);
+        if elapsed_ms == WARM_UP_MS + MEASURED_MS / 2 {
+            tenants.leader.fail_over();
+        }
+        if elapsed_ms.is_multiple_of(INTERVAL_MS) {
+            if let Some(position) = arrivals.next() {
+                tenants.arrive(position)?;
+            }
+            tenants.leader.iterate()?;
+        }
+        tenants.act()?;
+        if elapsed_ms >= WARM_UP_MS {
+            for (position, _) in tenants.running.values() {
+                task_ms[*position] += TICK_MS;
+            }
+        }
+    }
+    Ok(task_ms)
+}

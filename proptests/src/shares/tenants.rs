@@ -1,0 +1,219 @@
+//! Submits the work of tenants, answers the offers of their frameworks, and ends their tasks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use scheduler_core::model::{JobSpec, Overlap, Parameters, Scale, Spec, Workload};
+use scheduler_core::testing::{definition, job_spec, path, spec};
+use scheduler_core::{jobs, services};
+use statemachine::cluster::Weigh;
+use statemachine::offer::{Accept, Decline, Offer, Operation};
+use statemachine::resources::{Name, Scalar};
+use statemachine::task::{Acknowledge, Task, Update};
+use statemachine::testing::command_task;
+use statemachine::{
+    FrameworkId, Reason, Reply, Source, Status, TaskKey, TaskState, Time, UpdateId,
+};
+
+use super::leader::Leader;
+use super::mix::{Mix, Tenant, Work};
+
+/// More tasks than an array can finish.
+const ARRAY_TASKS: u32 = 100_000;
+/// The number of gangs that a tenant keeps waiting.
+const QUEUED_GANGS: usize = 4;
+
+pub(super) struct Tenants<'a> {
+    mix: &'a Mix,
+    pub(super) leader: Leader,
+    /// The position in the mix of each tenant that has arrived.
+    frameworks: BTreeMap<FrameworkId, usize>,
+    workloads: BTreeMap<Workload, usize>,
+    /// The tenant and the end of each running task.
+    pub(super) running: BTreeMap<TaskKey, (usize, Time)>,
+}
+
+impl<'a> Tenants<'a> {
+    pub(super) fn new(mix: &'a Mix, seed: u64) -> Self {
+        Self {
+            mix,
+            leader: Leader::new(mix, seed),
+            frameworks: BTreeMap::new(),
+            workloads: BTreeMap::new(),
+            running: BTreeMap::new(),
+        }
+    }
+
+    /// Subscribes or defines the tenant at this position.
+    pub(super) fn arrive(&mut self, position: usize) -> Result<(), String> {
+        let (tenant, name) = (self.mix.tenants[position], format!("tenant{position}"));
+        self.leader
+            .call(Weigh { weights: vec![(tenant.role.into(), u64::from(tenant.weight) * 1000)] })?;
+        match tenant.work {
+            Work::Framework => {
+                let subscribe = self.leader.cluster.world.subscription(None, &[tenant.role]);
+                if let Reply::Subscribed(id, _) = self.leader.call(subscribe)? {
+                    self.frameworks.insert(id, position);
+                }
+            }
+            Work::Service(instances) => {
+                let defined = vec![definition(&name, task_of(&tenant), Scale::Count(instances))];
+                let command = services::Command::Change(services::Change {
+                    services: defined,
+                    ..services::Change::default()
+                });
+                self.leader
+                    .scheduler
+                    .decide(&mut self.leader.cluster, &command)
+                    .map_err(|error| error.to_string())?;
+                self.workloads.insert(Workload::Service(path(&name)), position);
+            }
+            Work::Array | Work::Gangs(_) => {
+                let defined = vec![(name.as_str().into(), Arc::new(job_of(&tenant)))];
+                self.request(&jobs::Command::Change { defined, deleted: Vec::new() })?;
+                self.workloads.insert(Workload::Job(name.into()), position);
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the calls that are due, and lets the leader react to each.
+    pub(super) fn act(&mut self) -> Result<(), String> {
+        for job in self.leader.scheduler.state().jobs.clone().values() {
+            if job.active.is_empty() || job.spec.policy.is_gang && job.queued_count() < QUEUED_GANGS
+            {
+                self.request(&jobs::Command::Start {
+                    job: job.name.clone(),
+                    arguments: None,
+                    parameters: Parameters::new(),
+                })?;
+                self.leader.iterate()?;
+            }
+        }
+        for offer in self.leader.cluster.world.state.offers.clone().values() {
+            self.answer(offer)?;
+        }
+        for task in self.leader.cluster.world.state.tasks.clone().values() {
+            if task.state == TaskState::Staging {
+                self.start(task)?;
+            } else if self
+                .running
+                .get(&task.key)
+                .is_some_and(|(_, end)| *end <= self.leader.cluster.world.now)
+            {
+                self.running.remove(&task.key);
+                self.report(task, TaskState::Finished)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn request(&mut self, command: &jobs::Command) -> Result<(), String> {
+        self.leader
+            .scheduler
+            .decide_jobs(&mut self.leader.cluster, command)
+            .map_err(|error| error.to_string())
+    }
+
+    /// Launches as many tasks as fit on a framework's offer.
+    fn answer(&mut self, offer: &Offer) -> Result<(), String> {
+        let framework = offer.framework;
+        let Some(position) = self.frameworks.get(&framework) else { return Ok(()) };
+        let Tenant { cpus, mem, .. } = self.mix.tenants[*position];
+        let copies =
+            |name: Name, amount: u32| offer.resources.scalar(&name).0 / (i64::from(amount) * 1000);
+        let count = copies(Name::Cpus, cpus).min(copies(Name::Mem, mem));
+        if count == 0 {
+            self.leader.call(Decline {
+                framework,
+                offers: vec![offer.id],
+                refuse_seconds: None,
+            })?;
+        } else {
+            let resources = format!("cpus:{cpus};mem:{mem}");
+            let tasks = (0..count).map(|index| {
+                command_task(&format!("{}-{index}", offer.id.0), offer.agent, &resources)
+            });
+            let (offers, operations) = (
+                vec![self.leader.cluster.world.reference(offer.id)],
+                vec![Operation::Launch(tasks.collect())],
+            );
+            self.leader.call(Accept { framework, offers, operations, refuse_seconds: None })?;
+        }
+        self.leader.iterate()
+    }
+
+    fn start(&mut self, task: &Task) -> Result<(), String> {
+        let owner = self.leader.scheduler.state().owners.get(&task.key.task);
+        let builtin = owner.and_then(|owner| self.workloads.get(&owner.workload()));
+        let position =
+            *builtin.or(self.frameworks.get(&task.key.framework)).ok_or("a task has no tenant")?;
+        let (Tenant { work, seconds, .. }, cluster) =
+            (self.mix.tenants[position], &mut self.leader.cluster);
+        let end = match work {
+            Work::Service(_) => Time(u64::MAX),
+            Work::Gangs(_) => cluster.world.now.after_ms(seconds * 1000 + cluster.rng.below(100)),
+            Work::Array | Work::Framework => {
+                cluster.world.now.after_ms(seconds * cluster.rng.between(700, 1300))
+            }
+        };
+        self.running.insert(task.key.clone(), (position, end));
+        self.report(task, TaskState::Running)
+    }
+
+    fn report(&mut self, task: &Task, latest: TaskState) -> Result<(), String> {
+        let update = UpdateId(u128::from(self.leader.cluster.rng.next_u64()).to_le_bytes());
+        let (world, agent, framework) =
+            (&self.leader.cluster.world, task.agent, task.key.framework);
+        let status = Status {
+            source: Source::Executor,
+            reason: None,
+            update: Some(update),
+            ..Status::by_master(latest, Reason(0), "reported", world.now)
+        };
+        let command = Update {
+            agent,
+            session: world.state.agents[&agent].session().unwrap_or_default(),
+            framework: world.state.frameworks[&framework].wire_id.clone(),
+            task: task.key.task.clone(),
+            executor: None,
+            status: Arc::new(status),
+            latest,
+        };
+        self.leader.call(command)?;
+        self.leader.iterate()?;
+        if self.frameworks.contains_key(&framework) {
+            self.leader.call(Acknowledge {
+                framework,
+                agent: Some(agent),
+                task: task.key.task.clone(),
+                update,
+            })?;
+        }
+        Ok(())
+    }
+}
+
+fn task_of(tenant: &Tenant) -> Spec {
+    let mut task = Spec { priority: tenant.priority, ..spec(1) };
+    let needs = Arc::make_mut(&mut task.needs);
+    needs.role = tenant.role.into();
+    needs.tasks[0].cpus = Scalar(i64::from(tenant.cpus) * 1000);
+    needs.tasks[0].mem = Scalar(i64::from(tenant.mem) * 1000);
+    task
+}
+
+fn job_of(tenant: &Tenant) -> JobSpec {
+    let is_gang = tenant.work != Work::Array;
+    let count = if is_gang { tenant.together() } else { ARRAY_TASKS };
+    let mut job = JobSpec {
+        task: Arc::new(task_of(tenant)),
+        count,
+        parallelism: count,
+        overlap: Overlap::Allow,
+        time_limit_ms: tenant.has_time_limit.then_some(tenant.seconds * 2000),
+        ..job_spec()
+    };
+    job.policy.is_gang = is_gang;
+    job
+}
