@@ -16,7 +16,7 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::Pid;
 use task_slots::Step;
 
-use crate::container::log::{Log, Rotations};
+use crate::container::log::{Log, Rotation, Rotations};
 use crate::container::log_driver::{ERROR, Forwarder, INFO};
 use crate::container::process_tree;
 use crate::container::program::{self, Started};
@@ -31,6 +31,10 @@ use crate::switchboard::Switchboard;
 const COMMAND_BYTES_MAX: usize = 4096;
 /// Poll interval for a parent without a pidfd.
 const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The default rotation of a container whose owner receives all output, which may be a whole database.
+const OWNED_ROTATION: Rotation = Rotation { size_bytes: 1 << 20, kept: 1 };
+/// How long the owner of a killed container may take to read the last output.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A shim that is ready to start its container.
 pub(crate) struct Supervisor {
@@ -53,6 +57,9 @@ pub(crate) struct Running {
     killing: Option<Killing>,
     line: Vec<u8>,
     switchboard: Option<Switchboard>,
+    /// Whether an awaited owner has missed output.
+    is_abandoned: bool,
+    has_exited: bool,
     /// The parent container's init process, until it has exited.
     parent: Option<Parent>,
 }
@@ -122,6 +129,8 @@ impl Supervisor {
             killing: None,
             line: Vec::new(),
             switchboard,
+            is_abandoned: false,
+has_exited: false,
             parent,
         })
     }
@@ -142,7 +151,8 @@ impl Supervisor {
         let (ends, shim_ends) =
             streams::open(&self.spec, streams.terminal).map_err(io::Error::other)?;
         let driver = self.spec.docker.as_ref().and_then(|it| it.log_driver.as_ref());
-        let log = |name, rotation, severity| {
+        let log = |name, rotation: Option<Rotation>, severity| {
+let rotation = rotation.or(self.spec.awaits_owner.then_some(OWNED_ROTATION));
             let forwarder = driver.map(|it| Forwarder::new(it.clone(), severity));
             let owner = self.spec.user.clone();
             let log = Log::open(&self.spec.directory, name, owner, rotation);
@@ -160,6 +170,9 @@ impl Supervisor {
         if streams.has_no_input {
             switchboard.end_input();
         }
+        if self.spec.awaits_owner && !streams.is_session {
+switchboard.await_owner();
+}
         Ok((ends, Some(switchboard)))
     }
 }
@@ -184,18 +197,56 @@ impl Running {
                 }
                 process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
                 let position = self.slot.as_ref().map(|slot| slot.queue.position());
-                return Ok(Exit { status: Some(status), killed, position, ..Exit::default() });
+                return self.deliver(Exit { status: Some(status), killed, position, ..Exit::default() });
             }
             self.enforce_deadlines();
             self.settle_closed_slot(directory);
             self.wait()?;
             self.read_signals()?;
             self.read_commands()?;
-            let has_lost_owner = self.switchboard.as_mut().is_some_and(|it| !it.relay());
-            if has_lost_owner || self.parent.take_if(|parent| parent.has_exited()).is_some() {
+            self.relay();
+            if self.parent.take_if(|parent| parent.has_exited()).is_some() {
                 self.kill(KillReason::Ordered, Duration::ZERO);
             }
         }
+    }
+
+    /// Relays the streams, and kills a container that has lost its owner.
+    fn relay(&mut self) {
+        if self.switchboard.as_mut().is_some_and(|it| !it.relay()) {
+            let spec = &self.supervisor.spec;
+            self.is_abandoned = spec.awaits_owner && self.killing.is_none();
+            let grace_ms = if spec.awaits_owner { spec.grace_ms } else { 0 };
+            self.kill(KillReason::Ordered, Duration::from_millis(grace_ms));
+        }
+    }
+
+    /// Sends the remaining output to the owner before the exit is recorded, so that a status implies complete output.
+    fn deliver(&mut self, mut exit: Exit) -> io::Result<Exit> {
+        self.has_exited = true;
+        (self.parent, self.completion_deadline) = (None, None);
+        let mut deadline = None;
+        while self.switchboard.as_mut().is_some_and(Switchboard::owes_output) {
+            if self.killing.take().is_some() && self.supervisor.spec.awaits_owner {
+                deadline = deadline.or(Some(Instant::now() + DELIVERY_TIMEOUT));
+            }
+            if deadline.is_some_and(|it| it <= Instant::now()) {
+                self.switchboard.iter_mut().for_each(Switchboard::disconnect_owner);
+                self.is_abandoned = true;
+                break;
+            }
+            self.completion_deadline = deadline;
+            self.wait()?;
+            self.read_signals()?;
+            self.read_commands()?;
+            self.relay();
+        }
+        if self.is_abandoned {
+            // A failure, because a scheduler would replace a task that was killed.
+            (exit.status, exit.killed) = (Some(libc::SIGKILL), None);
+            exit.failure = Some("its client did not receive all output".to_owned());
+        }
+        Ok(exit)
     }
 
     /// Waits for a slot's next index after a success, and returns whether it has started. One that cannot start goes back
@@ -253,7 +304,8 @@ impl Running {
         let polled = self.parent.as_ref().filter(|parent| parent.pidfd.is_none());
         let next_poll = polled.map(|_| Instant::now() + PARENT_POLL_INTERVAL);
         let closing = self.slot.as_ref().and_then(Slot::time_left).map(|it| Instant::now() + it);
-        let timeout = match [self.next_deadline(), next_poll, closing].into_iter().flatten().min() {
+        let overdue = self.switchboard.as_ref().and_then(Switchboard::owner_deadline);
+        let timeout = match [self.next_deadline(), next_poll, closing, overdue].into_iter().flatten().min() {
             None => PollTimeout::NONE,
             Some(deadline) => {
                 // Rounded up, or the last millisecond would be spent polling.
@@ -361,8 +413,8 @@ impl Running {
     }
 
     fn signal_program(&self, number: i32) {
-        // Between two indexes, the PID may be another process's.
-        if self.slot.as_ref().is_some_and(Slot::is_idle) {
+        // After the exit and between two indexes, the PID may be another process's.
+        if self.has_exited || self.slot.as_ref().is_some_and(Slot::is_idle) {
             return;
         }
         let first = self.pid.as_raw();

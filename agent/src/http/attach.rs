@@ -25,7 +25,7 @@ use protocol::v1::agent::process_io::{self, control, data};
 use protocol::v1::agent::{Call, ProcessIo};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
-use tokio::time::{Instant, Interval, interval_at};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::Api;
 use super::access::{Caller, ContainerAction};
@@ -33,8 +33,8 @@ use super::bodies::BodyBudget;
 use super::reply::{self, Reply};
 use super::request::{self, PostedCall};
 
-/// Interval between heartbeats on an output stream.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
+/// Interval between heartbeats on an output stream. Clients detect a dead host by their absence.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// Largest record that a client may send.
 const RECORD_BYTES_MAX: usize = 1 << 20;
 
@@ -91,7 +91,8 @@ struct Output {
 
 /// Streams output records, with backpressure from the client.
 fn stream_records(stream: UnixStream, posted: &PostedCall<Call>) -> Reply {
-    let heartbeat = interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
+    let mut heartbeat = interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
+heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let record_as = posted.records_as.unwrap_or(posted.response_type);
     let output = Output { stream, received: BytesMut::new(), heartbeat, record_as };
     let records = unfold(output, |mut output| async {
@@ -109,6 +110,8 @@ impl Output {
             match Frame::decode(&mut self.received).ok()? {
                 Some(Frame::Output(data)) => return Some(output_record(data::Type::Stdout, &data)),
                 Some(Frame::Error(data)) => return Some(output_record(data::Type::Stderr, &data)),
+                // Confirms to the client that it is the container's owner.
+                Some(Frame::Watch) => return Some(ownership()),
                 Some(_) => {}
                 None => {
                     tokio::select! {
@@ -127,6 +130,11 @@ fn output_record(kind: data::Type, data: &Bytes) -> ProcessIo {
     let data = process_io::Data { r#type: Some(kind.into()), data: Some(data.to_vec()) };
     let kind = Some(process_io::Type::Data.into());
     ProcessIo { r#type: kind, data: Some(data), control: None }
+}
+
+/// Returns an empty record of stdout, which no program can cause.
+fn ownership() -> ProcessIo {
+    output_record(data::Type::Stdout, &Bytes::new())
 }
 
 fn heartbeat() -> ProcessIo {

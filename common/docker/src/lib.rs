@@ -20,5 +20,5 @@ pub use linux::{CAPABILITIES, Namespace, Sysctl, Ulimit, capability_names, signa
 pub use logging::{LogDriver, LogOptions, SyslogAddress};
 pub use mounts::{LocalMount, MountOptions, SANDBOX, Tmpfs, Volume, check_volume};
 pub use network::{DnsOptions, NetworkOptions, Published, is_hostname};
-pub use options::{LimitOptions, Options, ProcessOptions, SecurityOptions};
+pub use options::{AWAITS_CLIENT, LimitOptions, Options, ProcessOptions, SecurityOptions};
 pub use values::{DeviceMapping, Error};

@@ -8,6 +8,10 @@ use crate::mounts::MountOptions;
 use crate::network::NetworkOptions;
 use crate::values::DeviceMapping;
 
+/// The value of a `label` parameter that makes a container wait for a client, which then receives all of its output.
+/// Agents of release 0.3.0 ignore labels, so they still run the container.
+pub const AWAITS_CLIENT: &str = "mesolith.attach=client";
+
 /// What the parameters of a DOCKER container request. `None` keeps the container's or the image's own setting.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Options {
@@ -15,6 +19,8 @@ pub struct Options {
     pub name: Option<String>,
     pub force_pull: Option<bool>,
     pub requires_gpus: bool,
+    /// See [`AWAITS_CLIENT`].
+    pub awaits_client: bool,
     pub sysctls: Vec<Sysctl>,
     pub process: ProcessOptions,
     pub security: SecurityOptions,

@@ -3,7 +3,7 @@
 use crate::flag::Flag;
 use crate::linux::{Sysctl, Ulimit, capability, signal};
 use crate::logging::LogDriver;
-use crate::options::{LimitOptions, Options, ProcessOptions, SecurityOptions};
+use crate::options::{AWAITS_CLIENT, LimitOptions, Options, ProcessOptions, SecurityOptions};
 use crate::values::{self, Error, Parsed, boolean, integer, size};
 
 const NATIVE_PLATFORM: &str =
@@ -38,6 +38,7 @@ impl Options {
         };
         let (name, assigned) = value.split_once('=').unwrap_or_default();
         match (flag, value) {
+            (Flag::Metadata, AWAITS_CLIENT) => self.awaits_client = true,
             (Flag::Name, _) => self.name = values::container_name(value)?,
             (Flag::Domainname, _) => self.sysctls.push(Sysctl::new("kernel.domainname", value)?),
             (Flag::Sysctl, _) => self.sysctls.push(Sysctl::new(name, assigned)?),

@@ -60,6 +60,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         streams: terminal(container.info.as_ref())
             .map(|size| Streams { terminal: Some(size), ..Streams::default() })
             .or(runtime.map(|_| pipes)),
+        awaits_owner: container.docker.awaits_client,
         max_completion_ms: container
             .max_completion
             .map(|limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX)),

@@ -68,6 +68,7 @@ pub(crate) fn specify(
         joined_parent: Some(first),
         ends_with: None,
         streams: (!has_no_input || spec.rotations.are_any()).then_some(streams),
+        awaits_owner: false,
         max_completion_ms: None,
         stop_signal: None,
         grace_ms: GRACE.as_millis() as u64,

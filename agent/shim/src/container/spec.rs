@@ -63,6 +63,9 @@ pub struct Spec {
     /// Set if the shim relays the standard streams. Otherwise the program writes directly to the sandbox.
     #[serde(default)]
     pub streams: Option<Streams>,
+    /// Whether the first client that attaches to its `streams` owns it, as the client of a session does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_owner: bool,
     /// The rotation of its output files, if it has `streams`.
     #[serde(default)]
     pub rotations: Rotations,

@@ -19,7 +19,7 @@ pub enum Frame {
     Error(Bytes),
     /// Sets the terminal's size.
     Resize(WindowSize),
-    /// Subscribes the sender to the program's output.
+    /// Subscribes the sender to the program's output. The shim returns it to a client that becomes the owner.
     Watch,
 }
 

@@ -3,9 +3,11 @@
 //! ```text
 //!  program ◀── input ◀────┬── attached input clients
 //!          ── output ──▶──┼─▶ attached output clients (a slow client loses output)
-//!                         ├─▶ the session's owner (lossless, with backpressure)
+//!                         ├─▶ the owner (lossless, with backpressure)
 //!                         └─▶ the sandbox files, except in a session
 //! ```
+//!
+//! The owner is the client that launched a session, or the first that attaches to a container which awaits one.
 
 pub mod frame;
 mod peer;
@@ -32,6 +34,8 @@ const INPUT_BYTES: usize = 64 << 10;
 const OUTPUT_BUFFER_BYTES: usize = 256 << 10;
 /// How long attached clients may take to read the last output of an exited program.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a container waits for its owner.
+const OWNER_TIMEOUT: Duration = Duration::from_secs(120);
 /// Poll timeout while the last output is flushed.
 const FLUSH_POLL_MS: u8 = 100;
 /// The terminal's end-of-file character.
@@ -41,6 +45,8 @@ const END_OF_TRANSMISSION: u8 = 4;
 pub struct Switchboard {
     listener: UnixListener,
     owner: Option<Peer>,
+    /// Set while the owner is awaited. No output is read meanwhile.
+    owner_deadline: Option<Instant>,
     peers: Vec<Peer>,
     /// `None` once the program has closed its input or the input has ended.
     input: Option<File>,
@@ -75,6 +81,7 @@ impl Switchboard {
         Ok(Self {
             listener,
             owner: owner.map(Peer::new).transpose()?,
+            owner_deadline: None,
             peers: Vec::new(),
             input: Some(streams.input),
             pending_input: BytesMut::new(),
@@ -83,6 +90,25 @@ impl Switchboard {
             outputs,
             terminal: streams.terminal,
         })
+    }
+
+    /// Makes the first client that subscribes to the output the owner.
+    pub(crate) fn await_owner(&mut self) {
+        self.owner_deadline = Some(Instant::now() + OWNER_TIMEOUT);
+    }
+
+    pub(crate) fn owner_deadline(&self) -> Option<Instant> {
+        self.owner_deadline
+    }
+
+    /// Reads the output of an exited program, and returns whether the owner still lacks any of it.
+    pub(crate) fn owes_output(&mut self) -> bool {
+        while self.owner.is_some() && self.read_outputs() {}
+        self.owner_deadline.is_some() || self.owner.as_ref().is_some_and(|it| it.pending_bytes() > 0)
+    }
+
+    pub(crate) fn disconnect_owner(&mut self) {
+        (self.owner, self.owner_deadline) = (None, None);
     }
 
     /// Closes the program's input.
@@ -121,10 +147,10 @@ impl Switchboard {
     }
 
     fn has_owner_capacity(&self) -> bool {
-        self.owner.as_ref().is_none_or(|owner| owner.pending_bytes() < OUTPUT_BUFFER_BYTES)
+        self.owner_deadline.is_none() && self.owner.as_ref().is_none_or(|owner| owner.pending_bytes() < OUTPUT_BUFFER_BYTES)
     }
 
-    /// Relays all data that is ready without blocking. Returns false once the owner has disconnected.
+    /// Relays all data that is ready without blocking. Returns false once the owner has disconnected or is overdue.
     pub(crate) fn relay(&mut self) -> bool {
         while let Ok((stream, _)) = self.listener.accept() {
             if self.peers.len() == PEERS {
@@ -139,16 +165,25 @@ impl Switchboard {
             self.peers.extend(Peer::new(stream).ok());
         }
         self.receive_frames();
+        self.accept_owner();
         self.write_input();
         self.read_outputs();
         self.peers.retain_mut(Peer::send);
-        let Some(owner) = &mut self.owner else { return true };
+        let Some(owner) = &mut self.owner else { return self.owner_deadline.take_if(|it| *it <= Instant::now()).is_none(); };
         // The owner's input arrives on separate connections.
         let is_connected = owner.receive(&mut Vec::new()) && owner.send();
         if !is_connected {
             self.owner = None;
         }
         is_connected
+    }
+
+    fn accept_owner(&mut self) {
+        if let Some(index) = self.peers.iter().position(|peer| peer.is_watching)
+            && self.owner_deadline.take().is_some()
+        {
+            self.owner.insert(self.peers.remove(index)).enqueue(&Frame::Watch);
+        }
     }
 
     fn receive_frames(&mut self) {
