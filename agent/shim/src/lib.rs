@@ -18,3 +18,4 @@ mod supervisor;
 pub mod switchboard;
 #[cfg(test)]
 mod tests;
+pub mod tools;

@@ -15,7 +15,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("agent/core", "outlet state history decide"),
     (
         "agent/shim",
-        "allocator huge_pages cgroups container executable memory_directory runtime_directory channel \
+        "allocator huge_pages tools cgroups container executable memory_directory runtime_directory channel \
          progress_file inherited slot switchboard exec_in_container fork_server supervisor entry",
     ),
     ("statemachine", "types model allocator events commands codec invariants api"),

@@ -25,7 +25,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         environment.retain(|(name, _)| name != "PWD");
         environment.push(("MESOS_CONTAINER_NAME".to_owned(), format!("mesos-{}", container.id)));
     }
-    let (program, arguments) = match &overridden {
+    let (program, mut arguments) = match &overridden {
         Some(runtime) if !container.command.shell() => {
             docker_command_line(&container.command, runtime)?
         }
@@ -36,6 +36,9 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         }
         _ => command_line(&container.command, runtime)?,
     };
+    if program == agent_shim::tools::DIGEST {
+        arguments.extend(container.image.as_ref().and_then(|it| it.manifest_digest.clone()));
+    }
     // Images expect pipes: `> /dev/stdout` would truncate a file.
     let pipes = Streams { has_no_input: !options.is_interactive, ..Streams::OUTPUT };
     let spec = Spec {

@@ -43,7 +43,7 @@ pub(super) fn text(parts: &[&str]) -> Result<CString, String> {
 }
 
 /// Returns the paths that a shell would try for a program name.
-fn candidates(name: &str, environment: &[(String, String)]) -> Result<Vec<CString>, String> {
+pub fn candidates(name: &str, environment: &[(String, String)]) -> Result<Vec<CString>, String> {
     if name.contains('/') {
         return Ok(vec![text(&[name])?]);
     }

@@ -24,14 +24,14 @@ use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::{Pid, pipe2, read, setsid};
 
 use super::init;
-use super::invocation::Invocation;
 use super::namespaces;
 use super::program::spawn;
 use super::program::{
     FAILURE_LIMIT_BYTES, START_TIMEOUT, apply, close_all_but, context, drop_privileges,
-    enter_cgroups, enter_directory, execute, put_into_cgroups, report_and_exit, reset_signals,
+    enter_cgroups, enter_directory, put_into_cgroups, report_and_exit, reset_signals,
     set_oom_score,
 };
+use super::session;
 use super::spec::Spec;
 use super::streams::ChildStreams;
 
@@ -111,7 +111,7 @@ fn exec_as_session_leader(spec: &Spec, ends: &ChildStreams) -> Result<Infallible
 fn exec_with_death_signal(spec: &Spec) -> Result<Infallible, String> {
     set_pdeathsig(Signal::SIGKILL)
         .map_err(context("cannot set the program's parent-death signal"))?;
-    execute(spec, &Invocation::of(spec)?)
+    session::run(spec)
 }
 
 /// Runs `enter` in a helper process with only the `kept` descriptors open, and `become_program` in its fork. Returns

@@ -32,6 +32,7 @@ use super::spec::Spec;
 use super::streams::ChildStreams;
 use super::{init, join, namespaces};
 use crate::cgroups::leaf;
+use crate::tools;
 
 /// Timeout for the `exec`, which other processes of the same user can delay.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -276,6 +277,21 @@ fn switch_to(user: &Credentials) -> nix::Result<()> {
     setuid(Uid::from_raw(user.user))
 }
 
+/// Installs the seccomp filters that [`drop_privileges`] has not.
+pub(super) fn apply_late_filters(spec: &Spec) -> Result<(), String> {
+    for filter in spec.seccomp.iter().filter(|_| !filters_early(spec)) {
+        filter.apply().map_err(context("cannot install the seccomp filter"))?;
+    }
+Ok(())
+}
+
+/// Exits without the handlers of the shim, whose memory this process may share.
+#[expect(unsafe_code, reason = "the standard library has no `_exit`")]
+pub(super) fn exit_now(status: i32) -> ! {
+    // SAFETY: it takes an integer, and does not return.
+    unsafe { libc::_exit(status) }
+}
+
 /// The interpreter of scripts without a `#!` line.
 const SHELL: &CStr = c"/bin/sh";
 
@@ -285,8 +301,10 @@ pub(super) fn execute(spec: &Spec, invocation: &Invocation<'_>) -> Result<Infall
     let home = home(spec).map(|home| text(&["HOME=", &home])).transpose()?;
     let with_home = home.map(|home| [&environment[..], &[home]].concat());
     let environment = with_home.as_ref().unwrap_or(environment);
-    for filter in spec.seccomp.iter().filter(|_| !filters_early(spec)) {
-        filter.apply().map_err(context("cannot install the seccomp filter"))?;
+    apply_late_filters(spec)?;
+    if *name == tools::DIGEST {
+        let digest = spec.arguments.get(1).map_or("", String::as_str);
+        exit_now(write(rustix::stdio::stdout(), &digest.as_bytes()[..digest.len().min(libc::PIPE_BUF)]).map_or(1, |_| 0));
     }
     let (mut last, mut denied) = (None, None);
     let describe = |(file, error): (&Path, nix::Error)| {
