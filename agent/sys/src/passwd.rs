@@ -2,11 +2,13 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
 
+use crate::file::proc_fd_path;
 use crate::impersonate::Credentials;
 use crate::root::Root;
 
@@ -22,7 +24,7 @@ pub fn look_up(requested: &str, root: &Root) -> Result<Credentials, String> {
         Some(user).filter(|it| !it.is_empty()).unwrap_or("0"),
         Some(group).filter(|it| !it.is_empty()),
     );
-    let read = |path| read(path, root).map_err(|error| format!("cannot read {path}: {error}"));
+    let read = |path| read_regular(path, root).map_err(|error| format!("cannot read {path}: {error}"));
     let users = read("/etc/passwd")?;
     let entry = lines(&users).find(|entry| entry.first() == Some(&user));
     let entry = entry.or_else(|| lines(&users).find(|entry| entry.get(2) == Some(&user)));
@@ -60,6 +62,22 @@ pub fn home(user: u32, root: &Root) -> String {
 
 fn lines(text: &str) -> impl Iterator<Item = Vec<&str>> {
     text.lines().map(|line| line.split(':').collect())
+}
+
+/// Reads a file with the agent's privileges. A running container may have put a device or a link into `/proc` there, so
+/// only a regular file with a size is opened.
+fn read_regular(path: &str, root: &Root) -> io::Result<String> {
+    let found = match root.find(Path::new(path), OFlag::O_PATH) {
+        Err(Errno::ENOENT | Errno::ENOTDIR) => return Ok(String::new()),
+        found => found?,
+    };
+    let (path, mut text) = (proc_fd_path(&found), Vec::new());
+    let metadata = path.metadata()?;
+    if metadata.is_file() && metadata.len() > 0 {
+        let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
+        file.take(LIST_LIMIT_BYTES).read_to_end(&mut text)?;
+    }
+    Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
 /// Reads a file of the image. A missing file is empty.

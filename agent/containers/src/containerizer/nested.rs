@@ -12,7 +12,9 @@ use agent_model::{container_id, environment, tokens};
 use agent_shim::container::spec::{Spec, Streams, nest_cgroup};
 use agent_sys::file::{open, proc_fd_path};
 use agent_sys::impersonate::{Credentials, as_user};
+use agent_sys::passwd;
 use agent_sys::remove::remove;
+use agent_sys::root::Root;
 use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::{Mode, fstat, mkdirat};
 use protocol::access::user_of;
@@ -41,6 +43,9 @@ pub(crate) fn specify(
     let parent_user = spec.user.clone();
     // An empty name would mean the agent's user.
     let spec = match user_of(Some(&nested_launch.command)) {
+        Some(name) if nested_launch.owner.is_some() && spec.docker.as_ref().is_some_and(|it| it.has_root_authority) => {
+            with_image_user(spec, first, name).map_err(IsolateError::Refused)?
+        }
         Some(name) => with_user(spec, users.credentials(name)?, nested_launch.owner.is_some()),
         None => spec,
     };
@@ -83,6 +88,26 @@ pub(crate) fn specify(
         )?;
     }
     nest_cgroup(spec, own)
+}
+
+/// Sets the user of a session as `docker exec` does: from the container's own `/etc/passwd`, with all its variables.
+fn with_image_user(mut spec: Spec, first: Process, name: &str) -> Result<Spec, String> {
+    let root = Root::open(Path::new(&format!("/proc/{}/root", first.pid)));
+    let root = root.map_err(|error| format!("cannot open the container's filesystem: {error}"))?;
+    // An image need not have `/etc/passwd`.
+    let user = passwd::look_up(if name == "root" { "0" } else { name }, &root)?;
+    let is_root = user.user == 0;
+    // ACLs and `--root-submissions` know root by its name.
+    if is_root && name != "root" && !spec.is_root() {
+        return Err(format!("the user '{name}' is root in the container; use that name"));
+    }
+    if spec.user.as_ref().is_none_or(|it| it.user != user.user) {
+        spec.environment.retain(|(name, _)| name != tokens::VARIABLE);
+        if let Some(capabilities) = &mut spec.capabilities {
+            capabilities.effective = if is_root { capabilities.bounding } else { 0 };
+        }
+    }
+    Ok(Spec { user: Some(user), ..spec })
 }
 
 /// Sets the user of a nested container. A user other than the parent's does not inherit its capabilities: root gets the
