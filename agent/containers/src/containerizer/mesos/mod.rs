@@ -13,6 +13,7 @@ mod docker;
 mod docker_config;
 pub mod eviction;
 mod group_volumes;
+mod image_paths;
 mod launch;
 mod provision;
 mod resize;

@@ -41,8 +41,12 @@ impl Components {
     pub(super) async fn validate(self: Arc<Self>, container: Container) -> Result<(), LaunchError> {
         let id = container.id.clone();
         let resolved = Box::pin(self.resolve(container)).await;
+        let verdict = resolved.and_then(|container| self.validate_resolved(container));
         self.images.release(&id);
-        let mut container = resolved?;
+        verdict
+    }
+
+    fn validate_resolved(&self, mut container: Container) -> Result<(), LaunchError> {
         // Docker volumes count as provided. Mounting them would take them from the running container.
         let volumes = container.volumes().filter(|_| self.isolation.docker.is_some());
         container.docker_volumes = volumes.map(|volume| (volume.clone(), PathBuf::new())).collect();
@@ -51,7 +55,8 @@ impl Components {
             reject_unsupported(&container, &self.isolation).map_err(reject)?;
             let user = self.users.of(&container).map_err(reject)?;
             let mut spec = Spec { user, ..specify(&container).map_err(reject)? };
-            self.for_each_isolator(|isolator| isolator.validate(&container, &mut spec))
+            self.for_each_isolator(|isolator| isolator.validate(&container, &mut spec))?;
+self.check_image_paths(&container, &spec).map_err(reject)
         })
     }
 }
