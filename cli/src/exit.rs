@@ -6,7 +6,7 @@ pub(crate) const FAILED: u8 = 1;
 pub(crate) const USAGE: u8 = 2;
 /// A change may or may not have been applied.
 pub(crate) const UNDECIDED: u8 = 3;
-/// `execute`: the task did not run to completion (no offer, rejected, lost or killed).
+/// `execute`: the task did not run to completion (no offer, rejected, lost or killed), or its output is incomplete.
 pub(crate) const NOT_RUN: u8 = 125;
 /// Added to the number of the signal that terminated a task or this process, as shells do.
 pub(crate) const SIGNALLED: u8 = 128;

@@ -3,12 +3,14 @@
 
 use std::io::{self, IsTerminal};
 
+use agent_shim::container::log::truncation_marker;
 use protocol::v1::ContainerId;
 use tokio::io::{AsyncWrite, AsyncWriteExt, Stderr, Stdout};
 
 use super::relay::{AgentRoute, AgentTarget};
 use super::sandbox_location::{Location, OutputError, read_file};
 use crate::plain;
+use crate::say::say;
 
 /// Bytes per read. Agents return at most 64 KiB, as in Mesos.
 const CHUNK_BYTES: u64 = 64 << 10;
@@ -43,6 +45,8 @@ struct CopyPosition {
     bytes: u64,
     /// Whether control characters are escaped.
     escapes: bool,
+    /// Whether rotation has deleted a file before it was copied.
+    has_gap: bool,
 }
 
 /// A chunk of a file.
@@ -70,6 +74,11 @@ impl Sandbox {
             stdout: (CopyPosition::default(), tokio::io::stdout()),
             stderr: (CopyPosition::default(), tokio::io::stderr()),
         }
+    }
+
+    /// Returns whether the copied output may lack a part. A warning was printed then.
+    pub(crate) fn has_gap(&self) -> bool {
+        self.stdout.0.has_gap || self.stderr.0.has_gap
     }
 
     /// Makes a missing sandbox an error. Otherwise it has no output yet.
@@ -158,7 +167,11 @@ impl Files {
                 // During a rotation, one name briefly does not exist.
                 None if !was_missing => (age, was_missing) = (age + 1, true),
                 // The current file is completely copied or was deleted.
-                _ => {
+                found => {
+                    let is_gap = found.is_none() && (copied.file.is_some() || self.read(&truncation_marker(name), 0).await?.is_some());
+                    if is_gap && !std::mem::replace(&mut copied.has_gap, true) {
+                        say(&format!("warning: {name} is incomplete: log rotation has deleted a file before it was read to its end"));
+                    }
                     (copied.file, copied.bytes) = (next.take(), 0);
                     (age, was_missing) = (0, false);
                 }

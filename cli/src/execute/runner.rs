@@ -128,8 +128,8 @@ impl Runner<'_> {
             End::Done => {
                 let copied = self.copy_rest().await;
                 self.tear_down(subscription).await;
-                copied?;
-                Ok(Some(self.exit_code()))
+                let (is_complete, code) = (copied?, self.exit_code());
+                Ok(Some(if code == 0 && !is_complete { exit::NOT_RUN } else { code }))
             }
             End::Stream(error) => {
                 tracing::warn!(%error, "lost the connection to the leader; resubscribing");
@@ -292,12 +292,12 @@ impl Runner<'_> {
         Ok(failure)
     }
 
-    /// Copies the remaining output, and warns if that fails.
-    async fn copy_rest(&mut self) -> anyhow::Result<()> {
-        if let Some(error) = self.copy().await? {
-            say(&format!("the task's output may be incomplete: {:#}", anyhow::Error::from(error)));
-        }
-        Ok(())
+    /// Copies the remaining output, and warns if that fails. Returns false if output that the principal may read is missing.
+    async fn copy_rest(&mut self) -> anyhow::Result<bool> {
+        let Some(error) = self.copy().await? else { return Ok(!self.sandboxes.values().any(Sandbox::has_gap)) };
+        let is_denied = error.is_denial();
+        say(&format!("the task's output may be incomplete: {:#}", anyhow::Error::from(error)));
+        Ok(is_denied)
     }
 
     /// Tears the framework down, which kills its task if it is still running.

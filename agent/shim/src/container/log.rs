@@ -7,8 +7,8 @@ use std::path::Path;
 
 use agent_sys::file;
 use agent_sys::impersonate::{Credentials, as_user_on_this_thread};
-use nix::fcntl::{OFlag, openat, renameat};
-use nix::sys::stat::Mode;
+use nix::fcntl::{AtFlags, OFlag, openat, renameat};
+use nix::sys::stat::{Mode, fstatat};
 use nix::unistd::{UnlinkatFlags, unlinkat};
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,11 @@ impl Rotations {
     pub fn are_any(&self) -> bool {
         self.stdout.or(self.stderr).is_some()
     }
+}
+
+/// Returns the name of the empty file which shows that rotation has deleted a part of the stream `name`.
+pub fn truncation_marker(name: &str) -> String {
+    format!(".{name}-truncated")
 }
 
 /// An output file in a sandbox. No symlink is followed, because the task controls the sandbox.
@@ -91,6 +96,9 @@ impl Log {
 
     fn rotate(&mut self, kept: u32) {
         let older = |number: u32| format!("{}.{number}", self.name);
+        if kept == 0 || fstatat(&self.sandbox, &*older(kept), AtFlags::AT_SYMLINK_NOFOLLOW).is_ok() {
+            let _ = open(&self.sandbox, &truncation_marker(self.name), self.owner.as_ref(), OFlag::O_EXCL);
+        }
         for number in (1..kept).rev() {
             // The file may not exist yet, or the task may have moved it.
             let _ = renameat(&self.sandbox, &*older(number), &self.sandbox, &*older(number + 1));
@@ -169,10 +177,10 @@ mod tests {
         check(2, &["12345", "67890"], &[("stdout", "1234567890")]);
         check(2, &["12345678", "abc"], &[("stdout", "abc"), ("stdout.1", "12345678")]);
         let words = ["aaaaaaaaaa", "bbbbbbbbbb", "cccccccccc", "dddddddddd"];
-        let last = ("stdout", "dddddddddd");
-        check(2, &words, &[last, ("stdout.1", "cccccccccc"), ("stdout.2", "bbbbbbbbbb")]);
-        check(0, &words, &[last]);
-        check(1, &[&"e".repeat(25)], &[("stdout", "eeeee"), ("stdout.1", "eeeeeeeeee")]);
+        let (marker, last) = ((".stdout-truncated", ""), ("stdout", "dddddddddd"));
+        check(2, &words, &[marker, last, ("stdout.1", "cccccccccc"), ("stdout.2", "bbbbbbbbbb")]);
+        check(0, &words, &[marker, last]);
+        check(1, &[&"e".repeat(25)], &[marker, ("stdout", "eeeee"), ("stdout.1", "eeeeeeeeee")]);
     }
 
     #[test]

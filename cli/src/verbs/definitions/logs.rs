@@ -20,11 +20,24 @@ pub(crate) struct Logs {
     tail: Option<u64>,
     /// Whether a failed read will be tried again.
     follows: bool,
+    /// Whether rotation has deleted output before it was printed.
+    has_gap: bool,
+    /// The unreported errors of the latest call, by task.
+    failures: Vec<(String, OutputError)>,
 }
 
 impl Logs {
     pub(crate) fn new(tail: Option<u64>, follows: bool) -> Self {
-        Self { sandboxes: BTreeMap::new(), last: String::new(), tail, follows }
+        Self { sandboxes: BTreeMap::new(), last: String::new(), tail, follows, has_gap: false, failures: Vec::new() }
+    }
+
+    /// Reports the reads that will not be tried again. Returns `code`, unless it would hide that output is missing.
+    pub(crate) fn finish(self, code: ExitCode) -> ExitCode {
+        let is_complete = !self.has_gap && self.failures.iter().all(|(_, it)| it.is_denial());
+        for (id, error) in self.failures {
+            say(&format!("cannot read the log of {id}: {}", chain(&error.into())));
+        }
+        if code == ExitCode::SUCCESS && !is_complete { exit::NOT_RUN.into() } else { code }
     }
 
     /// Locates a job's task by its agent, which spares the master's list of tasks. One that `has_ended` must have a
@@ -59,16 +72,18 @@ impl Logs {
             self.open(leader, framework, tasks).await?;
         }
         let (tail, mut code) = (self.tail.take(), ExitCode::SUCCESS);
+        self.failures.clear();
         for (id, sandbox) in &mut self.sandboxes {
             let copied = match sandbox {
                 Some(sandbox) => copy(sandbox, id, &mut self.last, tail).await.map_err(Some),
                 None => Err(None),
             };
+            self.has_gap |= sandbox.as_ref().is_some_and(Sandbox::has_gap);
             match copied {
                 Ok(()) => {}
                 Err(Some(error @ OutputError::Write(_))) => return Err(error.into()),
                 Err(None) if self.follows => {}
-                Err(_) if self.follows && tasks.contains(&id.as_str()) => {}
+                Err(Some(error)) if self.follows && tasks.contains(&id.as_str()) => { self.failures.push((id.clone(), error)); }
                 Err(error) => {
                     let cause = error.map_or_else(
                         || "the master no longer lists the task".into(),

@@ -67,14 +67,15 @@ impl ShowLogs {
             let open = self.print_ended(leader, &detail, &mut printed, &followed).await?;
             followed = open.iter().filter(|it| is_running(it)).map(key).collect();
             printed.complete.extend(open.iter().filter(|it| !is_running(it)).map(key));
-            print_attempts(&mut logs, leader, &detail, open.iter()).await?;
+            let code = print_attempts(&mut logs, leader, &detail, open.iter()).await?;
+printed.failure = printed.failure.or((code != ExitCode::SUCCESS).then_some(code));
             if !self.follow || detail.run.ended_at.is_some() {
                 ensure!(
                     printed.any || self.follow && self.index.is_none(),
                     "run {number} has launched no such task"
                 );
                 let usual = if self.follow { result(&detail.run) } else { ExitCode::SUCCESS };
-                return Ok(printed.failure.unwrap_or(usual));
+                return Ok(logs.finish(printed.failure.unwrap_or(usual)));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -109,6 +110,7 @@ impl ShowLogs {
                 let mut logs = Logs::new(self.tail, false);
                 let code =
                     print_attempts(&mut logs, leader, detail, std::iter::once(&attempt)).await?;
+                let code = logs.finish(code);
                 printed.failure = printed.failure.or((code != ExitCode::SUCCESS).then_some(code));
                 printed.complete.insert(key(&attempt));
             }

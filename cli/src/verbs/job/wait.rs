@@ -108,7 +108,7 @@ pub(super) async fn follow(
             shown = line;
         }
         if detail.run.ended_at.is_some() {
-            return Ok(result(&detail.run));
+            return Ok(logs.finish(result(&detail.run)));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
