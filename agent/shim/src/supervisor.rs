@@ -130,7 +130,7 @@ impl Supervisor {
             line: Vec::new(),
             switchboard,
             is_abandoned: false,
-has_exited: false,
+            has_exited: false,
             parent,
         })
     }
@@ -152,7 +152,7 @@ has_exited: false,
             streams::open(&self.spec, streams.terminal).map_err(io::Error::other)?;
         let driver = self.spec.docker.as_ref().and_then(|it| it.log_driver.as_ref());
         let log = |name, rotation: Option<Rotation>, severity| {
-let rotation = rotation.or(self.spec.awaits_owner.then_some(OWNED_ROTATION));
+            let rotation = rotation.or(self.spec.awaits_owner.then_some(OWNED_ROTATION));
             let forwarder = driver.map(|it| Forwarder::new(it.clone(), severity));
             let owner = self.spec.user.clone();
             let log = Log::open(&self.spec.directory, name, owner, rotation);
@@ -171,8 +171,8 @@ let rotation = rotation.or(self.spec.awaits_owner.then_some(OWNED_ROTATION));
             switchboard.end_input();
         }
         if self.spec.awaits_owner && !streams.is_session {
-switchboard.await_owner();
-}
+            switchboard.await_owner();
+        }
         Ok((ends, Some(switchboard)))
     }
 }
@@ -197,7 +197,12 @@ impl Running {
                 }
                 process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
                 let position = self.slot.as_ref().map(|slot| slot.queue.position());
-                return self.deliver(Exit { status: Some(status), killed, position, ..Exit::default() });
+                return self.deliver(Exit {
+                    status: Some(status),
+                    killed,
+                    position,
+                    ..Exit::default()
+                });
             }
             self.enforce_deadlines();
             self.settle_closed_slot(directory);
@@ -305,14 +310,15 @@ impl Running {
         let next_poll = polled.map(|_| Instant::now() + PARENT_POLL_INTERVAL);
         let closing = self.slot.as_ref().and_then(Slot::time_left).map(|it| Instant::now() + it);
         let overdue = self.switchboard.as_ref().and_then(Switchboard::owner_deadline);
-        let timeout = match [self.next_deadline(), next_poll, closing, overdue].into_iter().flatten().min() {
-            None => PollTimeout::NONE,
-            Some(deadline) => {
-                // Rounded up, or the last millisecond would be spent polling.
-                let left = deadline.saturating_duration_since(Instant::now()).as_millis() + 1;
-                PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)
-            }
-        };
+        let timeout =
+            match [self.next_deadline(), next_poll, closing, overdue].into_iter().flatten().min() {
+                None => PollTimeout::NONE,
+                Some(deadline) => {
+                    // Rounded up, or the last millisecond would be spent polling.
+                    let left = deadline.saturating_duration_since(Instant::now()).as_millis() + 1;
+                    PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)
+                }
+            };
         let own = [self.supervisor.signals.as_fd(), self.supervisor.control.as_fd()];
         let own =
             own.into_iter().chain(self.parent.iter().flat_map(|it| &it.pidfd).map(AsFd::as_fd));

@@ -92,7 +92,7 @@ struct Output {
 /// Streams output records, with backpressure from the client.
 fn stream_records(stream: UnixStream, posted: &PostedCall<Call>) -> Reply {
     let mut heartbeat = interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
-heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let record_as = posted.records_as.unwrap_or(posted.response_type);
     let output = Output { stream, received: BytesMut::new(), heartbeat, record_as };
     let records = unfold(output, |mut output| async {

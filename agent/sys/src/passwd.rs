@@ -24,7 +24,8 @@ pub fn look_up(requested: &str, root: &Root) -> Result<Credentials, String> {
         Some(user).filter(|it| !it.is_empty()).unwrap_or("0"),
         Some(group).filter(|it| !it.is_empty()),
     );
-    let read = |path| read_regular(path, root).map_err(|error| format!("cannot read {path}: {error}"));
+    let read =
+        |path| read_regular(path, root).map_err(|error| format!("cannot read {path}: {error}"));
     let users = read("/etc/passwd")?;
     let entry = lines(&users).find(|entry| entry.first() == Some(&user));
     let entry = entry.or_else(|| lines(&users).find(|entry| entry.get(2) == Some(&user)));

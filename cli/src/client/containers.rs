@@ -1,6 +1,8 @@
 //! Client of the agent API's container calls: launch, wait, and attach to input and output.
 
 use std::convert::Infallible;
+use std::pin::pin;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -20,6 +22,10 @@ use super::relay::AgentRoute;
 
 const MESSAGE: &str = "application/x-protobuf";
 const RECORDS: &str = "application/recordio";
+/// The seconds between heartbeats until an agent announces its own, as in Mesos.
+const HEARTBEAT_SECONDS: u64 = 30;
+/// An agent counts as dead after two missed heartbeats and this many further seconds.
+const SILENCE_SECONDS: u64 = 20;
 
 /// A client of one agent's container calls.
 #[derive(Debug, Clone)]
@@ -39,6 +45,8 @@ pub(crate) enum ContainerError {
     Malformed(Address, #[source] ProtobufError),
     #[error("lost the connection to agent {0}")]
     Broken(Address, #[source] hyper::Error),
+    #[error("agent {0} has sent nothing for {1} s; its host is down or unreachable")]
+    Silent(Address, u64),
     #[error("the stream from agent {0} is not RecordIO")]
     Record(Address, #[source] RecordError),
 }
@@ -49,10 +57,27 @@ pub(crate) struct ContainerOutput {
     agent: Address,
     body: Incoming,
     decoder: Decoder,
+    heartbeat_seconds: u64,
+}
+
+/// Waits for data from an agent that sends heartbeats at this interval.
+async fn unless_silent<T>(
+    agent: &Address,
+    heartbeat_seconds: u64,
+    receive: impl Future<Output = T>,
+) -> Result<T, ContainerError> {
+    let (mut receive, seconds) = (pin!(receive), 2 * heartbeat_seconds + SILENCE_SECONDS);
+    // In steps, so that the time for which this process is suspended does not count.
+    for _ in 0..seconds {
+        if let Ok(received) = tokio::time::timeout(Duration::from_secs(1), &mut receive).await {
+            return Ok(received);
+        }
+    }
+    Err(ContainerError::Silent(agent.clone(), seconds))
 }
 
 impl Containers {
-    /// Sends a call and returns its response. A wait call blocks until the container exits.
+    /// Sends a call and returns its response.
     pub(crate) async fn send(&self, call: &Call) -> Result<Response, ContainerError> {
         let headers = [("content-type", MESSAGE), ("accept", MESSAGE)];
         let body = self.post(call, &headers).await?;
@@ -67,7 +92,12 @@ impl Containers {
     pub(crate) async fn watch(&self, call: &Call) -> Result<ContainerOutput, ContainerError> {
         let headers = [("content-type", MESSAGE), ("accept", RECORDS), ("message-accept", MESSAGE)];
         let body = self.post(call, &headers).await?;
-        Ok(ContainerOutput { agent: self.0.agent.clone(), body, decoder: Decoder::default() })
+        Ok(ContainerOutput {
+            agent: self.0.agent.clone(),
+            body,
+            decoder: Decoder::default(),
+            heartbeat_seconds: HEARTBEAT_SECONDS,
+        })
     }
 
     async fn post(
@@ -77,7 +107,8 @@ impl Containers {
     ) -> Result<Incoming, ContainerError> {
         let body = http_body_util::Full::new(Bytes::from(pb::to_vec(call)));
         let (server, path) = self.0.api();
-        let reply = wire::exchange(server, (Method::POST, &path), headers, body).await?;
+        let exchange = Box::pin(wire::exchange(server, (Method::POST, &path), headers, body));
+        let reply = unless_silent(&self.0.agent, HEARTBEAT_SECONDS, exchange).await??;
         let status = reply.status();
         // Only 200 is a success: 202 means that another container has the id.
         if status == http::StatusCode::OK {
@@ -147,12 +178,16 @@ impl ContainerOutput {
             let record =
                 record.map_err(|error| ContainerError::Record(self.agent.clone(), error))?;
             if let Some(record) = record {
-                let message = pb::from_slice(&record);
-                return message
-                    .map(Some)
-                    .map_err(|source| ContainerError::Malformed(self.agent.clone(), source));
+                let message: ProcessIo = pb::from_slice(&record)
+                    .map_err(|source| ContainerError::Malformed(self.agent.clone(), source))?;
+                if let Some(interval) =
+                    message.control.as_ref().and_then(|it| it.heartbeat.as_ref()?.interval.as_ref())
+                {
+                    self.heartbeat_seconds = interval.nanoseconds.unsigned_abs() / 1_000_000_000;
+                }
+                return Ok(Some(message));
             }
-            match self.body.frame().await {
+            match unless_silent(&self.agent, self.heartbeat_seconds, self.body.frame()).await? {
                 None => return Ok(None),
                 Some(Err(error)) => return Err(ContainerError::Broken(self.agent.clone(), error)),
                 Some(Ok(frame)) => self.decoder.feed(frame.data_ref().map_or(&[], |data| data)),

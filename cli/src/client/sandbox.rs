@@ -168,9 +168,13 @@ impl Files {
                 None if !was_missing => (age, was_missing) = (age + 1, true),
                 // The current file is completely copied or was deleted.
                 found => {
-                    let is_gap = found.is_none() && (copied.file.is_some() || self.read(&truncation_marker(name), 0).await?.is_some());
+                    let is_gap = found.is_none()
+                        && (copied.file.is_some()
+                            || self.read(&truncation_marker(name), 0).await?.is_some());
                     if is_gap && !std::mem::replace(&mut copied.has_gap, true) {
-                        say(&format!("warning: {name} is incomplete: log rotation has deleted a file before it was read to its end"));
+                        say(&format!(
+                            "warning: {name} is incomplete: log rotation has deleted a file before it was read to its end"
+                        ));
                     }
                     (copied.file, copied.bytes) = (next.take(), 0);
                     (age, was_missing) = (0, false);

@@ -36,7 +36,10 @@ pub(crate) enum OutputError {
 impl OutputError {
     /// Returns whether the principal may not read the output.
     pub(crate) fn is_denial(&self) -> bool {
-        matches!(self, Self::Rejected { status: 401 | 403, .. } | Self::Route(RouteError::Rejected(_)))
+        matches!(
+            self,
+            Self::Rejected { status: 401 | 403, .. } | Self::Route(RouteError::Rejected(_))
+        )
     }
 
     /// Returns whether a later read may succeed.

@@ -294,7 +294,9 @@ impl Runner<'_> {
 
     /// Copies the remaining output, and warns if that fails. Returns false if output that the principal may read is missing.
     async fn copy_rest(&mut self) -> anyhow::Result<bool> {
-        let Some(error) = self.copy().await? else { return Ok(!self.sandboxes.values().any(Sandbox::has_gap)) };
+        let Some(error) = self.copy().await? else {
+            return Ok(!self.sandboxes.values().any(Sandbox::has_gap));
+        };
         let is_denied = error.is_denial();
         say(&format!("the task's output may be incomplete: {:#}", anyhow::Error::from(error)));
         Ok(is_denied)

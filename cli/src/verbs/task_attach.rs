@@ -10,7 +10,7 @@ use protocol::v1::agent::call::{AttachContainerOutput, Type};
 use tokio::time::sleep;
 
 use super::block_on;
-use super::task_console::{Console, SessionEnd};
+use super::task_console::{Console, Ends, SessionEnd};
 use super::task_exec::container;
 use super::task_find::TaskSelector;
 use crate::client::{ContainerError, Containers};
@@ -66,8 +66,13 @@ impl TaskAttach {
             }
             error => error.into(),
         })?;
-        let console = Console { has_input: !self.no_stdin, is_terminal: true, is_attached: true };
-        match console.connect(&agent, container_id, output).await? {
+        let console = Console {
+            has_input: !self.no_stdin,
+            is_terminal: true,
+            is_attached: true,
+            handles_signals: true,
+        };
+        match console.connect((&agent, container_id), output, Ends::standard()?).await? {
             SessionEnd::Interrupted(code) => Ok(code),
             SessionEnd::Detached => Ok(0),
             SessionEnd::Ended => self.status().await,

@@ -1,16 +1,22 @@
 //! Connects stdin, stdout, stderr and the terminal to a process in a container.
 
+use std::fs::File;
+use std::future::pending;
 use std::io::{self, IsTerminal, Read, Write};
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
 use crossterm::terminal;
+use futures::future::OptionFuture;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use protocol::v1::agent::ProcessIo;
 use protocol::v1::agent::process_io::{self, Control, Data, control, data};
 use protocol::v1::{ContainerId, TtyInfo, tty_info::WindowSize};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::client::{ContainerOutput, Containers};
 use crate::exit;
@@ -22,9 +28,31 @@ const CHUNK_BYTES: usize = 16 << 10;
 const QUEUED_CHUNKS: usize = 16;
 /// How long to wait for the last input to be sent.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
+/// How long the output must be idle after the input stream has failed. That also happens when the process has exited.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The local ends of a process's streams.
+#[derive(Debug)]
+pub(super) struct Ends {
+    pub(super) input: File,
+    pub(super) output: File,
+    pub(super) error: File,
+}
+
+impl Ends {
+    /// Returns the streams of this process, without buffers.
+    pub(super) fn standard() -> io::Result<Self> {
+        Ok(Self {
+            input: io::stdin().as_fd().try_clone_to_owned()?.into(),
+            output: io::stdout().as_fd().try_clone_to_owned()?.into(),
+            error: io::stderr().as_fd().try_clone_to_owned()?.into(),
+        })
+    }
+}
 
 /// Which local streams are connected to the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Console {
     /// Whether stdin is forwarded.
     pub(super) has_input: bool,
@@ -32,6 +60,8 @@ pub(super) struct Console {
     pub(super) is_terminal: bool,
     /// Whether the process keeps running after Ctrl-P Ctrl-Q detaches.
     pub(super) is_attached: bool,
+    /// Whether SIGINT and SIGTERM end the session. They then never terminate this process again.
+    pub(super) handles_signals: bool,
 }
 
 /// Why a console session ended.
@@ -69,112 +99,172 @@ pub(super) fn size() -> Option<TtyInfo> {
 }
 
 impl Console {
-    /// Connects the local streams to a container's process until either side ends the session.
+    /// Connects local streams to a container's process until either side ends the session. It fails if data is lost.
     pub(super) async fn connect(
         self,
-        agent: &Containers,
-        container_id: ContainerId,
-        mut written: ContainerOutput,
+        (agent, container_id): (&Containers, ContainerId),
+        written: ContainerOutput,
+        Ends { input, output, error }: Ends,
     ) -> anyhow::Result<SessionEnd> {
-        let needs_raw_mode = self.has_input && self.is_terminal && io::stdin().is_terminal();
+        let needs_raw_mode = self.has_input && self.is_terminal && input.is_terminal();
         let _raw = needs_raw_mode
             .then(Raw::enter)
             .transpose()
             .context("cannot put the terminal in raw mode")?;
-        let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS);
-        let feeding = {
-            let agent = agent.clone();
-            // A failure of the input stream also surfaces on the output stream.
-            tokio::spawn(async move { agent.feed(container_id, receiver).await })
-        };
-        let detached = self.begin_input(&sender, needs_raw_mode).await;
-        let mut interrupts = Interrupts::new().context("cannot install signal handlers")?;
-        let mut resizes =
-            signal(SignalKind::window_change()).context("cannot install signal handlers")?;
-        let end = loop {
-            tokio::select! {
-                next = written.next() => match next {
-                    Err(error) => return Err(agent.0.rejection().await.map_or(error.into(), anyhow::Error::msg)),
-                    Ok(None) => break SessionEnd::Ended,
-                    Ok(Some(message)) => if show(&message).is_err() {
-                        break SessionEnd::Interrupted(exit::SIGNALLED + libc::SIGPIPE as u8);
-                    },
-                },
-                _ = resizes.recv(), if self.is_terminal => resize(&sender).await,
-                number = interrupts.next() => {
-                    break SessionEnd::Interrupted(exit::SIGNALLED + number);
-                }
-                () = detached.cancelled() => break SessionEnd::Detached,
-            }
-        };
-        drop(sender);
-        if end == SessionEnd::Detached {
-            let _ = tokio::time::timeout(FLUSH_TIMEOUT, feeding).await;
+        let mut interrupts = self
+            .handles_signals
+            .then(Interrupts::new)
+            .transpose()
+            .context("cannot install signal handlers")?;
+        let writes = AtomicU64::new(0);
+        tokio::select! {
+            end = Box::pin(copy_output(agent, written, [output, error], &writes)) => end,
+            end = Box::pin(self.copy_input((agent, container_id), input, &writes)) => end,
+            Some(number) = OptionFuture::from(interrupts.as_mut().map(Interrupts::next)) => Ok(SessionEnd::Interrupted(exit::SIGNALLED + number)),
         }
-        Ok(end)
     }
 
-    /// Starts forwarding stdin. The token is cancelled when the detach keys are typed.
-    async fn begin_input(
+    /// Forwards the input and the terminal's size. Returns only after the detach keys or a failure.
+    pub(super) async fn copy_input(
         self,
-        sender: &mpsc::Sender<ProcessIo>,
-        has_keys: bool,
-    ) -> CancellationToken {
-        let detached = CancellationToken::new();
-        if self.is_terminal {
-            resize(sender).await;
+        (agent, container_id): (&Containers, ContainerId),
+        input: File,
+        writes: &AtomicU64,
+    ) -> anyhow::Result<SessionEnd> {
+        let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS);
+        let feed = async {
+            let Err(error) = agent.feed(container_id, receiver).await else {
+                return pending().await;
+            };
+            // Without input, a terminal only misses its size.
+            if self.is_terminal && !self.has_input {
+                return pending().await;
+            }
+            loop {
+                let before = writes.load(Ordering::Relaxed);
+                tokio::time::sleep(IDLE_TIMEOUT).await;
+                if before & 1 == 0 && writes.load(Ordering::Relaxed) == before {
+                    return anyhow::Error::from(error);
+                }
+            }
+        };
+        tokio::select! {
+            error = feed => Err::<SessionEnd, anyhow::Error>(error).context("cannot forward stdin"),
+            detached = self.produce(input, sender) => detached.map(|()| SessionEnd::Detached),
         }
+    }
+
+    /// Queues the messages of the input stream. Returns only after the detach keys or a failure.
+    async fn produce(self, input: File, sender: mpsc::Sender<ProcessIo>) -> anyhow::Result<()> {
+        let mut resizes =
+            signal(SignalKind::window_change()).context("cannot install signal handlers")?;
+        if self.is_terminal {
+            resize(&sender).await;
+        }
+        let (report, outcome) = oneshot::channel();
         if self.has_input {
-            let (sender, detached) = (sender.clone(), detached.clone());
-            let keys = (self.is_attached && has_keys).then(DetachKeys::default);
+            let sender = sender.clone();
             // A read from stdin cannot be cancelled, so it runs on a detached thread.
-            std::thread::spawn(move || read(&sender, keys, self.is_attached, &detached));
+            std::thread::spawn(move || drop(report.send(read(&input, &sender, self.is_attached))));
         } else if !self.is_attached && !self.is_terminal {
             let _ = sender.send(typed(&[])).await;
         }
-        detached
+        let follow_size = async move {
+            while self.is_terminal && resizes.recv().await.is_some() {
+                resize(&sender).await;
+            }
+            drop(sender);
+            pending::<()>().await;
+        };
+        let detach = async {
+            if !outcome.await.unwrap_or(Ok(false)).context("cannot read stdin")? {
+                pending::<()>().await;
+            }
+            tokio::time::sleep(FLUSH_TIMEOUT).await;
+            anyhow::Ok(())
+        };
+        tokio::select! { () = follow_size => Ok(()), detached = detach => detached }
     }
 }
 
-/// Forwards stdin, with its end, to a container whose output is read elsewhere.
-pub(super) async fn feed_stdin(
+/// Copies stdout and stderr to their ends. `writes` is incremented before and after each write.
+async fn copy_output(
     agent: &Containers,
-    container_id: ContainerId,
-) -> anyhow::Result<()> {
-    let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS);
-    std::thread::spawn(move || read(&sender, None, false, &CancellationToken::new()));
-    agent.feed(container_id, receiver).await?;
+    mut written: ContainerOutput,
+    ends: [File; 2],
+    writes: &AtomicU64,
+) -> anyhow::Result<SessionEnd> {
+    let [output, errors] = ends.map(Arc::new);
+    loop {
+        let chunk = match written.next().await {
+            Err(error) => {
+                return Err(agent.0.rejection().await.map_or(error.into(), anyhow::Error::msg));
+            }
+            Ok(None) => return Ok(SessionEnd::Ended),
+            Ok(Some(ProcessIo { data: Some(chunk), .. })) => chunk,
+            Ok(Some(_)) => continue,
+        };
+        let to = Arc::clone(if chunk.r#type() == data::Type::Stderr { &errors } else { &output });
+        writes.fetch_add(1, Ordering::Relaxed);
+        // A slow reader must block neither the input nor signals.
+        match tokio::task::spawn_blocking(move || write_all(&to, chunk.data())).await? {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+                return Ok(SessionEnd::Interrupted(exit::SIGNALLED + libc::SIGPIPE as u8));
+            }
+            result => result.context("cannot write the output")?,
+        }
+        writes.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+fn write_all(mut to: &File, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match to.write(bytes) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(count) => bytes = &bytes[count..],
+            Err(error) => wait_to_retry(error, to, PollFlags::POLLOUT)?,
+        }
+    }
     Ok(())
 }
 
-/// Forwards stdin until it ends. An attached task does not receive the end of file.
-fn read(
-    sender: &mpsc::Sender<ProcessIo>,
-    mut keys: Option<DetachKeys>,
-    is_attached: bool,
-    detached: &CancellationToken,
-) {
+/// Waits for a stream that the parent process has made non-blocking. Returns any other error.
+fn wait_to_retry(error: io::Error, file: &File, events: PollFlags) -> io::Result<()> {
+    if !matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) {
+        return Err(error);
+    }
+    let _ = poll(&mut [PollFd::new(file.as_fd(), events)], PollTimeout::NONE);
+    Ok(())
+}
+
+/// Forwards the input until it ends, and returns whether the detach keys ended it. An attached task does not receive the
+/// end of file, and no process does after an error.
+fn read(mut input: &File, sender: &mpsc::Sender<ProcessIo>, is_attached: bool) -> io::Result<bool> {
+    let mut keys = (is_attached && input.is_terminal()).then(DetachKeys::default);
     let mut chunk = vec![0; CHUNK_BYTES];
     loop {
-        let data = match io::stdin().read(&mut chunk) {
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Ok(0) | Err(_) => break,
+        let data = match input.read(&mut chunk) {
+            Ok(0) => break,
             Ok(count) => &chunk[..count],
+            // `nohup` opens stdin for writing.
+            Err(error) if error.raw_os_error() == Some(libc::EBADF) => break,
+            Err(error) => {
+                wait_to_retry(error, input, PollFlags::POLLIN)?;
+                continue;
+            }
         };
         let (data, has_detached) = match &mut keys {
             Some(keys) => keys.take(data),
             None => (data.to_vec(), false),
         };
-        if !data.is_empty() && sender.blocking_send(typed(&data)).is_err() {
-            return;
-        }
-        if has_detached {
-            return detached.cancel();
+        if !data.is_empty() && sender.blocking_send(typed(&data)).is_err() || has_detached {
+            return Ok(has_detached);
         }
     }
     if !is_attached {
         let _ = sender.blocking_send(typed(&[]));
     }
+    Ok(false)
 }
 
 /// Detects the key sequence Ctrl-P Ctrl-Q.
@@ -220,16 +310,6 @@ async fn resize(sender: &mpsc::Sender<ProcessIo>) {
     let control = Control { r#type: kind, tty_info: Some(tty_info), ..Control::default() };
     let kind = Some(process_io::Type::Control.into());
     let _ = sender.send(ProcessIo { r#type: kind, control: Some(control), data: None }).await;
-}
-
-fn show(message: &ProcessIo) -> io::Result<()> {
-    let Some(data) = &message.data else { return Ok(()) };
-    let written = data.data.as_deref().unwrap_or_default();
-    let to: &mut dyn Write = match data.r#type() {
-        data::Type::Stderr => &mut io::stderr(),
-        _ => &mut io::stdout(),
-    };
-    to.write_all(written).and_then(|()| to.flush())
 }
 
 #[cfg(test)]

@@ -2,16 +2,17 @@
 
 use std::process::ExitCode;
 
+use agent_shim::tools::{CHDIR, TOOL};
 use anyhow::{Context, bail};
 use clap::Args;
 use protocol::v1::agent::Call;
 use protocol::v1::agent::call::{LaunchNestedContainerSession, Type, WaitContainer};
 use protocol::v1::environment::Variable;
-use protocol::v1::{ContainerId, ContainerInfo, Task, container_info};
+use protocol::v1::{CommandInfo, ContainerId, ContainerInfo, Task, container_info};
 use uuid::Uuid;
 
 use super::block_on;
-use super::task_console::{Console, SessionEnd, size};
+use super::task_console::{Console, Ends, SessionEnd, size};
 use super::task_find::TaskSelector;
 use crate::client::{AgentRoute, AgentTarget, Containers};
 use crate::execute::{command_info, variable};
@@ -22,7 +23,7 @@ const EXAMPLES: &str = "\
 A single argument is run by a shell; several are a program and its arguments. The command shares the
 task's filesystem, namespaces, environment, user and limits. It is killed when this client exits.
 
-Exit codes: the command's status; 128+N after signal N; 125 if the status is unknown.
+Exit codes: the command's status; 128+N after signal N; 125 if the status is unknown or data was lost.
 
 Examples:
   mesolith task exec my-task 'ls -l; env'
@@ -50,7 +51,7 @@ pub(crate) struct TaskExec {
 }
 
 /// How a command runs in a container.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct ExecFlags {
     /// Forward stdin to the command
     #[arg(long, short)]
@@ -60,20 +61,38 @@ pub(crate) struct ExecFlags {
     #[arg(long, short)]
     pub(super) tty: bool,
 
-    /// Run as this user instead of the task's
-    #[arg(long, short, value_name = "NAME")]
-    user: Option<String>,
+    /// Run as this user instead of the task's; in a Docker container, a user of the image
+    #[arg(long, short, value_name = "USER[:GROUP]")]
+    pub(super) user: Option<String>,
 
-    /// Set an environment variable (repeatable)
-    #[arg(long, short, value_name = "NAME=VALUE", value_parser = variable)]
-    env: Vec<Variable>,
+    /// Working directory in the container
+    #[arg(long, short, value_name = "DIR")]
+    pub(super) workdir: Option<String>,
+
+    /// Set an environment variable; without a value, pass the local one on (repeatable)
+    #[arg(long, short, value_name = "NAME[=VALUE]", value_parser = inherited_variable)]
+    pub(super) env: Vec<Variable>,
+
+    /// Whether a single word is a program, unless it has a shell's syntax.
+    #[arg(skip)]
+    pub(super) avoids_shell: bool,
+}
+
+/// Parses `NAME=VALUE`, or the name of a local variable. One that is unset has no value.
+pub(super) fn inherited_variable(text: &str) -> Result<Variable, String> {
+    if text.is_empty() || text.contains('=') {
+        return variable(text);
+    }
+    Ok(Variable { name: text.into(), value: std::env::var(text).ok(), ..Variable::default() })
 }
 
 impl TaskExec {
     pub(super) fn run(mut self) -> anyhow::Result<ExitCode> {
         let task = self.selector.task.clone();
         block_on(async {
-            self.flags.exec(container(&mut self.selector).await?, &self.command).await
+            self.flags
+                .exec(container(&mut self.selector).await?, &self.command, Ends::standard()?)
+                .await
         })
         .map(ExitCode::from)
         .with_context(|| format!("cannot run a command in the container of task {task}"))
@@ -86,15 +105,22 @@ impl ExecFlags {
         &self,
         (agent, host): (AgentRoute, ContainerId),
         command: &[String],
+        ends: Ends,
     ) -> anyhow::Result<u8> {
         let agent = Containers(agent);
         let value = Uuid::new_v4().to_string();
         let container_id = ContainerId { value, parent: Some(Box::new(host)) };
         let launch = self.launch(container_id.clone(), command);
         let output = agent.watch(&launch).await?;
-        let console =
-            Console { has_input: self.interactive, is_terminal: self.tty, is_attached: false };
-        let ended = match console.connect(&agent, container_id.clone(), output).await {
+        // `cp` and `top` continue after a session.
+        let handles_signals = command.first().is_none_or(|it| it != TOOL);
+        let console = Console {
+            has_input: self.interactive,
+            is_terminal: self.tty,
+            is_attached: false,
+            handles_signals,
+        };
+        let ended = match console.connect((&agent, container_id.clone()), output, ends).await {
             Ok(SessionEnd::Interrupted(code)) => Ok(code),
             Ok(SessionEnd::Ended | SessionEnd::Detached) => status(&agent, container_id).await,
             Err(error) => Err(error),
@@ -106,8 +132,27 @@ impl ExecFlags {
         }))
     }
 
+    fn command(&self, words: &[String], env: &[Variable]) -> CommandInfo {
+        // ACLs know root by its name.
+        let is_root = |user: &str| user.split(':').all(|it| it == "0" || it == "root");
+        let user = self.user.clone().map(|it| if is_root(&it) { "root".to_owned() } else { it });
+        let mut info = command_info(words, env, user.as_ref());
+        let is_plain = info.value().chars().all(|it| it.is_alphanumeric() || "/._-+".contains(it));
+        if self.avoids_shell && is_plain {
+            (info.shell, info.arguments) = (Some(false), words.to_vec());
+        }
+        let Some(directory) = &self.workdir else { return info };
+        let mut all = vec![CHDIR.to_owned(), directory.clone()];
+        if info.shell() {
+            all.extend(["/bin/sh", "-c"].map(str::to_owned));
+        }
+        all.extend_from_slice(words);
+        command_info(&all, env, user.as_ref())
+    }
+
     fn launch(&self, container_id: ContainerId, command: &[String]) -> Call {
         let mut env = self.env.clone();
+        env.retain(|it| it.value.is_some());
         if self.tty
             && let Ok(terminal) = std::env::var("TERM")
         {
@@ -119,7 +164,7 @@ impl ExecFlags {
             tty_info: Some(size().unwrap_or_default()),
             ..ContainerInfo::default()
         });
-        let command = Some(command_info(command, &env, self.user.as_ref()));
+        let command = Some(self.command(command, &env));
         Call {
             r#type: Some(Type::LaunchNestedContainerSession.into()),
             launch_nested_container_session: Some(LaunchNestedContainerSession {

@@ -18,6 +18,7 @@ mod syntax;
 mod translate;
 pub mod yaml;
 
+pub use docker_options::AWAITS_CLIENT;
 pub use load::{Options, Project};
 pub use node::{Diagnostic, Node, Place, Value, plain_scalar};
 pub use translate::{

@@ -43,7 +43,10 @@ pub(crate) fn specify(
     let parent_user = spec.user.clone();
     // An empty name would mean the agent's user.
     let spec = match user_of(Some(&nested_launch.command)) {
-        Some(name) if nested_launch.owner.is_some() && spec.docker.as_ref().is_some_and(|it| it.has_root_authority) => {
+        Some(name)
+            if nested_launch.owner.is_some()
+                && spec.docker.as_ref().is_some_and(|it| it.has_root_authority) =>
+        {
             with_image_user(spec, first, name).map_err(IsolateError::Refused)?
         }
         Some(name) => with_user(spec, users.credentials(name)?, nested_launch.owner.is_some()),

@@ -96,8 +96,14 @@ impl Log {
 
     fn rotate(&mut self, kept: u32) {
         let older = |number: u32| format!("{}.{number}", self.name);
-        if kept == 0 || fstatat(&self.sandbox, &*older(kept), AtFlags::AT_SYMLINK_NOFOLLOW).is_ok() {
-            let _ = open(&self.sandbox, &truncation_marker(self.name), self.owner.as_ref(), OFlag::O_EXCL);
+        if kept == 0 || fstatat(&self.sandbox, &*older(kept), AtFlags::AT_SYMLINK_NOFOLLOW).is_ok()
+        {
+            let _ = open(
+                &self.sandbox,
+                &truncation_marker(self.name),
+                self.owner.as_ref(),
+                OFlag::O_EXCL,
+            );
         }
         for number in (1..kept).rev() {
             // The file may not exist yet, or the task may have moved it.

@@ -282,7 +282,7 @@ pub(super) fn apply_late_filters(spec: &Spec) -> Result<(), String> {
     for filter in spec.seccomp.iter().filter(|_| !filters_early(spec)) {
         filter.apply().map_err(context("cannot install the seccomp filter"))?;
     }
-Ok(())
+    Ok(())
 }
 
 /// Exits without the handlers of the shim, whose memory this process may share.
@@ -304,7 +304,10 @@ pub(super) fn execute(spec: &Spec, invocation: &Invocation<'_>) -> Result<Infall
     apply_late_filters(spec)?;
     if *name == tools::DIGEST {
         let digest = spec.arguments.get(1).map_or("", String::as_str);
-        exit_now(write(rustix::stdio::stdout(), &digest.as_bytes()[..digest.len().min(libc::PIPE_BUF)]).map_or(1, |_| 0));
+        exit_now(
+            write(rustix::stdio::stdout(), &digest.as_bytes()[..digest.len().min(libc::PIPE_BUF)])
+                .map_or(1, |_| 0),
+        );
     }
     let (mut last, mut denied) = (None, None);
     let describe = |(file, error): (&Path, nix::Error)| {

@@ -36,10 +36,14 @@ pub(super) fn run(spec: &Spec) -> Result<Infallible, String> {
 }
 
 fn execute_program(spec: &Spec) -> Result<Infallible, String> {
-    let (Some(tools::CHDIR), [_, directory, command @ ..]) = (spec.program.as_deref(), &spec.arguments[..]) else {
+    let (Some(tools::CHDIR), [_, directory, command @ ..]) =
+        (spec.program.as_deref(), &spec.arguments[..])
+    else {
         return execute(spec, &Invocation::of(spec)?);
     };
-    nix::unistd::chdir(directory.as_str()).map_err(Errno::desc).map_err(context(&format!("cannot enter {directory}")))?;
+    nix::unistd::chdir(directory.as_str())
+        .map_err(Errno::desc)
+        .map_err(context(&format!("cannot enter {directory}")))?;
     let mut spec = Spec { program: None, arguments: command.to_vec(), ..spec.clone() };
     spec.environment.retain(|(name, _)| name != "PWD");
     execute(&spec, &Invocation::of(&spec)?)

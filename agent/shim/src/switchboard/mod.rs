@@ -104,7 +104,8 @@ impl Switchboard {
     /// Reads the output of an exited program, and returns whether the owner still lacks any of it.
     pub(crate) fn owes_output(&mut self) -> bool {
         while self.owner.is_some() && self.read_outputs() {}
-        self.owner_deadline.is_some() || self.owner.as_ref().is_some_and(|it| it.pending_bytes() > 0)
+        self.owner_deadline.is_some()
+            || self.owner.as_ref().is_some_and(|it| it.pending_bytes() > 0)
     }
 
     pub(crate) fn disconnect_owner(&mut self) {
@@ -147,7 +148,8 @@ impl Switchboard {
     }
 
     fn has_owner_capacity(&self) -> bool {
-        self.owner_deadline.is_none() && self.owner.as_ref().is_none_or(|owner| owner.pending_bytes() < OUTPUT_BUFFER_BYTES)
+        self.owner_deadline.is_none()
+            && self.owner.as_ref().is_none_or(|owner| owner.pending_bytes() < OUTPUT_BUFFER_BYTES)
     }
 
     /// Relays all data that is ready without blocking. Returns false once the owner has disconnected or is overdue.
@@ -169,7 +171,9 @@ impl Switchboard {
         self.write_input();
         self.read_outputs();
         self.peers.retain_mut(Peer::send);
-        let Some(owner) = &mut self.owner else { return self.owner_deadline.take_if(|it| *it <= Instant::now()).is_none(); };
+        let Some(owner) = &mut self.owner else {
+            return self.owner_deadline.take_if(|it| *it <= Instant::now()).is_none();
+        };
         // The owner's input arrives on separate connections.
         let is_connected = owner.receive(&mut Vec::new()) && owner.send();
         if !is_connected {

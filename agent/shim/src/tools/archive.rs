@@ -133,8 +133,14 @@ impl Destination {
 
     /// Returns the path of an entry, after creating its parents.
     fn locate(&self, top: &Path, name: &Path) -> io::Result<PathBuf> {
-        let outside = || io::Error::other(format!("the archive's entry {} is outside the destination", name.display()));
-        let rest = name.strip_prefix(self.name.as_deref().unwrap_or_default()).map_err(|_| outside())?;
+        let outside = || {
+            io::Error::other(format!(
+                "the archive's entry {} is outside the destination",
+                name.display()
+            ))
+        };
+        let rest =
+            name.strip_prefix(self.name.as_deref().unwrap_or_default()).map_err(|_| outside())?;
         let mut path = top.to_owned();
         for part in rest.components().filter(|it| *it != Component::CurDir) {
             let Component::Normal(part) = part else { return Err(outside()) };
@@ -144,20 +150,29 @@ impl Destination {
         Ok(path)
     }
 
-    fn replace<R: Read>(&self, entry: &mut Entry<'_, R>, (top, path): (&Path, &Path)) -> io::Result<()> {
+    fn replace<R: Read>(
+        &self,
+        entry: &mut Entry<'_, R>,
+        (top, path): (&Path, &Path),
+    ) -> io::Result<()> {
         let existing = path.symlink_metadata();
         if existing.is_ok_and(|it| !it.is_file() && !it.is_symlink()) {
             return Err(io::Error::other("it exists, and is not a regular file"));
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let partial = path.with_file_name(format!(".mesolith-cp-{}", now.as_nanos()));
-        let replaced = self.create(entry, (top, &partial)).and_then(|()| fs::rename(&partial, path));
+        let replaced =
+            self.create(entry, (top, &partial)).and_then(|()| fs::rename(&partial, path));
         // It remains after a failure, and if both names are links to one file.
         let _ = fs::remove_file(&partial);
         replaced
     }
 
-    fn create<R: Read>(&self, entry: &mut Entry<'_, R>, (top, path): (&Path, &Path)) -> io::Result<()> {
+    fn create<R: Read>(
+        &self,
+        entry: &mut Entry<'_, R>,
+        (top, path): (&Path, &Path),
+    ) -> io::Result<()> {
         let target = entry.link_name()?.unwrap_or_default().into_owned();
         match entry.header().entry_type() {
             EntryType::Link => fs::hard_link(self.locate(top, &target)?, path),
@@ -166,7 +181,8 @@ impl Destination {
                 symlink(target, path).and_then(|()| lchown(path, user, group))
             }
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+                let mut file =
+                    File::options().write(true).create_new(true).mode(0o600).open(path)?;
                 if io::copy(entry, &mut file)? != entry.size() {
                     return Err(io::Error::other(TRUNCATED));
                 }

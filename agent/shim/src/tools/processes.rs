@@ -36,7 +36,8 @@ pub(super) fn list(root: &Path) -> io::Result<Vec<Listed>> {
 fn describe(directory: &Path, users: &str) -> Option<Listed> {
     let pid = directory.file_name()?.to_str()?.parse().ok()?;
     let (status, times) = (read(&directory.join("status"))?, read(&directory.join("stat"))?);
-    let field = |name: &str| status.lines().find_map(|it| it.strip_prefix(name)?.split_whitespace().next());
+    let field =
+        |name: &str| status.lines().find_map(|it| it.strip_prefix(name)?.split_whitespace().next());
     let ticks = times.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
     let ticks = ticks.filter_map(|it| it.parse::<u64>().ok()).fold(0, u64::saturating_add);
     let id = field("Uid:")?;

@@ -34,7 +34,9 @@ fn destinations_follow_the_rules_of_docker_cp() {
         let work = tempfile::tempdir().expect("a temporary directory");
         let at = |name: &str| work.path().join(name);
         for (directory, file) in [("a", "a/file"), ("b", "b/old")] {
-            fs::create_dir(at(directory)).and_then(|()| fs::write(at(file), file)).expect("written");
+            fs::create_dir(at(directory))
+                .and_then(|()| fs::write(at(file), file))
+                .expect("written");
         }
         let (archive, name) = archive_of(&at(from));
         assert_eq!(extract(&archive, name, &at(to)).is_ok(), expected.is_some(), "{from} {to}");

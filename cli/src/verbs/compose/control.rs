@@ -1,49 +1,14 @@
-//! `mesolith compose exec`, `restart` and `rollback`.
+//! `mesolith compose restart` and `rollback`.
 
-use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use clap::Args;
 
 use super::project::ProjectFlags;
 use super::up::Timeout;
 use crate::client::Leader;
-use crate::verbs::service::{self, DeployFlags, Submission};
-use crate::verbs::task_exec::ExecFlags;
-
-/// Run a command in a running container of a service, as `service exec` does
-///
-/// It forwards stdin, and allocates a TTY if stdin and stdout are terminals.
-#[derive(Debug, Args)]
-pub(super) struct Exec {
-    #[command(flatten)]
-    flags: ExecFlags,
-
-    /// Do not allocate a TTY
-    #[arg(long, short = 'T', alias = "no-TTY")]
-    no_tty: bool,
-
-    /// Service of the Compose file, and then a shell command, or a program and its arguments
-    #[arg(required = true, num_args = 2.., value_names = ["SERVICE", "COMMAND"], trailing_var_arg = true)]
-    words: Vec<String>,
-}
-
-impl Exec {
-    pub(super) async fn run(
-        mut self,
-        leader: &Leader,
-        flags: &ProjectFlags,
-    ) -> anyhow::Result<ExitCode> {
-        let command = self.words.split_off(1);
-        let deployed = flags.deployed(leader).await?.select(&self.words)?;
-        let service =
-            deployed.services.first().context("it runs as a job; use `mesolith compose run`")?;
-        self.flags.interactive = true;
-        self.flags.tty |= !self.no_tty && io::stdin().is_terminal() && io::stdout().is_terminal();
-        service::Exec::of(&service.id, self.flags, command).run(leader).await
-    }
-}
+use crate::verbs::service::{DeployFlags, Submission};
 
 /// Replace the instances of services in a rolling update, without applying changes of the files
 #[derive(Debug, Args)]

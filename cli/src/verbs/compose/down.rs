@@ -31,6 +31,10 @@ pub(super) struct Down {
     #[arg(long)]
     remove_orphans: bool,
 
+    /// Also delete the digests that `pull` has recorded; agents prune the images themselves
+    #[arg(long, value_name = "IMAGES", value_parser = ["all"], conflicts_with = "services")]
+    rmi: Option<String>,
+
     #[command(flatten)]
     timeout: Timeout,
 }
@@ -59,6 +63,9 @@ impl Down {
         }
         for it in kept {
             say(&format!("warning: the files lack {it}; --remove-orphans removes it"));
+        }
+        if self.rmi.is_some() {
+            super::pulled::Pulled::read(leader, names).await?.remove(None).await?;
         }
         let mut code = ExitCode::SUCCESS;
         if !remove.is_empty() {

@@ -1,4 +1,4 @@
-//! `mesolith compose build`, and the images of a project: builds and pushes them, and puts their ids into definitions.
+//! `mesolith compose build` and `pull`, and the images of a project: builds and pushes them, and puts their ids into definitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,10 +12,12 @@ use images::builder::{Builder, Recipe};
 use images::pack::cluster_name;
 use platform_state::images::{REGISTRY, Reference};
 use platform_state::namespaces::prefix_of;
+use scheduler_api::template;
 use scheduler_api::types::Service;
 
 use super::logins;
 use super::project::{ProjectFlags, warn};
+use super::pulled::Pulled;
 use crate::client::{Leader, ServiceError};
 use crate::say::say;
 use crate::verbs::image::{BuilderFlag, checked_name, push};
@@ -45,8 +47,42 @@ pub(super) struct Build {
     builder: BuilderFlag,
 }
 
+/// Pull the services' images on an agent, and record what their tags resolve to
+///
+/// No service changes until the next `up`, which replaces those whose tag has moved.
+#[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
+pub(super) struct Pull {
+    /// Only these services
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+
+    /// Print only warnings and errors
+    #[arg(long, short)]
+    quiet: bool,
+
+    /// Warn of an image that cannot be pulled, and continue
+    #[arg(long)]
+    ignore_pull_failures: bool,
+
+    /// Skip the services that have `build`
+    #[arg(long)]
+    ignore_buildable: bool,
+
+    /// Do not store your Docker logins for the registries of the project's images
+    #[arg(long, env = "MESOLITH_NO_REGISTRY_LOGIN", value_parser = clap::builder::FalseyValueParser::new())]
+    no_registry_login: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum PullPolicy {
+    Always,
+    Missing,
+}
+
 /// The flags of the commands that deploy images.
 #[derive(Clone, Copy, Debug, Default, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct BuildFlags {
     /// Also build the images that the cluster already has
     #[arg(long, conflicts_with = "no_build")]
@@ -55,6 +91,14 @@ pub(super) struct BuildFlags {
     /// Build no image, even if the cluster lacks it
     #[arg(long)]
     no_build: bool,
+
+    /// Whether to run `pull` first [default: each service's `pull_policy`]
+    #[arg(long, value_name = "POLICY")]
+    pull: Option<PullPolicy>,
+
+    /// Do not print which images are pulled
+    #[arg(long)]
+    quiet_pull: bool,
 
     /// Do not store your Docker logins for the registries of the project's images
     #[arg(long, env = "MESOLITH_NO_REGISTRY_LOGIN", value_parser = clap::builder::FalseyValueParser::new())]
@@ -69,6 +113,19 @@ pub(super) struct BuildFlags {
 pub(super) struct Policy {
     pub(super) flags: BuildFlags,
     pub(super) is_dry_run: bool,
+}
+
+impl Policy {
+    /// Returns the policy for images that this one has just provided.
+    pub(super) fn repeated(self) -> Self {
+        let flags = BuildFlags {
+            build: false,
+            no_build: true,
+            pull: Some(PullPolicy::Missing),
+            ..self.flags
+        };
+        Self { flags, ..self }
+    }
 }
 
 /// The images that a project can use.
@@ -116,6 +173,79 @@ impl Build {
     }
 }
 
+impl Pull {
+    pub(super) async fn run(
+        self,
+        leader: &Leader,
+        flags: &ProjectFlags,
+    ) -> anyhow::Result<ExitCode> {
+        let (project, namespace) = (flags.load(&self.services)?, flags.namespace.as_deref());
+        let store = Store::read(leader, &project, namespace, BuilderFlag::default()).await?;
+        let names = Names::new(namespace, &project.name);
+        let (mut pulled, mut seen) = (Pulled::read(leader, &names).await?, BTreeSet::new());
+        for (key, service) in project.model.entries_of("services") {
+            let (name, policy, has_build) = (
+                service.str_of("image"),
+                service.str_of("pull_policy"),
+                service.get("build").is_some(),
+            );
+            let is_selected = self.services.is_empty() || self.services.iter().any(|it| it == key);
+            let is_local = matches!(policy, "never" | "build")
+                || policy != "always" && store.find(name).is_some();
+            if !is_selected
+                || !is_tag(name)
+                || is_local
+                || has_build && self.ignore_buildable
+                || !seen.insert(name)
+            {
+                continue;
+            }
+            let mut image = template::Image { name: name.into(), ..template::Image::default() };
+            logins::add(leader, &names, vec![&mut image], !self.no_registry_login).await?;
+            match pulled.pull(&image, self.quiet).await {
+                Err(error) if has_build || self.ignore_pull_failures => {
+                    say(&format!("warning: {error:#}"))
+                }
+                result => result?,
+            }
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Returns whether a name is a tag in a registry.
+fn is_tag(name: &str) -> bool {
+    !name.is_empty() && !name.contains('@') && Reference::of_image(name).is_none()
+}
+
+/// Pulls the images whose policy demands it, and gives the workloads the digests of all pulls.
+async fn follow_tags(
+    leader: &Leader,
+    names: &Names,
+    workloads: &mut [Workload],
+    policy: Policy,
+) -> anyhow::Result<()> {
+    let (mut pulled, mut seen) = (Pulled::read(leader, names).await?, BTreeSet::new());
+    for image in workloads.iter_mut().filter_map(|it| it.container_mut().image.as_deref()) {
+        let is_due = policy.flags.pull.map_or(image.force_pull, |it| it == PullPolicy::Always);
+        if !is_due || !is_tag(&image.name) || !seen.insert(image.name.clone()) {
+            continue;
+        }
+        if policy.is_dry_run {
+            say(&format!(
+                "{} would be pulled, and its services replaced if the tag has moved",
+                image.name
+            ));
+        } else {
+            pulled.pull(image, policy.flags.quiet_pull).await?;
+        }
+    }
+    for workload in workloads {
+        pulled.apply(workload).await?;
+    }
+    Ok(())
+}
+
 /// Builds what the workloads lack, names each pushed image by its id, and adds the logins for the other images.
 pub(super) async fn resolve(
     leader: &Leader,
@@ -157,7 +287,9 @@ pub(super) async fn resolve(
         image.force_pull = false;
     }
     let stores = !policy.is_dry_run && !policy.flags.no_registry_login;
-    logins::add(leader, &Names::new(namespace, &project.name), others, stores).await?;
+    let names = Names::new(namespace, &project.name);
+    logins::add(leader, &names, others, stores).await?;
+    follow_tags(leader, &names, workloads, policy).await?;
     let unbuilt = project.builds().0.into_iter().filter(|it| !built.contains_key(&it.image));
     let unbuilt: Vec<&Image> = unbuilt.filter_map(|it| store.find(&it.image)).collect();
     for workload in workloads.iter_mut().filter(|it| it.kind.is_service()) {

@@ -11,9 +11,11 @@ use scheduler_api::types::{Failure, Job, Service, ServiceSummary};
 use serde::Serialize;
 use serde_json::json;
 
+use super::earlier_logs::EarlierLogs;
+use super::list::{ListFlags, print_names};
 use super::project::{Deployed, ProjectFlags};
 use crate::client::{Leader, ServiceError};
-use crate::table::{self, Row, or_dash};
+use crate::table::{Row, or_dash};
 use crate::verbs::{definitions, job};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -25,13 +27,16 @@ pub(super) struct Ps {
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
 
-    /// Format of the output; json is one array
-    #[arg(long, default_value = "table", value_parser = ["table", "json"])]
-    format: String,
+    /// Print only the ids of the running tasks, which `mesolith task` takes
+    #[arg(long, short)]
+    quiet: bool,
 
-    /// Has no effect: stopped services and ended jobs are always listed
-    #[arg(long = "all", short = 'a')]
-    _all: bool,
+    /// Print only the names of the services
+    #[arg(long = "services", conflicts_with = "quiet")]
+    names: bool,
+
+    #[command(flatten)]
+    output: ListFlags,
 }
 
 #[derive(Debug, Serialize)]
@@ -112,6 +117,20 @@ impl Ps {
     ) -> anyhow::Result<ExitCode> {
         let deployed = flags.deployed(leader).await?.select(&self.services)?;
         let (services, jobs) = details(leader, &deployed).await?;
+        if self.quiet {
+            let tasks = services.iter().flat_map(|it| &it.instances).flat_map(|it| &it.tasks);
+            let attempts = jobs
+                .iter()
+                .flat_map(|it| &it.summary.runs)
+                .flat_map(|it| it.tasks.iter().flatten());
+            let all = tasks
+                .map(|it| (&it.id, &it.state))
+                .chain(attempts.map(|it| (&it.task_id, &it.state)));
+            return print_names(
+                all.filter(|(_, it)| it.as_deref() == Some("TASK_RUNNING"))
+                    .map(|(id, _)| id.as_str()),
+            );
+        }
         let services =
             services.into_iter().map(|Service { summary, template, instances, .. }| Line {
                 reason: reason(&summary),
@@ -140,15 +159,19 @@ impl Ps {
                 reason,
             }
         });
-        table::print(&services.chain(jobs).collect::<Vec<_>>(), self.format == "json")?;
-        Ok(ExitCode::SUCCESS)
+        let lines: Vec<_> = services.chain(jobs).collect();
+        if self.names {
+            print_names(lines.iter().map(|it| it.service.as_str()))
+        } else {
+            self.output.print(&lines)
+        }
     }
 }
 
 /// Print the stdout and stderr of all instances, and of the latest run of each job
 ///
-/// A line on stderr names each task. For a service without instances, it prints the last task that exited.
-#[derive(Debug, Args)]
+/// A line on stderr names each task. The tasks that have exited since the last update come first.
+#[derive(Debug, Default, Args)]
 pub(super) struct Logs {
     /// Only these services
     #[arg(value_name = "SERVICE")]
@@ -161,6 +184,14 @@ pub(super) struct Logs {
     /// Print only the last LINES lines of each stream
     #[arg(long, short = 'n', value_name = "LINES")]
     tail: Option<u64>,
+
+    /// Has no effect: lines have no prefix
+    #[arg(long = "no-log-prefix")]
+    _no_prefix: bool,
+
+    /// Has no effect: lines have no color
+    #[arg(long = "no-color")]
+    _no_color: bool,
 }
 
 impl Logs {
@@ -177,11 +208,14 @@ impl Logs {
         names: Names,
         services: &[String],
     ) -> anyhow::Result<ExitCode> {
-        Self { services: services.to_vec(), follow: true, tail: None }.print(leader, names).await
+        Self { services: services.to_vec(), follow: true, ..Self::default() }
+            .print(leader, names)
+            .await
     }
 
     async fn print(self, leader: &Leader, names: Names) -> anyhow::Result<ExitCode> {
         let mut logs = definitions::Logs::new(self.tail, self.follow);
+        let mut earlier = EarlierLogs::new(self.tail);
         loop {
             let deployed =
                 Deployed::read(leader, names.clone(), None).await?.select(&self.services)?;
@@ -197,6 +231,7 @@ impl Logs {
                 services.iter().flat_map(|it| crate::verbs::service::task_ids(it, false));
             let tasks: Vec<&str> =
                 of_services.chain(runs.flat_map(|it| job::task_ids(it, None))).collect();
+            earlier.print(leader, &services, &tasks).await?;
             let code = logs.print(leader, framework, &tasks).await?;
             if !self.follow {
                 return Ok(code);

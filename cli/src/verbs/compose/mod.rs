@@ -3,12 +3,17 @@
 mod attach;
 mod config;
 mod control;
+mod copy;
 mod down;
+mod earlier_logs;
+mod exec;
 mod images;
 mod inspect;
+mod list;
 mod logins;
 mod older_masters;
 mod project;
+mod pulled;
 mod run;
 mod seeds;
 mod stack;
@@ -24,7 +29,7 @@ use super::{Masters, block_on};
 
 const EXAMPLES: &str = "\
 A project is a group of services. Without -f, the nearest compose.yaml is used, with its
-compose.override.yaml. Commands other than up, run, build and config also work with only -p.
+compose.override.yaml. Commands other than up, run, build, pull and config also work with only -p.
 
 Examples:
   mesolith compose up -d
@@ -53,12 +58,16 @@ enum Verb {
     Down(down::Down),
     Ps(inspect::Ps),
     Logs(inspect::Logs),
-    Exec(control::Exec),
+    Exec(exec::Exec),
     Run(run::Run),
     Restart(control::Restart),
     Rollback(control::Rollback),
     Config(config::Config),
     Build(images::Build),
+    Pull(images::Pull),
+    Cp(copy::Cp),
+    Ls(list::Ls),
+    Top(exec::Top),
 }
 
 impl Compose {
@@ -87,6 +96,10 @@ impl Compose {
                 }
                 Verb::Rollback(verb) => verb.run(leader, project).await.context("cannot roll back"),
                 Verb::Config(verb) => verb.run(project).context("cannot load the project"),
+                Verb::Pull(verb) => verb.run(leader, project).await,
+                Verb::Cp(verb) => verb.run(leader, project).await.context("cannot copy the files"),
+                Verb::Ls(verb) => verb.run(leader, project).await.context("cannot list projects"),
+                Verb::Top(verb) => verb.run(leader, project).await.context("cannot list processes"),
                 Verb::Build(verb) => {
                     verb.run(leader, project).await.context("cannot build the images")
                 }

@@ -73,6 +73,7 @@ impl ProjectFlags {
             profiles: self.profiles.clone(),
             services: services.to_vec(),
             omits_others: false,
+            additions: Vec::new(),
         })
     }
 

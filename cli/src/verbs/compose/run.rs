@@ -5,7 +5,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use compose::{Names, OneOff, Target};
+use compose::{Names, OneOff, Options, Project, Target};
+use protocol::v1::environment::Variable;
 use uuid::Uuid;
 
 use super::attach;
@@ -18,22 +19,47 @@ use crate::client::Leader;
 use crate::exit;
 use crate::interrupt::Interrupts;
 use crate::say::say;
-use crate::verbs::definitions::pair;
 use crate::verbs::job;
+use crate::verbs::task_console::{Console, Ends};
+use crate::verbs::task_exec::inherited_variable;
 
 /// Run a command once in a new container of a service, after deploying its dependencies
 ///
 /// The command runs as a job, and its exit status becomes that of `run`. It gets stdin, and a TTY if stdin and stdout
-/// are terminals.
+/// are terminals. If input or output is lost, the command is stopped, and `run` exits with 125.
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct Run {
-    /// Environment variable; repeatable
-    #[arg(long, short, value_name = "NAME=VALUE", value_parser = pair)]
-    env: Vec<(String, String)>,
+    /// Environment variable; without a value, pass the local one on; repeatable
+    #[arg(long, short, value_name = "NAME[=VALUE]", value_parser = inherited_variable)]
+    env: Vec<Variable>,
 
-    /// Replace the image's entrypoint with this program
-    #[arg(long, value_name = "PROGRAM")]
+    /// File with further environment variables, as in `env_file`; repeatable
+    #[arg(long, value_name = "FILE")]
+    env_from_file: Vec<String>,
+
+    /// Further mount, as in `volumes`; repeatable
+    #[arg(long, short, value_name = "[SOURCE:]TARGET[:ro]")]
+    volume: Vec<String>,
+
+    /// Further label; repeatable
+    #[arg(long, short, value_name = "KEY=VALUE")]
+    label: Vec<String>,
+
+    /// Add a Linux capability; repeatable
+    #[arg(long, value_name = "NAME")]
+    cap_add: Vec<String>,
+
+    /// Drop a Linux capability; repeatable
+    #[arg(long, value_name = "NAME")]
+    cap_drop: Vec<String>,
+
+    /// Name of the job in the project [default: SERVICE-run-ID]
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+
+    /// Replace the image's entrypoint with this program and its arguments
+    #[arg(long, value_name = "COMMAND")]
     entrypoint: Option<String>,
 
     /// Run as this user of the image
@@ -60,9 +86,10 @@ pub(super) struct Run {
     #[arg(long, short = 'T', alias = "no-TTY")]
     no_tty: bool,
 
-    /// Has no effect: stdin is always forwarded
-    #[arg(long = "interactive", short = 'i')]
-    _interactive: bool,
+    /// Forward stdin
+    #[arg(long, short, value_name = "BOOL", action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true)]
+    #[arg(default_value_t = true, default_missing_value = "true")]
+    interactive: bool,
 
     /// Has no effect: a terminal always gets a TTY
     #[arg(long = "tty", short = 't')]
@@ -85,21 +112,17 @@ impl Run {
         leader: &Leader,
         flags: &ProjectFlags,
     ) -> anyhow::Result<ExitCode> {
-        let (service, command) = self.words.split_first().context("no service is named")?;
-        let project = flags.load(std::slice::from_ref(service))?;
-        let has_terminal =
-            !self.no_tty && !self.detach && io::stdin().is_terminal() && io::stdout().is_terminal();
-        let one_off = OneOff {
-            service: service.clone(),
-            name: format!("{service}-run-{:.8}", Uuid::new_v4().to_string()),
-            command: command.to_vec(),
-            entrypoint: self.entrypoint,
-            environment: self.env,
-            user: self.user,
-            working_directory: self.workdir,
-            has_input: !self.detach,
-            has_terminal,
-        };
+        let one_off = self.one_off()?;
+        let (selected, is_terminal) = ([one_off.service.clone()], one_off.has_terminal);
+        let project = flags.load(&selected)?;
+        let names = Names::new(flags.namespace.as_deref(), &project.name);
+        let id = names.job(&one_off.name);
+        let deployed = Deployed::read(leader, names, Some(project.service_names.clone())).await?;
+        ensure!(
+            deployed.is_orphan(&id) && deployed.jobs.iter().all(|it| it.name != id),
+            "the name '{}' is in use",
+            one_off.name
+        );
         let target = Target {
             namespace: flags.namespace.clone(),
             one_off: Some(one_off),
@@ -107,39 +130,112 @@ impl Run {
             ..Target::default()
         };
         let policy = Policy { flags: self.images, is_dry_run: false };
-        let stack = Stack::prepare(leader, &project, target, policy).await?;
-        let own = stack.workloads.last().context("the service does not exist")?;
-        stack.validate(leader, &[]).await?;
-        let names = Names::new(flags.namespace.as_deref(), &project.name);
-        let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
-        check_writers(leader, &stack, &deployed, &[]).await?;
-        stack.store(leader).await?;
-        if !stack.plan(leader, &stack.services(), &[]).await?.services.is_empty() {
-            let code = stack.deploy(leader, &[], self.timeout.flags()).await?;
-            ensure!(
-                code == ExitCode::SUCCESS,
-                "the services that '{service}' depends on have failed"
-            );
+        let mut stacks = vec![Stack::prepare(leader, &project, target.clone(), policy).await?];
+        let additions = self.additions();
+        // A further mount must not change how the dependencies mount the same source.
+        if !additions.is_empty() {
+            let project = Project::load(&Options { additions, ..flags.options(&selected)? })?;
+            let target = Target { skips_dependencies: true, ..target };
+            stacks.push(Stack::prepare(leader, &project, target, policy.repeated()).await?);
         }
+        for stack in &stacks {
+            stack.validate(leader, &[]).await?;
+            check_writers(leader, stack, &deployed, &[]).await?;
+        }
+        for stack in &stacks {
+            stack.store(leader).await?;
+            if !stack.plan(leader, &stack.services(), &[]).await?.services.is_empty() {
+                let code = stack.deploy(leader, &[], self.timeout.flags()).await?;
+                ensure!(
+                    code == ExitCode::SUCCESS,
+                    "the services that '{}' depends on have failed",
+                    selected[0]
+                );
+            }
+        }
+        let last = stacks.last().and_then(|it| Some((it, it.workloads.last()?)));
+        let (stack, own) = last.context("the service does not exist")?;
         stack.define_jobs(leader, &[own], false).await?;
         if self.detach {
-            say(&format!("the job is {}", own.id));
-            return job::start(leader, &own.id, "", true).await;
+            say(&format!("the job is {id}"));
+            return job::start(leader, &id, "", true).await;
         }
-        let mut interrupts = Interrupts::new().context("cannot install signal handlers")?;
-        let code = tokio::select! {
-            code = attach::run(leader, &own.id, has_terminal) => code,
-            number = interrupts.next() => Ok((exit::SIGNALLED + number).into()),
-        };
-        let status = exit_status(leader, &own.id).await?;
-        delete_job(leader, &own.id).await?;
-        Ok(status.map_or(code?, ExitCode::from))
+        attend(
+            leader,
+            &id,
+            Console {
+                has_input: self.interactive,
+                is_terminal,
+                is_attached: false,
+                handles_signals: false,
+            },
+        )
+        .await
+    }
+
+    fn one_off(&self) -> anyhow::Result<OneOff> {
+        let (service, command) = self.words.split_first().context("no service is named")?;
+        let words = shlex::split(self.entrypoint.as_deref().unwrap_or_default());
+        let mut words = words.context("--entrypoint has an unclosed quote")?.into_iter();
+        let generated = || format!("{service}-run-{:.8}", Uuid::new_v4().to_string());
+        Ok(OneOff {
+            service: service.clone(),
+            name: self.name.clone().unwrap_or_else(generated),
+            entrypoint: self.entrypoint.as_ref().map(|_| words.next().unwrap_or_default()),
+            command: words.chain(command.iter().cloned()).collect(),
+            environment: self
+                .env
+                .iter()
+                .filter_map(|it| Some((it.name.clone(), it.value.clone()?)))
+                .collect(),
+            user: self.user.clone(),
+            working_directory: self.workdir.clone(),
+            has_input: !self.detach,
+            has_terminal: !self.no_tty
+                && !self.detach
+                && io::stdin().is_terminal()
+                && io::stdout().is_terminal(),
+        })
+    }
+
+    /// Returns the items that the flags add to the service's lists, and warns of writable paths.
+    fn additions(&self) -> Vec<(&'static str, String)> {
+        for (source, rest) in self.volume.iter().filter_map(|it| it.split_once(':')) {
+            if source.starts_with(['.', '/', '~']) && !rest.split([':', ',']).any(|it| it == "ro") {
+                say(&format!(
+                    "warning: what the command writes to {source} stays on the cluster; to get a file, write it to stdout"
+                ));
+            }
+        }
+        let lists = [
+            ("volumes", &self.volume),
+            ("env_file", &self.env_from_file),
+            ("labels", &self.label),
+            ("cap_add", &self.cap_add),
+            ("cap_drop", &self.cap_drop),
+        ];
+        lists
+            .into_iter()
+            .flat_map(|(key, all)| all.iter().map(move |it| (key, it.clone())))
+            .collect()
     }
 }
 
-/// Returns the exit status of a job's only task, which only the agent's message has.
-async fn exit_status(leader: &Leader, name: &str) -> anyhow::Result<Option<u8>> {
-    let runs = job::find_if_any(leader, name).await?.into_iter().flat_map(|it| it.summary.runs);
-    let message = runs.filter_map(|it| it.tasks).flatten().find_map(|it| it.message);
-    Ok(message.and_then(|it| it.strip_prefix("Command exited with status ")?.parse().ok()))
+/// Runs the job with this process's streams, and removes it.
+async fn attend(leader: &Leader, id: &str, console: Console) -> anyhow::Result<ExitCode> {
+    let mut interrupts = Interrupts::new().context("cannot install signal handlers")?;
+    let ends = Ends::standard()?;
+    let code = tokio::select! {
+        code = Box::pin(attach::run(leader, id, console, ends)) => code,
+        number = interrupts.next() => Ok(exit::SIGNALLED + number),
+    };
+    // Exit code 1 would be mistaken for the command's own.
+    let code = code.unwrap_or_else(|error| {
+        say(&format!("cannot run the command: {error:#}"));
+        exit::NOT_RUN
+    });
+    if let Err(error) = delete_job(leader, id).await {
+        say(&format!("warning: cannot remove the job {id}: {error:#}"));
+    }
+    Ok(code.into())
 }

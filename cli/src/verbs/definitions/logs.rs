@@ -28,7 +28,14 @@ pub(crate) struct Logs {
 
 impl Logs {
     pub(crate) fn new(tail: Option<u64>, follows: bool) -> Self {
-        Self { sandboxes: BTreeMap::new(), last: String::new(), tail, follows, has_gap: false, failures: Vec::new() }
+        Self {
+            sandboxes: BTreeMap::new(),
+            last: String::new(),
+            tail,
+            follows,
+            has_gap: false,
+            failures: Vec::new(),
+        }
     }
 
     /// Reports the reads that will not be tried again. Returns `code`, unless it would hide that output is missing.
@@ -83,7 +90,9 @@ impl Logs {
                 Ok(()) => {}
                 Err(Some(error @ OutputError::Write(_))) => return Err(error.into()),
                 Err(None) if self.follows => {}
-                Err(Some(error)) if self.follows && tasks.contains(&id.as_str()) => { self.failures.push((id.clone(), error)); }
+                Err(Some(error)) if self.follows && tasks.contains(&id.as_str()) => {
+                    self.failures.push((id.clone(), error));
+                }
                 Err(error) => {
                     let cause = error.map_or_else(
                         || "the master no longer lists the task".into(),

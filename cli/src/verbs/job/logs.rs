@@ -68,7 +68,7 @@ impl ShowLogs {
             followed = open.iter().filter(|it| is_running(it)).map(key).collect();
             printed.complete.extend(open.iter().filter(|it| !is_running(it)).map(key));
             let code = print_attempts(&mut logs, leader, &detail, open.iter()).await?;
-printed.failure = printed.failure.or((code != ExitCode::SUCCESS).then_some(code));
+            printed.failure = printed.failure.or((code != ExitCode::SUCCESS).then_some(code));
             if !self.follow || detail.run.ended_at.is_some() {
                 ensure!(
                     printed.any || self.follow && self.index.is_none(),

@@ -20,6 +20,7 @@ use clap::{Args, Subcommand};
 pub(super) use self::control::start;
 pub(super) use self::logs::task_ids;
 pub(super) use self::target::find_if_any;
+pub(super) use self::wait::follow;
 use super::{Masters, block_on};
 
 const EXAMPLES: &str = "\

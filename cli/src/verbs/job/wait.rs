@@ -87,7 +87,7 @@ async fn wait_for_all(leader: &Leader, name: &str, latest: u64) -> anyhow::Resul
 }
 
 /// Reports a run's progress until it ends, and returns its result. `prints` adds the output of a run with one index.
-pub(super) async fn follow(
+pub(crate) async fn follow(
     leader: &Leader,
     name: &str,
     number: u64,

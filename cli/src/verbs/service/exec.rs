@@ -11,6 +11,7 @@ use scheduler_api::types::{InstanceState, Service};
 use super::target::ServiceId;
 use crate::client::{AgentTarget, Leader};
 use crate::say::say;
+use crate::verbs::task_console::Ends;
 use crate::verbs::task_exec::{ExecFlags, container_id};
 
 /// Run a command in the container of one instance, as `task exec` does
@@ -51,11 +52,6 @@ pub(super) struct Choice {
 }
 
 impl Exec {
-    pub(crate) fn of(id: &str, flags: ExecFlags, command: Vec<String>) -> Self {
-        let choice = Choice { host: None, container: None };
-        Self { flags, choice, id: ServiceId(id.into()), command }
-    }
-
     pub(crate) async fn run(self, leader: &Leader) -> anyhow::Result<ExitCode> {
         let service = self.id.find(leader).await?;
         let task = self.choice.task(leader, &service).await?;
@@ -66,7 +62,7 @@ impl Exec {
         let container =
             container_id(&task).with_context(|| format!("task {id} has no container"))?;
         let agent = AgentTarget::task(leader, &task).reach("access=exec").await?;
-        Ok(self.flags.exec((agent, container), &self.command).await?.into())
+        Ok(self.flags.exec((agent, container), &self.command, Ends::standard()?).await?.into())
     }
 }
 

@@ -23,7 +23,6 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 
 pub(super) use self::deploy::{DeployFlags, Submission, ensure_allowed, print_prediction};
-pub(super) use self::exec::Exec;
 pub(super) use self::follow::WaitFlags;
 pub(super) use self::logs::task_ids;
 pub(crate) use self::port_forward::PortForward;

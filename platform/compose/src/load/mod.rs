@@ -10,8 +10,8 @@ use std::path::Path;
 
 use self::documents::{Loader, Scope};
 use self::files::parent;
-use crate::model::{PROJECT, complete, render};
-use crate::node::{Diagnostic, Node, Result};
+use crate::model::{Canonicalizer, PROJECT, SERVICE, complete, merge, render};
+use crate::node::{Diagnostic, Node, Place, Result};
 use crate::syntax::dotenv::Variables;
 use crate::syntax::paths::{clean, resolve};
 
@@ -45,6 +45,8 @@ pub struct Options {
     pub services: Vec<String>,
     /// Keeps only those services and their dependencies.
     pub omits_others: bool,
+    /// Items that the command line adds to lists of those services, such as `volumes`, each with its key.
+    pub additions: Vec<(&'static str, String)>,
 }
 
 /// A loaded project.
@@ -96,6 +98,7 @@ impl Project {
         let name = project_name(&mut loader, options, files, &scope)?;
         scope.variables.insert("COMPOSE_PROJECT_NAME".into(), name.clone());
         let mut model = loader.project(files, &scope)?;
+        add_items(&mut model, options, &mut loader.warnings)?;
         complete(&mut model, PROJECT)?;
         *model.entry("name") = model.place.text(&name);
         normalize::normalize(&mut model, &scope.variables);
@@ -119,6 +122,23 @@ impl Project {
         model.remove("models");
         render(&model, PROJECT)
     }
+}
+
+/// Merges [`Options::additions`] like an override file in the current directory, without interpolation.
+fn add_items(model: &mut Node, options: &Options, warnings: &mut Vec<Diagnostic>) -> Result<()> {
+    let (place, home) =
+        (Place::of_file("the command line"), options.environment.get("HOME").map(String::as_str));
+    let mut canonicalizer = Canonicalizer { directory: &options.current_directory, home, warnings };
+    for (key, item) in &options.additions {
+        let mut addition = place.map([(*key, place.list([place.text(item)]))]);
+        canonicalizer.apply(&mut addition, SERVICE)?;
+        for name in &options.services {
+            if let Some(service) = model.entry("services").get_mut(name) {
+                merge(service, Node { place: service.place.clone(), ..addition.clone() }, SERVICE);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns the Compose files, and their directory and variables.

@@ -32,7 +32,7 @@ pub struct OneOff {
     pub environment: Vec<(String, String)>,
     pub user: Option<String>,
     pub working_directory: Option<String>,
-    /// Whether its stdin stays open for a client.
+    /// Whether it waits for a client, which provides its input and receives all its output.
     pub has_input: bool,
     pub has_terminal: bool,
 }

@@ -106,6 +106,10 @@ fn add_one_off(model: &mut Node, run: &OneOff) {
     for (key, is_set) in [("stdin_open", run.has_input), ("tty", run.has_terminal)] {
         copy.make_map().extend(is_set.then(|| (key.to_owned(), place.plain(true))));
     }
+    // With an agent of release 0.3.0, the client reads the log files.
+    if let Some(logging) = copy.get_mut("logging").filter(|_| run.has_input) {
+        logging.entry("options").remove("max-size");
+    }
     let list = |all: &[String]| place.list(all.iter().map(|it| place.text(it)));
     if let Some(entrypoint) = &run.entrypoint {
         *copy.entry("entrypoint") = list(std::slice::from_ref(entrypoint));
@@ -126,6 +130,14 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
     let mut draft = Draft::new(name, node, context.kind(name));
     for part in PARTS {
         part(context, &mut draft);
+    }
+    if context.target.one_off.as_ref().is_some_and(|it| it.name == name && it.has_input) {
+        context.set(
+            &mut draft,
+            node,
+            docker_options::Flag::Metadata,
+            docker_options::AWAITS_CLIENT,
+        );
     }
     for (key, it) in std::mem::take(&mut draft.keys) {
         process::report_remaining(context, key, it);

@@ -28,7 +28,9 @@ const SYMLINKS_MAX: u32 = 40;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Found {
     Directory,
-    File { is_executable: bool },
+    File {
+        is_executable: bool,
+    },
     /// A parent is a file.
     BelowFile,
     Nothing,
@@ -38,8 +40,13 @@ enum Found {
 
 impl Components {
     /// Rejects a container whose image makes its launch fail.
-    pub(super) fn check_image_paths(&self, container: &Container, spec: &Spec) -> Result<(), IsolateError> {
-        let is_extended = self.isolation.isolators.iter().any(|it| EXTERNAL_ISOLATORS.contains(&it.name()));
+    pub(super) fn check_image_paths(
+        &self,
+        container: &Container,
+        spec: &Spec,
+    ) -> Result<(), IsolateError> {
+        let is_extended =
+            self.isolation.isolators.iter().any(|it| EXTERNAL_ISOLATORS.contains(&it.name()));
         let Some(image) = container.image.as_ref().filter(|_| !is_extended) else { return Ok(()) };
         let checked = self.images.inspect(image, |root| check(root, container, spec));
         checked.and_then(|verdict| verdict).map_err(IsolateError::Refused)
@@ -52,9 +59,14 @@ fn check(root: &Root, container: &Container, spec: &Spec) -> Result<(), String> 
         let target = container.sandbox_inside().join(&volume.container_path);
         let own = resolve(root, &target, &[]).0;
         let others: Vec<_> = mounts.iter().filter(|it| **it != own).cloned().collect();
-        let conflict = match (is_file(container, index, volume), resolve(root, &target, &others).1) {
-            (Some(true), Found::Directory) => "the source is a file, and the image has a directory there",
-            (Some(false), Found::File { .. }) => "the source is a directory, and the image has a file there",
+        let conflict = match (is_file(container, index, volume), resolve(root, &target, &others).1)
+        {
+            (Some(true), Found::Directory) => {
+                "the source is a file, and the image has a directory there"
+            }
+            (Some(false), Found::File { .. }) => {
+                "the source is a directory, and the image has a file there"
+            }
             (_, Found::BelowFile) => "one of its parents is a file in the image",
             _ => continue,
         };
@@ -62,13 +74,19 @@ fn check(root: &Root, container: &Container, spec: &Spec) -> Result<(), String> 
     }
     let start = Path::new("/").join(spec.start());
     if matches!(resolve(root, &start, &mounts).1, Found::File { .. } | Found::BelowFile) {
-        return Err(format!("the working directory {} is not a directory in the image", start.display()));
+        return Err(format!(
+            "the working directory {} is not a directory in the image",
+            start.display()
+        ));
     }
     // An environment file may set `PATH`, and a GPU's driver brings programs.
-    if !container.docker.process.env_files.is_empty() || scalar(&container.share.resources, "gpus") > 0.0 {
+    if !container.docker.process.env_files.is_empty()
+        || scalar(&container.share.resources, "gpus") > 0.0
+    {
         return Ok(());
     }
-    let (name, mut cause) = (spec.program.as_deref().unwrap_or_default(), "the image has no such program");
+    let (name, mut cause) =
+        (spec.program.as_deref().unwrap_or_default(), "the image has no such program");
     for path in candidates(name, &spec.environment)? {
         match resolve(root, &start.join(&*path.to_string_lossy()), &mounts).1 {
             Found::Unknown | Found::File { is_executable: true } => return Ok(()),
@@ -100,9 +118,13 @@ fn is_file(container: &Container, index: usize, volume: &v1::Volume) -> Option<b
     if source.is_some_and(|it| it.secret.is_some()) {
         return Some(true);
     }
-    let on_host = source.and_then(|it| it.host_path.as_ref()).map(|it| &it.path).or(volume.host_path.as_ref());
+    let on_host = source
+        .and_then(|it| it.host_path.as_ref())
+        .map(|it| &it.path)
+        .or(volume.host_path.as_ref());
     // A confined task must not learn about the host's files through a symlink in a shared directory.
-    let opened = agent_sys::file::open(Path::new(on_host.filter(|it| it.starts_with('/'))?)).ok()?;
+    let opened =
+        agent_sys::file::open(Path::new(on_host.filter(|it| it.starts_with('/'))?)).ok()?;
     Some(!File::from(opened).metadata().ok()?.is_dir())
 }
 

@@ -56,7 +56,7 @@ impl Components {
             let user = self.users.of(&container).map_err(reject)?;
             let mut spec = Spec { user, ..specify(&container).map_err(reject)? };
             self.for_each_isolator(|isolator| isolator.validate(&container, &mut spec))?;
-self.check_image_paths(&container, &spec).map_err(reject)
+            self.check_image_paths(&container, &spec).map_err(reject)
         })
     }
 }
