@@ -1,6 +1,7 @@
 """Runs the live scenarios: real clients against a real cluster."""
 
 import argparse
+import os
 import random
 import signal
 import sys
@@ -8,6 +9,7 @@ import time
 import traceback
 from unittest import SkipTest
 
+from parallel import run_all
 from scenarios import (
     access,
     agent_health,
@@ -258,14 +260,28 @@ def main():
     parser.add_argument("--faults", type=int, default=faults.count, help="the number of faults in the faults scenario")
     parser.add_argument("--masters", type=int, default=faults.masters, choices=(3, 5), help="masters in the faults scenario")
     parser.add_argument("--agents", type=int, default=faults.agents, choices=range(1, 21), help="agents in the faults scenario")
+    parser.add_argument("--jobs", type=int, default=1, help="the number of scenarios at a time; without root, 1")
     arguments = parser.parse_intermixed_args()
     fuzz.seconds = arguments.fuzz_seconds
     faults.count, faults.masters, faults.agents = arguments.faults, arguments.masters, arguments.agents
     for each in STOP_SIGNALS:
         signal.signal(each, stop)
     print(f"seed {arguments.seed}", flush=True)
+    names = arguments.scenario or list(SCENARIOS)
+    if arguments.jobs > 1 and os.geteuid() == 0:
+        shared = ("seed", "fuzz_seconds", "faults", "masters", "agents")
+        flags = [f"--{key.replace('_', '-')}={getattr(arguments, key)}" for key in shared]
+        outcomes = run_all([__file__, arguments.mesolith, *flags], names, arguments.jobs)
+        passed, failed = outcomes["passed"], outcomes["failed"]
+    else:
+        passed, failed = run_in_turn(arguments, names)
+    print(f"{passed} passed, {failed} failed")
+    sys.exit(1 if failed or not passed else 0)
+
+
+def run_in_turn(arguments, names):
     passed, failed = 0, 0
-    for name in arguments.scenario or SCENARIOS:
+    for name in names:
         started = time.monotonic()
         try:
             (SCENARIOS | ON_REQUEST)[name](arguments.mesolith, random.Random(f"{arguments.seed} {name}"))
@@ -277,8 +293,7 @@ def main():
             traceback.print_exc()
             outcome, failed = "FAILED", failed + 1
         print(f"live {name} ... {outcome} ({time.monotonic() - started:.1f} s)", flush=True)
-    print(f"{passed} passed, {failed} failed")
-    sys.exit(1 if failed or not passed else 0)
+    return passed, failed
 
 
 if __name__ == "__main__":
