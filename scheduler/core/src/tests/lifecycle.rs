@@ -229,3 +229,17 @@ fn random_changes_start_nothing_before_its_step() {
         }
     }
 }
+
+#[test]
+fn a_canary_that_fits_nowhere_delays_no_repair() {
+    let mut harness = Harness::new(&[AGENT]);
+    harness.deploy("web", spec(1), Scale::Count(2));
+    harness.run(2, |_| ());
+    let mut huge = super::with_needs(spec(2), |needs| needs.tasks[0].mem.0 *= 1000);
+    huge.update.canaries = 1;
+    harness.deploy("web", huge, Scale::Count(2));
+    exit(&mut harness, "web", TaskState::Failed);
+    harness.run(5, |_| ());
+    assert_eq!((harness.serving("web"), fingerprints(&harness, "web")), (2, vec![1, 1]));
+    assert_reason(&harness, "web", "would not fit");
+}

@@ -2,6 +2,8 @@
 //!
 //! The plan depends only on the replicated state, so a new leader continues exactly where the old one stopped.
 
+mod launches;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -11,14 +13,14 @@ use super::capacity::{Capacity, has_other_tasks, unreplaced};
 use super::exits::Tally;
 use super::preparation::preparer;
 use super::prerequisites::awaited;
-use super::stateful::{self, DataHold, Launches};
+use super::stateful::{self, DataHold};
 use super::surplus::{awaits_contact, sort_for_stopping};
 use super::survey::{
     Condition, Member, Standing, Timer, is_replaced_in_place, rollback_pace, survey,
 };
-use super::versions::{is_replacing, is_rescaled, launched_version, was_deployed};
+use super::versions::{is_rescaled, launched_version, was_deployed};
 use crate::host::View;
-use crate::model::{Scale, Service, State, StopCause, Uuid, Version, Workload};
+use crate::model::{Scale, Service, State, StopCause, Uuid, Version};
 use crate::placement::{Demand, Site, is_eligible, policy};
 use crate::volumes::{doubtful_until, site};
 
@@ -408,120 +410,6 @@ impl<'a> Planner<'a> {
                 self.plan.evacuating += 1;
             }
         }
-    }
-
-    fn plan_launches(
-        &mut self,
-        desired: usize,
-        ceiling: usize,
-        canaries: Option<usize>,
-        vacant: Option<BTreeSet<AgentId>>,
-    ) {
-        let (current, outdated) =
-            (self.standing(Standing::Current), self.standing(Standing::Outdated));
-        let existing = self.count(|it| !matches!(it.standing, Standing::Lost | Standing::Stopped));
-        let is_evacuating =
-            self.members.iter().any(|it| matches!(it.standing, Standing::Evacuating(_)));
-        let previous =
-            canaries.and_then(|_| self.service.versions.get(&self.service.rollout?.previous?));
-        let mut version = self.target;
-        let missing = if is_replaced_in_place(self.target) {
-            // An instance that cannot be stopped must not keep the others from restarting.
-            let room = (desired + self.count(Member::is_stranded)).saturating_sub(existing);
-            let missing = desired
-                .saturating_sub(existing)
-                .max(room.min(stateful::returning(self.view, self.service, &self.members).len()));
-            let missing = vacant.as_ref().map_or(missing, BTreeSet::len);
-            match canaries.zip(previous) {
-                Some((canaries, _)) if current < canaries => missing.min(canaries - current),
-                Some((_, previous)) => {
-                    version = previous;
-                    missing
-                }
-                None => missing,
-            }
-        } else if let Some((canaries, previous)) = canaries.zip(previous) {
-            // Until the promotion, the previous version keeps its capacity.
-            let kept = match previous.scale {
-                Scale::Count(count) if !is_rescaled(self.target) => desired.min(count as usize),
-                _ => desired,
-            };
-            let paused = outdated.max(kept) + current.max(canaries) + usize::from(is_evacuating);
-            let room = ceiling.max(paused).saturating_sub(existing);
-            // Canaries go first, because they may correct a version that cannot run.
-            if current < canaries {
-                room.min(canaries - current)
-            } else {
-                version = previous;
-                room.min(kept.saturating_sub(outdated))
-            }
-        } else {
-            let missing = desired.saturating_sub(current);
-            let ceiling = match (self.service.active_rollout(), is_evacuating) {
-                (Some(_), _) => ceiling,
-                (None, true) => ceiling.max(desired + 1),
-                (None, false) => usize::MAX,
-            };
-            if missing > 0 && existing >= ceiling {
-                self.plan.hold = Some(Hold::Ceiling(ceiling));
-            }
-            missing.min(ceiling.saturating_sub(existing))
-        };
-        self.launch(
-            version,
-            self.plan.ended.limit(missing, desired.saturating_sub(current)),
-            vacant,
-        );
-    }
-
-    fn launch(
-        &mut self,
-        version: &Arc<Version>,
-        missing: usize,
-        vacant: Option<BTreeSet<AgentId>>,
-    ) {
-        self.plan.waiting = missing;
-        if missing == 0 {
-            return;
-        }
-        if let Some(until) = self.service.backoff.and_then(|it| it.pending(self.view.now)) {
-            self.timer.reached(until);
-            self.plan.hold = Some(Hold::Backoff(until));
-            return;
-        }
-        let launches = stateful::launches(self.state, self.view, self.service, version, missing);
-        self.hold_for(launches.hold);
-        let demand = self.demand(version, launches, vacant);
-        self.plan.launch = (!demand.is_empty()).then(|| (version.clone(), demand));
-    }
-
-    fn demand(
-        &self,
-        version: &Version,
-        launches: Launches,
-        agents: Option<BTreeSet<AgentId>>,
-    ) -> Demand {
-        let needs = &version.spec.needs;
-        let mut demand = Demand::new(needs.clone(), version.spec.priority, launches.fresh);
-        (demand.pinned, demand.agents) = (launches.pinned, agents);
-        demand.workload = Some(Workload::Service(self.service.id.clone()));
-        demand.is_replacement = is_replacing(self.service, version);
-        demand.requirements = crate::placement::Requirement::of(&version.spec);
-        demand.require_network(self.state, &version.spec.template);
-        demand.site = site(self.state, self.view, &version.spec);
-        // As in Marathon, instances of other definitions do not constrain the placement.
-        let peers = self.members.iter().filter(|it| {
-            it.standing != Standing::Lost
-                && (needs.is_stateful() || !self.service.is_outdated(it.instance, version))
-        });
-        for peer in peers.filter(|_| version.scale != Scale::PerAgent) {
-            let leaving = !matches!(
-                peer.standing,
-                Standing::Current | Standing::Outdated | Standing::Stopped
-            );
-            demand.spread.add(self.view, &needs.constraints, peer.instance.agent, leaving);
-        }
-        demand
     }
 
     /// Kills the instances that were withdrawn earlier, and forgets those that will not report a terminal state.

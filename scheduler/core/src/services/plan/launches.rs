@@ -1,0 +1,141 @@
+//! Decides how many instances a service launches, of which version, and where they may run.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use statemachine::AgentId;
+
+use super::{Hold, Planner};
+use crate::model::{Scale, Version, Workload};
+use crate::placement::{Demand, explain};
+use crate::services::stateful::{self, Launches};
+use crate::services::survey::{Member, Standing, is_replaced_in_place};
+use crate::services::versions::{is_replacing, is_rescaled};
+use crate::volumes::site;
+
+impl Planner<'_> {
+    pub(super) fn plan_launches(
+        &mut self,
+        desired: usize,
+        ceiling: usize,
+        canaries: Option<usize>,
+        vacant: Option<BTreeSet<AgentId>>,
+    ) {
+        let (current, outdated) =
+            (self.standing(Standing::Current), self.standing(Standing::Outdated));
+        let existing = self.count(|it| !matches!(it.standing, Standing::Lost | Standing::Stopped));
+        let is_evacuating =
+            self.members.iter().any(|it| matches!(it.standing, Standing::Evacuating(_)));
+        let previous =
+            canaries.and_then(|_| self.service.versions.get(&self.service.rollout?.previous?));
+        let mut version = self.target;
+        let missing = if is_replaced_in_place(self.target) {
+            // An instance that cannot be stopped must not keep the others from restarting.
+            let room = (desired + self.count(Member::is_stranded)).saturating_sub(existing);
+            let missing = desired
+                .saturating_sub(existing)
+                .max(room.min(stateful::returning(self.view, self.service, &self.members).len()));
+            let missing = vacant.as_ref().map_or(missing, BTreeSet::len);
+            match canaries.zip(previous) {
+                Some((canaries, _)) if current < canaries => missing.min(canaries - current),
+                Some((_, previous)) => {
+                    version = previous;
+                    missing
+                }
+                None => missing,
+            }
+        } else if let Some((canaries, previous)) = canaries.zip(previous) {
+            // Until the promotion, the previous version keeps its capacity.
+            let kept = match previous.scale {
+                Scale::Count(count) if !is_rescaled(self.target) => desired.min(count as usize),
+                _ => desired,
+            };
+            let paused = outdated.max(kept) + current.max(canaries) + usize::from(is_evacuating);
+            let room = ceiling.max(paused).saturating_sub(existing);
+            // Canaries go first, because they may correct a version that cannot run.
+            if current < canaries && !(outdated < kept && self.fits_only(previous)) {
+                room.min(canaries - current)
+            } else {
+                version = previous;
+                room.min(kept.saturating_sub(outdated))
+            }
+        } else {
+            let missing = desired.saturating_sub(current);
+            let ceiling = match (self.service.active_rollout(), is_evacuating) {
+                (Some(_), _) => ceiling,
+                (None, true) => ceiling.max(desired + 1),
+                (None, false) => usize::MAX,
+            };
+            if missing > 0 && existing >= ceiling {
+                self.plan.hold = Some(Hold::Ceiling(ceiling));
+            }
+            missing.min(ceiling.saturating_sub(existing))
+        };
+        self.launch(
+            version,
+            self.plan.ended.limit(missing, desired.saturating_sub(current)),
+            vacant,
+        );
+    }
+
+    /// Returns whether an agent can take an instance of `previous` now, and none can take a canary.
+    fn fits_only(&mut self, previous: &Version) -> bool {
+        self.timer.reached(self.view.now.after_ms(stateful::RECHECK_MS));
+        let fits = |version: &Version| {
+            let demand = self.demand(version, Launches { fresh: 1, ..Launches::default() }, None);
+            let explanation = explain(self.state, self.view, &demand);
+            explanation.suitable > 0 && explanation.limit.is_none()
+        };
+        !fits(self.target) && fits(previous)
+    }
+
+    fn launch(
+        &mut self,
+        version: &Arc<Version>,
+        missing: usize,
+        vacant: Option<BTreeSet<AgentId>>,
+    ) {
+        self.plan.waiting = missing;
+        if missing == 0 {
+            return;
+        }
+        if let Some(until) = self.service.backoff.and_then(|it| it.pending(self.view.now)) {
+            self.timer.reached(until);
+            self.plan.hold = Some(Hold::Backoff(until));
+            return;
+        }
+        let launches = stateful::launches(self.state, self.view, self.service, version, missing);
+        self.hold_for(launches.hold);
+        let demand = self.demand(version, launches, vacant);
+        self.plan.launch = (!demand.is_empty()).then(|| (version.clone(), demand));
+    }
+
+    fn demand(
+        &self,
+        version: &Version,
+        launches: Launches,
+        agents: Option<BTreeSet<AgentId>>,
+    ) -> Demand {
+        let needs = &version.spec.needs;
+        let mut demand = Demand::new(needs.clone(), version.spec.priority, launches.fresh);
+        (demand.pinned, demand.agents) = (launches.pinned, agents);
+        demand.workload = Some(Workload::Service(self.service.id.clone()));
+        demand.is_replacement = is_replacing(self.service, version);
+        demand.requirements = crate::placement::Requirement::of(&version.spec);
+        demand.require_network(self.state, &version.spec.template);
+        demand.site = site(self.state, self.view, &version.spec);
+        // As in Marathon, instances of other definitions do not constrain the placement.
+        let peers = self.members.iter().filter(|it| {
+            it.standing != Standing::Lost
+                && (needs.is_stateful() || !self.service.is_outdated(it.instance, version))
+        });
+        for peer in peers.filter(|_| version.scale != Scale::PerAgent) {
+            let leaving = !matches!(
+                peer.standing,
+                Standing::Current | Standing::Outdated | Standing::Stopped
+            );
+            demand.spread.add(self.view, &needs.constraints, peer.instance.agent, leaving);
+        }
+        demand
+    }
+}
