@@ -66,6 +66,10 @@ pub struct Check {
     pub timeout: Duration,
     /// The first pause between the further attempts of a health check that has never passed.
     pub start_interval: Option<Duration>,
+    /// Selects Docker's timing, in which failures count from this many in a row.
+    pub retries: Option<u32>,
+    /// The grace period of a health check that has no result yet.
+    pub start_period: Option<Duration>,
 }
 
 /// The IP address of a task.
@@ -82,11 +86,13 @@ impl Check {
         let time = |ms| Duration::from_millis(ms).min(LONGEST);
         let check = |kind, probe, Timing { delay_ms, interval_ms, timeout_ms }| {
             let [delay, interval, timeout] = [delay_ms, interval_ms, timeout_ms].map(time);
-            let (reads_body, start_interval) = (false, None);
-            Self { kind, probe, ip, reads_body, delay, interval, timeout, start_interval }
+            let (reads_body, start_interval, retries, start_period) = (false, None, None, None);
+            Self { kind, probe, ip, reads_body, delay, interval, timeout, start_interval, retries, start_period }
         };
         let health = plan.health.iter().enumerate().map(|(index, own)| Self {
             start_interval: own.start_interval_ms.map(time),
+retries: own.retries,
+start_period: Some(time(own.grace_period_ms)),
             ..check(CheckKind::Health(index), own.probe.clone(), own.timing)
         });
         let readiness = plan.readiness.iter().enumerate().map(|(index, own)| Self {

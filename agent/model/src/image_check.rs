@@ -11,6 +11,8 @@ pub struct ImageCheck {
     pub interval: Option<i64>,
     pub timeout: Option<i64>,
     pub start_period: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start_interval: Option<i64>,
     pub retries: Option<i64>,
 }
 

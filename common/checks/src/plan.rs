@@ -32,6 +32,9 @@ pub struct HealthCheck {
     /// The first pause between the further attempts before the first success, whose failures do not count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_interval_ms: Option<u64>,
+    /// Selects Docker's timing, in which failures count from this many in a row.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retries: Option<u32>,
 }
 
 /// A request that must succeed once before the task receives traffic.

@@ -90,7 +90,7 @@ pub struct Workload {
     /// Whether it is limited to the addresses and names of the network.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_internal: bool,
-    /// Whether it is meant to have several instances.
+    /// Whether it is meant to have several instances, and one of them is healthy.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_replicated: bool,
     /// Its containers that have an address.

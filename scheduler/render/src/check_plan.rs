@@ -19,7 +19,7 @@ pub(crate) fn plan(shared: &Shared<'_>, of: &Container, hostname: &str) -> Optio
     };
     let (checks, target) = (&of.health_checks, Target { shared, hostname });
     let is_needed = checks.len() > 1
-        || checks.iter().any(|it| is_planned(it) || it.start_interval.is_some())
+        || checks.iter().any(|it| is_planned(it) || it.start_interval.is_some() || it.is_docker())
         || !of.readiness_checks.is_empty();
     is_needed.then(|| Plan {
         health: checks.iter().map(|it| target.health(it)).collect(),
@@ -46,6 +46,7 @@ impl Target<'_> {
             max_failures: _,
             ignores_informational,
             start_interval,
+retries,
         } = check;
         let locate = |port, ipv6: bool, from| {
             let port = number(port, from, &self.shared.ports);
@@ -79,6 +80,7 @@ impl Target<'_> {
             grace_period_ms: grace_period.ms,
             ignores_informational: *ignores_informational,
             start_interval_ms: start_interval.map(|it| it.ms),
+retries: *retries,
         }
     }
 

@@ -121,7 +121,9 @@ fn health_check(fields: &mut Value) {
     if has_test && check["maxFailures"].number() > further {
         retries = json!((take(&mut check, "maxFailures").number() - further) as u32);
     }
-    put(&mut check, "retries", retries);
+    if check["retries"].is_null() {
+        put(&mut check, "retries", retries);
+    }
     take_if(&mut check, "maxFailures", &json!(0));
     for (field, key, default) in [
         ("delay", "delay", 0.0),

@@ -1,8 +1,8 @@
 //! Runs the health checks and general checks of tasks without a custom executor. The core interprets the results.
 
 mod connect;
+mod docker;
 mod http;
-mod image;
 mod output;
 mod probe;
 
@@ -40,8 +40,8 @@ pub async fn run<T: Future<Output = bool>>(
     report: impl Fn(CheckKind, CheckResult, CheckDetails) -> T,
 ) {
     sleep(check.delay).await;
-    if let Probe::Image { retries } = check.probe {
-        return Box::pin(image::run(&check, retries, &context, report)).await;
+    if check.retries.is_some() || matches!(check.probe, Probe::Image { .. }) {
+        return Box::pin(docker::run(&check, &context, report)).await;
     }
     let (interval, mut start_interval) = (check.interval.max(INTERVAL_MIN), check.start_interval);
     let (began, mut reported_at) = (Instant::now(), Instant::now());

@@ -133,6 +133,8 @@ mod tests {
             interval: Duration::ZERO,
             timeout: Duration::from_secs(600),
             start_interval: None,
+retries: None,
+start_period: None,
         }
     }
 
@@ -148,7 +150,7 @@ mod tests {
         let environment = vec![("CODE".to_owned(), "7".to_owned())];
         let beside = ["/bin/sh", "-c", r#"shift; exec "$0" "$@""#].map(OsString::from).into();
         let secrets = crate::storage::secret_resolver::resolver(None).expect("none").into();
-        CheckContext { environment, beside, network: None, secrets, image_check: None }
+        CheckContext { directory: "/".into(), environment, beside, network: None, secrets, image_check: None }
     }
 
     #[tokio::test]

@@ -244,6 +244,8 @@ pub struct ImageVolume {
 /// The container in which a check runs.
 #[derive(Debug, Clone)]
 pub struct CheckContext {
+    /// Its runtime directory, which is removed after it has terminated.
+    pub directory: PathBuf,
     pub environment: Vec<(String, String)>,
     /// Command prefix that executes a program in the container.
     pub beside: Vec<OsString>,

@@ -60,6 +60,10 @@ impl PlannedChecks {
             }
             _ => true,
         });
+        // The health checks come first.
+        for (check, result) in checks.iter_mut().zip(&self.report.health) {
+            check.start_period.take_if(|_| result.is_passing().is_some());
+        }
         checks
     }
 }

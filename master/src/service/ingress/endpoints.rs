@@ -19,7 +19,7 @@ pub(super) fn describe(machines: &Machines, service: &Service) -> (config::Servi
         routes(service).iter().filter(|it| may_serve(&machines.scheduler, &service.id, &it.host));
     let describe = |route: &Route| {
         let mut endpoints = Vec::new();
-        for instance in service.instances.values().filter(|it| it.accepts_traffic()) {
+        for instance in service.endpoints() {
             let address = address(machines, service, instance, route);
             is_incomplete |= address.is_none();
             endpoints.extend(address.map(|address| Endpoint {

@@ -1,5 +1,6 @@
 //! Describes services and jobs for the agents.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use network::model::{self, HostPort, Published, Workload};
@@ -56,7 +57,8 @@ impl States<'_> {
         let mut workload = Workload {
             namespace: platform.namespaces.namespace_of(id).map(ToString::to_string),
             address: platform.network.addresses.get(id).copied(),
-            is_replicated: !matches!(service.current.scale, Scale::Count(0 | 1)),
+            is_replicated: !matches!(service.current.scale, Scale::Count(0 | 1))
+ && service.instances.values().any(|it| it.accepts_traffic()),
             ..workload(id.to_owned(), settings_of(service)?)
         };
         if service.is_removed {
@@ -64,11 +66,12 @@ impl States<'_> {
             (workload.aliases, workload.published) = (Vec::new(), Vec::new());
         }
         let mut is_incomplete = false;
+        let endpoints: BTreeSet<_> = service.endpoints().map(|it| it.id).collect();
         for instance in service.instances.values().filter(|it| !it.is_stopped()) {
             match instance.tasks.iter().find_map(|it| self.address(instance.agent, &it.id)) {
                 Some(address) => workload.instances.push(model::Instance {
                     address,
-                    is_ready: instance.accepts_traffic(),
+                    is_ready: endpoints.contains(&instance.id),
                     index: instance.index,
                 }),
                 None => is_incomplete = true,

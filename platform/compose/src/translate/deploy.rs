@@ -8,8 +8,6 @@ use crate::node::Node;
 
 /// Docker's default interval and timeout of a health check.
 const CHECK_SECONDS: f64 = 30.0;
-/// The first pause between the checks of an instance that starts.
-const START_INTERVAL_SECONDS: f64 = 0.05;
 /// Docker never kills an unhealthy container, so an instance is replaced only after this further time.
 const REPLACEMENT_SECONDS: f64 = 300.0;
 /// The time that an update with `failure_action` has to pull an image and start an instance.
@@ -70,11 +68,11 @@ fn health_check(context: &mut Context<'_>, draft: &mut Draft<'_>, check: &Node) 
     } else {
         retries.saturating_add((REPLACEMENT_SECONDS / interval.max(1.0)).ceil() as u32)
     };
-    let start_interval = time("start_interval").unwrap_or(START_INTERVAL_SECONDS);
     draft.container.health_checks.push(HealthCheck {
         probe: Probe::Command(command),
         delay: Seconds::default(),
-        start_interval: Some(context.bounded(check, start_interval)),
+        start_interval: time("start_interval").map(|it| context.bounded(check, it)),
+retries: Some(retries),
         interval: context.bounded(check, interval),
         timeout: context.bounded(check, time("timeout").unwrap_or(CHECK_SECONDS)),
         grace_period: context.bounded(check, start),

@@ -27,7 +27,8 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         interval: time("interval"),
         timeout: time("timeout"),
         grace_period: time("start_period"),
-        max_failures: 0,
+        retries: None,
+max_failures: 0,
         ignores_informational: false,
     });
     draft.service.update.minimum_ready.get_or_insert(Seconds::of(MINIMUM_READY_SECONDS));

@@ -84,6 +84,11 @@ impl<'a> Reader<'a> {
         self.context.view.cluster.cluster.feature_level >= FeatureLevel::WORKLOADS
     }
 
+    /// Returns whether the cluster may store what release 0.3.0 cannot run.
+    fn has_typed_launch(&self) -> bool {
+        self.context.view.cluster.cluster.feature_level >= FeatureLevel::TYPED_LAUNCH
+    }
+
     /// Returns whether the request has defined a service or job with this name.
     pub fn has_read(&self, name: &str) -> bool {
         self.names.contains(name)

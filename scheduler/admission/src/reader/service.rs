@@ -60,6 +60,9 @@ impl Reader<'_> {
     ) -> Option<Definition> {
         let errors = self.report.errors.len();
         let id = self.id(&given.id, &Path::root(), &(source.locate)("id"))?;
+        if !self.has_typed_launch() {
+            given.template.restrict_checks_to_level_5();
+        }
         self.complete_ports(&id, &mut given.template, &source);
         self.admit(id.as_str(), &given.template, &source, "id");
         if given.template.containers.iter().any(|it| it.default_arguments.is_some()) {
@@ -256,11 +259,14 @@ fn identify(mut spec: Spec, existing: Option<&Service>) -> Arc<Spec> {
         other.needs == spec.needs && other.template.unrouted() == spec.template.unrouted()
     };
     let current = existing.map(|it| &it.current.spec);
-    let relabeled = current.filter(|it| {
-        spec.labels_in_place
-            && it.delivered_secrets().eq(spec.delivered_secrets())
+    let kept = current.filter(|it| {
+        it.delivered_secrets().eq(spec.delivered_secrets())
             && it.needs == spec.needs
-            && it.template.unrouted().without_labels() == spec.template.unrouted().without_labels()
+            && if spec.labels_in_place {
+                it.template.without_labels().runs_like(&spec.template.without_labels())
+            } else {
+                it.template.runs_like(&spec.template)
+            }
     });
     let versions = existing.into_iter().flat_map(|it| it.versions.values().rev());
     // An instance restarts to gain or lose its confinement.
@@ -268,8 +274,8 @@ fn identify(mut spec: Spec, existing: Option<&Service>) -> Arc<Spec> {
         it.spec.is_confined == spec.is_confined
             && it.spec.delivered_secrets().eq(spec.delivered_secrets())
     });
-    let relabeled = relabeled.filter(|it| it.is_confined == spec.is_confined);
-    let alike = relabeled.or_else(|| versions.find(|it| is_alike(&it.spec)).map(|it| &it.spec));
+    let kept = kept.filter(|it| it.is_confined == spec.is_confined);
+    let alike = kept.or_else(|| versions.find(|it| is_alike(&it.spec)).map(|it| &it.spec));
     spec.fingerprint = alike.map_or_else(|| fingerprint(&spec), |it| it.fingerprint);
     match current {
         Some(current) if restates(&spec, current) => current.clone(),

@@ -234,6 +234,34 @@ impl Service {
         later.take_while(move |it| Some(it.changed_at) == changed_at)
     }
 
+    /// Returns the latest definition that an instance has followed without a restart.
+    pub(crate) fn policy_of(&self, instance: &Instance) -> &Spec {
+        let launched = self.version_of(instance);
+        if launched.spec.fingerprint == self.current.spec.fingerprint {
+            return &self.current.spec;
+        }
+        let mut specs = self.versions.values().rev().map(|it| &*it.spec);
+        specs.find(|it| it.fingerprint == launched.spec.fingerprint).unwrap_or(&*launched.spec)
+    }
+
+    /// Iterates over the instances that the cluster network and the ingress send connections to. Docker's health checks
+    /// close no port, and may themselves depend on peers. So while no instance with such a check is ready, all are used.
+    pub fn endpoints(&self) -> impl Iterator<Item = &Arc<Instance>> {
+        let has_ready = self.instances.values().any(|it| it.accepts_traffic());
+        self.instances.values().filter(move |instance| {
+            if has_ready {
+                return instance.accepts_traffic();
+            }
+            let spec = &self.version_of(instance).spec;
+            let mut checks = spec.template.containers.iter().flat_map(|it| &it.health_checks);
+            checks.any(crate::template::HealthCheck::is_docker)
+                && !spec.has_readiness_check
+                && !instance.is_stopped()
+                && instance.stopping.is_none()
+                && instance.silence.is_none()
+        })
+    }
+
     /// Returns whether an instance must be replaced to run `version`.
     pub fn is_outdated(&self, instance: &Instance, version: &Version) -> bool {
         instance.is_adopted

@@ -62,7 +62,7 @@ pub(crate) fn health_failures(
     let failing =
         instance.tasks.get(index).filter(|it| it.ended.is_none() && it.health_failures() > 0);
     let Some(task) = failing else { return Vec::new() };
-    let spec = &service.version_of(instance).spec;
+    let spec = service.policy_of(instance);
     let checks = spec.template.containers.get(index).map_or(&[][..], |it| &it.health_checks[..]);
     // The task's own count adds up the failures of all checks.
     let known = state.task(view.cluster, &task.id).filter(|_| checks.len() > 1);

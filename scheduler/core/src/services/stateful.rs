@@ -97,7 +97,7 @@ pub(crate) fn is_discarded(view: View<'_>, service: &Service, instance: &Instanc
 
 /// Returns whether the instance has an exclusive volume, and its agent was pruned while the instance may have run.
 pub(crate) fn is_unfenced(view: View<'_>, service: &Service, instance: &Instance) -> bool {
-    service.version_of(instance).spec.is_exclusive
+    service.policy_of(instance).is_exclusive
         && !instance.is_stopped()
         && !view.cluster.agents.contains_key(&instance.agent)
         && !is_discarded(view, service, instance)
@@ -110,7 +110,7 @@ pub(crate) fn keep_writers(state: &State, cluster: &statemachine::State, events:
         let Event::InstanceWithdrawn { service, instance, stopping } = event else { continue };
         let Some(service) = state.services.get(&*service) else { continue };
         let is_writer = service.instances.get(&*instance).is_some_and(|it| {
-            service.version_of(it).spec.is_exclusive
+            service.policy_of(it).is_exclusive
                 && it.reservation.is_none()
                 && !it.is_stopped()
                 && is_in_contact(cluster, it)
@@ -128,7 +128,7 @@ pub(super) fn is_expunged(view: View<'_>, service: &Service, member: &Member<'_>
         || !view.cluster.agents.contains_key(&instance.agent);
     let has_data = instance.reservation.is_some()
         || instance.is_stopped()
-        || service.version_of(instance).spec.is_exclusive;
+        || service.policy_of(instance).is_exclusive;
     has_data.then(|| is_away && is_discarded(view, service, instance))
 }
 
@@ -311,7 +311,7 @@ pub(super) fn writer_hold(
     let writer = members.iter().find(|it| {
         is_unfenced(view, service, it.instance)
             || matches!(it.condition, Condition::Unreachable(_))
-                && service.version_of(it.instance).spec.is_exclusive
+                && service.policy_of(it.instance).is_exclusive
     })?;
     Some(DataHold::Writer { instance: Some(writer.instance.id), agent: writer.instance.agent })
 }

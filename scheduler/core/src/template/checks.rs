@@ -26,6 +26,24 @@ pub struct HealthCheck {
     /// Until the first success, the check also runs after this time, which then grows. Those failures do not count.
     #[serde(default, skip_serializing_if = "is_default")]
     pub start_interval: Option<Seconds>,
+    /// Selects Docker's timing, in which failures count from this many in a row. The first check then follows one
+    /// interval, and the start interval is constant and applies only during the grace period.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub retries: Option<u32>,
+}
+
+impl HealthCheck {
+    /// Returns whether it has Docker's timing.
+    pub fn is_docker(&self) -> bool {
+        self.retries.is_some() || matches!(self.probe, Probe::Image { .. })
+    }
+
+    /// Replaces Docker's timing with what release 0.3.0 stored for the same Compose file.
+    pub fn restrict_to_level_5(&mut self) {
+        if self.retries.take().is_some() {
+            self.start_interval.get_or_insert(Seconds::of(0.05));
+        }
+    }
 }
 
 /// What a health check tests.

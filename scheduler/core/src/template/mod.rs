@@ -7,6 +7,7 @@ mod checks;
 mod cluster_network;
 mod container;
 mod contents;
+mod equivalence;
 mod lifecycle;
 mod network;
 mod placement;

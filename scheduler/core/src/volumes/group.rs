@@ -130,7 +130,7 @@ pub(crate) fn former_writer(state: &State, own: &Service, template: &Template) -
             .any(|other| {
                 let mut there = other.instances.values().filter(|instance| instance.agent == agent);
                 there.any(|instance| {
-                    other.version_of(instance).spec.template.is_exclusive_on(volume)
+                    other.policy_of(instance).template.is_exclusive_on(volume)
                 })
             });
         is_written.then_some(agent)

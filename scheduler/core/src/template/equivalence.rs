@@ -1,0 +1,39 @@
+//! Decides whether a changed template can keep the running tasks.
+
+use super::{MountSource, Template};
+
+impl Template {
+    /// Gives its health checks the form that masters of release 0.3.0 read.
+    pub fn restrict_checks_to_level_5(&mut self) {
+        for check in self.containers.iter_mut().flat_map(|it| &mut it.health_checks) {
+            check.restrict_to_level_5();
+        }
+    }
+
+    /// Returns whether the templates differ at most in what Compose derives from the number of instances, or in the
+    /// release that has translated a health check. A running task keeps the timing that it was launched with.
+    pub fn runs_like(&self, other: &Self) -> bool {
+        let has_retries = |template: &Self| {
+            template.containers.iter().flat_map(|it| &it.health_checks).any(|it| it.retries.is_some())
+        };
+        let (own, others) = (has_retries(self), has_retries(other));
+        let reduce = |template: &Self| {
+            let mut reduced = template.unrouted().into_owned();
+            for container in &mut reduced.containers {
+                for mount in &mut container.mounts {
+                    if let MountSource::Group(volume) = &mut mount.source {
+                        volume.exclusive = false;
+                    }
+                }
+                for check in container.health_checks.iter_mut().filter(|_| own || others) {
+                    check.max_failures = 0;
+                    if own != others {
+                        check.restrict_to_level_5();
+                    }
+                }
+            }
+            reduced
+        };
+        reduce(self) == reduce(other)
+    }
+}
