@@ -40,17 +40,13 @@ fn dependencies<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     }
 }
 
-/// Returns the policy of a service that names none. Docker's is `no`, but a cluster must replace what crashes.
+/// Returns the policy of a service that names none. Docker's is `no`, but a cluster must replace a server that crashes.
 fn default_policy(draft: &Draft<'_>) -> &'static str {
     let has = |key| draft.node.get(key).is_some_and(|it| it.is_map() || !it.items().is_empty());
     let is_server = ["ports", "expose"].into_iter().any(has)
         || draft.node.get("healthcheck").is_some_and(|it| it.items_of("test").len() > 1)
         || draft.node.get(EXTENSION).is_some_and(|it| it.get("ingress").is_some());
-    match draft.kind {
-        Kind::Service if is_server || draft.is_global() => "always",
-        Kind::Service => "on-failure",
-        Kind::Step | Kind::Scheduled | Kind::Run => "no",
-    }
+    if draft.kind == Kind::Service && (is_server || draft.is_global()) { "always" } else { "no" }
 }
 
 fn restart<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {

@@ -16,7 +16,8 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let mut segments: Vec<&str> =
         networks.into_iter().flat_map(Node::entries).map(|(it, _)| it).collect();
     draft.take("links");
-    draft.take("container_name");
+    // Docker never has two containers with one name.
+    draft.is_exclusive |= draft.take("container_name").is_some();
     match draft.take("network_mode").map(|it| (it, it.as_str())) {
         None => {}
         Some((_, "host")) => {

@@ -58,6 +58,7 @@ pub(super) fn settings<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                 (Flag::SecurityOpt, ("seccomp", profile)) if profile != "unconfined" => {
                     context.error(it, "not supported; use no-new-privileges or seccomp=unconfined");
                 }
+                (Flag::DnsSearch, ("", "")) => {}
                 _ => context.set(draft, it, flag, it.as_str()),
             }
         }

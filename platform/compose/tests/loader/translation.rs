@@ -247,7 +247,7 @@ fn a_target_selects_and_scales_services() {
 #[test]
 fn restart_policies_become_those_of_the_cluster() {
     for (keys, policy, retries) in [
-        ("", "onFailure", None),
+        ("", "never", None),
         ("ports: ['80:80']", "always", None),
         ("restart: 'no'", "never", None),
         ("restart: unless-stopped", "always", None),

@@ -64,7 +64,7 @@ fn each_key_appears_under_its_own_name() {
                 dns: 192.0.2.1; dns_opt: [rotate]; dns_search: a.test; domainname: a.test; entrypoint: a; \
                 extra_hosts: ['a=192.0.2.1']; group_add: [a]; init: true; labels: {a: b}; mem_swappiness: 1; \
                 logging: {driver: local, options: {max-size: 1m}}; memswap_limit: -1; pids_limit: 9; privileged: true; \
-                pull_policy: always; read_only: true; restart: 'no'; shm_size: 1m; stdin_open: true; tmpfs: /a; tty: true; \
+                pull_policy: always; read_only: true; restart: always; shm_size: 1m; stdin_open: true; tmpfs: /a; tty: true; \
                 stop_grace_period: 1m; stop_signal: SIGINT; sysctls: {net.core.somaxconn: 9}; ulimits: {nofile: 99}; \
                 working_dir: /a; x-mesolith: {priority: 1, canaries: 1, deadline: 1m, constraints: 'hostname:UNIQUE'}; \
                 deploy: {replicas: 3, update_config: {order: stop-first, monitor: 5s}, rollback_config: {parallelism: 2}}";
