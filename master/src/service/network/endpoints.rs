@@ -7,7 +7,7 @@ use network::model::{self, HostPort, Published, Workload};
 use protocol::v1::TaskStatus;
 use scheduler_core::State;
 use scheduler_core::jobs::peer_name;
-use scheduler_core::model::{Job, Run, Scale, Service};
+use scheduler_core::model::{Job, Path, Run, Scale, Service};
 use scheduler_core::template::{ClusterNetwork, PublishedPort, Transport};
 use statemachine::{AgentId, TaskId, TaskKey};
 
@@ -33,7 +33,7 @@ pub(crate) fn settings_of(service: &Service) -> Option<&ClusterNetwork> {
 /// A workload for the feed.
 pub(super) struct Described {
     pub(super) workload: Workload,
-    /// Whether an address is still missing. Only the cluster's state changes when a task reports it.
+    /// Whether it can change while the workload's own state does not, such as when a task reports its address.
     pub(super) is_incomplete: bool,
 }
 
@@ -52,6 +52,13 @@ impl States<'_> {
         container_address(self.cluster, &key).filter(|it| subnet.contains(it))
     }
 
+    /// Returns whether a service that is not removed has this path as its id or as an alias.
+    fn is_taken(self, path: &str) -> bool {
+        let pairs = self.scheduler.network_names.range((path.to_owned(), Path::root())..);
+        let owners = pairs.take_while(|(name, _)| name == path).map(|(_, owner)| owner.clone());
+        owners.chain(path.parse::<Path>().ok()).any(|id| self.scheduler.service(&id).is_some())
+    }
+
     pub(super) fn service(self, service: &Service) -> Option<Described> {
         let (id, platform) = (service.id.as_str(), &self.scheduler.platform);
         let mut workload = Workload {
@@ -62,10 +69,12 @@ impl States<'_> {
             ..workload(id.to_owned(), settings_of(service)?)
         };
         if service.is_removed {
-            // Another service may take them at once.
-            (workload.aliases, workload.published) = (Vec::new(), Vec::new());
+            // Another service may take them at once. Until then, its stopping dependants need its names.
+            let group = workload.group().to_owned();
+            workload.aliases.retain(|it| !self.is_taken(&format!("{group}/{}", it.to_ascii_lowercase())));
+            workload.published.clear();
         }
-        let mut is_incomplete = false;
+        let mut is_incomplete = service.is_removed && !workload.aliases.is_empty();
         let endpoints: BTreeSet<_> = service.endpoints().map(|it| it.id).collect();
         for instance in service.instances.values().filter(|it| !it.is_stopped()) {
             match instance.tasks.iter().find_map(|it| self.address(instance.agent, &it.id)) {

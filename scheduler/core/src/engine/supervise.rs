@@ -14,7 +14,7 @@ use crate::model::{
     Uuid, Workload,
 };
 use crate::services::{
-    Hold, Plan, RECONNECT_GRACE_MS, current_failure, plan, reverse, status, withdrawal,
+    Hold, Plan, RECONNECT_GRACE_MS, current_failure, plan, reverse, status, stops_after, withdrawal,
 };
 use crate::volumes::former_tasks;
 
@@ -45,7 +45,10 @@ impl Step<'_> {
             // The events of a group volume name its group.
             return self.wake_volume_users(id);
         };
-        if service.is_removed && service.instances.is_empty() {
+        // Even without instances, it links its dependants to its prerequisites.
+        if let Some(other) = stops_after(state, self.host.view().cluster, &service) {
+            self.scheduler.followers.entry(other).or_default().insert(id.clone());
+        } else if service.is_removed && service.instances.is_empty() {
             self.kill_orphans(id);
             return self.record(&Event::ServiceTerminated { service: id.clone() });
         }

@@ -12,6 +12,7 @@ use super::exits::Exits;
 use super::id::{Path, Uuid};
 use super::images::Images;
 use super::spec::{Scale, Spec};
+use crate::template::{HealthCheck, Milestone};
 
 /// The number of versions that a service retains, in addition to older ones that are in use.
 pub const VERSIONS_MAX: usize = 50;
@@ -254,7 +255,7 @@ impl Service {
             }
             let spec = &self.version_of(instance).spec;
             let mut checks = spec.template.containers.iter().flat_map(|it| &it.health_checks);
-            checks.any(crate::template::HealthCheck::is_docker)
+            checks.any(HealthCheck::is_docker)
                 && !spec.has_readiness_check
                 && !instance.is_stopped()
                 && instance.stopping.is_none()
@@ -279,6 +280,12 @@ impl Service {
         let aliases =
             settings.aliases.iter().map(|it| format!("{group}/{}", it.to_ascii_lowercase()));
         aliases.chain(settings.published.iter().map(crate::template::PublishedPort::name)).collect()
+    }
+
+    /// Iterates over the ids of its prerequisites.
+    pub(crate) fn prerequisites(&self) -> impl Iterator<Item = (Path, Milestone)> {
+        let all = self.current.spec.lifecycle.waits_for.iter();
+        all.filter_map(|it| Some((self.id.parent()?.join(&it.service).ok()?, it.until)))
     }
 
     /// Returns the rollout if the deployment is working on this service now.

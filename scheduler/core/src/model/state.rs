@@ -107,6 +107,9 @@ pub struct State {
     /// Pairs of an alias's path or a published port, and a service that has it. Derived.
     #[serde(skip)]
     pub network_names: OrdSet<(String, Path)>,
+    /// Pairs of a service's id, and a service that has it as a prerequisite. Derived.
+    #[serde(skip)]
+    pub dependants: OrdSet<(Path, Path)>,
 }
 
 /// A folder of services.
@@ -353,8 +356,15 @@ impl State {
         }
     }
 
-    /// Adds the ports of a service's current version to the index, or removes them.
+    /// Adds the ports, names and prerequisites of a service's current version to the indexes, or removes them.
     pub(crate) fn count_ports(&mut self, service: &Service, is_added: bool) {
+        for (id, _) in service.prerequisites() {
+            if is_added {
+                self.dependants.insert((id, service.id.clone()));
+            } else {
+                self.dependants.remove(&(id, service.id.clone()));
+            }
+        }
         for name in service.network_names() {
             if is_added {
                 self.network_names.insert((name, service.id.clone()));

@@ -6,6 +6,7 @@ mod change;
 mod command;
 mod contact;
 mod decide;
+mod dependants;
 mod exits;
 mod health;
 mod images;
@@ -34,6 +35,7 @@ pub use command::{
 pub(crate) use contact::Contacts;
 pub use contact::{RECONNECT_GRACE_MS, is_serving};
 pub use decide::decide;
+pub(crate) use dependants::stops_after;
 pub(crate) use exits::count_exit;
 pub(crate) use health::{health_failures, passes_checks};
 pub(crate) use namespaces::owner as volume_owner;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::prerequisites::prerequisites;
 use crate::model::{Path, State};
 
 /// A vertex of the dependency graph.
@@ -88,5 +87,5 @@ fn dependencies(state: &State, node: &Node) -> Vec<Node> {
     };
     let inherited = path.ancestors().filter(|it| !of_group(it).is_empty()).map(Node::Inherited);
     let own = service.current.spec.dependencies.iter().cloned().map(Node::Target);
-    own.chain(inherited).chain(prerequisites(service).map(|(id, _)| Node::Awaited(id))).collect()
+    own.chain(inherited).chain(service.prerequisites().map(|(id, _)| Node::Awaited(id))).collect()
 }

@@ -5,12 +5,6 @@ use super::survey::{Condition, condition};
 use crate::model::{Path, Phase, Scale, Service, State};
 use crate::template::Milestone;
 
-/// Iterates over the ids of a service's prerequisites.
-pub(super) fn prerequisites(service: &Service) -> impl Iterator<Item = (Path, Milestone)> {
-    let all = service.current.spec.lifecycle.waits_for.iter();
-    all.filter_map(|it| Some((service.id.parent()?.join(&it.service).ok()?, it.until)))
-}
-
 /// Returns whether a deployment has started the service's step, but not yet its rollout.
 pub(crate) fn is_gated(state: &State, service: &Service) -> bool {
     let rollout = service.rollout.filter(|it| it.phase == Phase::Queued);
@@ -37,7 +31,9 @@ pub(crate) fn awaited(
             (None, _) => service.is_new() && !(works(other) || has_started()),
         }
     };
-    prerequisites(service).filter(|_| !service.is_removed).find(is_unmet).map(|(id, _)| id)
+    // A service that stops goes before its prerequisites.
+    let starts = !service.is_removed && service.current.scale != Scale::Count(0);
+    service.prerequisites().filter(|_| starts).find(is_unmet).map(|(id, _)| id)
 }
 
 fn has_started(state: &State, cluster: &statemachine::State, service: &Service) -> bool {

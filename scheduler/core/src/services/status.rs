@@ -6,6 +6,7 @@ use std::sync::Arc;
 use statemachine::AgentId;
 
 use super::contact::is_serving;
+use super::dependants::stops_after;
 use super::plan::{Hold, plan};
 use super::prerequisites::awaited;
 use super::survey::is_replaced_in_place;
@@ -50,7 +51,7 @@ pub struct Status {
     pub completed: usize,
     /// Why no agent can provide its group volumes.
     pub volume_obstacle: Option<Arc<str>>,
-    /// The prerequisite that it waits for.
+    /// The prerequisite that must start first, or the dependant that must stop first.
     awaited: Option<Path>,
     /// Whether an instance failed, and stays stopped.
     has_given_up: bool,
@@ -89,7 +90,7 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
         is_failed: current_failure(service).is_some(),
         completed: plan.ended.succeeded,
         volume_obstacle: if let Some(Site::Nowhere(it)) = plan.site { Some(it) } else { None },
-        awaited: awaited(state, view.cluster, service),
+        awaited: awaited(state, view.cluster, service).or_else(|| stops_after(state, view.cluster, service)),
         has_given_up: plan.ended.failed > 0,
         is_at_minimum: plan.is_at_minimum,
         healthy: plan.healthy,
@@ -267,6 +268,8 @@ fn stop_withdrawn(
     id: &Path,
 ) -> usize {
     let Some(service) = state.services.get(id).cloned() else { return 0 };
+    // A forecast does not wait for dependants.
+    state.dependants.clear();
     let withdrawn = plan(state, View { cluster: &*cluster, ..view }, &service, false).withdraw;
     for instance in withdrawn.iter().filter_map(|(id, _)| service.instances.get(id)) {
         for task in instance.tasks.iter().filter_map(|it| state.task(view.cluster, &it.id)) {

@@ -243,3 +243,26 @@ fn a_canary_that_fits_nowhere_delays_no_repair() {
     assert_eq!((harness.serving("web"), fingerprints(&harness, "web")), (2, vec![1, 1]));
     assert_reason(&harness, "web", "would not fit");
 }
+
+#[test]
+fn a_service_serves_until_its_dependants_have_stopped() {
+    for is_removal in [true, false] {
+        let mut harness = deployed();
+        let mut change = Change::default();
+        for service in harness.state().services.values() {
+            if is_removal {
+                change.deleted.push(service.id.clone());
+            } else {
+                let spec = Spec::clone(&service.current.spec);
+                change.services.push(definition(service.id.as_str(), spec, Scale::Count(0)));
+            }
+        }
+        let deployment = start(&mut harness, change);
+        harness.pass_ms(60_000);
+        harness.restart_scheduler();
+        assert_eq!(harness.serving("a/db"), 1);
+        assert_reason(&harness, "a/db", "waiting for /a/web");
+        harness.run(5, |_| ());
+        assert_eq!(outcome(&harness, deployment), Some(Outcome::Succeeded));
+    }
+}

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use statemachine::{AgentId, Time};
 
 use super::capacity::{Capacity, has_other_tasks, unreplaced};
+use super::dependants::stops_after;
 use super::exits::Tally;
 use super::preparation::preparer;
 use super::prerequisites::awaited;
@@ -100,7 +101,9 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
         members,
         plan: Plan::default(),
     };
-    if service.is_removed {
+    if stops_after(state, view.cluster, service).is_some() {
+        planner.plan.hold = Some(Hold::Dependencies);
+    } else if service.is_removed {
         let running =
             planner.select(|it| it.instance.stopping.is_none() && it.standing != Standing::Stopped);
         planner.withdraw(&running, StopCause::Removed);
