@@ -34,6 +34,8 @@ pub struct ContainerLaunch {
     pub max_completion: Option<Duration>,
     /// Grace period of a kill that the agent did not order, such as at host shutdown.
     pub grace: Duration,
+    /// The container of [`LaunchMessage::network_of`], if that task runs.
+    pub network_of: Option<String>,
     /// The launch message of its task.
     pub message: LaunchMessage,
 }

@@ -1,15 +1,17 @@
-//! Runs a check command in a container's namespaces and cgroups, with the container's privileges.
+//! Runs a check command or a hook in a container's namespaces and cgroups, with the container's privileges.
 
 use std::ffi::OsString;
 use std::io;
 use std::io::{Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::fchown;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use agent_model::launch::Process;
 use agent_sys::kernel;
-use agent_sys::process;
+use agent_sys::root::Root;
+use agent_sys::{passwd, process};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::set_child_subreaper;
 use nix::sys::signal::{Signal, kill};
@@ -33,6 +35,10 @@ const POLL_INTERVAL_MS: u8 = 10;
 const REAPER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Prefix of the command's variables until it is executed.
 const PREFIX: &str = "TASK_";
+/// The helper's variable with the `USER[:GROUP]` of a hook.
+pub const USER: &str = "HOOK_USER";
+/// The helper's variable with the working directory of a hook.
+pub const DIRECTORY: &str = "HOOK_DIRECTORY";
 
 /// Renames a command variable for the helper process. The helper runs as root outside the container, so neither it nor
 /// its loader may interpret variables such as `LD_PRELOAD`.
@@ -58,7 +64,11 @@ pub(crate) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::R
     let environment = prefixed
         .filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.to_owned(), value)))
         .collect();
-    let spec = Spec { program, arguments, environment, ..spec };
+    let mut spec = Spec { program, arguments, environment, ..spec };
+    if let Err(failure) = apply_hook_settings(&mut spec, first) {
+        writeln!(io::stderr(), "{failure}")?;
+        return Ok(NOT_RUN);
+    }
     let agent = io::stdin().as_fd().try_clone_to_owned()?;
     let null = streams::open_null(&spec).map_err(io::Error::other)?;
     dup2_stdin(null)?;
@@ -93,6 +103,25 @@ pub(crate) fn run(directory: &RuntimeDirectory, arguments: &[OsString]) -> io::R
         0 => status >> 8,
         signal => SIGNALLED + signal,
     })
+}
+
+/// Applies [`USER`] and [`DIRECTORY`]. Only a task that could have chosen them for its own program may set them.
+fn apply_hook_settings(spec: &mut Spec, first: Process) -> Result<(), String> {
+    let (name, directory) = (std::env::var(USER).ok(), std::env::var_os(DIRECTORY));
+    if spec.docker.is_some() && directory.is_some() {
+        spec.working_directory = directory.map(PathBuf::from);
+    }
+    let Some(name) = name else { return Ok(()) };
+    if !spec.docker.as_ref().is_some_and(|it| it.has_root_authority) {
+        return Err("a hook's user requires the task user root, or --docker-user=image".to_owned());
+    }
+    let root = Root::open(Path::new(&format!("/proc/{}/root", first.pid)));
+    let user = passwd::look_up(&name, &root.map_err(context("cannot open the container's root"))?)?;
+    if let Some(capabilities) = &mut spec.capabilities {
+        capabilities.effective = if user.user == 0 { capabilities.bounding } else { 0 };
+    }
+    spec.user = Some(user);
+    Ok(())
 }
 
 /// Tracks the command's descendants. Orphans are reparented to this process, except in a PID namespace, where they go

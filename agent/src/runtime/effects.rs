@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use agent_containers::checks;
 use agent_containers::container::{Container, LaunchError};
-use agent_containers::containerizer::Containerizer;
+use agent_containers::containerizer::{Containerizer, hooks};
 use agent_containers::storage::volume_directories::VolumeDirectories;
 use agent_core::decide::live::Stream;
 use agent_core::decide::{Effect, Input, StopReason};
@@ -102,7 +102,14 @@ impl Effects {
             }
             Effect::Launch(executor, container) => {
                 let container_id = container.id.clone();
-                self.start(executor, container_id, self.containerizer.launch((*container).into()));
+                self.start(executor, container_id, hooks::launch(&self.containerizer, (*container).into()));
+            }
+            Effect::FinishStart(executor, container) => {
+                let container_id = container.id.clone();
+                self.start(executor, container_id, hooks::resume(&self.containerizer, (*container).into()));
+            }
+            Effect::KillAfterHooks(container, grace) => {
+                tokio::spawn(hooks::kill(Arc::clone(&self.containerizer), (*container).into(), grace));
             }
             Effect::Prepare(preparation, containers) => {
                 let validate = |launch: ContainerLaunch| self.containerizer.validate(launch.into());

@@ -19,6 +19,6 @@ pub use flag::Flag;
 pub use linux::{CAPABILITIES, Namespace, Sysctl, Ulimit, capability_names, signal};
 pub use logging::{LogDriver, LogOptions, SyslogAddress};
 pub use mounts::{LocalMount, MountOptions, SANDBOX, Tmpfs, Volume, check_volume};
-pub use network::{DnsOptions, NetworkOptions, Published, is_hostname};
+pub use network::{DnsOptions, NODE_HOSTNAME, NetworkOptions, Published, is_hostname};
 pub use options::{AWAITS_CLIENT, LimitOptions, Options, ProcessOptions, SecurityOptions};
 pub use values::{DeviceMapping, Error};

@@ -9,6 +9,9 @@ use crate::values::{Error, Parsed, integer, is_dotted_name};
 /// The kernel's maximum hostname length.
 const HOSTNAME_BYTES_MAX: usize = 64;
 
+/// Stands for the agent's host name, as in Docker Swarm. The scheduler replaces it at the launch.
+pub const NODE_HOSTNAME: &str = "{{.Node.Hostname}}";
+
 /// The network of a container.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct NetworkOptions {
@@ -42,7 +45,7 @@ impl NetworkOptions {
             Flag::Network => self.name = Some(value.into()),
             Flag::Ip => self.address = Some(address(value)?),
             Flag::Publish => self.published.push(Published::parse(value)?),
-            Flag::Hostname if !value.is_empty() && !is_hostname(value) => {
+            Flag::Hostname if !value.is_empty() && !is_hostname(&value.replace(NODE_HOSTNAME, "node")) => {
                 return Err("requires at most 64 letters, digits, '-', '_' and '.'".into());
             }
             Flag::Hostname => self.hostname = Some(value.into()),

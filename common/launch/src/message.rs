@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use task_checks::{Plan, Report};
+use task_checks::{Hook, Plan, Report};
 
 /// The settings of a task beyond its `TaskInfo`. It grants no secret or volume: the leader authorizes each [`Reference`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -26,6 +26,13 @@ pub struct LaunchMessage {
     /// Replaces the `health_check` and `check` of a service's task.
     #[serde(skip_serializing_if = "is_default")]
     pub checks: Option<Plan>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub post_start: Vec<Hook>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub pre_stop: Vec<Hook>,
+    /// The task of the same framework whose network namespace it joins. The launch fails unless that task runs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub network_of: Option<String>,
     /// The command's variables that apply only if the image does not set them.
     #[serde(skip_serializing_if = "is_default")]
     pub default_variables: BTreeSet<String>,

@@ -4,6 +4,8 @@ use std::ops::RangeInclusive;
 
 /// The bit of an agent that reports its policy and prepares launches.
 const PREPARES: i32 = 10;
+/// The bit of an agent that reads the typed launch message.
+const LAUNCH_MESSAGE: i32 = 19;
 /// Added to a bit's number in `Hello.capabilities`. Older masters ignore numbers above 63.
 const WIRE_OFFSET: i32 = 1000;
 
@@ -46,7 +48,7 @@ impl Permission {
 pub struct Policy(pub u64);
 
 impl Policy {
-    /// The bits that it may use, except for 19, which is that of the launch message. Mesos assigns lower ones.
+    /// The bits that it may use, except for [`LAUNCH_MESSAGE`]. Mesos assigns lower ones.
     const BITS: RangeInclusive<i32> = PREPARES..=60;
 
     /// Creates the policy of an agent that prepares launches.
@@ -57,6 +59,11 @@ impl Policy {
     /// Returns whether the agent responds to requests for a preparation.
     pub fn prepares(self) -> bool {
         self.0 & (1 << PREPARES) != 0
+    }
+
+    /// Returns whether the agent reads the typed launch message.
+    pub fn reads_launch_message(self) -> bool {
+        self.0 & (1 << LAUNCH_MESSAGE) != 0
     }
 
     /// Returns whether the agent has not denied a permission.

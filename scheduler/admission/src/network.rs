@@ -132,6 +132,12 @@ pub(crate) fn check(
     if !(is_service || settings.aliases.is_empty() && settings.published.is_empty()) {
         error("template/network/cluster", "a job has no aliases or published ports");
     }
+    let bare = ClusterNetwork { joins: settings.joins.clone(), ..ClusterNetwork::default() };
+    let is_plain = template.pod.is_none() && template.volumes.is_empty() && template.routes.is_empty();
+    if settings.joins.is_some() && !(is_service && is_plain && *settings == bare) {
+        let cause = "requires a service without other network settings, routes, a pod or volumes of its own";
+        error("template/network/cluster/joins", cause);
+    }
     let mut published = settings.published.iter().take(PUBLISHED_MAX);
     if let Some(it) = published.find(|it| context.is_reserved_port(it.port)) {
         let cause = format!("the cluster itself uses port {}; publish another", it.port);
@@ -143,7 +149,7 @@ pub(crate) fn check(
 }
 
 fn check_settings(settings: &ClusterNetwork, error: &mut dyn FnMut(&str, &str)) {
-    let ClusterNetwork { aliases, segments, allow, published, internal: _ } = settings;
+    let ClusterNetwork { aliases, segments, allow, published, internal: _, joins: _ } = settings;
     let is_label = |it: &str| {
         (1..=LABEL_BYTES_MAX).contains(&it.len())
             && it.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))

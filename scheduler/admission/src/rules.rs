@@ -53,6 +53,7 @@ pub(crate) fn check(template: &Template, errors: Errors<'_>) {
         check_mounts(template, container, error);
         check_files(container, error);
         check_probes(template, container, error);
+        check_hooks(container, error);
     }
 }
 
@@ -193,6 +194,9 @@ pub(crate) fn check_lifecycle(
     }
     if *step && (*restart == Restart::Always || update.canaries > 0) {
         error("lifecycle/step", "requires the policy onFailure or never, and no canaries");
+    }
+    if template.network.joined().is_some_and(|name| waits_for.iter().all(|it| it.service != name)) {
+        error("lifecycle/waitsFor", "must name the service whose network it joins");
     }
     if waits_for.len() > DEPENDENCIES_MAX || waits_for.iter().any(|it| !is_name(&it.service)) {
         let cause = format!("must name at most {DEPENDENCIES_MAX} services, without their group");
@@ -387,6 +391,28 @@ fn check_files(container: &Container, error: Errors<'_>) {
             error(&format!(
                 "must have at most {ITEMS_MAX} files, with relative paths that are not below another file"
             ));
+        }
+    }
+}
+
+fn check_hooks(container: &Container, error: Errors<'_>) {
+    for (field, hooks) in [("postStart", &container.post_start), ("preStop", &container.pre_stop)] {
+        for (index, hook) in hooks.iter().enumerate() {
+            let texts = hook.command.iter().chain(&hook.user).chain(&hook.working_directory);
+            let cause = if !container.is_docker() {
+                "requires the runtime docker"
+            } else if hook.command.first().is_none_or(String::is_empty) {
+                "requires a command"
+            } else if hook.working_directory.as_ref().is_some_and(|it| !it.starts_with('/')) {
+                "its working directory must be absolute"
+            } else if hook.environment.keys().any(|it| it.is_empty() || it.contains(['=', '\0'])) {
+                "has an invalid variable name"
+            } else if texts.chain(hook.environment.values()).any(|it| it.contains('\0')) {
+                "must not contain a NUL character"
+            } else {
+                continue;
+            };
+            error(&format!("{field}({index})"), cause);
         }
     }
 }

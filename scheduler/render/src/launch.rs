@@ -60,6 +60,8 @@ pub fn instance(
             let value = format!("MESOS_TASK_ID={}", own.id);
             docker.parameters.push(v1::Parameter { key: "label".into(), value });
         }
+        let owner = instance.network_of.as_deref().unwrap_or_default();
+        message.network_of = template.network.joined().map(|_| owner.to_owned());
         message.checks = check_plan::plan(&shared, container, host);
         message.attach(message::form(cluster, &shared), &mut rendered, executor.as_mut());
         v1::TaskInfo {

@@ -4,7 +4,7 @@ use platform_state::namespaces::principal_of;
 use platform_state::secrets::normalize;
 use prost::Message;
 use protocol::v1;
-use scheduler_core::template::{Container, MountSource, Variable};
+use scheduler_core::template::{Container, Hook, MountSource, Variable};
 use scheduler_core::volumes::group_volume_on;
 use statemachine::State;
 use statemachine::cluster::FeatureLevel;
@@ -59,11 +59,18 @@ pub(crate) fn of(
             .filter(|name| yields && is_default(name))
             .cloned()
             .collect(),
+post_start: container.post_start.iter().map(hook).collect(),
+pre_stop: container.pre_stop.iter().map(hook).collect(),
         secret_variables: secret_variables.collect(),
         pull_secret: container.image.as_ref().and_then(|image| stored(image.pull_secret.as_ref()?)),
         mounts: mounts.filter_map(|(index, own)| Some((index, mount(&own.source)?))).collect(),
         ..LaunchMessage::default()
     }
+}
+
+fn hook(hook: &Hook) -> task_checks::Hook {
+    let Hook { command, user, working_directory, environment } = hook.clone();
+    task_checks::Hook { command, user, working_directory, environment }
 }
 
 /// Returns whether an encoded task of the built-in scheduler is confined to its namespace.

@@ -1,8 +1,10 @@
 //! Renders one container as a task, without its id and resources.
 
+use std::borrow::Cow;
+
 use protocol::v1::environment::variable;
 use protocol::v1::{self, command_info};
-use scheduler_core::template::{Artifact, Container, Limit, Limits, Variable};
+use scheduler_core::template::{Artifact, Container, Limit, Limits, NODE_HOSTNAME, Variable};
 use task_launch::LaunchMessage;
 
 use crate::container::{self, Shared, invocation, labels, secret};
@@ -16,6 +18,8 @@ pub(crate) fn render(
     name: &str,
     mut generated: Variables,
 ) -> (v1::TaskInfo, LaunchMessage) {
+    let expanded = expand_hostname(shared, of);
+    let of = &*expanded;
     let Container {
         name: own_name,
         command,
@@ -34,6 +38,10 @@ pub(crate) fn render(
         // A service's task also gets a plan of all checks.
         health_checks,
         readiness_checks,
+        // The launch message has the hooks.
+post_start: _,
+pre_stop: _,
+expands_hostname: _,
         kill_grace_period,
         tty,
         linux,
@@ -70,6 +78,22 @@ pub(crate) fn render(
         ..v1::TaskInfo::default()
     };
     (task, message)
+}
+
+fn expand_hostname<'a>(shared: &Shared<'_>, container: &'a Container) -> Cow<'a, Container> {
+    let Some(agent) = shared.agent.filter(|_| container.expands_hostname) else {
+        return Cow::Borrowed(container);
+    };
+    let mut container = container.clone();
+    let variables = container.environment.values_mut().filter_map(|variable| match variable {
+        Variable::Text(text) => Some(text),
+        Variable::Secret { .. } => None,
+    });
+    let parameters = container.image.iter_mut().flat_map(|image| &mut image.parameters);
+    for text in variables.chain(parameters.filter(|it| it.key == "hostname").map(|it| &mut it.value)) {
+        *text = text.replace(NODE_HOSTNAME, &agent.description.hostname);
+    }
+    Cow::Owned(container)
 }
 
 fn plain(name: String, value: String) -> v1::environment::Variable {

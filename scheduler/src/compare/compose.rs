@@ -57,6 +57,9 @@ pub(super) fn rename(mut renamed: Value) -> Value {
         update(fields);
     }
     lists(fields);
+    take(fields, "expandsHostname");
+    let owner = take(fields, "network.cluster.joins").owned();
+    put(fields, "network_mode", owner.map(|name| format!("service:{name}")));
     for (field, value, key, word) in [
         ("image.runtime", json!("docker"), "", None),
         ("command.entrypoint", json!([]), "", None),
@@ -177,6 +180,8 @@ fn lists(fields: &mut Value) {
         let condition = if other["until"] == "started" { "" } else { " (healthy or completed)" };
         format!("{}{condition}", other["service"].text()).into()
     });
+    rewrite("postStart", "post_start", Value::clone);
+    rewrite("preStop", "pre_stop", Value::clone);
     rewrite("routes", "x-mesolith.ingress", Value::clone);
     for mount in take(fields, "mounts").items() {
         let key = if mount["source"]["secret"].is_string() { "secrets" } else { "volumes" };

@@ -13,6 +13,7 @@ use task_checks::Probe;
 use tokio::time::{Instant, sleep};
 
 pub use self::connect::connect;
+pub(crate) use self::probe::run_hook;
 use crate::container::CheckContext;
 
 /// Lower bound on the interval between attempts.

@@ -11,7 +11,7 @@ use agent_shim::exec_in_container;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use protocol::v1::CommandInfo;
-use task_checks::Probe;
+use task_checks::{Hook, Probe};
 use tokio::process::Child;
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -40,17 +40,22 @@ async fn build_command(mut info: CommandInfo, context: &CheckContext) -> Result<
     Ok(command)
 }
 
-async fn start(info: &CommandInfo, context: &CheckContext) -> Result<(Child, OutputTail), String> {
+async fn start(info: &CommandInfo, hook: Option<&Hook>, context: &CheckContext) -> Result<(Child, OutputTail), String> {
     let mut command = build_command(info.clone(), context).await?;
+    if let Some(Hook { command: _, user, working_directory, environment }) = hook.cloned() {
+        command.envs(environment.into_iter().map(exec_in_container::prefixed));
+        command.envs(user.map(|name| (exec_in_container::USER, name)));
+        command.envs(working_directory.map(|path| (exec_in_container::DIRECTORY, path)));
+    }
     let spawned = OutputTail::new().and_then(|(output, writer)| {
         Ok((command.stdout(writer.try_clone()?).stderr(writer).spawn()?, output))
     });
     spawned.map_err(|error| error.to_string())
 }
 
-async fn run_command(info: &CommandInfo, context: &CheckContext, limit: Duration) -> Attempt {
+async fn run_command(info: &CommandInfo, hook: Option<&Hook>, context: &CheckContext, limit: Duration) -> Attempt {
     let started = Instant::now();
-    let (mut child, mut output) = match timeout(limit, start(info, context)).await {
+    let (mut child, mut output) = match timeout(limit, start(info, hook, context)).await {
         Ok(Ok(started)) => started,
         Ok(Err(error)) => {
             tracing::warn!(error, "cannot run check command");
@@ -80,6 +85,14 @@ async fn run_command(info: &CommandInfo, context: &CheckContext, limit: Duration
     )
 }
 
+/// Runs a hook until it exits. Dropping the future kills it.
+pub(crate) async fn run_hook(hook: &Hook, context: &CheckContext) -> Result<(), String> {
+    let (value, arguments) = (hook.command.first().cloned(), hook.command.clone());
+    let info = CommandInfo { shell: Some(false), value, arguments, ..CommandInfo::default() };
+    let (result, details) = run_command(&info, Some(hook), context, LONGEST).await;
+    if result.is_healthy() { Ok(()) } else { Err(details.description) }
+}
+
 async fn run_connect(target: Target, limit: Duration) -> Attempt {
     let subject = format!("connection to port {}", target.socket.port());
     let (result, description) = match timeout(limit, target.connect()).await {
@@ -100,9 +113,9 @@ pub(super) async fn attempt(check: &Check, context: &CheckContext) -> Attempt {
         CommandInfo { shell: Some(shell), value, arguments, ..CommandInfo::default() }
     };
     match &check.probe {
-        Probe::Command(command) => run_command(command, context, limit).await,
-        Probe::Shell(line) => run_command(&command(true, Some(line), &[]), context, limit).await,
-        Probe::Exec(argv) => run_command(&command(false, argv.first(), argv), context, limit).await,
+        Probe::Command(command) => run_command(command, None, context, limit).await,
+        Probe::Shell(line) => run_command(&command(true, Some(line), &[]), None, context, limit).await,
+        Probe::Exec(argv) => run_command(&command(false, argv.first(), argv), None, context, limit).await,
         Probe::Image { .. } => {
             described(CheckResult::Nothing, "the image's check is unresolved".into())
         }

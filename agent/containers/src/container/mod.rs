@@ -68,6 +68,8 @@ pub struct Container {
     pub max_completion: Option<Duration>,
     /// Grace period of a kill that the agent did not request, as at host shutdown.
     pub grace: Duration,
+    /// The container of [`LaunchMessage::network_of`], if that task runs.
+    pub network_of: Option<String>,
     /// The launch message of its task.
     pub message: LaunchMessage,
 }
@@ -199,6 +201,8 @@ pub enum LaunchError {
     /// The container exceeded a limit while its URIs were being fetched.
     #[error("{0}")]
     LimitExceeded(String),
+    #[error("a post-start hook failed: {0}")]
+    Hook(String),
     #[error(transparent)]
     Launcher(#[from] LauncherError),
 }
@@ -218,6 +222,7 @@ impl From<ContainerLaunch> for Container {
             environment: launch.environment,
             max_completion: launch.max_completion,
             grace: launch.grace,
+network_of: launch.network_of,
             message: launch.message,
             ..Self::default()
         }

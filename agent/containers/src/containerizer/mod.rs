@@ -1,6 +1,8 @@
 //! The containerizer interface: launches, monitors and destroys containers.
 
 mod forced_stops;
+mod failed_updates;
+pub mod hooks;
 pub mod mesos;
 pub mod nested;
 pub mod nested_isolated;

@@ -102,6 +102,7 @@ impl Transition<'_> {
         let limit =
             task.filter(|_| task_key.is_some()).and_then(|task| task.max_completion_time.as_ref());
         let own = task_key.as_ref().and_then(|task| self.state.tasks.get(task));
+        let message = own.map(|task| task.message(Some(&executor.info))).unwrap_or_default();
         Some(ContainerLaunch {
             id: container_id.to_owned(),
             sandbox,
@@ -115,8 +116,17 @@ impl Transition<'_> {
             environment,
             max_completion: limit.copied().map(duration),
             grace: task.map_or(DEFAULT_KILL_GRACE, |it| kill_grace(it, self.settings)),
-            message: own.map(|task| task.message(Some(&executor.info))).unwrap_or_default(),
+            network_of: message.network_of.as_deref().and_then(|task| self.container_of_task(key, task)),
+            message,
         })
+    }
+
+    /// Returns the container of a live task in the same framework as an executor.
+    fn container_of_task(&self, beside: &ExecutorKey, task_id: &str) -> Option<String> {
+        let key = TaskKey { framework_id: beside.framework_id.clone(), task_id: task_id.to_owned() };
+        let executor_id = self.state.tasks.get(&key).filter(|it| !it.is_terminal())?.executor_id.clone()?;
+        let executor = ExecutorKey { framework_id: key.framework_id, executor_id };
+        self.state.executors.get(&executor)?.container_of(task_id).map(str::to_owned)
     }
 
     /// Returns the environment variable with the executor's authentication token.

@@ -43,6 +43,10 @@ pub enum Effect {
     Launch(ExecutorKey, Box<ContainerLaunch>),
     /// Validate containers and pull their images, without starting them.
     Prepare(super::Preparation, Vec<ContainerLaunch>),
+    /// Run the post-start hooks of a container that was starting when the agent restarted, and then report its start.
+    FinishStart(ExecutorKey, Box<ContainerLaunch>),
+    /// Run a container's pre-stop hooks, and then kill it. Each of the two gets this grace period.
+    KillAfterHooks(Box<ContainerLaunch>, Duration),
     /// Run these checks for a container's task.
     Check(ExecutorKey, Box<ContainerLaunch>, Vec<Check>),
     ConfirmCheck(oneshot::Sender<bool>, bool),

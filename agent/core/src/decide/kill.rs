@@ -1,5 +1,7 @@
 //! Handles the master's request to kill a task.
 
+use std::time::Duration;
+
 use agent_model::keys::{ExecutorKey, TaskKey};
 use protocol::agents::Kill;
 use protocol::v1;
@@ -58,7 +60,26 @@ impl Transition<'_> {
             let update = StatusReport::of_command(v1::TaskState::TaskKilling);
             self.report(key, Some(&executor.executor_id), update);
         }
-        self.effect(Effect::Kill { container_id, grace });
+        self.stop_container(executor, container_id, grace);
+    }
+
+    /// Kills a container after its pre-stop hooks. Only a repeated request with a shorter grace period interrupts them.
+    pub(super) fn stop_container(&mut self, key: &ExecutorKey, container_id: String, grace: Duration) {
+        let task = self.state.task_in(key, &container_id).and_then(|it| self.state.tasks.get(&it));
+        let has_hooks = task.is_some_and(|it| !it.message(None).pre_stop.is_empty());
+        if has_hooks
+            && let Some(container) = self.container(key, &container_id)
+            && let Some(live) = self.live.containers.get_mut(&container_id)
+            && live.process.is_some()
+            && live.kill_after_hooks.is_none_or(|earlier| earlier <= grace)
+        {
+            if live.kill_after_hooks.is_none() {
+                live.kill_after_hooks = Some(grace);
+                self.effect(Effect::KillAfterHooks(Box::new(container), grace));
+            }
+        } else {
+            self.effect(Effect::Kill { container_id, grace });
+        }
     }
 
     pub(super) fn kill_in_executor(

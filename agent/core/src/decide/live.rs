@@ -98,6 +98,8 @@ pub struct LiveContainer {
     pub image_digest: Option<String>,
     /// Grace period of a kill that arrived before the start.
     pub kill_at_start: Option<Duration>,
+    /// Grace period of the kill that follows its pre-stop hooks, once they have started.
+    pub kill_after_hooks: Option<Duration>,
     /// The check results of its task.
     pub checked: CheckState,
     /// Clients that wait for its termination.

@@ -91,6 +91,10 @@ impl Transition<'_> {
         let has_received_task = !executor.is_silent;
         let live = LiveExecutor { has_received_task, is_adopted: true, ..LiveExecutor::default() };
         self.live.executors.insert(key.clone(), live);
+        // Hooks terminate with the agent, so those of an unfinished start run again.
+        let starting = if self.has_run(key, container_id) { None } else { self.container(key, container_id) };
+        let with_hooks = starting.filter(|it| !it.message.post_start.is_empty());
+        let process = process.filter(|_| with_hooks.is_none());
         let has_started = process.is_some();
         let kill_at_start = must_terminate.then_some(Duration::ZERO);
         let live = LiveContainer { process, networks, kill_at_start, ..LiveContainer::default() };
@@ -108,8 +112,11 @@ impl Transition<'_> {
             self.report_running(task);
             self.watch_slot(key, container_id);
         }
-        let to_wait = if has_started { Effect::Await } else { Effect::AwaitStart };
-        self.effect(to_wait(key.clone(), container_id.to_owned()));
+        self.effect(match with_hooks {
+            Some(container) => Effect::FinishStart(key.clone(), Box::new(container)),
+            None if has_started => Effect::Await(key.clone(), container_id.to_owned()),
+            None => Effect::AwaitStart(key.clone(), container_id.to_owned()),
+        });
         if must_terminate {
             let container_id = container_id.to_owned();
             self.effect(Effect::Kill { container_id, grace: Duration::ZERO });

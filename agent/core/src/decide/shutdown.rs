@@ -99,7 +99,7 @@ impl Transition<'_> {
                 if live.process.is_none() {
                     live.kill_at_start = Some(grace);
                 }
-                self.effect(Effect::Kill { container_id, grace });
+                self.stop_container(key, container_id, grace);
             }
             self.end_if_idle(key);
             return;

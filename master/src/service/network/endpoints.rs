@@ -76,7 +76,7 @@ impl States<'_> {
         }
         let mut is_incomplete = service.is_removed && !workload.aliases.is_empty();
         let endpoints: BTreeSet<_> = service.endpoints().map(|it| it.id).collect();
-        for instance in service.instances.values().filter(|it| !it.is_stopped()) {
+        for instance in service.instances.values().filter(|it| !it.is_stopped() && it.network_of.is_none()) {
             match instance.tasks.iter().find_map(|it| self.address(instance.agent, &it.id)) {
                 Some(address) => workload.instances.push(model::Instance {
                     address,
@@ -113,7 +113,7 @@ impl States<'_> {
 }
 
 fn workload(path: String, settings: &ClusterNetwork) -> Workload {
-    let ClusterNetwork { aliases, segments, allow, published, internal } = settings.clone();
+    let ClusterNetwork { aliases, segments, allow, published, internal, joins: _ } = settings.clone();
     let port = |it: PublishedPort| Published {
         port: HostPort { number: it.port, is_udp: it.protocol == Transport::Udp },
         target: it.target,

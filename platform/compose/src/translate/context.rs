@@ -18,9 +18,11 @@ use crate::syntax::units;
 /// The key of Mesolith's own settings, in a service, a mount or a volume.
 pub(super) const EXTENSION: &str = "x-mesolith";
 /// The fields of a definition that come from one key.
-const ORIGINS: [(&str, &[&str]); 7] = [
+const ORIGINS: [(&str, &[&str]); 9] = [
     ("image/name", &["image"]),
     ("environment", &["environment"]),
+    ("postStart", &["post_start"]),
+    ("preStop", &["pre_stop"]),
     ("healthChecks", &["healthcheck"]),
     ("template/network/cluster/published", &["ports"]),
     ("template/routes", &[EXTENSION, "ingress"]),

@@ -1,6 +1,6 @@
-//! Translates `depends_on`, restart policies and `rollback_config`.
+//! Translates `depends_on`, restart policies, hooks and `rollback_config`.
 
-use scheduler_core::template::{Milestone, Pace, Prerequisite, Restart};
+use scheduler_core::template::{Hook, Milestone, Pace, Prerequisite, Restart};
 
 use super::application::Kind;
 use super::context::{Context, Draft, EXTENSION, add, seconds};
@@ -16,6 +16,31 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     dependencies(context, draft);
     restart(context, draft);
     rollback(context, draft);
+    draft.container.post_start = hooks(context, draft, "post_start");
+    draft.container.pre_stop = hooks(context, draft, "pre_stop");
+}
+
+fn hooks<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, key: &str) -> Vec<Hook> {
+    let given = draft.take_items(key);
+    if !draft.kind.is_service() {
+        context.ignore(draft.node, &[key], "`run` and scheduled jobs have no hooks");
+        return Vec::new();
+    }
+    let hook = |node: &Node| {
+        context.only(node, &["command", "environment", "privileged", "user", "working_dir"]);
+        if node.is_set("privileged") && !draft.node.is_set("privileged") {
+            context.error(node, "a hook has the privileges of its service; remove `privileged`");
+        }
+        let text = |key: &str| Some(node.str_of(key).to_owned()).filter(|it| !it.is_empty());
+        let variables = node.entries_of("environment").filter(|(_, it)| !it.is_null());
+        Hook {
+            command: node.items_of("command").iter().map(|it| it.as_str().to_owned()).collect(),
+            user: text("user"),
+            working_directory: text("working_dir"),
+            environment: variables.map(|(name, it)| (name.to_owned(), it.as_str().to_owned())).collect(),
+        }
+    };
+    given.iter().map(hook).collect()
 }
 
 fn dependencies<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
@@ -33,8 +58,8 @@ fn dependencies<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
                 Prerequisite { service: label(name), until },
             );
         }
-        // A link implies the key.
-        if draft.node.get("links").is_none() {
+        // A link and a joined network imply the key.
+        if draft.node.get("links").is_none() && draft.service.template.network.joined().is_none() {
             context.ignore(it, &["restart"], "the dependency keeps its address when it restarts");
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use docker_options::{Flag, NODE_HOSTNAME};
 use scheduler_core::template::{
     ClusterNetwork, Labels, NamedNetwork, Network, PublishedPort, Transport,
 };
@@ -18,6 +19,9 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     draft.take("links");
     // Docker never has two containers with one name.
     draft.is_exclusive |= draft.take("container_name").is_some();
+    // Its sidecars can follow only one instance, and its health may depend on them.
+    let joining = format!("service:{}", draft.name);
+    draft.is_exclusive |= context.services.values().any(|it| it.str_of("network_mode") == joining);
     match draft.take("network_mode").map(|it| (it, it.as_str())) {
         None => {}
         Some((_, "host")) => {
@@ -38,12 +42,10 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             return context.ignore(draft.node, &["ports"], "the service has no network; remove them");
         }
         Some((_, "bridge" | "default")) => segments.push("default"),
-        Some((it, mode)) => context.error(it, match mode.strip_prefix("service:") {
-            Some(other) => format!(
-                "not supported, because services can run on different hosts; remove it, and connect to '{other}' instead of localhost"
-            ),
-            None => "not supported; use `networks`, or the mode host or none".to_owned(),
-        }),
+        Some((it, mode)) => match mode.strip_prefix("service:") {
+            Some(owner) => return join(context, draft, it, owner),
+            None => context.error(it, "not supported; use `networks`, or the mode host, none or service:NAME"),
+        },
     }
     for (name, attachment) in networks.into_iter().flat_map(Node::entries) {
         check_network(context, name, attachment);
@@ -68,6 +70,30 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     } else {
         context.ignore(draft.node, &["ports"], "a job publishes no ports; remove them");
     }
+    draft.service.template.network = Network::Cluster(cluster);
+}
+
+/// Puts a service into the network namespace of another.
+fn join(context: &mut Context<'_>, draft: &mut Draft<'_>, mode: &Node, name: &str) {
+    let owner = context.services.get(name).copied().filter(|it| {
+        context.kind(name) == Kind::Service && ["", "bridge", "default"].contains(&it.str_of("network_mode"))
+    });
+    let Some(owner) = owner else {
+        return context.error(mode, format!("'{name}' must keep running, and have a network of its own"));
+    };
+    if !draft.kind.is_service() || draft.is_global() {
+        context.error(mode, "not supported for `run`, a scheduled job or a global service");
+    }
+    let own = ["ports", "hostname", "dns", "extra_hosts"].map(|key| draft.node.get(key));
+    let ingress = draft.node.get(EXTENSION).and_then(|it| it.get("ingress"));
+    for it in own.into_iter().flatten().chain(ingress) {
+        context.error(it, format!("the network belongs to '{name}'; move it to that service"));
+    }
+    for it in owner.items_of("extra_hosts") {
+        context.set(draft, it, Flag::AddHost, it.as_str().replacen('=', ":", 1));
+    }
+    draft.is_exclusive = true;
+    let cluster = ClusterNetwork { joins: Some(label(name)), ..ClusterNetwork::default() };
     draft.service.template.network = Network::Cluster(cluster);
 }
 
@@ -123,6 +149,7 @@ fn check_network(context: &mut Context<'_>, name: &str, attachment: &Node) {
 /// Returns the names that a service asks for, apart from its own.
 fn claims<'a>(context: &Context<'a>, name: &str, service: &'a Node) -> Vec<(String, &'a Node)> {
     let own = ["container_name", "hostname"].into_iter().filter_map(|key| service.get(key));
+    let own = own.filter(|it| !it.as_str().contains(NODE_HOSTNAME));
     let attached = service.entries_of("networks").flat_map(|(_, it)| it.items_of("aliases"));
     let mut all: Vec<_> =
         own.chain(attached).map(|it| (it.as_str().to_ascii_lowercase(), it)).collect();

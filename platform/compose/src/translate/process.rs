@@ -1,6 +1,6 @@
 //! Translates the command and the keys that are flags of `docker run`.
 
-use docker_options::{DeviceMapping, Flag, LogDriver, LogOptions, Sysctl, Ulimit};
+use docker_options::{DeviceMapping, Flag, LogDriver, LogOptions, NODE_HOSTNAME, Sysctl, Ulimit};
 use scheduler_core::template::{Command, Variable};
 
 use super::context::{Context, Draft, seconds};
@@ -44,6 +44,9 @@ pub(super) fn command<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     for (name, it) in variables.filter(|(_, it)| !it.is_null()) {
         draft.container.environment.insert(name.into(), Variable::Text(it.as_str().into()));
     }
+    let values = draft.node.entries_of("environment").map(|(_, it)| it);
+    draft.container.expands_hostname =
+        values.chain(draft.node.get("hostname")).any(|it| it.as_str().contains(NODE_HOSTNAME));
     let node = draft.take("stop_grace_period").unwrap_or(draft.node);
     let grace = seconds(node.as_str()).unwrap_or(GRACE_SECONDS);
     draft.container.kill_grace_period = Some(context.bounded(node, grace));
@@ -129,12 +132,6 @@ pub(super) fn report_remaining(context: &mut Context<'_>, key: &str, node: &Node
         }
         ("use_api_socket", _) => {
             context.error(node, "the cluster has no Docker daemon; remove the service");
-        }
-        ("post_start" | "pre_stop", _) => {
-            context.error(
-                node,
-                "hooks are not supported; run the command in the service's entrypoint",
-            );
         }
         ("pre_start", _) => {
             context.error(node, "not supported; depend on a service that completes instead");

@@ -322,7 +322,7 @@ fn what_cannot_be_honoured_is_an_error_with_its_line() {
     for (keys, cause) in [
         ("volumes: ['/var/run/docker.sock:/a']", "no Docker daemon"),
         ("volumes: ['./absent:/a:ro']", "does not exist"),
-        ("post_start: [{command: a}]", "hooks are not supported"),
+        ("post_start: [{command: a, privileged: true}]", "the privileges of its service"),
         ("network_mode: container:a", "not supported"),
         ("ports: ['10.0.0.1:80:80']", "remove the address"),
         (

@@ -71,6 +71,8 @@ impl Agent {
                 self.schedule(&container.id, 100, ContainerEvent::Probe(self.generation), env);
             }
             Effect::AwaitStart(_, id) => self.wait_for(&id, Awaited::Start),
+            Effect::FinishStart(_, container) => self.wait_for(&container.id, Awaited::Start),
+            Effect::KillAfterHooks(container, grace) => self.kill(&container.id, grace, env),
             Effect::Await(_, id) => self.wait_for(&id, Awaited::Exit),
             Effect::WatchSlot(_, id) => self.watch_slot(&id, env),
             Effect::AssignSlot { container_id, assignment } => {

@@ -196,6 +196,9 @@ fn check(name: &str, template: &Template, error: Errors<'_>) {
             if name.contains('/') { "; a job in a namespace is named NAMESPACE.NAME" } else { "" };
         error("name", &(cause + hint));
     }
+    if template.has_hooks_or_joins() {
+        error("template", "a job cannot have hooks, or join the network of a service");
+    }
     let serves = template.containers.iter().any(|it| {
         !it.ports.is_empty() || !it.health_checks.is_empty() || !it.readiness_checks.is_empty()
     });

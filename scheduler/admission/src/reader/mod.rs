@@ -116,6 +116,11 @@ impl<'a> Reader<'a> {
 
     /// Checks the conditions that services and jobs share, and counts the definition.
     fn admit(&mut self, name: &str, template: &Template, source: &Source<'_>, field: &str) {
+        let expands = template.containers.iter().any(|it| it.expands_hostname);
+        if (expands || template.has_hooks_or_joins()) && !self.has_typed_launch() {
+            let cause = "hooks, a joined network and {{.Node.Hostname}} require feature level 6; finish upgrading the masters";
+            self.report.error((source.locate)("template"), cause);
+        }
         let (report, encoded) = (&mut self.report, template.encode().len());
         let mut error = |field: &str, cause: &str| report.error((source.locate)(field), cause);
         if !self.names.insert(name.to_owned()) {

@@ -12,6 +12,7 @@ use crate::model::{
     Instance, InstanceTask, Path, Uuid, Version, VolumeOwner, VolumeRecord, Workload,
 };
 use crate::placement::Allocation;
+use crate::services::network_owner;
 use crate::volumes::free_index;
 
 /// An instance, or a job's task, that was matched with an offer.
@@ -116,6 +117,8 @@ impl Step<'_> {
                 .iter()
                 .map(|it| task(format!("{name}.{}.{incarnation}", it.name)))
                 .collect(),
+            network_of: network_owner(&self.scheduler.state, view, service, spec)
+                .and_then(|owner| Some(owner.tasks.first()?.id.clone())),
             ports: allocation.ports,
             reservation,
             index,

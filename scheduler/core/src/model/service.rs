@@ -111,6 +111,9 @@ pub struct Instance {
     /// Whether the journal lacks its launch. What it runs is then unknown, and `version` is only an assumption.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_adopted: bool,
+    /// The task of another service in whose network namespace it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_of: Option<TaskId>,
 }
 
 /// The treatment of an instance whose agent is out of contact, and which may or may not be alive.
@@ -172,7 +175,7 @@ pub enum StopCause {
     Wiped,
     /// The service was deleted.
     Removed,
-    /// One task of the pod failed.
+    /// One task of the pod failed, or the task whose network namespace it uses has terminated.
     TaskFailed,
     /// More urgent work needs its resources.
     Preempted,
@@ -311,6 +314,7 @@ impl Instance {
             reservation: None,
             index: None,
             is_adopted: false,
+network_of: None,
         }
     }
 

@@ -16,6 +16,8 @@ pub enum Requirement {
     Feature(Feature),
     /// Checks that the one health check and the one general check of Mesos cannot stand in for.
     Checks,
+    /// Hooks and joined networks, which only the typed launch message can express.
+    Hooks,
     /// Something that a Mesolith agent can deny.
     Permission(Permission),
 }
@@ -35,6 +37,7 @@ impl Requirement {
             ),
             (Self::Feature(Feature::Images), any(|it| runtime(it) == Some(Runtime::Mesos))),
             (Self::Checks, any(has_own_checks)),
+(Self::Hooks, spec.template.has_hooks_or_joins()),
         ];
         let features = all.into_iter().filter_map(|(it, is_needed)| is_needed.then_some(it));
         features.chain(permissions::needed(spec).into_iter().map(Self::Permission)).collect()
@@ -45,6 +48,9 @@ impl Requirement {
             return permissions::policy(agent).allows(permission);
         }
         let description = &agent.description;
+        if self == Self::Hooks {
+            return permissions::policy(agent).reads_launch_message();
+        }
         !description.is_apache_mesos()
             || matches!(self, Self::Feature(it) if !description.capabilities.has(it.absence_bit()))
     }
@@ -74,6 +80,7 @@ impl fmt::Display for Requirement {
             Self::Checks => f.write_str(
                 "running Apache Mesos without support for these health or readiness checks",
             ),
+            Self::Hooks => f.write_str("running a release without hooks and joined networks"),
             Self::Permission(permission) => f.write_str(&permissions::denial(*permission)),
         }
     }

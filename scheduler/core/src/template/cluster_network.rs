@@ -8,7 +8,7 @@ use super::units::is_default;
 /// The name of the cluster network in a task's `NetworkInfo`.
 pub const CLUSTER_NETWORK: &str = "mesolith-cluster";
 
-/// The names, policy and published ports of a workload on the cluster network. A change restarts no instance.
+/// The names, policy and published ports of a workload on the cluster network. Only a change of `joins` restarts instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClusterNetwork {
@@ -27,6 +27,10 @@ pub struct ClusterNetwork {
     /// Rejects its connections to addresses outside the network, and resolves no other names for it.
     #[serde(skip_serializing_if = "is_default")]
     pub internal: bool,
+    /// A prerequisite with the same role, by the last segment of its id. Instances run in the network namespace of its
+    /// newest instance, and restart after that one has terminated.
+    #[serde(skip_serializing_if = "is_default")]
+    pub joins: Option<String>,
 }
 
 /// A port of the hosts that is forwarded to the healthy instances.

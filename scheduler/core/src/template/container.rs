@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Labels;
 use super::checks::{HealthCheck, ReadinessCheck};
+use super::lifecycle::Hook;
 use super::network::Port;
 use super::storage::Mount;
 use super::units::{Amount, Seconds, is_default};
@@ -55,6 +56,15 @@ pub struct Container {
     pub tty: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub linux: Option<Linux>,
+    /// The task is running once these have succeeded, and fails if one does not.
+    #[serde(skip_serializing_if = "is_default")]
+    pub post_start: Vec<Hook>,
+    /// Delay the stop signal, by at most the grace period.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pre_stop: Vec<Hook>,
+    /// Replaces `{{.Node.Hostname}}` in its variables and its parameter `hostname` with the agent's host name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub expands_hostname: bool,
 }
 
 /// What a container or a check executes.

@@ -1,5 +1,7 @@
 //! When the instances of a service start, and what follows their exit.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +25,22 @@ pub struct Lifecycle {
     /// Replaces the update policy during a rollback to this version.
     #[serde(skip_serializing_if = "is_default")]
     pub rollback: Option<Pace>,
+}
+
+/// A command that runs in a container after its start, or before its stop signal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct Hook {
+    /// A program and its arguments.
+    pub command: Vec<String>,
+    /// `USER[:GROUP]` in the container; by default that of its program.
+    #[serde(skip_serializing_if = "is_default")]
+    pub user: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub working_directory: Option<String>,
+    /// In addition to the container's.
+    #[serde(skip_serializing_if = "is_default")]
+    pub environment: BTreeMap<String, String>,
 }
 
 /// The exits after which an instance starts again. One that loses its agent or is killed always does.

@@ -23,7 +23,8 @@ pub use container::{
     Artifact, Command, Container, Image, Ipc, IpcMode, Limit, Limits, Linux, Parameter, Resources,
     Runtime, Seccomp, Variable,
 };
-pub use lifecycle::{Lifecycle, Milestone, Pace, Prerequisite, Restart};
+pub use docker_options::NODE_HOSTNAME;
+pub use lifecycle::{Hook, Lifecycle, Milestone, Pace, Prerequisite, Restart};
 pub use network::{NamedNetwork, Network, Port};
 pub use placement::{Placement, Rule};
 pub use route::{Route, RouteProtocol};
@@ -112,6 +113,12 @@ impl Template {
         let mut mounts = self.containers.iter().flat_map(|it| &it.mounts);
         mounts.any(|it| matches!(&it.source, MountSource::External(volume) if !volume.shared))
             || self.group_volumes().any(|it| it.exclusive)
+    }
+
+    /// Returns whether it has hooks, or joins the network namespace of a service.
+    pub fn has_hooks_or_joins(&self) -> bool {
+        self.network.joined().is_some()
+            || self.containers.iter().any(|it| !it.post_start.is_empty() || !it.pre_stop.is_empty())
     }
 
     /// Returns a copy without the labels of its containers and its pod.

@@ -30,6 +30,11 @@ impl Network {
         if let Self::Cluster(settings) = self { Some(settings) } else { None }
     }
 
+    /// Returns the name of the service whose network namespace it uses.
+    pub fn joined(&self) -> Option<&str> {
+        self.cluster()?.joins.as_deref()
+    }
+
     /// Returns whether other hosts reach a container at its own address.
     pub fn is_routed(&self) -> bool {
         matches!(self, Self::Named(_) | Self::Cluster(_))

@@ -95,7 +95,7 @@ impl super::Template {
         let plain = self
             .network
             .cluster()
-            .map(|_| super::Network::Cluster(super::ClusterNetwork::default()));
+            .map(|it| super::Network::Cluster(super::ClusterNetwork { joins: it.joins.clone(), ..super::ClusterNetwork::default() }));
         if self.routes.is_empty() && plain.is_none() {
             return Cow::Borrowed(self);
         }

@@ -8,6 +8,7 @@ use statemachine::AgentId;
 use super::{Hold, Planner};
 use crate::model::{Scale, Version, Workload};
 use crate::placement::{Demand, explain};
+use crate::services::sidecars::{network_owner, owner_id, site_of_sidecars};
 use crate::services::stateful::{self, Launches};
 use crate::services::survey::{Member, Standing, is_replaced_in_place};
 use crate::services::versions::{is_replacing, is_rescaled};
@@ -92,8 +93,8 @@ impl Planner<'_> {
     fn launch(
         &mut self,
         version: &Arc<Version>,
-        missing: usize,
-        vacant: Option<BTreeSet<AgentId>>,
+        mut missing: usize,
+        mut vacant: Option<BTreeSet<AgentId>>,
     ) {
         self.plan.waiting = missing;
         if missing == 0 {
@@ -103,6 +104,13 @@ impl Planner<'_> {
             self.timer.reached(until);
             self.plan.hold = Some(Hold::Backoff(until));
             return;
+        }
+        if let Some(id) = owner_id(&self.service.id, &version.spec) {
+            let Some(owner) = network_owner(self.state, self.view, &self.service.id, &version.spec) else {
+                self.plan.absent_owner = Some(id);
+                return;
+            };
+            (missing, vacant) = (1, Some(BTreeSet::from([owner.agent])));
         }
         let launches = stateful::launches(self.state, self.view, self.service, version, missing);
         self.hold_for(launches.hold);
@@ -123,7 +131,7 @@ impl Planner<'_> {
         demand.is_replacement = is_replacing(self.service, version);
         demand.requirements = crate::placement::Requirement::of(&version.spec);
         demand.require_network(self.state, &version.spec.template);
-        demand.site = site(self.state, self.view, &version.spec);
+        demand.site = site(self.state, self.view, &version.spec).or_else(|| site_of_sidecars(self.state, self.view, &self.service.id, &version.spec));
         // As in Marathon, instances of other definitions do not constrain the placement.
         let peers = self.members.iter().filter(|it| {
             it.standing != Standing::Lost

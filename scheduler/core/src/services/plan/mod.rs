@@ -14,6 +14,7 @@ use super::dependants::stops_after;
 use super::exits::Tally;
 use super::preparation::preparer;
 use super::prerequisites::awaited;
+use super::sidecars::is_cut_off;
 use super::stateful::{self, DataHold};
 use super::surplus::{awaits_contact, sort_for_stopping};
 use super::survey::{
@@ -21,7 +22,7 @@ use super::survey::{
 };
 use super::versions::{is_rescaled, launched_version, was_deployed};
 use crate::host::View;
-use crate::model::{Scale, Service, State, StopCause, Uuid, Version};
+use crate::model::{Path, Scale, Service, State, StopCause, Uuid, Version};
 use crate::placement::{Demand, Site, is_eligible, policy};
 use crate::volumes::{doubtful_until, site};
 
@@ -38,6 +39,8 @@ pub(crate) struct Plan {
     /// The instances to forget, killing any tasks that return.
     pub(crate) expunge: Vec<Uuid>,
     pub(crate) hold: Option<Hold>,
+    /// The service that has no instance whose network namespace it could join.
+    pub(crate) absent_owner: Option<Path>,
     pub(crate) desired: usize,
     /// The number of healthy instances of the deployed version that count towards `desired`.
     pub(crate) healthy: usize,
@@ -108,6 +111,7 @@ pub(crate) fn plan(state: &State, view: View<'_>, service: &Service, is_blocked:
             planner.select(|it| it.instance.stopping.is_none() && it.standing != Standing::Stopped);
         planner.withdraw(&running, StopCause::Removed);
     } else {
+        planner.follow_network_owner();
         planner.converge();
     }
     planner.hold_for(stateful::writer_hold(view, service, &planner.members));
@@ -173,6 +177,15 @@ impl<'a> Planner<'a> {
     fn hold_for(&mut self, hold: Option<DataHold>) {
         if let Some(hold) = hold {
             self.plan.hold.get_or_insert(Hold::Data(hold.recheck(&mut self.timer)));
+        }
+    }
+
+    /// Replaces the instances of a sidecar that have lost their network. No event of its own announces that.
+    fn follow_network_owner(&mut self) {
+        if self.target.spec.template.network.joined().is_some() {
+            self.timer.reached(self.view.now.after_ms(stateful::RECHECK_MS));
+            let cut_off = self.select(|it| is_cut_off(self.state, it.instance));
+            self.withdraw(&cut_off, StopCause::TaskFailed);
         }
     }
 

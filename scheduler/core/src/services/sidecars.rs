@@ -1,0 +1,50 @@
+//! Keeps a sidecar, which is a service that joins the network namespace of another, with that owner.
+
+use super::dependants::dependants;
+use super::survey::{Condition, condition, is_in_contact};
+use crate::host::View;
+use crate::model::{Instance, Path, Spec, State};
+use crate::placement::Site;
+use crate::volumes::site;
+
+/// Returns the id of the service that a definition of `sidecar` joins.
+pub(super) fn owner_id(sidecar: &Path, spec: &Spec) -> Option<Path> {
+    let name = spec.template.network.joined()?;
+    sidecar.parent()?.join(name).ok()
+}
+
+/// Returns the instance whose namespace a new instance of a sidecar joins. ACLs separate the users of a group by role.
+pub(crate) fn network_owner<'a>(state: &'a State, view: View<'_>, sidecar: &Path, spec: &Spec) -> Option<&'a Instance> {
+    let owner = state.service(&owner_id(sidecar, spec)?)?;
+    let joinable = owner.instances.values().filter(|instance| {
+        let own = &owner.version_of(instance).spec;
+        own.needs.role == spec.needs.role
+            && own.template.network.cluster().is_some_and(|it| it.joins.is_none())
+            && instance.stopping.is_none()
+            && is_in_contact(view.cluster, instance)
+            && condition(state, view.cluster, instance) == Condition::Running
+    });
+    joinable.max_by_key(|it| it.launched_at).map(|it| &**it)
+}
+
+/// Returns whether an instance runs in the namespace of a task that has terminated, and so has no network.
+pub(super) fn is_cut_off(state: &State, instance: &Instance) -> bool {
+    instance.stopping.is_none()
+        && !instance.is_stopped()
+        && instance.network_of.as_ref().is_some_and(|task| !state.owners.contains_key(task))
+}
+
+/// Returns where an owner must run, if one of its sidecars has volumes.
+pub(super) fn site_of_sidecars(state: &State, view: View<'_>, owner: &Path, spec: &Spec) -> Option<Site> {
+    let mut sidecars = dependants(state, owner).filter(|it| {
+        !it.is_removed
+            && it.current.spec.needs.role == spec.needs.role
+            && owner_id(&it.id, &it.current.spec).as_ref() == Some(owner)
+    });
+    sidecars.find_map(|it| match site(state, view, &it.current.spec)? {
+        Site::Agent { agent, volume } | Site::Undecided { agent: Some(agent), volume, .. } => {
+            Some(Site::Agent { agent, volume })
+        }
+        _ => None,
+    })
+}
