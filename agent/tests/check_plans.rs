@@ -77,7 +77,7 @@ fn health(probe: Probe) -> HealthCheck {
         grace_period_ms: 0,
         ignores_informational: false,
         start_interval_ms: None,
-retries: None,
+        retries: None,
     }
 }
 

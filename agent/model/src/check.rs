@@ -87,12 +87,23 @@ impl Check {
         let check = |kind, probe, Timing { delay_ms, interval_ms, timeout_ms }| {
             let [delay, interval, timeout] = [delay_ms, interval_ms, timeout_ms].map(time);
             let (reads_body, start_interval, retries, start_period) = (false, None, None, None);
-            Self { kind, probe, ip, reads_body, delay, interval, timeout, start_interval, retries, start_period }
+            Self {
+                kind,
+                probe,
+                ip,
+                reads_body,
+                delay,
+                interval,
+                timeout,
+                start_interval,
+                retries,
+                start_period,
+            }
         };
         let health = plan.health.iter().enumerate().map(|(index, own)| Self {
             start_interval: own.start_interval_ms.map(time),
-retries: own.retries,
-start_period: Some(time(own.grace_period_ms)),
+            retries: own.retries,
+            start_period: Some(time(own.grace_period_ms)),
             ..check(CheckKind::Health(index), own.probe.clone(), own.timing)
         });
         let readiness = plan.readiness.iter().enumerate().map(|(index, own)| Self {

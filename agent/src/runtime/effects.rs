@@ -102,14 +102,26 @@ impl Effects {
             }
             Effect::Launch(executor, container) => {
                 let container_id = container.id.clone();
-                self.start(executor, container_id, hooks::launch(&self.containerizer, (*container).into()));
+                self.start(
+                    executor,
+                    container_id,
+                    hooks::launch(&self.containerizer, (*container).into()),
+                );
             }
             Effect::FinishStart(executor, container) => {
                 let container_id = container.id.clone();
-                self.start(executor, container_id, hooks::resume(&self.containerizer, (*container).into()));
+                self.start(
+                    executor,
+                    container_id,
+                    hooks::resume(&self.containerizer, (*container).into()),
+                );
             }
             Effect::KillAfterHooks(container, grace) => {
-                tokio::spawn(hooks::kill(Arc::clone(&self.containerizer), (*container).into(), grace));
+                tokio::spawn(hooks::kill(
+                    Arc::clone(&self.containerizer),
+                    (*container).into(),
+                    grace,
+                ));
             }
             Effect::Prepare(preparation, containers) => {
                 let validate = |launch: ContainerLaunch| self.containerizer.validate(launch.into());

@@ -46,7 +46,7 @@ fn health(check: &v1::HealthCheck) -> Result<HealthCheck, &'static str> {
         grace_period_ms: milliseconds(check.grace_period_seconds()),
         ignores_informational: false,
         start_interval_ms: None,
-retries: None,
+        retries: None,
     })
 }
 

@@ -45,7 +45,9 @@ impl NetworkOptions {
             Flag::Network => self.name = Some(value.into()),
             Flag::Ip => self.address = Some(address(value)?),
             Flag::Publish => self.published.push(Published::parse(value)?),
-            Flag::Hostname if !value.is_empty() && !is_hostname(&value.replace(NODE_HOSTNAME, "node")) => {
+            Flag::Hostname
+                if !value.is_empty() && !is_hostname(&value.replace(NODE_HOSTNAME, "node")) =>
+            {
                 return Err("requires at most 64 letters, digits, '-', '_' and '.'".into());
             }
             Flag::Hostname => self.hostname = Some(value.into()),

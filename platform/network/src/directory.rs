@@ -66,6 +66,15 @@ impl Directory {
         self.workloads.get(alias.filter(|(it, _)| it == path).map_or(path, |(_, id)| id.as_str()))
     }
 
+    /// Returns the instance in a group that has this name, with its service.
+    pub(crate) fn instance(&self, group: &str, name: &str) -> Option<(&Workload, Ipv4Addr)> {
+        let prefix = format!("{group}/");
+        let below =
+            self.workloads.range(prefix.clone()..).take_while(|(id, _)| id.starts_with(&prefix));
+        let mut members = below.map(|(_, it)| it).filter(|it| it.group() == group);
+        members.find_map(|it| Some((it, *it.instance_names.get(name)?)))
+    }
+
     /// Returns the host whose subnet contains an address.
     pub fn host_of(&self, address: Ipv4Addr) -> Option<&Host> {
         self.hosts.values().find(|it| it.subnet.contains(&address))

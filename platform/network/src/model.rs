@@ -99,6 +99,9 @@ pub struct Workload {
     /// The addresses of its gangs' tasks, by the names that only its own containers resolve.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub peers: BTreeMap<String, Ipv4Addr>,
+    /// The addresses of single instances, healthy or not, by the names that its group resolves.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub instance_names: BTreeMap<String, Ipv4Addr>,
 }
 
 /// One container, or one pod.

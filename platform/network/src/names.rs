@@ -84,12 +84,19 @@ fn by_full_name<'a>(directory: &'a Directory, name: &str) -> Option<&'a Workload
 
 /// Resolves a lowercase name for the container of `client` that has the address `own`.
 pub fn resolve(directory: &Directory, client: &Workload, own: Ipv4Addr, name: &str) -> Lookup {
-    if let Some(peer) = client.peers.get(relative_to(name, SEARCH_DOMAIN).unwrap_or(name)) {
+    let short = relative_to(name, SEARCH_DOMAIN).unwrap_or(name);
+    if let Some(peer) = client.peers.get(short) {
         return Lookup::Found(vec![*peer]);
     }
     let Some((service, selection)) =
         find(directory, client, name, &|it| policy::check(client, it).is_ok())
     else {
+        if !short.contains('.')
+            && let Some((service, address)) = directory.instance(client.group(), short)
+            && policy::check(client, service).is_ok()
+        {
+            return Lookup::Found(vec![address]);
+        }
         let is_ours = [DOMAIN, SEARCH_DOMAIN].iter().any(|it| relative_to(name, it).is_some());
         // A query for another name would carry data out of an internal workload.
         return if is_ours || client.is_internal || is_reverse(directory, name) {

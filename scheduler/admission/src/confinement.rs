@@ -111,9 +111,9 @@ fn check_container(
         labels: _,
         ports: _,
         readiness_checks: _,
-post_start: _,
-pre_stop: _,
-expands_hostname: _,
+        post_start: _,
+        pre_stop: _,
+        expands_hostname: _,
         kill_grace_period: _,
         tty: _,
     } = container;

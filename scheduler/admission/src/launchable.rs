@@ -93,7 +93,10 @@ impl Whole<'_> {
         }
         let cause = match flag {
             _ if own.requires_gpus && container.resources.gpus == 0 => "requires the resource gpus",
-            Flag::Hostname if !container.expands_hostname && own.network.hostname.as_ref().is_some_and(|it| it.contains('{')) => {
+            Flag::Hostname
+                if !container.expands_hostname
+                    && own.network.hostname.as_ref().is_some_and(|it| it.contains('{')) =>
+            {
                 "requires expandsHostname"
             }
             Flag::Ip if ["host", "bridge", "none"].contains(&network) => {

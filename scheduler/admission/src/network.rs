@@ -133,7 +133,8 @@ pub(crate) fn check(
         error("template/network/cluster", "a job has no aliases or published ports");
     }
     let bare = ClusterNetwork { joins: settings.joins.clone(), ..ClusterNetwork::default() };
-    let is_plain = template.pod.is_none() && template.volumes.is_empty() && template.routes.is_empty();
+    let is_plain =
+        template.pod.is_none() && template.volumes.is_empty() && template.routes.is_empty();
     if settings.joins.is_some() && !(is_service && is_plain && *settings == bare) {
         let cause = "requires a service without other network settings, routes, a pod or volumes of its own";
         error("template/network/cluster/joins", cause);

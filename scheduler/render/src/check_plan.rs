@@ -46,7 +46,7 @@ impl Target<'_> {
             max_failures: _,
             ignores_informational,
             start_interval,
-retries,
+            retries,
         } = check;
         let locate = |port, ipv6: bool, from| {
             let port = number(port, from, &self.shared.ports);
@@ -80,7 +80,7 @@ retries,
             grace_period_ms: grace_period.ms,
             ignores_informational: *ignores_informational,
             start_interval_ms: start_interval.map(|it| it.ms),
-retries: *retries,
+            retries: *retries,
         }
     }
 

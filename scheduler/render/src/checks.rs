@@ -19,7 +19,7 @@ pub(crate) fn health(check: &HealthCheck, ports: &[BoundPort<'_>]) -> v1::Health
         max_failures: _,
         ignores_informational: _,
         start_interval: _,
-retries: _,
+        retries: _,
     } = check;
     let mut rendered = v1::HealthCheck {
         delay_seconds: Some((*delay).into()),

@@ -59,8 +59,8 @@ pub(crate) fn of(
             .filter(|name| yields && is_default(name))
             .cloned()
             .collect(),
-post_start: container.post_start.iter().map(hook).collect(),
-pre_stop: container.pre_stop.iter().map(hook).collect(),
+        post_start: container.post_start.iter().map(hook).collect(),
+        pre_stop: container.pre_stop.iter().map(hook).collect(),
         secret_variables: secret_variables.collect(),
         pull_secret: container.image.as_ref().and_then(|image| stored(image.pull_secret.as_ref()?)),
         mounts: mounts.filter_map(|(index, own)| Some((index, mount(&own.source)?))).collect(),

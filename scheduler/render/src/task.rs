@@ -39,9 +39,9 @@ pub(crate) fn render(
         health_checks,
         readiness_checks,
         // The launch message has the hooks.
-post_start: _,
-pre_stop: _,
-expands_hostname: _,
+        post_start: _,
+        pre_stop: _,
+        expands_hostname: _,
         kill_grace_period,
         tty,
         linux,
@@ -90,7 +90,9 @@ fn expand_hostname<'a>(shared: &Shared<'_>, container: &'a Container) -> Cow<'a,
         Variable::Secret { .. } => None,
     });
     let parameters = container.image.iter_mut().flat_map(|image| &mut image.parameters);
-    for text in variables.chain(parameters.filter(|it| it.key == "hostname").map(|it| &mut it.value)) {
+    for text in
+        variables.chain(parameters.filter(|it| it.key == "hostname").map(|it| &mut it.value))
+    {
         *text = text.replace(NODE_HOSTNAME, &agent.description.hostname);
     }
     Cow::Owned(container)

@@ -74,7 +74,10 @@ pub(super) async fn run<T: Future<Output = bool>>(
         interval: time(check.interval, image.interval).unwrap_or(DEFAULT_TIME),
         start_interval: time(check.start_interval.unwrap_or_default(), image.start_interval)
             .unwrap_or(DEFAULT_START_INTERVAL),
-        start_period: check.start_period.and_then(|own| time(own, image.start_period)).unwrap_or_default(),
+        start_period: check
+            .start_period
+            .and_then(|own| time(own, image.start_period))
+            .unwrap_or_default(),
         retries: retries.filter(|it| *it > 0).unwrap_or(DEFAULT_RETRIES),
         failures: 0,
         quiet_until: Duration::ZERO,
@@ -89,7 +92,9 @@ pub(super) async fn run<T: Future<Output = bool>>(
         }
         let began_at = started.elapsed();
         let (result, details) = probe::attempt(&check, context).await;
-        if schedule.record(began_at, result.is_healthy()) && !report(check.kind, result, details).await {
+        if schedule.record(began_at, result.is_healthy())
+            && !report(check.kind, result, details).await
+        {
             return;
         }
     }
@@ -107,8 +112,16 @@ mod tests {
             (5, "-----", "26-"),
             (60, "-+---", "4+ 34-"),
         ] {
-            let [interval, start_interval, start_period, mut now] = [10, 2, start_period, 0].map(Duration::from_secs);
-            let mut schedule = Schedule { interval, start_interval, start_period, retries: 3, failures: 0, quiet_until: now };
+            let [interval, start_interval, start_period, mut now] =
+                [10, 2, start_period, 0].map(Duration::from_secs);
+            let mut schedule = Schedule {
+                interval,
+                start_interval,
+                start_period,
+                retries: 3,
+                failures: 0,
+                quiet_until: now,
+            };
             let mut reported = Vec::new();
             for result in results.chars() {
                 now += schedule.pause(now);

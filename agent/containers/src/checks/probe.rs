@@ -40,7 +40,11 @@ async fn build_command(mut info: CommandInfo, context: &CheckContext) -> Result<
     Ok(command)
 }
 
-async fn start(info: &CommandInfo, hook: Option<&Hook>, context: &CheckContext) -> Result<(Child, OutputTail), String> {
+async fn start(
+    info: &CommandInfo,
+    hook: Option<&Hook>,
+    context: &CheckContext,
+) -> Result<(Child, OutputTail), String> {
     let mut command = build_command(info.clone(), context).await?;
     if let Some(Hook { command: _, user, working_directory, environment }) = hook.cloned() {
         command.envs(environment.into_iter().map(exec_in_container::prefixed));
@@ -53,7 +57,12 @@ async fn start(info: &CommandInfo, hook: Option<&Hook>, context: &CheckContext) 
     spawned.map_err(|error| error.to_string())
 }
 
-async fn run_command(info: &CommandInfo, hook: Option<&Hook>, context: &CheckContext, limit: Duration) -> Attempt {
+async fn run_command(
+    info: &CommandInfo,
+    hook: Option<&Hook>,
+    context: &CheckContext,
+    limit: Duration,
+) -> Attempt {
     let started = Instant::now();
     let (mut child, mut output) = match timeout(limit, start(info, hook, context)).await {
         Ok(Ok(started)) => started,
@@ -114,8 +123,12 @@ pub(super) async fn attempt(check: &Check, context: &CheckContext) -> Attempt {
     };
     match &check.probe {
         Probe::Command(command) => run_command(command, None, context, limit).await,
-        Probe::Shell(line) => run_command(&command(true, Some(line), &[]), None, context, limit).await,
-        Probe::Exec(argv) => run_command(&command(false, argv.first(), argv), None, context, limit).await,
+        Probe::Shell(line) => {
+            run_command(&command(true, Some(line), &[]), None, context, limit).await
+        }
+        Probe::Exec(argv) => {
+            run_command(&command(false, argv.first(), argv), None, context, limit).await
+        }
         Probe::Image { .. } => {
             described(CheckResult::Nothing, "the image's check is unresolved".into())
         }
@@ -146,8 +159,8 @@ mod tests {
             interval: Duration::ZERO,
             timeout: Duration::from_secs(600),
             start_interval: None,
-retries: None,
-start_period: None,
+            retries: None,
+            start_period: None,
         }
     }
 
@@ -163,7 +176,14 @@ start_period: None,
         let environment = vec![("CODE".to_owned(), "7".to_owned())];
         let beside = ["/bin/sh", "-c", r#"shift; exec "$0" "$@""#].map(OsString::from).into();
         let secrets = crate::storage::secret_resolver::resolver(None).expect("none").into();
-        CheckContext { directory: "/".into(), environment, beside, network: None, secrets, image_check: None }
+        CheckContext {
+            directory: "/".into(),
+            environment,
+            beside,
+            network: None,
+            secrets,
+            image_check: None,
+        }
     }
 
     #[tokio::test]

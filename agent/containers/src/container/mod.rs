@@ -222,7 +222,7 @@ impl From<ContainerLaunch> for Container {
             environment: launch.environment,
             max_completion: launch.max_completion,
             grace: launch.grace,
-network_of: launch.network_of,
+            network_of: launch.network_of,
             message: launch.message,
             ..Self::default()
         }

@@ -35,9 +35,14 @@ pub fn resume(containerizer: &Arc<dyn Containerizer>, container: Container) -> S
     finish_start(Arc::clone(containerizer), container, started).boxed()
 }
 
-async fn finish_start(containerizer: Arc<dyn Containerizer>, container: Container, started: Start) -> Result<Process, LaunchError> {
+async fn finish_start(
+    containerizer: Arc<dyn Containerizer>,
+    container: Container,
+    started: Start,
+) -> Result<Process, LaunchError> {
     let process = started.await?;
-    let Err(cause) = run_all(&*containerizer, &container, &container.message.post_start).await else {
+    let Err(cause) = run_all(&*containerizer, &container, &container.message.post_start).await
+    else {
         return Ok(process);
     };
     sleep(EXIT_DELAY).await;
@@ -52,14 +57,19 @@ async fn finish_start(containerizer: Arc<dyn Containerizer>, container: Containe
 
 /// Runs the pre-stop hooks for at most the grace period, and kills the container whatever their result is.
 pub async fn kill(containerizer: Arc<dyn Containerizer>, container: Container, grace: Duration) {
-    let result = timeout(grace, run_all(&*containerizer, &container, &container.message.pre_stop)).await;
+    let result =
+        timeout(grace, run_all(&*containerizer, &container, &container.message.pre_stop)).await;
     if let Err(error) = result.unwrap_or_else(|_| Err("it exceeded the grace period".to_owned())) {
         tracing::warn!(container_id = container.id.as_str(), error, "a pre-stop hook failed");
     }
     containerizer.kill(&container.id, grace);
 }
 
-async fn run_all(containerizer: &dyn Containerizer, container: &Container, hooks: &[Hook]) -> Result<(), String> {
+async fn run_all(
+    containerizer: &dyn Containerizer,
+    container: &Container,
+    hooks: &[Hook],
+) -> Result<(), String> {
     let context = containerizer.context(container).ok_or("the container has terminated")?;
     for hook in hooks {
         Box::pin(run_hook(hook, &context)).await?;

@@ -116,15 +116,20 @@ impl Transition<'_> {
             environment,
             max_completion: limit.copied().map(duration),
             grace: task.map_or(DEFAULT_KILL_GRACE, |it| kill_grace(it, self.settings)),
-            network_of: message.network_of.as_deref().and_then(|task| self.container_of_task(key, task)),
+            network_of: message
+                .network_of
+                .as_deref()
+                .and_then(|task| self.container_of_task(key, task)),
             message,
         })
     }
 
     /// Returns the container of a live task in the same framework as an executor.
     fn container_of_task(&self, beside: &ExecutorKey, task_id: &str) -> Option<String> {
-        let key = TaskKey { framework_id: beside.framework_id.clone(), task_id: task_id.to_owned() };
-        let executor_id = self.state.tasks.get(&key).filter(|it| !it.is_terminal())?.executor_id.clone()?;
+        let key =
+            TaskKey { framework_id: beside.framework_id.clone(), task_id: task_id.to_owned() };
+        let executor_id =
+            self.state.tasks.get(&key).filter(|it| !it.is_terminal())?.executor_id.clone()?;
         let executor = ExecutorKey { framework_id: key.framework_id, executor_id };
         self.state.executors.get(&executor)?.container_of(task_id).map(str::to_owned)
     }

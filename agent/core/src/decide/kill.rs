@@ -64,7 +64,12 @@ impl Transition<'_> {
     }
 
     /// Kills a container after its pre-stop hooks. Only a repeated request with a shorter grace period interrupts them.
-    pub(super) fn stop_container(&mut self, key: &ExecutorKey, container_id: String, grace: Duration) {
+    pub(super) fn stop_container(
+        &mut self,
+        key: &ExecutorKey,
+        container_id: String,
+        grace: Duration,
+    ) {
         let task = self.state.task_in(key, &container_id).and_then(|it| self.state.tasks.get(&it));
         let has_hooks = task.is_some_and(|it| !it.message(None).pre_stop.is_empty());
         if has_hooks

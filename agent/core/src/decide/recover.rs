@@ -92,7 +92,8 @@ impl Transition<'_> {
         let live = LiveExecutor { has_received_task, is_adopted: true, ..LiveExecutor::default() };
         self.live.executors.insert(key.clone(), live);
         // Hooks terminate with the agent, so those of an unfinished start run again.
-        let starting = if self.has_run(key, container_id) { None } else { self.container(key, container_id) };
+        let starting =
+            if self.has_run(key, container_id) { None } else { self.container(key, container_id) };
         let with_hooks = starting.filter(|it| !it.message.post_start.is_empty());
         let process = process.filter(|_| with_hooks.is_none());
         let has_started = process.is_some();

@@ -218,7 +218,7 @@ impl Run {
             max_failures: 3,
             ignores_informational: false,
             start_interval: None,
-retries: None,
+            retries: None,
         })
     }
 

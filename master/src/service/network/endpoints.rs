@@ -65,18 +65,22 @@ impl States<'_> {
             namespace: platform.namespaces.namespace_of(id).map(ToString::to_string),
             address: platform.network.addresses.get(id).copied(),
             is_replicated: !matches!(service.current.scale, Scale::Count(0 | 1))
- && service.instances.values().any(|it| it.accepts_traffic()),
+                && service.instances.values().any(|it| it.accepts_traffic()),
             ..workload(id.to_owned(), settings_of(service)?)
         };
         if service.is_removed {
             // Another service may take them at once. Until then, its stopping dependants need its names.
             let group = workload.group().to_owned();
-            workload.aliases.retain(|it| !self.is_taken(&format!("{group}/{}", it.to_ascii_lowercase())));
+            workload
+                .aliases
+                .retain(|it| !self.is_taken(&format!("{group}/{}", it.to_ascii_lowercase())));
             workload.published.clear();
         }
         let mut is_incomplete = service.is_removed && !workload.aliases.is_empty();
         let endpoints: BTreeSet<_> = service.endpoints().map(|it| it.id).collect();
-        for instance in service.instances.values().filter(|it| !it.is_stopped() && it.network_of.is_none()) {
+        for instance in
+            service.instances.values().filter(|it| !it.is_stopped() && it.network_of.is_none())
+        {
             match instance.tasks.iter().find_map(|it| self.address(instance.agent, &it.id)) {
                 Some(address) => workload.instances.push(model::Instance {
                     address,
@@ -113,7 +117,8 @@ impl States<'_> {
 }
 
 fn workload(path: String, settings: &ClusterNetwork) -> Workload {
-    let ClusterNetwork { aliases, segments, allow, published, internal, joins: _ } = settings.clone();
+    let ClusterNetwork { aliases, segments, allow, published, internal, joins: _ } =
+        settings.clone();
     let port = |it: PublishedPort| Published {
         port: HostPort { number: it.port, is_udp: it.protocol == Transport::Udp },
         target: it.target,

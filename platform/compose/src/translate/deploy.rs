@@ -72,7 +72,7 @@ fn health_check(context: &mut Context<'_>, draft: &mut Draft<'_>, check: &Node) 
         probe: Probe::Command(command),
         delay: Seconds::default(),
         start_interval: time("start_interval").map(|it| context.bounded(check, it)),
-retries: Some(retries),
+        retries: Some(retries),
         interval: context.bounded(check, interval),
         timeout: context.bounded(check, time("timeout").unwrap_or(CHECK_SECONDS)),
         grace_period: context.bounded(check, start),

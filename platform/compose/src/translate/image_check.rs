@@ -28,7 +28,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         timeout: time("timeout"),
         grace_period: time("start_period"),
         retries: None,
-max_failures: 0,
+        max_failures: 0,
         ignores_informational: false,
     });
     draft.service.update.minimum_ready.get_or_insert(Seconds::of(MINIMUM_READY_SECONDS));

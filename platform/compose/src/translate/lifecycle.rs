@@ -37,7 +37,9 @@ fn hooks<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>, key: &str) -> Vec
             command: node.items_of("command").iter().map(|it| it.as_str().to_owned()).collect(),
             user: text("user"),
             working_directory: text("working_dir"),
-            environment: variables.map(|(name, it)| (name.to_owned(), it.as_str().to_owned())).collect(),
+            environment: variables
+                .map(|(name, it)| (name.to_owned(), it.as_str().to_owned()))
+                .collect(),
         }
     };
     given.iter().map(hook).collect()

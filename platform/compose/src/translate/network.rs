@@ -39,12 +39,17 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             if let Some(it) = draft.node.get(EXTENSION).and_then(|it| it.get("ingress")) {
                 context.error(it, "it cannot be combined with this `network_mode`");
             }
-            return context.ignore(draft.node, &["ports"], "the service has no network; remove them");
+            return context.ignore(
+                draft.node,
+                &["ports"],
+                "the service has no network; remove them",
+            );
         }
         Some((_, "bridge" | "default")) => segments.push("default"),
         Some((it, mode)) => match mode.strip_prefix("service:") {
             Some(owner) => return join(context, draft, it, owner),
-            None => context.error(it, "not supported; use `networks`, or the mode host, none or service:NAME"),
+            None => context
+                .error(it, "not supported; use `networks`, or the mode host, none or service:NAME"),
         },
     }
     for (name, attachment) in networks.into_iter().flat_map(Node::entries) {
@@ -76,10 +81,12 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
 /// Puts a service into the network namespace of another.
 fn join(context: &mut Context<'_>, draft: &mut Draft<'_>, mode: &Node, name: &str) {
     let owner = context.services.get(name).copied().filter(|it| {
-        context.kind(name) == Kind::Service && ["", "bridge", "default"].contains(&it.str_of("network_mode"))
+        context.kind(name) == Kind::Service
+            && ["", "bridge", "default"].contains(&it.str_of("network_mode"))
     });
     let Some(owner) = owner else {
-        return context.error(mode, format!("'{name}' must keep running, and have a network of its own"));
+        return context
+            .error(mode, format!("'{name}' must keep running, and have a network of its own"));
     };
     if !draft.kind.is_service() || draft.is_global() {
         context.error(mode, "not supported for `run`, a scheduled job or a global service");

@@ -314,7 +314,7 @@ impl Instance {
             reservation: None,
             index: None,
             is_adopted: false,
-network_of: None,
+            network_of: None,
         }
     }
 

@@ -37,7 +37,7 @@ impl Requirement {
             ),
             (Self::Feature(Feature::Images), any(|it| runtime(it) == Some(Runtime::Mesos))),
             (Self::Checks, any(has_own_checks)),
-(Self::Hooks, spec.template.has_hooks_or_joins()),
+            (Self::Hooks, spec.template.has_hooks_or_joins()),
         ];
         let features = all.into_iter().filter_map(|(it, is_needed)| is_needed.then_some(it));
         features.chain(permissions::needed(spec).into_iter().map(Self::Permission)).collect()

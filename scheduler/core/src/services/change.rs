@@ -342,7 +342,11 @@ fn check_definition(
             ));
         }
         Scale::PerAgent if spec.template.network.joined().is_some() => {
-            return Err(invalid(id, "network", "a per-agent service cannot join another's network"));
+            return Err(invalid(
+                id,
+                "network",
+                "a per-agent service cannot join another's network",
+            ));
         }
         Scale::PerAgent if spec.lifecycle.restart != Restart::Always => {
             return Err(invalid(id, "lifecycle", "a per-agent service always restarts"));

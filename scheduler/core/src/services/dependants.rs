@@ -8,9 +8,14 @@ use super::survey::is_in_contact;
 use crate::model::{Path, Scale, Service, State};
 
 /// Iterates over the services that have this one as a prerequisite.
-pub(super) fn dependants<'a>(state: &'a State, id: &'a Path) -> impl Iterator<Item = &'a Arc<Service>> {
+pub(super) fn dependants<'a>(
+    state: &'a State,
+    id: &'a Path,
+) -> impl Iterator<Item = &'a Arc<Service>> {
     let pairs = state.dependants.range((id.clone(), Path::root())..);
-    pairs.take_while(move |(own, _)| own == id).filter_map(move |(_, other)| state.services.get(other))
+    pairs
+        .take_while(move |(own, _)| own == id)
+        .filter_map(move |(_, other)| state.services.get(other))
 }
 
 /// Returns whether all instances of a service are to stop, without waiting for a later step of a deployment.
@@ -21,7 +26,11 @@ fn is_stopping(state: &State, service: &Service) -> bool {
 
 /// Returns a direct or indirect dependant that stops together with a service, and still runs. An agent that is out of
 /// contact delays nothing.
-pub(crate) fn stops_after(state: &State, cluster: &statemachine::State, service: &Service) -> Option<Path> {
+pub(crate) fn stops_after(
+    state: &State,
+    cluster: &statemachine::State,
+    service: &Service,
+) -> Option<Path> {
     if !is_stopping(state, service) {
         return None;
     }
@@ -34,7 +43,9 @@ pub(crate) fn stops_after(state: &State, cluster: &statemachine::State, service:
             }
             pending.push(&other.id);
             let mut instances = other.instances.values();
-            if is_stopping(state, other) && instances.any(|it| !it.is_stopped() && is_in_contact(cluster, it)) {
+            if is_stopping(state, other)
+                && instances.any(|it| !it.is_stopped() && is_in_contact(cluster, it))
+            {
                 running = Some(&other.id);
             }
         }

@@ -14,7 +14,12 @@ pub(super) fn owner_id(sidecar: &Path, spec: &Spec) -> Option<Path> {
 }
 
 /// Returns the instance whose namespace a new instance of a sidecar joins. ACLs separate the users of a group by role.
-pub(crate) fn network_owner<'a>(state: &'a State, view: View<'_>, sidecar: &Path, spec: &Spec) -> Option<&'a Instance> {
+pub(crate) fn network_owner<'a>(
+    state: &'a State,
+    view: View<'_>,
+    sidecar: &Path,
+    spec: &Spec,
+) -> Option<&'a Instance> {
     let owner = state.service(&owner_id(sidecar, spec)?)?;
     let joinable = owner.instances.values().filter(|instance| {
         let own = &owner.version_of(instance).spec;
@@ -35,7 +40,12 @@ pub(super) fn is_cut_off(state: &State, instance: &Instance) -> bool {
 }
 
 /// Returns where an owner must run, if one of its sidecars has volumes.
-pub(super) fn site_of_sidecars(state: &State, view: View<'_>, owner: &Path, spec: &Spec) -> Option<Site> {
+pub(super) fn site_of_sidecars(
+    state: &State,
+    view: View<'_>,
+    owner: &Path,
+    spec: &Spec,
+) -> Option<Site> {
     let mut sidecars = dependants(state, owner).filter(|it| {
         !it.is_removed
             && it.current.spec.needs.role == spec.needs.role

@@ -90,7 +90,9 @@ pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
         is_failed: current_failure(service).is_some(),
         completed: plan.ended.succeeded,
         volume_obstacle: if let Some(Site::Nowhere(it)) = plan.site { Some(it) } else { None },
-        awaited: awaited(state, view.cluster, service).or_else(|| stops_after(state, view.cluster, service)).or(plan.absent_owner),
+        awaited: awaited(state, view.cluster, service)
+            .or_else(|| stops_after(state, view.cluster, service))
+            .or(plan.absent_owner),
         has_given_up: plan.ended.failed > 0,
         is_at_minimum: plan.is_at_minimum,
         healthy: plan.healthy,

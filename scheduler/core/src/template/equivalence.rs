@@ -14,7 +14,11 @@ impl Template {
     /// release that has translated a health check. A running task keeps the timing that it was launched with.
     pub fn runs_like(&self, other: &Self) -> bool {
         let has_retries = |template: &Self| {
-            template.containers.iter().flat_map(|it| &it.health_checks).any(|it| it.retries.is_some())
+            template
+                .containers
+                .iter()
+                .flat_map(|it| &it.health_checks)
+                .any(|it| it.retries.is_some())
         };
         let (own, others) = (has_retries(self), has_retries(other));
         let reduce = |template: &Self| {

@@ -92,10 +92,12 @@ impl FromStr for Route {
 impl super::Template {
     /// Returns it without its routes and its settings on the cluster network, which running tasks do not depend on.
     pub fn unrouted(&self) -> Cow<'_, Self> {
-        let plain = self
-            .network
-            .cluster()
-            .map(|it| super::Network::Cluster(super::ClusterNetwork { joins: it.joins.clone(), ..super::ClusterNetwork::default() }));
+        let plain = self.network.cluster().map(|it| {
+            super::Network::Cluster(super::ClusterNetwork {
+                joins: it.joins.clone(),
+                ..super::ClusterNetwork::default()
+            })
+        });
         if self.routes.is_empty() && plain.is_none() {
             return Cow::Borrowed(self);
         }

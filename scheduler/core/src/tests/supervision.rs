@@ -139,7 +139,7 @@ fn each_health_check_has_its_own_limit() {
         max_failures,
         ignores_informational: false,
         start_interval: None,
-retries: None,
+        retries: None,
     };
     let mut checked = spec(1);
     checked.tasks[0].max_health_failures = Some(2);

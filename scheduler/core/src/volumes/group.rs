@@ -129,9 +129,7 @@ pub(crate) fn former_writer(state: &State, own: &Service, template: &Template) -
             .filter(|other| other.id != own.id && !(keeps(own) && keeps(other)))
             .any(|other| {
                 let mut there = other.instances.values().filter(|instance| instance.agent == agent);
-                there.any(|instance| {
-                    other.policy_of(instance).template.is_exclusive_on(volume)
-                })
+                there.any(|instance| other.policy_of(instance).template.is_exclusive_on(volume))
             });
         is_written.then_some(agent)
     })

@@ -48,7 +48,7 @@ pub(super) fn health(check: &Value) -> HealthCheck {
         // Marathon ignores the field for HTTPS.
         ignores_informational: protocol == "HTTP" && check["ignoreHttp1xx"].flag(),
         start_interval: None,
-retries: None,
+        retries: None,
     }
 }
 
@@ -85,7 +85,7 @@ pub(super) fn describe_health(check: &HealthCheck) -> Value {
         max_failures,
         ignores_informational,
         start_interval: _,
-retries: _,
+        retries: _,
     } = check;
     let mut described = json!({
         "delaySeconds": whole(*delay),

@@ -70,8 +70,8 @@ fn container(shape: &Shape<'_>, task: &Value, network: &Network) -> Container {
         readiness_checks: task["readinessChecks"].items().iter().map(checks::readiness).collect(),
         kill_grace_period: task["taskKillGracePeriodSeconds"].as_f64().map(Seconds::of),
         post_start: Vec::new(),
-pre_stop: Vec::new(),
-expands_hostname: false,
+        pre_stop: Vec::new(),
+        expands_hostname: false,
         tty: task["tty"].flag(),
         linux: linux(&task["container"]["linuxInfo"]),
     }

@@ -262,7 +262,7 @@ impl Containerizer for MesosContainerizer {
         let beside = self.parts.launcher.beside(&container.id);
         let (environment, network) = (spec.environment, spec.network);
         Some(CheckContext {
-directory: self.parts.launcher.directory(&container.id).0,
+            directory: self.parts.launcher.directory(&container.id).0,
             environment,
             beside,
             network,

@@ -106,7 +106,8 @@ impl Planner<'_> {
             return;
         }
         if let Some(id) = owner_id(&self.service.id, &version.spec) {
-            let Some(owner) = network_owner(self.state, self.view, &self.service.id, &version.spec) else {
+            let Some(owner) = network_owner(self.state, self.view, &self.service.id, &version.spec)
+            else {
                 self.plan.absent_owner = Some(id);
                 return;
             };
@@ -131,7 +132,8 @@ impl Planner<'_> {
         demand.is_replacement = is_replacing(self.service, version);
         demand.requirements = crate::placement::Requirement::of(&version.spec);
         demand.require_network(self.state, &version.spec.template);
-        demand.site = site(self.state, self.view, &version.spec).or_else(|| site_of_sidecars(self.state, self.view, &self.service.id, &version.spec));
+        demand.site = site(self.state, self.view, &version.spec)
+            .or_else(|| site_of_sidecars(self.state, self.view, &self.service.id, &version.spec));
         // As in Marathon, instances of other definitions do not constrain the placement.
         let peers = self.members.iter().filter(|it| {
             it.standing != Standing::Lost

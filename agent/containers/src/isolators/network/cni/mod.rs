@@ -353,8 +353,8 @@ impl Isolator for Networks {
     fn prepare(&self, container: &Container, spec: &mut Spec) -> Result<(), IsolateError> {
         self.ports.allow_initially(&container.id, ports(&container.share.resources));
         let directory = if container.message.network_of.is_some() {
- self.join_owner(container, spec)?
- } else if let Some((id, requested)) = container.networks() {
+            self.join_owner(container, spec)?
+        } else if let Some((id, requested)) = container.networks() {
             let name =
                 spec.hostname.get_or_insert_with(|| container_id::own(id).to_owned()).clone();
             self.join(id, &requested, &name, container).map_err(IsolateError::Refused)?;
