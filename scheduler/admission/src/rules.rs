@@ -426,9 +426,6 @@ fn check_probes(template: &Template, container: &Container, error: Errors<'_>) {
         error(field, &format!("must have at most {CHECKS_MAX} items"));
     }
     for (index, check) in container.health_checks.iter().enumerate() {
-        if check.retries == Some(0) {
-            error(&format!("healthChecks({index})/retries"), "must be at least 1");
-        }
         let field = |name: &str| format!("healthChecks({index})/probe/{name}");
         match &check.probe {
             Probe::Command(Command::Exec { argv0: Some(_), .. }) => {

@@ -124,6 +124,7 @@ fn health_check(fields: &mut Value) {
     if has_test && check["maxFailures"].number() > further {
         retries = json!((take(&mut check, "maxFailures").number() - further) as u32);
     }
+    take_if(&mut check, "retries", &json!(0));
     if check["retries"].is_null() {
         put(&mut check, "retries", retries);
     }

@@ -7,7 +7,7 @@ use agent_model::image_check::ImageCheck;
 use task_checks::Probe;
 use tokio::time::sleep;
 
-use super::{INTERVAL_MIN, START_INTERVAL_MIN, probe};
+use super::{INTERVAL_MIN, START_INTERVAL_DIVISOR, START_INTERVAL_MIN, probe};
 use crate::container::CheckContext;
 
 /// Docker's default interval and timeout.
@@ -69,7 +69,7 @@ pub(super) async fn run<T: Future<Output = bool>>(
         let of_image = Duration::from_nanos(of_image.unwrap_or(0).try_into().unwrap_or(0));
         [own, of_image].into_iter().find(|it| !it.is_zero()).map(|it| it.min(LONGEST))
     };
-    let retries = retries.or(image.retries.and_then(|it| it.try_into().ok()));
+    let retries = retries.filter(|it| *it > 0).or(image.retries.and_then(|it| it.try_into().ok()));
     let mut schedule = Schedule {
         interval: time(check.interval, image.interval).unwrap_or(DEFAULT_TIME),
         start_interval: time(check.start_interval.unwrap_or_default(), image.start_interval)
@@ -84,7 +84,17 @@ pub(super) async fn run<T: Future<Output = bool>>(
     };
     let timeout = time(check.timeout, image.timeout).unwrap_or(DEFAULT_TIME);
     let (check, started) = (Check { probe, timeout, ..check.clone() }, Instant::now());
+    // Without Docker's timing, an image's check runs early and often, for as long as Docker would wait for it.
+    let is_early = check.retries.is_none();
+    if is_early {
+        let allowed = schedule.interval.saturating_mul(schedule.retries);
+        schedule.start_period = schedule.start_period.saturating_add(allowed);
+    }
     loop {
+        if is_early {
+            let grown = started.elapsed() / START_INTERVAL_DIVISOR;
+            schedule.start_interval = grown.max(check.start_interval.unwrap_or_default()).min(schedule.interval);
+        }
         sleep(schedule.pause(started.elapsed())).await;
         // Only a report learns that the task has terminated, and failures can stay unreported for long.
         if !context.directory.exists() {

@@ -27,7 +27,7 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         interval: time("interval"),
         timeout: time("timeout"),
         grace_period: time("start_period"),
-        retries: None,
+        retries: Some(0),
         max_failures: 0,
         ignores_informational: false,
     });

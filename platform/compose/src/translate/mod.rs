@@ -144,6 +144,9 @@ fn workload<'a>(context: &mut Context<'a>, name: &'a str, node: &'a Node) -> Wor
     }
     let Draft { kind, mut service, job, container, image, uploads, seeds, origins, .. } = draft;
     service.template.containers.push(Container { image: Some(Box::new(image)), ..container });
+    if context.target.existing.has_older_masters {
+        service.template.restrict_checks_to_level_5();
+    }
     let id = if kind.is_service() { context.names.service(name) } else { context.names.job(name) };
     let definition = if kind.is_service() {
         Definition::Service(ServiceDefinition { id: id.clone(), ..service })

@@ -65,7 +65,7 @@ fn has_own_checks(container: &Container) -> bool {
     health.len() > 1
         || readiness.len() > 1
         || health.iter().any(|it| it.ignores_informational || it.start_interval.is_some())
-        || health.iter().any(|it| it.retries.is_some())
+        || health.iter().any(|it| it.retries.is_some_and(|count| count > 0))
         || readiness.iter().any(|it| it.tls)
 }
 

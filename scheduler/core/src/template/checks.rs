@@ -26,8 +26,8 @@ pub struct HealthCheck {
     /// Until the first success, the check also runs after this time, which then grows. Those failures do not count.
     #[serde(default, skip_serializing_if = "is_default")]
     pub start_interval: Option<Seconds>,
-    /// Selects Docker's timing, in which failures count from this many in a row. The first check then follows one
-    /// interval, and the start interval is constant and applies only during the grace period.
+    /// Selects Docker's timing, in which failures count from this many in a row; 0 is the image's number, or 3. The
+    /// first check then follows one interval, and the start interval is constant and applies only during the grace period.
     #[serde(default, skip_serializing_if = "is_default")]
     pub retries: Option<u32>,
 }
@@ -35,12 +35,12 @@ pub struct HealthCheck {
 impl HealthCheck {
     /// Returns whether it has Docker's timing.
     pub fn is_docker(&self) -> bool {
-        self.retries.is_some() || matches!(self.probe, Probe::Image { .. })
+        self.retries.is_some()
     }
 
     /// Replaces Docker's timing with what release 0.3.0 stored for the same Compose file.
     pub fn restrict_to_level_5(&mut self) {
-        if self.retries.take().is_some() {
+        if self.retries.take().is_some() && !matches!(self.probe, Probe::Image { .. }) {
             self.start_interval.get_or_insert(Seconds::of(0.05));
         }
     }
