@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use scheduler_core::model::{Instance, Scale, Service, StopCause, Uuid};
+use scheduler_core::services::is_in_contact;
 use scheduler_core::{Event, State};
 use statemachine::{TaskState, Time};
 
@@ -11,6 +12,7 @@ use super::evictions::Evictions;
 use super::lineage::Lineage;
 use super::queue::Queue;
 use super::{Violation, require};
+use crate::client::compose_file::{DATABASES, STEP, WEB};
 
 /// The scheduler's committed states.
 #[derive(Debug, Default)]
@@ -71,6 +73,12 @@ impl Services {
             {
                 self.replaced(&service, *instance, clusters)
             }
+            (Event::InstanceWithdrawn { stopping, .. }, Some(service))
+                if stopping.cause == StopCause::Removed
+                    && DATABASES.contains(&service.id.as_str()) =>
+            {
+                self.outlives_clients(&service, clusters)
+            }
             _ => super::jobs::event(&self.state, clusters[1], at, event),
         };
         let finding = finding.and(self.evictions.event(&self.state, event));
@@ -94,6 +102,27 @@ impl Services {
         let existing = service.instances.values().map(|it| &**it).filter(is_reachable).count();
         require(existing < ceiling, "an update stays within its maximum capacity", || {
             format!("{} launches beside {existing} instances", service.id)
+        })
+    }
+
+    /// Checks the removal of the project's database, which its servers depend on through the step.
+    fn outlives_clients(
+        &self,
+        database: &Service,
+        clusters: Clusters<'_>,
+    ) -> Result<(), Violation> {
+        let find = |id: &str| self.state.services.values().find(|it| it.id.as_str() == id);
+        let is_used = find(STEP).is_some_and(|step| {
+            let mut prerequisites = step.current.spec.lifecycle.waits_for.iter();
+            prerequisites.any(|it| database.id.as_str().ends_with(it.service.as_str()))
+        });
+        let web = find(WEB).filter(|it| is_used && it.is_removed);
+        let running = web.into_iter().flat_map(|it| it.instances.values()).find(|instance| {
+            clusters.iter().all(|it| is_in_contact(it, instance))
+                && self.is_always(instance, clusters, |it| it == TaskState::Running)
+        });
+        require(running.is_none(), "a service stops after its dependants", || {
+            format!("{} stops before {running:?}", database.id)
         })
     }
 

@@ -93,7 +93,8 @@ pub(super) async fn run<T: Future<Output = bool>>(
     loop {
         if is_early {
             let grown = started.elapsed() / START_INTERVAL_DIVISOR;
-            schedule.start_interval = grown.max(check.start_interval.unwrap_or_default()).min(schedule.interval);
+            schedule.start_interval =
+                grown.max(check.start_interval.unwrap_or_default()).min(schedule.interval);
         }
         sleep(schedule.pause(started.elapsed())).await;
         // Only a report learns that the task has terminated, and failures can stay unreported for long.

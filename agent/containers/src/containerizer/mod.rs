@@ -1,7 +1,7 @@
 //! The containerizer interface: launches, monitors and destroys containers.
 
-mod forced_stops;
 mod failed_updates;
+mod forced_stops;
 pub mod hooks;
 pub mod mesos;
 pub mod nested;
