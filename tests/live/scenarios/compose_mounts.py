@@ -159,7 +159,8 @@ def check_host_paths(hosts: Hosts) -> None:
     project.up(mount, deploy=spread | {"replicas": 2})
     homes = sorted(project.tasks().values())
     check_stays(homes)
-    project.compose("down")
+    project.compose("down", "-v")
+    assert hosts.cli("service", "volumes", "replicas/app").count("retained") == 2
     project.up()
     assert sorted(project.tasks().values()) == homes
     project.compose("down")

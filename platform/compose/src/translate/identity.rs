@@ -15,7 +15,7 @@ use crate::node::Node;
 /// Ends the name of a volume that stands for a single file.
 pub(super) const FILE_SUFFIX: &str = "--file.bind";
 /// Starts the name of a volume that keeps services on the agent of their host paths.
-pub(super) const ANCHOR_PREFIX: &str = "host-paths";
+pub const ANCHOR_PREFIX: &str = "host-paths";
 /// Starts the origin of a volume that was created as `external`.
 pub(super) const EXTERNAL_PREFIX: &str = "external:";
 const ORIGIN_BYTES_MAX: usize = 1024;

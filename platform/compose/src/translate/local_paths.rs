@@ -1,12 +1,13 @@
 //! Translates the bind mount of a local path: to a volume if a service may write to it, and otherwise to an upload.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
 use scheduler_core::template::{GroupVolume, MountSource};
 
 use super::application::{Source, Upload};
-use super::context::{Context, Draft, EXTENSION};
+use super::context::{Context, Draft, EXTENSION, number};
 use super::existing::Backing;
 use super::host_paths::is_local;
 use super::identity::{FILE_SUFFIX, describe, relative};
@@ -105,14 +106,30 @@ fn is_upload(context: &Context<'_>, draft: &Draft<'_>, mount: &Node, name: &str)
             false
         }
         "" if all.iter().all(|(_, it)| it.is_set("read_only")) => true,
-        // One volume cannot serve every agent.
-        "" if all.iter().any(|(service, _)| is_global(service)) => has_files(),
+        "" if needs_several_agents(&all) => has_files(),
         "" => {
             context.target.existing.has_older_masters
                 && (source.is_file() || matches!(deployed, Some(MountSource::Directory(_))))
         }
         given => given == "true",
     }
+}
+
+/// Returns whether the services of these mounts cannot all run on the one agent of a volume.
+fn needs_several_agents(users: &[(&Node, &Node)]) -> bool {
+    let mut hosts = BTreeSet::new();
+    for (service, _) in users {
+        let Some(deploy) = service.get("deploy") else { continue };
+        let placement = deploy.get("placement");
+        let limit = placement.and_then(|it| it.get("max_replicas_per_node")).map(number);
+        let count = service.get("scale").or(deploy.get("replicas")).map_or(1.0, number);
+        if is_global(service) || limit.is_some_and(|limit| limit < count) {
+            return true;
+        }
+        let rules = placement.into_iter().flat_map(|it| it.items_of("constraints"));
+        hosts.extend(rules.map(|it| it.as_str().replace(' ', "")).filter(|it| it.starts_with("node.hostname==")));
+    }
+    hosts.len() > 1
 }
 
 fn explain_upload(context: &mut Context<'_>, mount: &Node, shown: &str, is_writable: bool) {
@@ -140,6 +157,9 @@ fn explain_volume(
     let effect = match (context.has_volume(name), has_seed) {
         (_, true) if context.target.existing.has_older_masters => {
             "receives local edits only once the masters are upgraded"
+        }
+        (true, true) if users(context, mount).iter().all(|(_, it)| it.is_set("read_only")) => {
+            "receives local edits; if it has no data, `upload: true` in the mount's x-mesolith lets its services run anywhere"
         }
         (true, true) => "receives local edits, except to files that a service has written",
         (true, false) => "keeps its content",

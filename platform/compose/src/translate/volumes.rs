@@ -60,34 +60,52 @@ pub(super) fn named<'a>(
         return per_agent(context, draft, mount, &found.unwrap_or_else(|| volume_name(key)));
     }
     context.ignore(volume, &["driver_opts"], "a volume has no size limit");
+    if let Some(described) = identify(context, draft, mount, (key, volume), found) {
+        group_volume(context, draft, (mount, given), own, GroupVolume { no_copy, ..described });
+    }
+}
+
+/// Describes the group volume of an entry of `volumes`: the one that was `found`, or a new one if that is allowed.
+fn identify(
+    context: &mut Context<'_>,
+    draft: &Draft<'_>,
+    mount: &Node,
+    (key, volume): (&str, &Node),
+    found: Option<String>,
+) -> Option<GroupVolume> {
+    let (given, is_external) = (volume.str_of("name"), volume.is_set("external"));
     let is_new = found.is_none();
     let name = found.unwrap_or_else(|| new_name(context.project, &context.target.existing, given));
+    let is_renamed = given != format!("{}_{key}", context.project.name) && !is_external;
+    if is_renamed && !is_new && context.target.existing.origin(&name).is_none() {
+        context.ignore(volume, &["name"], "the cluster knows this older volume only by its key");
+    }
     // A scheduled job creates its volumes at its first run.
     let is_deployed =
         context.deployed_at(draft.name, mount.str_of("target")).and_then(group_name) == Some(&name);
     if is_new && is_external && !is_deployed && !context.target.creates_external {
-        return context.error(volume, format!(
+        context.error(volume, format!(
             "the project has no volume '{given}'; create it with `mesolith compose up --create-external`, or name the agent \
              of a Docker volume as `host` in {EXTENSION}"
         ));
+return None;
     }
     if is_new && let Some(old) = abandoned(context) {
         let problem = format!("'{name}' starts empty, and the files no longer mount '{old}'");
         // Release 0.3.0 did not record the name, so it may be this one.
-        if given != format!("{}_{key}", context.project.name)
-            && !is_external
+        if is_renamed
             && context.target.existing.origin(&old).is_none()
         {
-            return context.error(
+            context.error(
                 volume,
                 format!("{problem}; restore its key, or remove `name` if this volume is new"),
             );
+return None;
         }
         context.warn(volume, format!("{problem}, which keeps its data"));
     }
     let origin = format!("{}{given}", if is_external { EXTERNAL_PREFIX } else { "" });
-    let volume = GroupVolume { no_copy, ..describe(context, &name, &origin) };
-    group_volume(context, draft, (mount, given), own, volume);
+    Some(describe(context, &name, &origin))
 }
 
 /// Returns a named volume of the project that exists, and that the files no longer use.

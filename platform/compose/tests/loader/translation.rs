@@ -115,6 +115,7 @@ fn a_local_mount_is_uploaded_unless_it_is_writable() {
         ("./site:/app", false),
         ("./site/index.html:/data/a", false),
         ("./site:/app\ndeploy: {mode: global}", true),
+        ("./site:/app\ndeploy: {replicas: 2, placement: {max_replicas_per_node: 1}}", true),
         ("./site:/data:ro", true),
         ("./site:/var/lib/db", false),
         ("./empty:/app", false),

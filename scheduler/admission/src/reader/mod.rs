@@ -10,7 +10,7 @@ mod service;
 use std::collections::BTreeSet;
 
 use scheduler_core::services::CHANGE_BYTES_MAX;
-use scheduler_core::template::Template;
+use scheduler_core::template::{Mount, Template};
 use statemachine::cluster::FeatureLevel;
 
 use self::home::Home;
@@ -22,6 +22,8 @@ use crate::error::{Error, Report};
 
 /// The maximum size of a format's document, and of a template for each of its containers.
 const DEFINITION_BYTES_MAX: usize = 128 << 10;
+/// The further size that each uploaded file with metadata allows, up to twice the maximum in all.
+const METADATA_BYTES: usize = 64;
 
 /// Reads the definitions of one request.
 #[derive(Debug)]
@@ -145,8 +147,11 @@ impl<'a> Reader<'a> {
         }
         // A format repeats a pod's variables in each container, and its document may be more compact.
         let allowed = if source.document.is_empty() { 1 } else { 2 } * template.containers.len();
+        let mounts = template.containers.iter().flat_map(|it| &it.mounts);
+        let files = mounts.filter_map(Mount::entries).flatten();
+        let metadata = files.filter(|(_, it)| it.metadata.is_some()).count() * METADATA_BYTES;
         if source.document.len() > DEFINITION_BYTES_MAX
-            || encoded > allowed.max(1) * DEFINITION_BYTES_MAX
+            || encoded > allowed.max(1) * DEFINITION_BYTES_MAX + metadata.min(DEFINITION_BYTES_MAX)
         {
             error("", &format!("must be at most {DEFINITION_BYTES_MAX} bytes"));
         }
