@@ -70,8 +70,7 @@ impl Down {
         let destroys = self.volumes && !has_anchors(leader, &remove).await?;
         let mut code = ExitCode::SUCCESS;
         if !remove.is_empty() {
-            let route =
-                routes::DEFINE_GROUP.at(&names.group()).query("destroyVolumes", &destroys);
+            let route = routes::DEFINE_GROUP.at(&names.group()).query("destroyVolumes", &destroys);
             let submission =
                 Submission::new(route.with(&DefineGroup { services: Vec::new(), remove }));
             let flags = DeployFlags { dry_run: false, force: true, wait: self.timeout.flags() };
@@ -141,5 +140,8 @@ impl Down {
 /// Returns whether any of these services has the volumes that return its instances to their host paths.
 async fn has_anchors(leader: &Leader, services: &[String]) -> anyhow::Result<bool> {
     let all: Volumes = leader.call(routes::VOLUMES).await?;
-    Ok(all.volumes.iter().any(|it| it.name == compose::ANCHOR_PREFIX && services.contains(&it.service)))
+    Ok(all
+        .volumes
+        .iter()
+        .any(|it| it.name == compose::ANCHOR_PREFIX && services.contains(&it.service)))
 }

@@ -102,8 +102,9 @@ pub(super) fn anchor<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
     let writes = draft.host_paths.iter().any(|(_, it)| !it.is_set("read_only"));
     let is_spread = draft.instances() > 1 && !rules.is_empty();
     let mut all = context.services.values().flat_map(|it| it.items_of("volumes"));
-    let has_data =
-        writes || deployed.is_some() || !is_spread && rules.iter().all(spreads) && all.any(|it| is_written(context, it));
+    let has_data = writes
+        || deployed.is_some()
+        || !is_spread && rules.iter().all(spreads) && all.any(|it| is_written(context, it));
     let effect = if !has_data && !rules.is_empty() {
         return;
     } else if !has_data {
@@ -141,7 +142,9 @@ fn anchor_all(context: &Context<'_>, draft: &mut Draft<'_>, service: &str, write
     let host = running.and_then(|it| it.host.clone()).filter(|_| !existing.has_older_masters);
     let own = format!("{ANCHOR_PREFIX}.{:.40}{BIND_SUFFIX}", label(service));
     let (name, host) = match context.deployed_at(service, ANCHOR_PATH) {
-        Some(MountSource::Group(it)) if context.has_volume(&it.name) => (it.name.clone(), it.host.clone()),
+        Some(MountSource::Group(it)) if context.has_volume(&it.name) => {
+            (it.name.clone(), it.host.clone())
+        }
         Some(MountSource::Group(it)) => (it.name.clone(), host),
         _ if host.is_some()
             || context.has_volume(&own)

@@ -127,7 +127,11 @@ fn needs_several_agents(users: &[(&Node, &Node)]) -> bool {
             return true;
         }
         let rules = placement.into_iter().flat_map(|it| it.items_of("constraints"));
-        hosts.extend(rules.map(|it| it.as_str().replace(' ', "")).filter(|it| it.starts_with("node.hostname==")));
+        hosts.extend(
+            rules
+                .map(|it| it.as_str().replace(' ', ""))
+                .filter(|it| it.starts_with("node.hostname==")),
+        );
     }
     hosts.len() > 1
 }

@@ -88,19 +88,17 @@ fn identify(
             "the project has no volume '{given}'; create it with `mesolith compose up --create-external`, or name the agent \
              of a Docker volume as `host` in {EXTENSION}"
         ));
-return None;
+        return None;
     }
     if is_new && let Some(old) = abandoned(context) {
         let problem = format!("'{name}' starts empty, and the files no longer mount '{old}'");
         // Release 0.3.0 did not record the name, so it may be this one.
-        if is_renamed
-            && context.target.existing.origin(&old).is_none()
-        {
+        if is_renamed && context.target.existing.origin(&old).is_none() {
             context.error(
                 volume,
                 format!("{problem}; restore its key, or remove `name` if this volume is new"),
             );
-return None;
+            return None;
         }
         context.warn(volume, format!("{problem}, which keeps its data"));
     }
