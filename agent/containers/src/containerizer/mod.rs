@@ -1,6 +1,5 @@
 //! The containerizer interface: launches, monitors and destroys containers.
 
-mod failed_updates;
 mod forced_stops;
 pub mod hooks;
 pub mod mesos;
