@@ -8,5 +8,6 @@ pub mod fetcher;
 pub mod images;
 pub mod isolators;
 pub mod launcher;
+pub mod replicas;
 pub mod storage;
 pub mod volume_archive;

@@ -6,7 +6,7 @@ use crate::sandbox_layout::STANDALONE;
 pub const CHECKPOINT: &str = "meta/agent.redb";
 
 /// The entries that an agent creates in its work directory.
-pub const TOP_LEVEL_ENTRIES: [&str; 12] = [
+pub const TOP_LEVEL_ENTRIES: [&str; 13] = [
     STANDALONE,
     FETCHED,
     GPUS,
@@ -15,6 +15,7 @@ pub const TOP_LEVEL_ENTRIES: [&str; 12] = [
     "meta",
     NETWORKS,
     PORT_MAPPING,
+    REPLICAS,
     RUN,
     "slaves",
     SOCKETS,
@@ -23,6 +24,9 @@ pub const TOP_LEVEL_ENTRIES: [&str; 12] = [
 
 /// The directory of the executor socket.
 pub const SOCKETS: &str = "socket";
+
+/// The containers that outlast their tasks.
+pub const REPLICAS: &str = "replicas";
 
 /// GPU assignments.
 pub const GPUS: &str = "gpus";

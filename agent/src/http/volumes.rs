@@ -77,6 +77,10 @@ impl Transfer {
 
     fn is_used(&self, state: &State) -> bool {
         let tasks = state.tasks.values().filter(|it| !it.is_terminal());
+        let mut replicas = tasks.clone().filter_map(|task| task.message(None).replica);
+        if replicas.any(|replica| replica.volume == self.volume.id) {
+            return true;
+        }
         let mut mounts = tasks.clone().flat_map(|task| task.message(None).mounts.into_values());
         if mounts.any(|mount| matches!(mount, Mount::Group(group) if group.id == self.volume.id)) {
             return true;

@@ -28,6 +28,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::confirmations::Confirmations;
 use super::health::Health;
+use super::replicas::ReplicaReporter;
 use super::slots::Slots;
 
 /// Maximum number of concurrent container removals. More threads would only contend, but some wait for network plugins.
@@ -129,6 +130,11 @@ impl Effects {
                     let error = results.into_iter().find_map(Result::err);
                     Input::Prepared { preparation, error: error.map(|error| error_chain(&error)) }
                 }));
+            }
+            Effect::RetainReplicas(ids) => self.containerizer.replicas().retain(&ids),
+            Effect::AdoptReplica(executor, container_id, replica) => {
+                let directory = self.containerizer.directory(&container_id);
+                tokio::spawn(self.reporter(executor, container_id).adopt(directory, *replica));
             }
             Effect::AwaitStart(executor, container_id) => {
                 let started = self.containerizer.wait_for_start(&container_id, true);
@@ -339,10 +345,16 @@ impl Effects {
 
     fn wait(&self, executor: ExecutorKey, container_id: String) {
         let (ended, slots) = (self.containerizer.wait(&container_id), self.slots.clone());
+        let ended = self.reporter(executor.clone(), container_id.clone()).follow(ended);
         self.submit(ended.map(move |exit| {
             slots.remove(&container_id);
             Input::Exited { executor, container_id, exit }
         }));
+    }
+
+    fn reporter(&self, executor: ExecutorKey, container_id: String) -> ReplicaReporter {
+        let (replicas, inputs) = (self.containerizer.replicas(), self.inputs.clone());
+        ReplicaReporter { replicas, inputs, executor, container_id }
     }
 
     fn watch_slot(&self, executor: ExecutorKey, container_id: String) {

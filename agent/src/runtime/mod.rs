@@ -17,5 +17,6 @@ pub(crate) mod ingress;
 pub(crate) mod modules;
 pub(crate) mod oversubscribe;
 pub(crate) mod recovery_fence;
+mod replicas;
 pub(crate) mod session;
 mod slots;

@@ -8,7 +8,7 @@ use crate::legacy::{self, label, value_of};
 use crate::message::{LaunchMessage, Mount, Reference, TaskReport};
 
 /// The capability of an agent that reads version 1. Neither Mesos nor an agent's policy uses this number.
-pub const CAPABILITY: i32 = 19;
+pub const CAPABILITY: i32 = task_preparation::replica::CAPABILITY;
 
 /// Starts `TaskInfo.data`. The version and JSON follow.
 const PREFIX: &[u8] = b"mesolith.launch.v";
@@ -121,8 +121,11 @@ impl TaskReport {
     pub fn to_labels(&self, form: Form) -> Option<v1::Labels> {
         let labels = match form {
             _ if *self == Self::default() => return None,
-            Form::Typed => vec![label(REPORT_LABEL, serde_json::to_string(self).ok()?)],
-            Form::Legacy => legacy::write_report(self),
+            // Only masters that read the typed form make an older task a replica.
+            Form::Legacy if self.replica.is_none() => legacy::write_report(self),
+            Form::Typed | Form::Legacy => {
+                vec![label(REPORT_LABEL, serde_json::to_string(self).ok()?)]
+            }
         };
         Some(v1::Labels { labels })
     }

@@ -135,6 +135,7 @@ pub(crate) fn read_report(labels: Option<&Labels>) -> TaskReport {
         checks: value_of(labels, CHECKS).and_then(|text| serde_json::from_str(text).ok()),
         image_digest: value_of(labels, DIGEST).map(str::to_owned),
         slot_position: value_of(labels, POSITION).and_then(|text| text.parse().ok()),
+        replica: None,
     }
 }
 

@@ -13,3 +13,4 @@ mod tests;
 
 pub use codec::{CAPABILITY, Form};
 pub use message::{GroupVolume, LaunchMessage, Mount, Reference, TaskReport};
+pub use task_preparation::replica::ReplicaStatus;

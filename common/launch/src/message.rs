@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use task_checks::{Hook, Plan, Report};
+use task_preparation::replica::{ReplicaLaunch, ReplicaStatus};
 
 /// The settings of a task beyond its `TaskInfo`. It grants no secret or volume: the leader authorizes each [`Reference`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -20,6 +21,9 @@ pub struct LaunchMessage {
     pub workload: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub is_job: bool,
+    /// Set if its container and anonymous volumes outlast the task.
+    #[serde(skip_serializing_if = "is_default")]
+    pub replica: Option<Box<ReplicaLaunch>>,
     /// Whether a job's task may run further indexes of its array.
     #[serde(skip_serializing_if = "is_default")]
     pub may_be_slot: bool,
@@ -97,6 +101,9 @@ pub struct TaskReport {
     /// The position of the index that a task slot's terminal update is about.
     #[serde(skip_serializing_if = "is_default")]
     pub slot_position: Option<u32>,
+    /// The task's replica, once the agent knows more about it than the launch did.
+    #[serde(skip_serializing_if = "is_default")]
+    pub replica: Option<ReplicaStatus>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

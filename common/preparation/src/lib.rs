@@ -5,6 +5,7 @@
 //! the tasks, pulls their images, starts nothing, and responds with a [`Verdict`]. Both messages may be lost or repeated.
 
 mod policy;
+pub mod replica;
 
 pub use policy::{Permission, Policy};
 use serde::{Deserialize, Serialize};
@@ -45,6 +46,7 @@ mod tests {
         let verdict = Verdict { task: "t".into(), version: 7, error: Some("no".into()) };
         assert_eq!(verdict.encode(), br#"{"task":"t","version":7,"error":"no"}"#);
         assert_eq!(Verdict::decode(b"{"), None);
+        assert_eq!(replica::Order::Retain(["a".into()].into()).encode(), br#"{"retain":["a"]}"#);
         let denied = [Permission::Images, Permission::SecretResolver, Permission::Capability(40)];
         let policy = Policy::denying(denied.into_iter().chain([Permission::Capability(41)]));
         assert_eq!(policy.numbers().collect::<Vec<_>>(), [1010, 1011, 1017, 1060]);

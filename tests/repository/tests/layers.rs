@@ -10,7 +10,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("agent", "checkpoint runtime http run"),
     (
         "agent/containers",
-        "download launcher storage fetcher images volume_archive container checks isolators containerizer",
+        "download launcher storage fetcher images replicas volume_archive container checks isolators containerizer",
     ),
     ("agent/core", "outlet state history decide"),
     (

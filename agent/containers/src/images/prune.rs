@@ -33,7 +33,7 @@ impl Images {
     }
 
     /// Marks layers as used by a container until it is released.
-    pub(super) fn mark_used(&self, container_id: &str, layers: &[String]) {
+    pub(crate) fn mark_used(&self, container_id: &str, layers: &[String]) {
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         used.entry(container_id.to_owned()).or_default().extend_from_slice(layers);
     }

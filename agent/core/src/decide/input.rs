@@ -44,6 +44,8 @@ pub enum Input {
         /// The digest that the tag of its image resolved to.
         image_digest: Option<String>,
     },
+    /// A container has become a replica, or has data. The flag is whether it still runs.
+    Replica(ExecutorKey, String, task_launch::ReplicaStatus, bool),
     /// The containers of a launch are validated and have their images, unless there is an error.
     Prepared {
         preparation: super::Preparation,

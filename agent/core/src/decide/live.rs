@@ -96,6 +96,8 @@ pub struct LiveContainer {
     pub networks: Vec<v1::NetworkInfo>,
     /// The digest that the tag of its image resolved to. It is not known after a restart.
     pub image_digest: Option<String>,
+    /// Its replica, if that has changed since the launch.
+    pub replica: Option<task_launch::ReplicaStatus>,
     /// Grace period of a kill that arrived before the start.
     pub kill_at_start: Option<Duration>,
     /// Grace period of the kill that follows its pre-stop hooks, once they have started.

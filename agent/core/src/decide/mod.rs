@@ -25,6 +25,7 @@ mod planned_check;
 mod preparation;
 mod reconcile;
 mod recover;
+mod replicas;
 mod resources;
 mod session;
 mod shutdown;
@@ -168,6 +169,7 @@ impl<'a> Transition<'a> {
                 self.client_container_exited(&container_id, &exit);
             }
             Input::Prepared { preparation, error } => self.prepared(preparation, error),
+            Input::Replica(key, id, status, runs) => self.replica_changed(&key, &id, status, runs),
             Input::SlotsProgressed(slots) => self.report_slots(slots),
             Input::Discarded { container_id } => self.discarded(&container_id),
             Input::Unsubscribed { executor, stream } => self.unsubscribed(&executor, stream),

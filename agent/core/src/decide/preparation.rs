@@ -6,6 +6,7 @@ use agent_model::keys::TaskKey;
 use agent_model::launch::ContainerLaunch;
 use prost::Message;
 use protocol::agents::{ExecutorMessage, Launch, LaunchGroup, from_agent};
+use task_preparation::replica::Order;
 use task_preparation::{EXECUTOR, Verdict};
 
 use super::live::LiveState;
@@ -25,8 +26,11 @@ pub struct Preparation {
 }
 
 impl Transition<'_> {
-    /// Starts a preparation, unless it is running.
+    /// Executes an order or starts a preparation, unless it is running.
     pub(super) fn prepare(&mut self, request: &[u8]) {
+        if let Some(order) = Order::decode(request) {
+            return self.execute_order(order);
+        }
         let launch = LaunchGroup::decode(request).unwrap_or_default();
         let (Some(framework), Some(first)) = (&launch.framework, launch.tasks.first()) else {
             return;

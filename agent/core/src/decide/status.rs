@@ -98,6 +98,7 @@ impl Transition<'_> {
             // A terminal task must not look healthy to load balancers.
             status.healthy.take_if(|is_healthy| *is_healthy && update.state.is_terminal());
         }
+        report.replica = self.replica_status(&task.framework_id, &task.task_id);
         let info = self.state.tasks.get(task).and_then(|known| known.info.as_deref());
         status.labels = report.to_labels(info.map_or(Form::Legacy, Form::of));
         self.store(&task.framework_id, status);

@@ -29,6 +29,8 @@ pub const SANDBOX: &str = docker_options::SANDBOX;
 /// Subdirectories of a container's writable layer: the overlay's upper directory, and the full copy.
 const UPPER: &str = "upper";
 const COPY: &str = "copy";
+/// Marks a writable layer that is complete, and outlasts its container.
+const KEPT: &str = "kept";
 /// Path from the layer store to a base layer below all images. It has the mount points that every container needs,
 /// which would otherwise be created and removed per container.
 const BASE: &str = "../base";
@@ -93,6 +95,21 @@ pub fn prepare(layers: &Path) -> io::Result<()> {
     create_mount_points(&layers.join(BASE))
 }
 
+/// Marks a complete writable layer as one that later containers mount again.
+pub fn keep(changes: &Path) -> io::Result<()> {
+    fs::create_dir_all(changes.join(KEPT))
+}
+
+/// Returns whether [`keep`] has marked a writable layer.
+pub fn is_kept(changes: &Path) -> bool {
+    changes.join(KEPT).exists()
+}
+
+/// Removes what an earlier mount has left beside a kept layer's files.
+pub fn reset(changes: &Path) -> io::Result<()> {
+    ["work", "layers"].iter().try_for_each(|name| agent_sys::remove::remove(&changes.join(name)))
+}
+
 /// Creates the mount points that every container needs.
 pub fn create_mount_points(root: &Path) -> io::Result<()> {
     let root = Root::open(root)?;
@@ -120,7 +137,13 @@ pub struct ImageRoot {
 impl ImageRoot {
     /// Returns the source and destination of the copy that must precede mounting, if any.
     pub fn copied(&self) -> Option<(PathBuf, PathBuf)> {
-        (self.backend == Backend::Copy).then(|| (self.flattened(), self.changes.join(COPY)))
+        (self.backend == Backend::Copy && !is_kept(&self.changes))
+            .then(|| (self.flattened(), self.own_files()))
+    }
+
+    /// Returns the directory that has the container's changed files.
+    pub fn own_files(&self) -> PathBuf {
+        self.changes.join(if self.backend == Backend::Copy { COPY } else { UPPER })
     }
 
     /// Returns the flattened image's directory, for backends other than overlay.
@@ -205,7 +228,8 @@ impl ImageRoot {
             self.stack(lowest, &merged)?;
             return Ok(merged);
         }
-        let flattened = self.copied().map_or_else(|| self.flattened(), |(_, copy)| copy);
+        let flattened =
+            if self.backend == Backend::Copy { self.own_files() } else { self.flattened() };
         let mount = || {
             let tree = mounts::clone_tree(Root::open(&flattened)?, false)?;
             let flattened = if self.backend == Backend::Bind { read_only(tree)? } else { tree };
@@ -219,8 +243,8 @@ impl ImageRoot {
         let (upper, work) = (self.create_subdirectory(UPPER)?, self.create_subdirectory("work")?);
         let layers = self.enter_layers(lowest)?;
         let (upper, work) = (escape(&upper), escape(&work));
-        // Without `volatile`, unmounting would wait until all files on the upper directory's disk are synced. The
-        // writable layer is not needed after a power loss.
+        // Without `volatile`, unmounting would wait until all files on the upper directory's disk are synced. Only
+        // a kept layer is needed after a power loss.
         let mount = |prefix: &str| {
             let options = format!("{prefix}lowerdir={layers},upperdir={upper},workdir={work}");
             mount(
@@ -231,7 +255,7 @@ impl ImageRoot {
                 Some(options.as_str()),
             )
         };
-        match mount("volatile,") {
+        match mount(if is_kept(&self.changes) { "" } else { "volatile," }) {
             // The option exists since Linux 5.10.
             Err(Errno::EINVAL) => mount(""),
             mounted => mounted,

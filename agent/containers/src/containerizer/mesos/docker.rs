@@ -1,13 +1,10 @@
 //! Provisions the parts that Docker defines: parameters, the container's user and named volumes.
 
-use std::collections::BTreeSet;
 use std::collections::HashMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use agent_config::docker::DockerUser;
 use agent_model::launch::IsolateError;
-use agent_shim::container::image_root::Backend;
 use agent_shim::container::spec::Spec;
 use agent_sys::impersonate::Credentials;
 use agent_sys::passwd;
@@ -76,47 +73,6 @@ impl Components {
             Ok(user)
         };
         self.images.inspect(image, look_up).and_then(|user| user).map_err(rejected)
-    }
-
-    /// Backs the anonymous volumes of an overlay with host directories, as Docker does. An overlay cannot be the upper
-    /// directory of another, which Docker in Docker needs.
-    pub(super) fn create_anonymous_volumes(
-        &self,
-        container: &Container,
-        spec: &mut Spec,
-    ) -> Result<(), LaunchError> {
-        let (Some(image), Some(docker), Some(file_system)) =
-            (&container.image, &spec.docker, &mut spec.file_system)
-        else {
-            return Ok(());
-        };
-        let overlay = file_system.images().last().filter(|it| it.backend == Backend::Overlay);
-        // Mount points inside a volume are created with the permissions of a restricted user, which could fail.
-        let Some(changes) =
-            overlay.filter(|_| docker.has_root_authority).map(|it| it.changes.clone())
-        else {
-            return Ok(());
-        };
-        let paths: BTreeSet<_> = docker.anonymous_volumes.iter().collect();
-        let is_kernel_path =
-            |path: &Path| ["/dev", "/proc", "/sys"].iter().any(|it| path.starts_with(it));
-        // In reverse, so that parents end up first.
-        for (number, path) in paths.into_iter().rev().enumerate() {
-            if path.parent().is_none() || is_kernel_path(path) || file_system.is_mounted_over(path)
-            {
-                continue;
-            }
-            let directory = changes.join(format!("volume-{number}/_data"));
-            block_in_place(|| {
-                fs::create_dir_all(&directory)
-                    .and_then(|()| self.images.seed_volume(image, path, &directory))
-            })
-            .map_err(|error| {
-                rejected(format!("cannot create volume {}: {error}", path.display()))
-            })?;
-            file_system.bind_underneath(&directory, path);
-        }
-        Ok(())
     }
 
     /// Copies the image's files into the empty persistent volumes that the parameter `seed-volume` names.
@@ -212,6 +168,6 @@ fn failed(source: IsolateError) -> LaunchError {
     LaunchError::Isolate { isolator: "docker/runtime", source }
 }
 
-fn rejected(why: String) -> LaunchError {
+pub(super) fn rejected(why: String) -> LaunchError {
     failed(IsolateError::Refused(why))
 }

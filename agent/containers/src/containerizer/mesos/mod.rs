@@ -9,6 +9,7 @@
 //!
 //! The agent may crash between any two steps, so every step is idempotent.
 
+mod anonymous_volumes;
 mod docker;
 mod docker_config;
 pub mod eviction;
@@ -57,6 +58,7 @@ use crate::images::{ImageError, Images};
 use crate::isolators::Isolator;
 use crate::isolators::registry::Isolation;
 use crate::launcher::Launcher;
+use crate::replicas::Replicas;
 use crate::storage::sandbox;
 use crate::storage::secret_resolver::SecretResolver;
 
@@ -79,7 +81,8 @@ struct Components {
     store: task_secrets::Store,
     fetcher: Fetcher,
     images: Images,
-    preparations: Semaphore,
+    replicas: Arc<Replicas>,
+preparations: Semaphore,
     network_joins: Semaphore,
     containers: Mutex<HashMap<String, TrackedContainer>>,
     forced_stops: ForcedStops,
@@ -117,7 +120,8 @@ impl MesosContainerizer {
                 secrets: secrets.into(),
                 store: task_secrets::Store::default(),
                 fetcher,
-                images,
+                replicas: Arc::new(Replicas::new(images.clone())),
+images,
                 preparations,
                 network_joins,
                 containers,
@@ -147,6 +151,7 @@ impl MesosContainerizer {
     /// Removes the isolators' state for unknown containers. Call it before the first launch.
     pub fn recover(&self, runtime_dir: &Path, known: &BTreeSet<String>) {
         self.parts.images.recover(runtime_dir, known);
+self.parts.replicas.recover(known);
         for isolator in &self.parts.isolation.isolators {
             isolator.recover(known);
         }
@@ -307,7 +312,11 @@ impl Containerizer for MesosContainerizer {
         self.parts.usage(container_id)
     }
 
-    fn limited(&self) -> Vec<&'static str> {
+    fn replicas(&self) -> Arc<Replicas> {
+Arc::clone(&self.parts.replicas)
+}
+
+fn limited(&self) -> Vec<&'static str> {
         self.parts.isolation.limited()
     }
 
@@ -343,7 +352,8 @@ impl Containerizer for MesosContainerizer {
             tracing::warn!(container_id, %error, "cannot remove container runtime directory");
             self.parts.destroy_errors.fetch_add(1, Ordering::Relaxed);
         }
-        self.parts.images.release(container_id);
+        self.parts.replicas.release(container_id);
+self.parts.images.release(container_id);
         self.parts.containers().remove(container_id);
         self.parts.forced_stops.remove(container_id);
     }

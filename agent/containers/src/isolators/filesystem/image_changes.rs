@@ -28,6 +28,14 @@ pub(crate) fn changes(work_dir: &Path, container_id: &str) -> PathBuf {
     work_dir.join(RUN).join(container_id).join(ROOT)
 }
 
+/// Returns the directory of the writable layer of a container's root filesystem, which a replica keeps.
+pub(crate) fn root_changes(work_dir: &Path, container: &Container) -> PathBuf {
+match container.message.replica.as_deref().filter(|_| container.image.is_some()) {
+Some(replica) => crate::replicas::layer(work_dir, replica),
+None => changes(work_dir, &container.id),
+}
+}
+
 /// Creates the parent directory of all writable layers.
 pub(crate) fn create_parent_directory(work_dir: &Path) -> Result<(), String> {
     let run = work_dir.join(RUN);

@@ -102,7 +102,7 @@ impl Isolator for LinuxFilesystem {
         let mut file_system = match &container.image {
             None => FileSystem::without(self.hidden.directories()),
             Some(image) => {
-                let changes = image_changes::changes(&self.work_dir, &container.id);
+                let changes = image_changes::root_changes(&self.work_dir, container);
                 let (store, layers) = (self.layers.clone(), image.layers.clone());
                 let root = ImageRoot { store, layers, changes, backend: self.backend };
                 FileSystem::of(root, self.hidden.directories())

@@ -187,7 +187,12 @@ fn keep_inner_volumes(
     (outer, all): (&Written<'_>, &[Written<'_>]),
     spec: &mut Spec,
 ) -> io::Result<()> {
-    for volume in
+    for path in &container.docker.mounts.anonymous_volumes {
+if let Ok(rest) = path.strip_prefix(outer.inside) {
+agent_sys::root::Root::open(&outer.source)?.make_directory(&Path::new("/").join(rest))?;
+}
+}
+for volume in
         container.volumes().filter(|it| is_below(Path::new(&it.container_path), outer.inside))
     {
         let inside = volume.container_path.as_str();

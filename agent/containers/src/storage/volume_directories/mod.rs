@@ -21,6 +21,7 @@ use agent_sys::file::{Durability, write_file};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
 use serde::{Deserialize, Serialize};
+use task_preparation::replica::is_anonymous;
 use tokio::sync::Semaphore;
 
 use self::disk::Disk;
@@ -337,7 +338,7 @@ impl VolumeDirectories {
             {
                 disk.move_to_trash(&directory)?;
             }
-            None if since != 0 => disk.set_aside(volume)?,
+            None if since != 0 && !is_anonymous(&volume.id) => disk.set_aside(volume)?,
             _ => {}
         }
         let since = tracked_volume.map_or(since, |tracked_volume| tracked_volume.since);

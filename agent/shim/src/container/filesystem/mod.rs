@@ -240,18 +240,19 @@ impl FileSystem {
         }
     }
 
-    /// Bind-mounts a directory below all other mounts.
-    pub fn bind_underneath(&mut self, source: &Path, target: &Path) {
+    /// Bind-mounts a directory after the mounts at its ancestors, and before all others that follow those.
+    pub fn bind_nested(&mut self, source: &Path, target: &Path) {
+        let outer = self.mounts.iter().rposition(|mount| target.starts_with(&mount.target));
         let (source, target) = (Source::Path(source.to_owned()), target.to_owned());
         self.mounts.insert(
-            0,
+            outer.map_or(0, |index| index + 1),
             Mount { source, target, is_read_only: false, reached_from: None, is_hidden: true },
         );
     }
 
-    /// Returns whether something is mounted at `path` or at one of its ancestors.
-    pub fn is_mounted_over(&self, path: &Path) -> bool {
-        self.mounts.iter().any(|mount| path.starts_with(&mount.target))
+    /// Iterates over the mount points.
+    pub fn targets(&self) -> impl Iterator<Item = &Path> {
+        self.mounts.iter().map(|mount| &*mount.target)
     }
 
     /// Bind-mounts a host directory read-only and without its submounts.

@@ -141,7 +141,7 @@ impl Xfs {
     /// Adds the writable image layers to the project, if they are on the same filesystem.
     fn assign_changes(&self, container: &Container) -> io::Result<()> {
         let Some(project) = self.tracked(host(container)).project else { return Ok(()) };
-        let changes = image_changes::changes(&self.work_dir, &container.id);
+        let changes = image_changes::root_changes(&self.work_dir, container);
         DirBuilder::new().recursive(true).mode(0o700).create(&changes)?;
         if fs::metadata(&changes)?.dev() != fs::metadata(&self.work_dir)?.dev() {
             return Ok(());

@@ -1,0 +1,96 @@
+//! Reports to the state machine when the replica of a container gets data.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use agent_containers::replicas::Replicas;
+use agent_core::decide::Input;
+use agent_model::exit::{Exit, LimitedResource};
+use agent_model::keys::ExecutorKey;
+use agent_shim::runtime_directory::RuntimeDirectory;
+use futures::future::BoxFuture;
+use task_preparation::replica::{ReplicaLaunch, ReplicaStatus};
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+
+/// The pause between scans doubles from the first to the last.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const LAST_PAUSE: Duration = Duration::from_secs(4);
+/// Large volumes pause for this many times as long as their scan takes, up to the maximum.
+const PAUSE_FACTOR: u32 = 200;
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// Follows one container.
+#[derive(Clone)]
+pub(super) struct ReplicaReporter {
+    pub(super) replicas: Arc<Replicas>,
+    pub(super) inputs: mpsc::Sender<Input>,
+    pub(super) executor: ExecutorKey,
+    pub(super) container_id: String,
+}
+
+impl ReplicaReporter {
+    /// Waits for the exit. Data that the program wrote while it stopped is reported before that.
+    pub(super) async fn follow(self, ended: BoxFuture<'static, Exit>) -> Exit {
+        if self.replicas.has_volumes(&self.container_id) {
+            tokio::spawn(self.clone().watch());
+        }
+        let exit = ended.await;
+        if exit
+            .limitation
+            .as_ref()
+            .is_some_and(|it| matches!(it.resource, LimitedResource::Disk { .. }))
+        {
+            self.replicas.discard_layer(&self.container_id);
+        }
+        if let Some(status) = self.scan().await.filter(|status| status.has_data) {
+            self.report(status, false).await;
+        }
+        exit
+    }
+
+    /// Makes the container a replica. After a failure, the scheduler keeps it running and repeats its order.
+    pub(super) async fn adopt(self, directory: RuntimeDirectory, launch: ReplicaLaunch) {
+        let (replicas, id) = (Arc::clone(&self.replicas), self.container_id.clone());
+        let adopted = spawn_blocking(move || replicas.adopt(&id, &directory.read_spec()?, launch));
+        match adopted.await.map_err(std::io::Error::other).and_then(|result| result) {
+            Ok(status) if status.has_data => self.report(status, true).await,
+            Ok(status) => {
+                self.report(status, true).await;
+                self.watch().await;
+            }
+            Err(error) => {
+                let container_id = self.container_id.as_str();
+                tracing::warn!(container_id, %error, "cannot keep the anonymous volumes of a container");
+            }
+        }
+    }
+
+    /// Scans the volumes until they have data, or the container is removed.
+    async fn watch(self) {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let started = Instant::now();
+            let Some(status) = self.scan().await else { return };
+            if status.has_data {
+                return self.report(status, true).await;
+            }
+            tokio::time::sleep((started.elapsed() * PAUSE_FACTOR).clamp(pause, PAUSE_MAX)).await;
+            pause = LAST_PAUSE.min(pause * 2);
+        }
+    }
+
+    async fn scan(&self) -> Option<ReplicaStatus> {
+        if !self.replicas.has_volumes(&self.container_id) {
+            return None;
+        }
+        let (replicas, id) = (Arc::clone(&self.replicas), self.container_id.clone());
+        spawn_blocking(move || replicas.scan(&id)).await.ok()?
+    }
+
+    async fn report(&self, status: ReplicaStatus, is_running: bool) {
+        let (executor, id) = (self.executor.clone(), self.container_id.clone());
+        // If the event loop has stopped, the next agent process reports it.
+        drop(self.inputs.send(Input::Replica(executor, id, status, is_running)).await);
+    }
+}

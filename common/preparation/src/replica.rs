@@ -1,0 +1,80 @@
+//! What the scheduler and an agent exchange about a *replica*: the container and the anonymous volumes that a
+//! service's instance leaves to its successor.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+/// The capability of an agent that reads launch messages of version 1, and each [`Order`].
+pub const CAPABILITY: i32 = 19;
+/// Ends the name of a group volume that holds anonymous volumes.
+pub const ANONYMOUS_SUFFIX: &str = ".anonymous";
+
+/// Identifies a replica and its container, in a launch and in a status update.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaStatus {
+    pub id: String,
+    pub number: u32,
+    /// Names the writable layer. Its 48 bits are also the default [`hostname`].
+    pub container: u64,
+    /// Whether an anonymous volume differs from the image that it was filled from.
+    pub has_data: bool,
+}
+
+/// The replica that a task runs in.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaLaunch {
+    pub status: ReplicaStatus,
+    /// The role and the persistence id that its anonymous volumes have once they hold data.
+    pub role: String,
+    pub volume: String,
+    /// The anonymous volumes at or below these paths are deleted with the container.
+    pub scratch: Vec<String>,
+}
+
+/// A message to [`EXECUTOR`](crate::EXECUTOR) that is not a preparation. It may be lost or repeated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Order {
+    /// Deletes all other replicas once they have stopped, except for their data.
+    Retain(BTreeSet<String>),
+    /// Makes a running task's container a replica, unless it is one. A status update reports the result.
+    Adopt {
+        framework: String,
+        task: String,
+        replica: ReplicaLaunch,
+    },
+    Signal {
+        framework: String,
+        task: String,
+        number: i32,
+    },
+}
+
+impl Order {
+    /// Encodes the body of a framework message.
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// Decodes the output of [`Self::encode`].
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+/// Formats the default host name of a container, as Docker does.
+pub fn hostname(container: u64) -> String {
+    format!("{container:012x}")
+}
+
+/// Returns the container whose [`hostname`] is the start of a UUID.
+pub fn container_of(uuid: &str) -> u64 {
+    let digits = uuid.chars().filter_map(|digit| digit.to_digit(16)).take(12);
+    digits.fold(0, |number, digit| number * 16 + u64::from(digit))
+}
+
+/// Returns whether a persistent volume with this id may have its files before it is created.
+pub fn is_anonymous(id: &str) -> bool {
+    id.strip_suffix("#group").is_some_and(|rest| rest.ends_with(ANONYMOUS_SUFFIX))
+}
