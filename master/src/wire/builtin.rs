@@ -118,6 +118,16 @@ impl Wire for BuiltinWire {
         scheduler_render::image_digest(status)
     }
 
+    fn replica_status(&self, status: &statemachine::Status) -> Option<task_launch::ReplicaStatus> {
+        scheduler_render::replica_status(status)
+    }
+
+    fn kill_policy(&self, seconds: u32) -> Bytes {
+        let grace = protocol::v1::DurationInfo { nanoseconds: i64::from(seconds) * 1_000_000_000 };
+        prost::Message::encode_to_vec(&protocol::v1::KillPolicy { grace_period: Some(grace) })
+            .into()
+    }
+
     fn slot_position(&self, status: &statemachine::Status) -> Option<u32> {
         scheduler_render::slot_position(status)
     }

@@ -62,6 +62,13 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         | Event::ServiceArchived { deployment, .. }
         | Event::RolloutStarted { deployment, .. }
         | Event::RolloutFinished { deployment, .. } => it.text("deployment", deployment),
+        Event::ReplicaChanged { replica, .. } | Event::ReplicaRestored { replica, .. } => it
+            .text("replica", replica.id)
+            .number("number", replica.number)
+            .text("has_data", replica.has_data),
+        Event::ReplicaReleased { agent, replica, .. } => {
+            it.text("replica", replica).text("agent_id", names.agent(*agent))
+        }
         Event::ExitsChanged { exits, .. } => it
             .text("task_id", &exits.task)
             .number("succeeded", exits.succeeded)

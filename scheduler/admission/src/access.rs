@@ -102,7 +102,7 @@ fn authorize_services(context: Context<'_>, command: &services::Command) -> Resu
 
 fn authorize_change(context: Context<'_>, change: &services::Change) -> Result<(), Error> {
     let state = context.state;
-    let defined = change.services.iter().map(|it| &it.id);
+    let defined = change.services.iter().map(|it| &it.id).chain(change.treatments.keys());
     let groups = change.groups.iter().map(|(id, _)| id).chain(&change.deleted_groups);
     let mut prefixes = BTreeSet::new();
     for id in defined.clone().chain(&change.deleted).chain(groups.clone()) {

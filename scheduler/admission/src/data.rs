@@ -72,6 +72,7 @@ pub fn check_writers(state: &State, request: &Request, command: &Command) -> Res
         let is_copy = |service: &Service| {
             let original = &service.current.spec.template.containers;
             service.current.scale != Scale::Count(0)
+                && !service.current.spec.lifecycle.stopped
                 && (request.parameters(COPY_OF).any(|id| id == service.id.as_str())
                     || spec
                         .template

@@ -18,6 +18,7 @@ use crate::schema::ITEMS_MAX;
 
 /// The maximum number of containers in a pod.
 const CONTAINERS_MAX: usize = 64;
+const SCRATCH_BYTES_MAX: usize = 4096;
 /// The maximum length of the name of a container or volume.
 const NAME_BYTES_MAX: usize = 63;
 /// The maximum number of routes of a service.
@@ -178,7 +179,34 @@ pub(crate) fn check_lifecycle(
     update: Update,
     error: Errors<'_>,
 ) {
-    let Lifecycle { restart, retries, step, waits_for, rollback: _ } = lifecycle;
+    let Lifecycle {
+        restart,
+        retries,
+        step,
+        waits_for,
+        rollback: _,
+        keeps_containers,
+        scratch,
+        stopped,
+        stop_timeout,
+    } = lifecycle;
+    if *keeps_containers && template.pod.is_some() {
+        error("lifecycle/keepsContainers", "is not supported in a pod");
+    }
+    if !keeps_containers && (*stopped || !scratch.is_empty()) {
+        error("lifecycle/keepsContainers", "is required by scratch and stopped");
+    }
+    if stop_timeout.is_some() && !stopped {
+        error("lifecycle/stopTimeout", "requires stopped");
+    }
+    if scratch.iter().any(|path| !path.starts_with('/'))
+        || scratch.concat().len() > SCRATCH_BYTES_MAX
+    {
+        error(
+            "lifecycle/scratch",
+            &format!("must be absolute paths of at most {SCRATCH_BYTES_MAX} bytes in all"),
+        );
+    }
     if update.auto_rollback
         && update.deadline.is_none()
         && *restart != Restart::Never

@@ -135,6 +135,12 @@ pub trait Wire: Debug + Sync {
     /// Returns the digest that the tag of a task's image resolved to, if the update reports it.
     fn image_digest(&self, status: &Status) -> Option<Arc<str>>;
 
+    /// Returns what an update reports about the replica of its task.
+    fn replica_status(&self, status: &Status) -> Option<task_preparation::replica::ReplicaStatus>;
+
+    /// Encodes a `KillPolicy` with this grace period.
+    fn kill_policy(&self, seconds: u32) -> Bytes;
+
     /// Returns the position of the index that a task slot's terminal update is about.
     fn slot_position(&self, status: &Status) -> Option<u32>;
 

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use protocol::v1::{self, offer};
 use scheduler_core::model::Images;
 use scheduler_core::template::{Command, Container, Pod, Template};
+use scheduler_core::volumes::replica_launch;
 use scheduler_core::{JobLaunch, Launch};
 use statemachine::resources::Resources;
 use statemachine::{AgentId, State};
@@ -63,6 +64,14 @@ pub fn instance(
         let owner = instance.network_of.as_deref().unwrap_or_default();
         message.network_of = template.network.joined().map(|_| owner.to_owned());
         message.checks = check_plan::plan(&shared, container, host);
+        message.replica = instance.replica.map(|replica| {
+            Box::new(replica_launch(
+                cluster,
+                (launch.service, shared.spec),
+                instance.agent,
+                &replica,
+            ))
+        });
         message.attach(message::form(cluster, &shared), &mut rendered, executor.as_mut());
         v1::TaskInfo {
             task_id: (*own.id).into(),

@@ -26,4 +26,6 @@ pub use launch::{attempt, instance};
 pub use message::is_confined;
 pub use ports::{BoundPort, bind};
 pub use recover::{Recovered, recover};
-pub use status::{agent_status, check_report, image_digest, is_ready, slot_position};
+pub use status::{
+    agent_status, check_report, image_digest, is_ready, replica_status, slot_position,
+};

@@ -44,3 +44,8 @@ pub fn image_digest(status: &statemachine::Status) -> Option<std::sync::Arc<str>
 pub fn slot_position(status: &statemachine::Status) -> Option<u32> {
     TaskReport::of(&v1::TaskStatus::decode(&*status.payload).ok()?).slot_position
 }
+
+/// Returns what an update reports about the replica of its task.
+pub fn replica_status(status: &statemachine::Status) -> Option<task_launch::ReplicaStatus> {
+    TaskReport::of(&v1::TaskStatus::decode(&*status.payload).ok()?).replica
+}

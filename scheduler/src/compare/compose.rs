@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 /// The fields whose values stay as they are, each with its key and its unit.
 #[rustfmt::skip]
-const KEYS: [(&str, &str, &str); 30] = [
+const KEYS: [(&str, &str, &str); 31] = [
     ("image.privileged", "privileged", ""), ("image.pullSecret", "pullSecret", ""), ("image.name", "image", ""),
     ("command.entrypoint", "command", ""), ("killGracePeriod", "stop_grace_period", "s"),
     ("instances", "deploy.replicas", ""), ("count", "deploy.replicas", ""), ("resources.gpus", "gpus", ""),
@@ -24,7 +24,7 @@ const KEYS: [(&str, &str, &str); 30] = [
     ("network.cluster.internal", "internal", ""), ("network.cluster.allow", "x-mesolith.allow", ""),
     ("placement.priority", "x-mesolith.priority", ""), ("lifecycle.step", "x-mesolith.job", ""),
     ("update.canaries", "x-mesolith.canaries", ""), ("update.deadline", "x-mesolith.deadline", "s"),
-    ("update.withdrawal", "x-mesolith.withdrawal", "s"),
+    ("update.withdrawal", "x-mesolith.withdrawal", "s"), ("lifecycle.scratch", "x-mesolith.scratch", ""),
     ("schedule.expression", "x-mesolith.schedule", ""), ("schedule.timeZone", "x-mesolith.time_zone", ""),
 ];
 /// The flags of `docker run` whose key is not the flag with underscores.

@@ -30,6 +30,7 @@ operator POST   /services/zebra/old/move-volumes {"to": "zebra/other"}
 operator DELETE /groups/zebra
 operator PUT    /groups/zebra {"remove": ["web"]}
 operator POST   /groups/zebra/rollback
+operator POST   /groups/zebra/control {"services": ["web"], "action": "restart"}
 operator POST   /compose {"name": "zebra", "file": "services: {new: {image: plain}}"}
 operator PUT    /marathon/apps [$app]
 operator PUT    /marathon/apps/zebra/app $app

@@ -143,7 +143,11 @@ impl Replicas {
         self.change(container_id, |record| !record.baselines.is_empty()).unwrap_or(false)
     }
 
-    /// Checks the volumes of a container for data.
+    pub(crate) fn has_volume(&self, container_id: &str, path: &Path) -> bool {
+self.used_by(container_id).is_some_and(|it| self.volumes_directory(&it).join(directory_name(path)).exists())
+}
+
+/// Checks the volumes of a container for data.
     pub fn scan(&self, container_id: &str) -> Option<ReplicaStatus> {
         let seen = self.used_by(container_id)?;
         let is_new = !seen.launch.status.has_data && seen.has_data(&self.volumes_directory(&seen));

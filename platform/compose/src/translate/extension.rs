@@ -7,9 +7,18 @@ use super::application::Kind;
 use super::context::{Context, Draft, add, seconds};
 use crate::node::Node;
 
-const OF_SERVICES: [&str; 8] =
-    ["allow", "canaries", "constraints", "deadline", "ingress", "job", "priority", "withdrawal"];
-const OF_STEPS: [&str; 4] = ["constraints", "deadline", "job", "priority"];
+const OF_SERVICES: [&str; 9] = [
+    "allow",
+    "canaries",
+    "constraints",
+    "deadline",
+    "ingress",
+    "job",
+    "priority",
+    "scratch",
+    "withdrawal",
+];
+const OF_STEPS: [&str; 5] = ["constraints", "deadline", "job", "priority", "scratch"];
 const OF_JOBS: [&str; 5] = ["constraints", "job", "priority", "schedule", "time_zone"];
 const OF_ROUTES: [&str; 7] =
     ["allow_http", "canary_percent", "host", "path", "port", "protocol", "strip_prefix"];
@@ -58,8 +67,21 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
             _ => context.error(it, "it cannot be combined with this `network_mode`"),
         }
     }
+    scratch(context, draft, extension);
     for it in one_or_many(extension, "ingress") {
         route(context, draft, it);
+    }
+}
+
+/// Translates the paths of the anonymous volumes that hold no data. `true` stands for all.
+fn scratch(context: &mut Context<'_>, draft: &mut Draft<'_>, extension: &Node) {
+    for it in one_or_many(extension, "scratch").iter().filter(|it| it.as_str() != "false") {
+        let path = if it.as_str() == "true" { "/" } else { it.as_str() };
+        if !path.starts_with('/') {
+            context.error(it, "expected true, or absolute paths in the container");
+        } else if !context.target.existing.has_older_masters {
+            add(&mut draft.service.lifecycle.scratch, path.into());
+        }
     }
 }
 

@@ -13,6 +13,8 @@ const RETRIES: u32 = 10;
 const READY_SECONDS: f64 = 1.0;
 
 pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
+    draft.service.lifecycle.keeps_containers =
+        draft.kind.is_service() && !context.target.existing.has_older_masters;
     dependencies(context, draft);
     restart(context, draft);
     rollback(context, draft);

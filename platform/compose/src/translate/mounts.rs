@@ -35,10 +35,12 @@ pub(super) fn volumes<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         }
         match (mount.str_of("type"), mount.get("source")) {
             ("volume", None) => {
-                context.warn(
-                    mount,
-                    "its files are deleted with each instance; name the volume to keep them",
-                );
+                if !draft.kind.is_service() || context.target.existing.has_older_masters {
+                    context.warn(
+                        mount,
+                        "its files are deleted with each instance; name the volume to keep them",
+                    );
+                }
                 context.set(draft, mount, Flag::Volume, target);
             }
             ("volume", Some(name)) => named(context, draft, mount, name.as_str()),

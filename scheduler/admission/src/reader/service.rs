@@ -69,6 +69,15 @@ impl Reader<'_> {
             let field = (source.locate)("template/containers(0)/defaultArguments");
             self.report.error(field, "is allowed only in a job");
         }
+        if given.lifecycle.keeps_containers {
+            self.require(self.context.require_level_6("Keeping containers"))?;
+        }
+        // An older client must not undo it.
+        given.lifecycle.keeps_containers |= self
+            .context
+            .state
+            .service(&id)
+            .is_some_and(|it| it.current.spec.lifecycle.keeps_containers);
         let existing = self.context.state.services.get(&id);
         let current = existing.filter(|it| !it.is_removed).map(|it| it.current.scale);
         let scale = match (given.per_agent, given.instances, current) {

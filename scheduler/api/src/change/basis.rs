@@ -40,6 +40,7 @@ impl Basis {
         match command {
             Command::Services(services::Command::Change(change)) => {
                 services.extend(change.services.iter().map(|it| &it.id));
+                services.extend(change.treatments.keys());
                 groups.extend(change.groups.iter().map(|(id, _)| id).chain(&change.deleted_groups));
             }
             Command::Services(services::Command::Kill { instances, .. }) => {

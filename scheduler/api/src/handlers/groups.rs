@@ -3,18 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use routes::types::DefineGroup;
+use routes::types::{ControlGroup, DefineGroup};
 use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, Source};
 use scheduler_core::model::{
     Action, ActionKind, Deployment, Outcome, Path, PathError, Service, Uuid, Version,
 };
 use scheduler_core::services::{Change, Command};
 
-use super::Route;
+use super::{Route, containers};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::change(routes::DEFINE_GROUP, define),
+        Route::change(routes::CONTROL_GROUP, control),
         Route::action(routes::ROLL_BACK_GROUP, roll_back),
     ]
 }
@@ -56,7 +57,18 @@ fn define(
             change.deleted.push(reader.context.any_service(&id)?.id.clone());
         }
     }
+    containers::recreate(reader.context, request, &mut change)?;
     Intent::deploy(request, change, 200, Body::Deployment)
+}
+
+fn control(
+    reader: &mut Reader<'_>,
+    request: &Request,
+    id: &str,
+    body: ControlGroup,
+) -> Result<Intent, Error> {
+    let group = group(reader.context, id)?;
+    containers::control(reader, request, &group, body)
 }
 
 fn roll_back(reader: &mut Reader<'_>, request: &Request, id: &str) -> Result<Intent, Error> {
@@ -105,7 +117,7 @@ fn predecessor<'a>(
     earlier.find(|it| !has_failed(it.at) && context.may_view_at(&service.id, &it.spec))
 }
 
-/// Returns whether a deployment did more than restart instances.
+/// Returns whether a deployment did more than stop, start or restart instances.
 fn has_changed(context: Context<'_>, deployment: &Deployment) -> bool {
     let is_restart = |action: &Action| {
         let service = context.state.service(&action.service)?;
@@ -114,7 +126,7 @@ fn has_changed(context: Context<'_>, deployment: &Deployment) -> bool {
             predecessor(context, service, deployment)?,
         );
         Some(
-            (&after.spec, after.scale) == (&before.spec, before.scale)
+            (after.spec.started(), after.scale) == (before.spec.started(), before.scale)
                 && !after.images.conflicts_with(&before.images),
         )
     };

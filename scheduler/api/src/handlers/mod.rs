@@ -1,6 +1,7 @@
 //! The handlers of the typed API.
 
 pub(crate) mod adoption;
+mod containers;
 mod deployments;
 mod drains;
 mod grants;

@@ -64,6 +64,9 @@ pub(crate) fn of_services(
                 .unwrap_or_default(),
             ..PlannedService::default()
         };
+        planned
+            .warnings
+            .extend(after.service(id).and_then(|it| super::volumes::unkept(context, it)));
         if let Some(it) = forecasts.next_if(|it| it.service == *id) {
             (planned.desired, planned.stops) = (it.desired, it.stops);
             (planned.launches, planned.fitting) = (it.launches, it.fitting);

@@ -56,9 +56,13 @@ fn summary(context: Context<'_>, service: &Service, budget: &mut usize) -> Servi
         kind: if version.spec.kind == Kind::App { ServiceKind::App } else { ServiceKind::Pod },
         state,
         per_agent: version.scale == Scale::PerAgent,
-        stateful: version.spec.needs.is_stateful() || template.has_group_volumes(),
+        stateful: version.spec.needs.is_stateful()
+            || template.has_group_volumes()
+            || service.has_anonymous_data(),
         desired: match version.scale {
-            Scale::Count(count) if !service.is_removed => count as usize,
+            Scale::Count(count) if !service.is_removed && !version.spec.lifecycle.stopped => {
+                count as usize
+            }
             _ => status.desired,
         },
         serving,

@@ -78,3 +78,16 @@ pub(crate) fn warnings(template: &Template) -> Vec<String> {
     };
     template.volumes.iter().filter(is_unmounted).map(warning).collect()
 }
+
+/// Warns of an instance whose agent cannot keep its container.
+pub(crate) fn unkept(
+    context: Context<'_>,
+    service: &scheduler_core::model::Service,
+) -> Option<String> {
+    service.dormant.as_ref()?;
+    let mut instances = service.instances.values();
+    let instance = instances
+        .find(|it| !scheduler_core::services::keeps_containers(context.view.cluster, it.agent))?;
+    let host = context.hostname(instance.agent);
+    Some(format!("until agent {host} is upgraded, it deletes anonymous volumes with each instance"))
+}

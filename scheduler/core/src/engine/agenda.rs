@@ -13,6 +13,7 @@ use super::vacancies::Vacancies;
 use crate::event::Event;
 use crate::model::{JobName, Owner, Path, Spec, State, Uuid, Version, Workload};
 use crate::placement::Demand;
+use crate::volumes::anonymous::origin;
 
 /// The interval at which all waiting instances search again, to notice changes that have no event. Each class
 /// adds a millisecond.
@@ -32,6 +33,8 @@ pub(super) struct Agenda {
     pub(super) workloads: BTreeSet<Workload>,
     /// The agents that may have more resources available.
     pub(super) agents: BTreeSet<AgentId>,
+    /// The agents that may have replicas to delete.
+    pub(super) sweeps: BTreeSet<AgentId>,
     pub(super) waiting: Queue,
     /// Whether `waiting` is still in the order in which a new leader has planned the workloads.
     pub(super) is_unordered: bool,
@@ -97,6 +100,7 @@ impl Agenda {
             || !self.deployments.is_empty()
             || !self.workloads.is_empty()
             || !self.agents.is_empty()
+            || !self.sweeps.is_empty()
             || self.waiting.has_searches()
             || self.has_free_offers
             || self.next_timer().is_some_and(|at| at <= now)
@@ -223,10 +227,33 @@ impl Agenda {
         }
     }
 
+    fn note_replica_event(&mut self, state: &State, event: &Event) {
+        match event {
+            Event::ReplicaReleased { agent, .. } => self.sweeps.extend([*agent]),
+            Event::ServiceTerminated { service } | Event::InstanceDetached { service, .. } => {
+                let replicas = state.services.get(service).into_iter().flat_map(|it| it.replicas());
+                self.sweeps.extend(replicas.map(|(instance, _)| instance.agent));
+            }
+            Event::InstanceRemoved { service, instance } => {
+                let instance =
+                    state.services.get(service).and_then(|it| it.instances.get(instance));
+                let stateful =
+                    instance.filter(|it| it.replica.is_some() && it.reservation.is_some());
+                self.sweeps.extend(stateful.map(|it| it.agent));
+            }
+            Event::VolumesRetained { retained } => {
+                self.workloads
+                    .extend(origin(retained).map(|(service, _)| Workload::Service(service)));
+            }
+            _ => {}
+        }
+    }
+
     /// Notes a scheduler event that is about to be applied to `state`.
     pub(super) fn note_event(&mut self, state: &State, event: &Event) {
         self.workloads.extend(event.workload());
         self.note_queue_event(state, event);
+        self.note_replica_event(state, event);
         let services_of =
             |id: &Uuid| state.deployments.get(id).into_iter().flat_map(|it| it.steps.iter());
         if let Event::ServiceDefined { service, spec, .. } = event
@@ -301,6 +328,7 @@ impl Agenda {
     ) {
         self.agents.insert(agent);
         self.unholdable.clear();
+        self.sweeps.insert(agent);
         self.workloads.extend(self.per_agent.iter().cloned().map(Workload::Service));
         let tasks = cluster.agents.get(&agent).into_iter().flat_map(|it| &it.tasks);
         for task in tasks.filter(|it| Some(it.framework) == state.framework) {

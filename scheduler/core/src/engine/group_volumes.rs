@@ -50,16 +50,7 @@ impl Step<'_> {
         let Some(agent) = self.choose_agent(&group, spec, demand) else { return };
         let owner = volume_owner(&self.scheduler.state, &group).or(author.cloned());
         for (name, size) in missing(&self.scheduler.state, &group, &spec.template) {
-            let volume = Volume {
-                name: name.into(),
-                size,
-                max_size: None,
-                disk: DiskType::Root,
-                mount: self.host.view().wire.volume_mount(name),
-                roots: Vec::new(),
-            };
-            let (volumes, accepts_unreserved) = (vec![volume], true);
-            let needs = Needs { accepts_unreserved, volumes, ..Needs::clone(&spec.needs) };
+            let needs = self.volume_needs(spec, name, size);
             let (seed, now) = (self.host.random(), self.now());
             let place = Instance::new(Uuid::new(seed, now), agent, Time(0), now);
             let mut record =
@@ -114,8 +105,22 @@ impl Step<'_> {
         view.cluster.agents.values().filter(suits).max_by_key(rank).map(|it| it.id)
     }
 
+    /// Describes one group volume in the role of a definition.
+    pub(super) fn volume_needs(&self, spec: &Spec, name: &str, size: Scalar) -> Needs {
+        let volume = Volume {
+            name: name.into(),
+            size,
+            max_size: None,
+            disk: DiskType::Root,
+            mount: self.host.view().wire.volume_mount(name),
+            roots: Vec::new(),
+        };
+        let (volumes, accepts_unreserved) = (vec![volume], true);
+        Needs { accepts_unreserved, volumes, ..Needs::clone(&spec.needs) }
+    }
+
     /// Creates the only volume of a record.
-    fn create_volume(&mut self, mut record: VolumeRecord, needs: &Needs) -> Option<()> {
+    pub(super) fn create_volume(&mut self, mut record: VolumeRecord, needs: &Needs) -> Option<()> {
         let (view, agent) = (self.host.view(), record.instance.agent);
         let mut pool = available(view.cluster.agents.get(&agent)?);
         let space = Source::Common(view.wire).take_disk(needs, &mut pool, needs.volumes.first()?);

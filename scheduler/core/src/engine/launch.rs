@@ -12,7 +12,7 @@ use crate::model::{
     Instance, InstanceTask, Path, Uuid, Version, VolumeOwner, VolumeRecord, Workload,
 };
 use crate::placement::Allocation;
-use crate::services::network_owner;
+use crate::services::{network_owner, replicas};
 use crate::volumes::free_index;
 
 /// An instance, or a job's task, that was matched with an offer.
@@ -110,8 +110,18 @@ impl Step<'_> {
         }
         allocation.attach_volumes();
         let task = |name| InstanceTask { id: TaskId::from(name), health: None, ended: None };
+        let replica = known.and_then(|known| {
+            let place = (offer.agent, earlier.map(AsRef::as_ref));
+            replicas::assign(
+                (&self.scheduler.state, view),
+                (&**known, version),
+                place,
+                Uuid::new(!seed, view.now),
+            )
+        });
         let instance = Instance {
             incarnation,
+            replica,
             tasks: spec
                 .tasks
                 .iter()

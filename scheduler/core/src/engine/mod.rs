@@ -19,6 +19,7 @@ mod offers;
 mod preparation;
 mod queue;
 mod relocation;
+mod replicas;
 mod reservations;
 mod search;
 mod sharing;
@@ -149,6 +150,9 @@ impl Scheduler {
             step.adopt(adoption.framework, &decision.events)?;
         } else {
             decision.events.iter().for_each(|event| step.record(event));
+        }
+        if let Command::Change(change) = command {
+            step.send_signals(&change.treatments);
         }
         Ok(decision.reply)
     }
@@ -299,6 +303,7 @@ impl Step<'_> {
                 self.answer_slots(agent, reports);
             } else {
                 let agents = std::mem::take(&mut agenda.agents);
+                self.sweep_replicas();
                 self.release_reservations(&agents);
                 self.restore_order();
                 self.settle_claims();

@@ -35,7 +35,7 @@ impl Step<'_> {
             return;
         }
         let (now, key) = (self.now(), &Workload::Service(id.clone()));
-        let review_at = self.review_contact(id);
+        let review_at = self.review_replicas(id).into_iter().chain(self.review_contact(id)).min();
         let (state, agenda) = (&self.scheduler.state, &mut self.scheduler.agenda);
         let Some(service) = state.services.get(id).cloned() else {
             agenda.set_waiting(key, None, now);
@@ -118,7 +118,12 @@ impl Step<'_> {
         let task = self.scheduler.state.task(self.host.view().cluster, id);
         if let Some(task) = task.filter(|it| it.kill.is_none() && !it.state.is_terminal()) {
             let framework = task.key.framework;
-            self.send(Kill { framework, task: id.clone(), agent: None, policy: Bytes::new() });
+            let owner = self.scheduler.state.instance_of(id);
+            let timeout =
+                owner.and_then(|(service, _)| service.current.spec.lifecycle.stop_timeout);
+            let policy =
+                timeout.map_or_else(Bytes::new, |it| self.host.view().wire.kill_policy(it));
+            self.send(Kill { framework, task: id.clone(), agent: None, policy });
         }
     }
 

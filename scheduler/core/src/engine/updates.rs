@@ -21,6 +21,9 @@ impl Step<'_> {
     pub(super) fn process_update(&mut self, id: &TaskId) {
         let task = self.scheduler.state.task(self.host.view().cluster, id).cloned();
         let pending = task.as_ref().and_then(|task| task.pending.clone());
+        if let Some(status) = &pending {
+            self.record_replica(id, status);
+        }
         match (&task, &pending) {
             (None, _) => self.end_completed_task(id),
             (Some(_), Some(status)) if status.state.is_terminal() => {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use statemachine::{TaskId, Time};
 
-use super::Event;
 use super::lifecycle::start_rollout;
+use super::{Event, replicas};
 use crate::model::{
     Action, Deployment, EVICTIONS_MAX, Eviction, FINISHED_DEPLOYMENTS_MAX, Images, Instance,
     InstanceTask, Outcome, Path, Phase, Release, Rollout, Scale, Service, Spec, State, Uuid,
@@ -95,6 +95,7 @@ impl State {
                 self.service_mut(service)?.instances.insert(instance.id, instance.clone());
                 self.retained.remove(&instance.id);
                 self.index_tasks(service, instance);
+                replicas::take(self.service_mut(service)?, instance.replica?.id)?;
             }
             Event::HealthReported { service, instance, task, is_healthy, cause } => {
                 let task = self.task_mut(service, *instance, task)?;
@@ -118,8 +119,18 @@ impl State {
             }
             Event::InstanceRemoved { service, instance } => {
                 let removed = self.remove_instance(service, *instance)?;
+                replicas::suspend(self.service_mut(service)?, &removed);
                 let labels = removed.reservation.clone()?;
                 self.releases.insert(removed.id, Release { agent: removed.agent, labels });
+            }
+            Event::ReplicaChanged { service, instance, replica } => {
+                replicas::change(self.service_mut(service)?, *instance, *replica)?;
+            }
+            Event::ReplicaRestored { service, agent, replica } => {
+                replicas::restore(self.service_mut(service)?, *agent, *replica)?;
+            }
+            Event::ReplicaReleased { service, replica, .. } => {
+                replicas::take(self.service_mut(service)?, *replica)?;
             }
             Event::ReservationReleased { instance } => {
                 self.releases.remove(instance);
@@ -298,6 +309,9 @@ impl State {
         };
         service.versions.insert(at, service.current.clone());
         service.failed_update = None;
+        if service.current.spec.lifecycle.keeps_containers {
+            service.dormant.get_or_insert_default();
+        }
         prune_versions(&mut service);
         self.archive.remove(id);
         self.labels.insert((id.dns_label(), id.clone()));
@@ -410,6 +424,7 @@ fn new_service(id: &Path, current: Arc<Version>, deployment: Uuid) -> Service {
         keeps_volumes: false,
         failed_update: None,
         exits: None,
+        dormant: None,
     }
 }
 

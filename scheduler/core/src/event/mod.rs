@@ -5,6 +5,7 @@ mod archive;
 mod images;
 mod jobs;
 mod lifecycle;
+mod replicas;
 mod restore;
 mod rounds;
 mod takeover;
@@ -18,8 +19,8 @@ use statemachine::{AgentId, FrameworkId, Principal, Role, TaskId, TaskState, Tim
 pub use self::apply::apply;
 use crate::model::{
     Action, Advance, Attempt, AttemptEnd, Backoff, Eviction, Exits, FailedUpdate, Failure, Fault,
-    Images, Input, Instance, JobName, JobSpec, Outcome, Path, Receipt, Round, RunCause, RunOutcome,
-    Scale, Silence, Skip, Spec, Stopping, Uuid, VolumeRecord, Workload,
+    Images, Input, Instance, JobName, JobSpec, Outcome, Path, Receipt, Replica, Round, RunCause,
+    RunOutcome, Scale, Silence, Skip, Spec, Stopping, Uuid, VolumeRecord, Workload,
 };
 
 macro_rules! events {
@@ -131,6 +132,12 @@ events! {
     InstanceStopped { service: Path, instance: Uuid },
     /// An instance terminated or was expunged. Its reservation, if any, is released next.
     InstanceRemoved { service: Path, instance: Uuid },
+    /// An instance got its replica, the replica got data, or a deployment restarts or renews it.
+    ReplicaChanged { service: Path, instance: Uuid, replica: Replica },
+    /// A service took up a volume with the data of one of its former replicas.
+    ReplicaRestored { service: Path, agent: AgentId, replica: Replica },
+    /// A replica will not run again. Its container is deleted, and its data stays as a group volume.
+    ReplicaReleased { service: Path, agent: AgentId, replica: Uuid },
     /// The reservation of a removed instance no longer exists.
     ReservationReleased { instance: Uuid },
     /// An instance was rebuilt from what an agent has: its volumes, its tasks or both.
@@ -245,6 +252,9 @@ impl Event {
             | Self::InstanceIndexed { service, .. }
             | Self::InstanceDetached { service, .. }
             | Self::OwnerAssigned { service, .. }
+            | Self::ReplicaChanged { service, .. }
+            | Self::ReplicaRestored { service, .. }
+            | Self::ReplicaReleased { service, .. }
             | Self::InstanceRemoved { service, .. } => Some(service),
             Self::VolumesRetained { retained } => Some(&retained.service),
             _ => None,

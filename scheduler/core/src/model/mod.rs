@@ -16,6 +16,7 @@ mod job;
 mod job_task;
 mod needs;
 mod receipt;
+mod replica;
 mod round;
 mod run;
 mod service;
@@ -42,6 +43,7 @@ pub use job::{
 pub use job_task::JobTask;
 pub use needs::{Amounts, Constraint, DiskType, Field, Needs, Operator, Port, Volume};
 pub use receipt::{RECEIPT_BYTES_MAX, RECEIPTS_MAX, Receipt, Receipts, Reply};
+pub use replica::Replica;
 pub use round::{ARRIVALS_MAX, Parameters, Round, Rounds};
 pub use run::{ArchivedRun, Input, Revision, RunPolicy, Selection};
 pub use service::{

@@ -11,6 +11,7 @@ use super::deployment::{Phase, Rollout};
 use super::exits::Exits;
 use super::id::{Path, Uuid};
 use super::images::Images;
+use super::replica::Replica;
 use super::spec::{Scale, Spec};
 use crate::template::{HealthCheck, Milestone};
 
@@ -48,6 +49,9 @@ pub struct Service {
     /// The exits that its restart policy has counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exits: Option<Arc<Exits>>,
+    /// The last instance of each replica that has no task, by the replica's id. Set once a definition keeps containers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dormant: Option<OrdMap<Uuid, Arc<Instance>>>,
 }
 
 /// A version whose deployment failed.
@@ -78,7 +82,7 @@ pub struct Version {
     pub images: Images,
 }
 
-/// One replica: a task, or a task group. A stateful instance outlives its tasks.
+/// A task, or a task group. A stateful instance outlives its tasks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     pub id: Uuid,
@@ -114,6 +118,9 @@ pub struct Instance {
     /// The task of another service in whose network namespace it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_of: Option<TaskId>,
+    /// Set if its agent keeps its container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<Replica>,
 }
 
 /// The treatment of an instance whose agent is out of contact, and which may or may not be alive.
@@ -291,6 +298,32 @@ impl Service {
         all.filter_map(|it| Some((self.id.parent()?.join(&it.service).ok()?, it.until)))
     }
 
+    /// Iterates over the replicas that have no task, each with its last instance.
+    pub fn dormant_replicas(&self) -> impl Iterator<Item = (&Instance, Replica)> {
+        self.dormant.iter().flatten().filter_map(|(_, it)| Some((&**it, it.replica?)))
+    }
+
+    /// Iterates over all replicas, each with its latest instance.
+    pub fn replicas(&self) -> impl Iterator<Item = (&Instance, Replica)> {
+        let own = self.instances.values().take_while(|_| self.dormant.is_some());
+        own.filter_map(|it| Some((&**it, it.replica?))).chain(self.dormant_replicas())
+    }
+
+    /// Returns whether the successor of an instance runs `version` in the same container.
+    pub fn keeps_container(&self, instance: &Instance, version: &Version) -> bool {
+        instance.replica.is_some_and(|replica| {
+            replica.fingerprint == version.spec.fingerprint
+                && replica.restarted_at >= version.restarted_at
+                && !instance.is_adopted
+                && !self.version_of(instance).images.conflicts_with(&version.images)
+        })
+    }
+
+    /// Returns whether any replica has data in its anonymous volumes.
+    pub fn has_anonymous_data(&self) -> bool {
+        self.replicas().any(|(_, replica)| replica.has_data)
+    }
+
     /// Returns the rollout if the deployment is working on this service now.
     pub fn active_rollout(&self) -> Option<&Rollout> {
         self.rollout.as_ref().filter(|rollout| rollout.phase == Phase::Active)
@@ -315,7 +348,13 @@ impl Instance {
             index: None,
             is_adopted: false,
             network_of: None,
+            replica: None,
         }
+    }
+
+    /// Returns whether its successor with `version` needs the data in its anonymous volumes.
+    pub fn passes_data_to(&self, version: &Version) -> bool {
+        self.replica.is_some_and(|it| it.has_data && it.renewed_at != Some(version.restarted_at))
     }
 
     /// Returns whether it was withdrawn for this cause.

@@ -93,6 +93,18 @@ impl Spec {
         self.secrets.iter().filter(|(name, _)| self.template.delivers(name))
     }
 
+    /// Returns a copy that keeps its containers, and is not stopped.
+    #[must_use]
+    pub fn started(&self) -> Self {
+        let lifecycle = Lifecycle {
+            keeps_containers: true,
+            stopped: false,
+            stop_timeout: None,
+            ..self.lifecycle.clone()
+        };
+        Self { lifecycle, ..self.clone() }
+    }
+
     /// Returns the size of the parts whose size a client chooses.
     pub fn bytes(&self) -> usize {
         self.definition.len() + self.template.encode().len()

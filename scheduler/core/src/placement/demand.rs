@@ -41,6 +41,8 @@ pub struct Demand {
     pub count: usize,
     /// If set, each new instance goes to a different one of these agents.
     pub agents: Option<BTreeSet<AgentId>>,
+    /// The agents that some of the new instances must go to, one entry for each, because their replicas are there.
+    pub homes: Vec<AgentId>,
     /// Stateful instances that return to their reservation.
     pub pinned: Vec<Pinned>,
     pub spread: Spread,
@@ -100,6 +102,7 @@ impl Demand {
             duration_ms: None,
             count,
             agents: None,
+            homes: Vec::new(),
             pinned: Vec::new(),
             spread,
             avoidance,
@@ -135,7 +138,8 @@ impl Demand {
 
     /// Returns the part that decides on which agents the next instance fits. It is never equal for two services.
     pub(crate) fn shape(&self) -> Self {
-        let mut shape = Self { count: self.count.min(self.together()), ..self.clone() };
+        let mut shape =
+            Self { count: self.count.min(self.together() + self.homes.len()), ..self.clone() };
         shape.workload.take_if(|it| matches!(it, Workload::Job(_)));
         shape.avoidance.failed.clear();
         shape.avoidance.prepared.clear();
@@ -224,6 +228,13 @@ impl Demand {
         if let Some(objection) = self.site.as_ref().and_then(|it| it.objection(agent.id)) {
             return Err(Obstacle::Volume(objection));
         }
+        if self.homes.contains(&agent.id) {
+            if super::spread::is_eligible(view, &self.needs.constraints, agent) {
+                return Ok(());
+            }
+        } else if !self.homes.is_empty() && self.count <= self.homes.len() {
+            return Err(Obstacle::Volume("without the files of its stopped container".into()));
+        }
         // A per-agent service, and one with its volumes there, belongs on a machine for as long as the machine is up.
         if self.agents.is_none()
             && !matches!(self.site, Some(Site::Agent { .. }))
@@ -250,6 +261,9 @@ impl Demand {
             return;
         }
         self.count = self.count.saturating_sub(1);
+        if let Some(position) = self.homes.iter().position(|home| *home == agent) {
+            self.homes.remove(position);
+        }
         self.avoidance.latest = None;
         self.spread.add(view, &self.needs.constraints, agent, false);
         if let Some(agents) = &mut self.agents {

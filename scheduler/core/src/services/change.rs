@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use statemachine::Time;
 
-use super::command::{Change, Decision, Definition, Rejection, Reply};
+use super::command::{Change, Decision, Definition, Rejection, Reply, Treatment};
 use super::exits::has_stopped;
 use super::images::inherited;
 use super::names::check_name;
@@ -107,13 +107,24 @@ struct Builder<'a> {
     /// The changes to services and groups.
     events: Vec<Event>,
     bytes: usize,
+    /// The number of actions that only make a service keep its containers.
+    upgrades: usize,
 }
 
 impl<'a> Builder<'a> {
     fn new(state: &'a State, now: Time, seed: u64) -> Self {
         let version = now.max(state.version.after_ms(1));
         let (actions, events) = (BTreeMap::new(), Vec::new());
-        Self { state, now, id: Uuid::new(seed, version), version, actions, events, bytes: 0 }
+        Self {
+            state,
+            now,
+            id: Uuid::new(seed, version),
+            version,
+            actions,
+            events,
+            bytes: 0,
+            upgrades: 0,
+        }
     }
 
     fn change(mut self, change: &Change) -> Result<Decision, Rejection> {
@@ -148,6 +159,9 @@ impl<'a> Builder<'a> {
             self.redefine(definition)?;
         }
         self.repeat_steps(change)?;
+        for (id, treatment) in &change.treatments {
+            self.treat(id, *treatment);
+        }
         self.events.extend(stop(state, self.now, &change.stopped, StopCause::Surplus)?);
         let services = self.actions.keys().filter_map(|id| state.services.get(id));
         let locks: BTreeSet<Uuid> =
@@ -160,9 +174,28 @@ impl<'a> Builder<'a> {
         self.finish((change.undoes, true), locks.into_iter().map(ended).collect())
     }
 
+    /// Records in the replicas of a service what this deployment's restart means for them.
+    fn treat(&mut self, id: &Path, treatment: Treatment) {
+        let Some(service) = self.state.services.get(id) else { return };
+        for (instance, mut replica) in service.replicas() {
+            match treatment {
+                Treatment::Keep if service.keeps_container(instance, &service.current) => {
+                    replica.restarted_at = self.version
+                }
+                Treatment::Renew => replica.renewed_at = Some(self.version),
+                Treatment::Keep | Treatment::Signal(_) => continue,
+            }
+            self.events.push(Event::ReplicaChanged {
+                service: id.clone(),
+                instance: instance.id,
+                replica,
+            });
+        }
+    }
+
     /// Adds the unchanged steps of a change that has any other effect, such as a new database for a migration.
     fn repeat_steps(&mut self, change: &Change) -> Result<(), Rejection> {
-        if self.actions.is_empty() || change.undoes.is_some() {
+        if self.actions.len() == self.upgrades || change.undoes.is_some() {
             return Ok(());
         }
         for it in change.services.iter().filter(|it| it.spec.lifecycle.step) {
@@ -180,10 +213,14 @@ impl<'a> Builder<'a> {
         Definition { id, spec, scale, restart, restores }: &Definition,
     ) -> Result<(), Rejection> {
         let existing = self.state.services.get(id);
+        let is_upgrade = spec.lifecycle.keeps_containers
+            && existing.is_some_and(|it| {
+                !it.current.spec.lifecycle.keeps_containers && it.current.spec.started() == **spec
+            });
         let is_deployed = |it: &Arc<Service>| {
             !it.is_removed
                 && it.stable == Some(it.current.at)
-                && it.current.spec == *spec
+                && (it.current.spec == *spec || is_upgrade)
                 && it.current.scale == *scale
                 && !has_stopped(it)
                 && restores
@@ -192,7 +229,11 @@ impl<'a> Builder<'a> {
                 && it.instances.values().all(|it| !it.is_adopted || it.is_stopped())
         };
         if !restart && existing.is_some_and(is_deployed) {
-            return Ok(());
+            // Keeping containers is no reason to run a step again.
+            if !is_upgrade || spec.lifecycle.step {
+                return Ok(());
+            }
+            self.upgrades += 1;
         }
         let earlier = existing.map_or(Time(0), |it| it.current.restarted_at);
         self.define(id, spec, *scale, if *restart { self.version } else { earlier }, *restores)
@@ -261,7 +302,7 @@ impl<'a> Builder<'a> {
         (rollback_of, checks_names): (Option<Uuid>, bool),
         ended: Vec<Event>,
     ) -> Result<Decision, Rejection> {
-        let Self { state, now, id, version, actions, events, bytes } = self;
+        let Self { state, now, id, version, actions, events, bytes, upgrades: _ } = self;
         if bytes + events.len() * EVENT_BYTES > CHANGE_BYTES_MAX {
             let cause =
                 "the change is too large for one journal entry; split it into several requests";

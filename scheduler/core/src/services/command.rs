@@ -67,6 +67,19 @@ pub struct Change {
     pub archives: bool,
     /// The ended deployment that it reverses.
     pub undoes: Option<Uuid>,
+    /// What happens to the containers of some services.
+    pub treatments: BTreeMap<Path, Treatment>,
+}
+
+/// What a [`Change`] does to the containers of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Treatment {
+    /// The restart of the service keeps them.
+    Keep,
+    /// The restart of the service gives their replacements new anonymous volumes.
+    Renew,
+    /// Their programs receive this signal.
+    Signal(i32),
 }
 
 /// The complete new definition of a service.

@@ -86,7 +86,7 @@ impl Contacts {
             })
         };
         let (is_served, may_be_served) = (serves(Contact::Present), serves(Contact::Interrupted));
-        let version = launched_version(service).filter(|it| !is_replaced_in_place(it));
+        let version = launched_version(service).filter(|it| !is_replaced_in_place(service, it));
         let policy = version.and_then(|it| it.spec.unreachable);
         let mut events = Vec::new();
         for (instance, contact) in contacts {

@@ -21,7 +21,9 @@ pub(super) fn dependants<'a>(
 /// Returns whether all instances of a service are to stop, without waiting for a later step of a deployment.
 fn is_stopping(state: &State, service: &Service) -> bool {
     let version = if is_gated(state, service) { Some(&service.current) } else { service.target() };
-    service.is_removed || version.is_some_and(|it| it.scale == Scale::Count(0))
+    service.is_removed
+        || service.current.spec.lifecycle.stopped
+        || version.is_some_and(|it| it.scale == Scale::Count(0))
 }
 
 /// Returns a direct or indirect dependant that stops together with a service, and still runs. An agent that is out of

@@ -50,7 +50,7 @@ pub(super) fn has_stopped(service: &Service) -> bool {
 }
 
 /// Returns whether the deployment that works on a service reverses another.
-pub(super) fn is_rolling_back(state: &State, service: &Service) -> bool {
+pub(crate) fn is_rolling_back(state: &State, service: &Service) -> bool {
     let deployment = service.active_rollout().and_then(|it| state.deployments.get(&it.deployment));
     deployment.is_some_and(|it| it.rollback_of.is_some())
 }

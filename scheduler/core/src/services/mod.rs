@@ -17,6 +17,7 @@ mod plan;
 mod preparation;
 mod prerequisites;
 pub mod pushed;
+pub(crate) mod replicas;
 mod routes;
 pub mod secrets;
 mod sidecars;
@@ -32,12 +33,13 @@ pub(crate) use change::reverse;
 pub use change::{CHANGE_BYTES_MAX, DEPENDENCIES_MAX, INSTANCES_MAX, SERVICES_MAX};
 pub use command::{
     Adoption, CAUSES, Change, Command, Decision, Definition, Rejection, Reply, STEP_CAUSE,
+    Treatment,
 };
 pub(crate) use contact::Contacts;
 pub use contact::{RECONNECT_GRACE_MS, is_serving};
 pub use decide::decide;
 pub(crate) use dependants::stops_after;
-pub(crate) use exits::count_exit;
+pub(crate) use exits::{count_exit, is_rolling_back};
 pub(crate) use health::{health_failures, passes_checks};
 pub(crate) use namespaces::owner as volume_owner;
 pub use plan::Hold;
@@ -45,6 +47,7 @@ pub(crate) use plan::{Plan, plan};
 pub use preparation::prepared_on;
 pub(crate) use preparation::{prepared_task, replaced_by};
 pub(crate) use prerequisites::{awaited, is_gated};
+pub use replicas::keeps_containers;
 pub use routes::{host_owner, may_serve};
 pub(crate) use sidecars::network_owner;
 pub use stateful::{DataHold, resize_obstacle};

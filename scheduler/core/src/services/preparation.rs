@@ -3,7 +3,6 @@
 use statemachine::agent::Agent;
 use statemachine::{AgentId, TaskId};
 
-use super::survey::is_replaced_in_place;
 use crate::host::View;
 use crate::model::{Instance, Scale, Service, Spec, State, Version};
 use crate::placement::{Requirement, copies_when_empty, is_eligible};
@@ -43,7 +42,7 @@ pub(super) fn preparer<'a>(
     if target.scale == Scale::PerAgent {
         return own.filter(suits);
     }
-    if is_replaced_in_place(target) && instance.reservation.is_some() {
+    if spec.needs.is_stateful() && instance.reservation.is_some() {
         return own;
     }
     let (requirements, site) = (Requirement::of(spec), site(state, view, spec));
@@ -55,6 +54,9 @@ pub(super) fn preparer<'a>(
         [is_lacking, !agent.is_active(), state.faults.contains_key(&agent.id)]
     };
     let own = own.filter(is_candidate);
+    if instance.passes_data_to(target) {
+        return own;
+    }
     own.filter(|own| drawbacks(own) == [false; 3]).or_else(|| {
         let others = agents.values().map(AsRef::as_ref).filter(is_candidate);
         own.into_iter().chain(others).min_by_key(drawbacks)

@@ -32,6 +32,10 @@ pub enum DataHold {
     Taken,
     /// A task on this agent may still write to the exclusive volume.
     Writer { instance: Option<Uuid>, agent: AgentId },
+    /// The agent with the anonymous volumes of this replica is unavailable.
+    Replica { number: u32, agent: AgentId },
+    /// This agent has not confirmed that it keeps the anonymous volumes of a running instance.
+    Unkept(AgentId),
 }
 
 impl DataHold {
@@ -67,6 +71,16 @@ impl DataHold {
             ),
             Self::Retained(mismatch) => format!(
                 "cannot take up the retained volumes: {mismatch}; see `mesolith service volumes`"
+            ),
+            Self::Replica { number, agent } => format!(
+                "replica {number} has data in its anonymous volumes on {}, which is unavailable; bring \
+                 that agent back, or start empty with `mesolith compose up -V SERVICE`",
+                name(agent)
+            ),
+            Self::Unkept(agent) => format!(
+                "waiting for {} to keep the anonymous volumes of an older instance; if its log says \
+                 that it cannot, copy their files and run `mesolith task kill`",
+                name(agent)
             ),
             Self::Taken => "another service uses its exclusive external volume".into(),
             Self::Writer { instance: Some(id), agent } => format!(

@@ -75,8 +75,8 @@ pub enum Wait {
 /// Returns the progress of a service.
 pub fn status(state: &State, view: View<'_>, service: &Service) -> Status {
     let plan = plan(state, view, service, false);
-    let stays =
-        is_replaced_in_place(&service.current) || service.current.spec.unreachable.is_none();
+    let stays = is_replaced_in_place(service, &service.current)
+        || service.current.spec.unreachable.is_none();
     let absent = service.instances.values().find(|it| it.silence.is_some() && !it.is_stopped());
     Status {
         absent: absent.map(|it| (it.agent, stays)),

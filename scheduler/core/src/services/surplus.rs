@@ -14,7 +14,7 @@ pub(super) fn sort_for_stopping(view: View<'_>, spec: &Spec, members: &mut [Memb
     if spec.stops_oldest_first {
         members.reverse();
     }
-    members.sort_by_key(|it| it.instance.index);
+    members.sort_by_key(|it| (it.instance.index, it.instance.replica.map(|it| it.number)));
     // The nth instance to keep in a group has rank n, so stopping the highest ranks evens the groups out.
     let mut constraints = spec.needs.constraints.iter();
     let grouping = constraints.find(|it| matches!(it.operator, Operator::GroupBy(_)));

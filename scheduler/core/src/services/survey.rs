@@ -117,11 +117,22 @@ impl Timer {
 }
 
 /// Returns whether an old instance must stop before its successor can start.
-pub(super) fn is_replaced_in_place(version: &Version) -> bool {
+pub(super) fn is_replaced_in_place(service: &Service, version: &Version) -> bool {
     version.spec.needs.is_stateful()
         || version.spec.is_exclusive && !crate::planted("ExclusiveVolumeSurges")
         || version.scale == Scale::PerAgent
         || version.spec.lifecycle.step
+        || is_handed_over(service, version)
+}
+
+/// Returns whether any instance must stop before its successor can have its data or its container.
+fn is_handed_over(service: &Service, version: &Version) -> bool {
+    service.replicas().any(|(instance, replica)| {
+        replica.has_data
+            || !instance.is_stopped()
+                && service.is_outdated(instance, version)
+                && service.keeps_container(instance, version)
+    })
 }
 
 /// Returns what replaces the update policy of a service's target now.
@@ -137,7 +148,7 @@ pub(super) fn survey<'a>(
     timer: &mut Timer,
 ) -> Vec<Member<'a>> {
     let is_deploying = service.active_rollout().is_some();
-    let in_place = is_replaced_in_place(target);
+    let in_place = is_replaced_in_place(service, target);
     let unreachable = target.spec.unreachable.filter(|_| !in_place);
     let is_pinned = in_place || target.spec.template.has_group_volumes();
     let pace = rollback_pace(state, service, target);

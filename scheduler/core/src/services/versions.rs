@@ -13,7 +13,12 @@ pub(crate) fn current_failure(service: &Service) -> Option<&Arc<FailedUpdate>> {
 /// Returns the version that new instances get: the target, or after a failed update the last one that was deployed.
 pub(crate) fn launched_version(service: &Service) -> Option<Arc<Version>> {
     let target = service.target()?;
-    Some(fallback(service, target).unwrap_or_else(|| target.clone()))
+    let version = fallback(service, target).unwrap_or_else(|| target.clone());
+    // Unlike a start, a stop waits for no prerequisite.
+    if service.current.spec.lifecycle.stopped || target.spec.lifecycle.stopped {
+        return Some(Arc::new(Version { scale: Scale::Count(0), ..Version::clone(&version) }));
+    }
+    Some(version)
 }
 
 fn fallback(service: &Service, target: &Version) -> Option<Arc<Version>> {

@@ -25,6 +25,18 @@ pub struct Lifecycle {
     /// Replaces the update policy during a rollback to this version.
     #[serde(skip_serializing_if = "is_default")]
     pub rollback: Option<Pace>,
+    /// Restarts an instance in its container, and keeps its anonymous volumes through updates. It lasts until the service is removed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keeps_containers: bool,
+    /// The paths at or below which anonymous volumes are deleted with their container, and never count as data.
+    #[serde(skip_serializing_if = "is_default")]
+    pub scratch: Vec<String>,
+    /// Stops all instances, and keeps their containers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stopped: bool,
+    /// With `stopped`, the seconds between the stop signal and SIGKILL; by default those of each container.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stop_timeout: Option<u32>,
 }
 
 /// A command that runs in a container after its start, or before its stop signal.

@@ -9,6 +9,7 @@ use statemachine::offer::Operation;
 use statemachine::resources::Resources;
 use statemachine::task::{ExecutorSpec, GroupSpec, Task, TaskSpec};
 use statemachine::{Capabilities, Reason, Role, Status, TaskId, framework_capability};
+use task_preparation::replica::{Order, ReplicaStatus};
 
 use crate::model::{Path, Spec, Uuid};
 use crate::{JobLaunch, Launch, Wire};
@@ -108,6 +109,16 @@ impl Wire for PlainWire {
             payload: Bytes::new(),
             fault: None,
         }]))
+    }
+
+    /// Reads a payload that repeats an order to adopt the task.
+    fn replica_status(&self, status: &Status) -> Option<ReplicaStatus> {
+        let Order::Adopt { replica, .. } = Order::decode(&status.payload)? else { return None };
+        Some(replica.status)
+    }
+
+    fn kill_policy(&self, seconds: u32) -> Bytes {
+        seconds.to_string().into()
     }
 
     fn image_digest(&self, status: &Status) -> Option<Arc<str>> {

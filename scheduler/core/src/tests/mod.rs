@@ -20,6 +20,7 @@ mod preparation;
 mod queue;
 mod reasons;
 mod releases;
+mod replicas;
 mod restore;
 mod retries;
 mod rounds;

@@ -7,6 +7,7 @@ use statemachine::AgentId;
 use statemachine::agent::Agent;
 use statemachine::resources::{Resource, Scalar};
 
+use super::anonymous;
 use super::holding::locate;
 use super::name::{instance_of_task, instance_of_volume, is_group_volume};
 use crate::host::View;
@@ -99,10 +100,14 @@ fn mounts(spec: &Spec, volume: &VolumeRecord) -> bool {
 /// Returns whether the definition of a service or job mounts a volume.
 pub(crate) fn is_wanted(state: &State, volume: &VolumeRecord) -> bool {
     users(state, &volume.service).iter().any(|(_, spec, _)| mounts(spec, volume))
+        || anonymous::user(state, volume).is_some_and(|(service, _)| !service.is_removed)
 }
 
 /// Lists the workloads that have a task with a group volume mounted, each with whether it is removed.
 pub(crate) fn writers(state: &State, volume: &VolumeRecord) -> Vec<(Workload, bool)> {
+    if let Some((service, _)) = anonymous::user(state, volume).filter(|(_, it)| !it.is_stopped()) {
+        return vec![(Workload::Service(service.id.clone()), service.is_removed)];
+    }
     let agent = volume.instance.agent;
     let services = services(state, &volume.service).filter(|service| {
         let mut there = service.instances.values().filter(|it| it.agent == agent);

@@ -4,6 +4,7 @@
 //! removed from the journal.
 
 mod adopt;
+pub(crate) mod anonymous;
 mod external;
 mod former;
 pub(crate) mod group;
@@ -14,6 +15,7 @@ mod resize;
 mod restore;
 
 pub(crate) use adopt::{adoptions, found_on, retention, strays};
+pub use anonymous::replica_launch;
 pub(crate) use external::is_taken;
 pub(crate) use former::{former_frameworks, former_tasks, resembles};
 pub use group::{group_volume_on, site};

@@ -26,6 +26,11 @@ pub(crate) fn volume_id(record: &VolumeRecord, name: &str) -> Arc<str> {
     if record.owner == VolumeOwner::Group { format!("{id}#{GROUP}").into() } else { id }
 }
 
+/// Formats the id that a group volume will have.
+pub(super) fn group_volume_id(group: &Path, record: Uuid, name: &str) -> String {
+    format!("{}#{GROUP}", persistence_id(group, record, name, None))
+}
+
 /// Returns whether an id of the scheduler is that of a group volume.
 pub(super) fn is_group_volume(id: &str) -> bool {
     id.split('#').nth(2) == Some(GROUP)

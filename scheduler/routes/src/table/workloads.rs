@@ -28,9 +28,12 @@ routes! {
     /// Return to an earlier version
     ROLL_BACK_SERVICE = POST "services/{id}/rollback" [force, sharesWith], RollBackService => Started | Plan, Member, LARGE, Replayed;
     /// Create, replace and delete services of a group
-    DEFINE_GROUP = PUT "groups/{id}" [force, destroyVolumes, sharesWith], DefineGroup => Started | Plan, Member, LARGE, Replayed;
+    DEFINE_GROUP = PUT "groups/{id}" [force, destroyVolumes, sharesWith, recreate, renew, noRecreate],
+        DefineGroup => Started | Plan, Member, LARGE, Replayed;
     /// Delete a group with its services
     DELETE_GROUP = DELETE "groups/{id}" [force, destroyVolumes], () => Started | Plan, Member, LARGE, Replayed;
+    /// Stop, start, restart or signal services of a group, and keep their containers
+    CONTROL_GROUP = POST "groups/{id}/control" [force], ControlGroup => Started | Plan, Member, LARGE, Replayed;
     /// Undo the latest deployment of a group's services
     ROLL_BACK_GROUP = POST "groups/{id}/rollback" [force], () => Started | Plan, Member, LARGE, Replayed;
 

@@ -52,6 +52,31 @@ pub struct DefineGroup {
     pub remove: Vec<String>,
 }
 
+/// An action on the containers of some services of a group.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ControlGroup {
+    /// Absolute ids, or relative to the group.
+    pub services: Vec<String>,
+    pub action: ControlAction,
+    /// The name or number of the signal for `kill`; by default SIGKILL, which also stops the services.
+    pub signal: Option<String>,
+    /// The seconds between the stop signal and SIGKILL for `stop`; by default those of each container.
+    pub timeout: Option<u32>,
+}
+
+/// What happens to containers. `start` includes the stopped prerequisites of its services.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+)]
+#[serde(rename_all = "camelCase")]
+pub enum ControlAction {
+    Stop,
+    Start,
+    Restart,
+    Kill,
+}
+
 /// The new number of instances.
 #[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]

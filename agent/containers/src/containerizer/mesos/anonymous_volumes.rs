@@ -38,7 +38,9 @@ impl Components {
         for (number, path) in paths.into_iter().rev().enumerate() {
             let outer = file_system.targets().filter(|target| path.starts_with(target)).max();
             // An image's volume must not hide the data that an outer mount has at its path.
-            let is_hidden = outer.is_some() && !container.docker.mounts.anonymous_volumes.contains(path);
+            let has_files = || file_system.outside(path).and_then(|it| it.read_dir().ok()?.next()).is_some();
+let is_hidden = outer.is_some() && !container.docker.mounts.anonymous_volumes.contains(path)
+&& (!is_replica || !self.replicas.has_volume(&container.id, path) && block_in_place(has_files));
             let suits_layer = root.backend != Backend::Overlay && outer.is_none() && !is_replica;
             if path.parent().is_none() || is_kernel_path(path) || outer == Some(path.as_path()) || is_hidden || suits_layer {
                 continue;

@@ -187,9 +187,11 @@ fn keep_inner_volumes(
     (outer, all): (&Written<'_>, &[Written<'_>]),
     spec: &mut Spec,
 ) -> io::Result<()> {
-    for path in &container.docker.mounts.anonymous_volumes {
+    let image = container.image.iter().filter(|_| container.message.replica.is_some());
+let declared = image.flat_map(|it| it.runtime.volumes.keys()).map(|it| Path::new("/").join(it));
+for path in declared.chain(container.docker.mounts.anonymous_volumes.iter().cloned()) {
 if let Ok(rest) = path.strip_prefix(outer.inside) {
-agent_sys::root::Root::open(&outer.source)?.make_directory(&Path::new("/").join(rest))?;
+Root::open(&outer.source)?.make_directory(&Path::new("/").join(rest))?;
 }
 }
 for volume in

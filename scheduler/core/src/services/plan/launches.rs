@@ -8,6 +8,7 @@ use statemachine::AgentId;
 use super::{Hold, Planner};
 use crate::model::{Scale, Version, Workload};
 use crate::placement::{Demand, explain};
+use crate::services::replicas::{predecessors, send_home};
 use crate::services::sidecars::{network_owner, owner_id, site_of_sidecars};
 use crate::services::stateful::{self, Launches};
 use crate::services::survey::{Member, Standing, is_replaced_in_place};
@@ -30,7 +31,7 @@ impl Planner<'_> {
         let previous =
             canaries.and_then(|_| self.service.versions.get(&self.service.rollout?.previous?));
         let mut version = self.target;
-        let missing = if is_replaced_in_place(self.target) {
+        let missing = if is_replaced_in_place(self.service, self.target) {
             // An instance that cannot be stopped must not keep the others from restarting.
             let room = (desired + self.count(Member::is_stranded)).saturating_sub(existing);
             let missing = desired
@@ -61,7 +62,8 @@ impl Planner<'_> {
                 room.min(kept.saturating_sub(outdated))
             }
         } else {
-            let missing = desired.saturating_sub(current);
+            let awaited = predecessors(self.view, self.service, version, &self.members);
+            let missing = desired.saturating_sub(current + awaited);
             let ceiling = match (self.service.active_rollout(), is_evacuating) {
                 (Some(_), _) => ceiling,
                 (None, true) => ceiling.max(desired + 1),
@@ -115,7 +117,18 @@ impl Planner<'_> {
         }
         let launches = stateful::launches(self.state, self.view, self.service, version, missing);
         self.hold_for(launches.hold);
-        let demand = self.demand(version, launches, vacant);
+        let mut demand = self.demand(version, launches, vacant);
+        if self.service.dormant.is_some() {
+            let hold = send_home(
+                (self.state, self.view),
+                (self.service, &**version),
+                &self.members,
+                &mut demand,
+            );
+            self.hold_for(hold);
+            // Whether a replica can return changes with its agent.
+            self.timer.reached(self.view.now.after_ms(stateful::RECHECK_MS));
+        }
         self.plan.launch = (!demand.is_empty()).then(|| (version.clone(), demand));
     }
 

@@ -14,6 +14,7 @@ use super::dependants::stops_after;
 use super::exits::Tally;
 use super::preparation::preparer;
 use super::prerequisites::awaited;
+use super::replicas::is_pending;
 use super::sidecars::is_cut_off;
 use super::stateful::{self, DataHold};
 use super::surplus::{awaits_contact, sort_for_stopping};
@@ -160,6 +161,11 @@ impl<'a> Planner<'a> {
             return;
         }
         for withdrawn in members {
+            if needs_others && is_pending(self.view, self.service, withdrawn.instance) {
+                self.has_deferred = true;
+                self.hold_for(Some(DataHold::Unkept(withdrawn.instance.agent)));
+                continue;
+            }
             let id = withdrawn.instance.id;
             self.plan.withdraw.push((id, cause));
             if let Ok(index) = self.members.binary_search_by_key(&id, |it| it.instance.id) {
@@ -194,7 +200,7 @@ impl<'a> Planner<'a> {
             Scale::Count(count) => (count as usize, None),
             Scale::PerAgent => self.cover_agents(),
         };
-        let in_place = is_replaced_in_place(self.target);
+        let in_place = is_replaced_in_place(self.service, self.target);
         let (floor, ceiling) = match rollback_pace(self.state, self.service, self.target) {
             Some(pace) => pace.limits(desired, in_place),
             None => self.target.spec.update.limits(desired, in_place),
@@ -225,6 +231,11 @@ impl<'a> Planner<'a> {
         } else {
             self.replace_outdated(desired, floor, canaries);
         }
+        let older = self.members.iter().find(|it| {
+            it.standing == Standing::Outdated && is_pending(self.view, self.service, it.instance)
+        });
+        let hold = older.map(|it| DataHold::Unkept(it.instance.agent));
+        self.hold_for(hold);
         self.plan_launches(desired, ceiling, canaries, vacant);
         if lacks_volumes || self.plan.preparers.iter().any(|(_, agent)| agent.is_none()) {
             self.plan.waiting = self.plan.waiting.max(self.standing(Standing::Outdated));
@@ -240,7 +251,7 @@ impl<'a> Planner<'a> {
             self.plan.is_converged = desired == 0 && self.members.is_empty();
             return;
         }
-        let in_place = is_replaced_in_place(self.target);
+        let in_place = is_replaced_in_place(self.service, self.target);
         self.plan.healthy = self.count(|it| self.is_updated(it) && it.is_healthy);
         self.plan.unconfirmed = self.count(|it| self.is_updated(it) && it.is_unconfirmed);
         self.plan.is_at_minimum = canaries.is_none()
@@ -331,7 +342,7 @@ impl<'a> Planner<'a> {
 
     /// Stops the old instances that are surplus after a scale-down beside canaries.
     fn scale_down_outdated(&mut self, desired: usize) {
-        let in_place = is_replaced_in_place(self.target);
+        let in_place = is_replaced_in_place(self.service, self.target);
         let replaced = if in_place { self.standing(Standing::Current) } else { 0 };
         let outdated = self.select(|it| it.standing == Standing::Outdated);
         let surplus = outdated.len().saturating_sub(desired.saturating_sub(replaced));
@@ -341,7 +352,7 @@ impl<'a> Planner<'a> {
     fn replace_outdated(&mut self, desired: usize, floor: usize, canaries: Option<usize>) {
         let mut allowed = match canaries {
             None => usize::MAX,
-            Some(canaries) if is_replaced_in_place(self.target) => {
+            Some(canaries) if is_replaced_in_place(self.service, self.target) => {
                 let old = self.count(|it| {
                     !it.is_new && !matches!(it.standing, Standing::Leaving | Standing::Stopped)
                 });
@@ -374,7 +385,7 @@ impl<'a> Planner<'a> {
             allowed -= 1;
             capacity.remove(&member);
             self.withdraw(&[member], StopCause::Outdated);
-            if is_replaced_in_place(self.target) || !full.can_spare(&member) {
+            if is_replaced_in_place(self.service, self.target) || !full.can_spare(&member) {
                 self.require_preparation(&member);
             }
             full.remove(&member);
@@ -401,7 +412,7 @@ impl<'a> Planner<'a> {
 
     /// Stops unhealthy and evacuating instances once their replacements exist, or cannot exist.
     fn replace_displaced(&mut self, desired: usize, floor: usize) {
-        let in_place = is_replaced_in_place(self.target);
+        let in_place = is_replaced_in_place(self.service, self.target);
         if in_place || self.is_blocked || self.plan.launch.is_none() {
             let unhealthy = self.select(|it| it.standing == Standing::Unhealthy);
             self.withdraw(&unhealthy, StopCause::Unhealthy);
@@ -430,7 +441,11 @@ impl<'a> Planner<'a> {
 
     /// Kills the instances that were withdrawn earlier, and forgets those that will not report a terminal state.
     fn finish_stopping(&mut self) {
-        let policy = self.target.spec.unreachable.filter(|_| !is_replaced_in_place(self.target));
+        let policy = self
+            .target
+            .spec
+            .unreachable
+            .filter(|_| !is_replaced_in_place(self.service, self.target));
         let longest_delay = self.view.now.after_ms(self.service.current.spec.withdrawal_ms);
         let unreplaced = unreplaced(&self.members, self.plan.desired);
         for member in &self.members {

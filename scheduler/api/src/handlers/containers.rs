@@ -1,0 +1,108 @@
+//! Stops, starts, restarts, signals and recreates the containers of a group's services.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use routes::types::{ControlAction, ControlGroup};
+use scheduler_admission::{Body, Context, Error, Intent, Reader, Request, signal};
+use scheduler_core::model::{Kind, Path, Service};
+use scheduler_core::services::{Change, Definition, Treatment, is_in_contact, keeps_containers};
+
+const SIGKILL: i32 = 9;
+
+pub(super) fn control(
+    reader: &mut Reader<'_>,
+    request: &Request,
+    group: &Path,
+    body: ControlGroup,
+) -> Result<Intent, Error> {
+    let (context, ControlGroup { services, action, signal: name, timeout }) =
+        (reader.context, body);
+    context.require_level_6("Keeping containers")?;
+    let number = name.as_deref().map_or(Some(SIGKILL), signal);
+    let number =
+        number.ok_or_else(|| Error::invalid("/signal", "must be a signal, such as SIGHUP"))?;
+    let mut pending: Vec<Path> =
+        services.iter().map_while(|id| reader.id(id, group, "/services")).collect();
+    let (mut change, mut visited) = (Change::default(), BTreeSet::new());
+    while let Some(id) = pending.pop() {
+        let service = context.any_service(&id)?;
+        if !visited.insert(id.clone()) {
+            continue;
+        } else if service.current.spec.kind == Kind::Pod {
+            return Err(Error::Conflict(format!("{id} is a pod; scale or restart it instead")));
+        }
+        let mut spec = service.current.spec.started();
+        match action {
+            ControlAction::Start => pending.extend(stopped_prerequisites(context, service)),
+            ControlAction::Restart => change.treatments.extend([(id.clone(), Treatment::Keep)]),
+            ControlAction::Stop => {
+                (spec.lifecycle.stopped, spec.lifecycle.stop_timeout) = (true, timeout)
+            }
+            ControlAction::Kill => {
+                change.treatments.insert(id.clone(), Treatment::Signal(number));
+                if number != SIGKILL {
+                    check_delivery(context, service)?;
+                    continue;
+                }
+                (spec.lifecycle.stopped, spec.lifecycle.stop_timeout) = (true, Some(0));
+            }
+        }
+        let (spec, restart) = (Arc::new(spec), action == ControlAction::Restart);
+        change.services.push(Definition {
+            spec,
+            restart,
+            ..Intent::version(&id, &service.current)
+        });
+    }
+    Intent::deploy(request, change, 200, Body::Deployment)
+}
+
+fn stopped_prerequisites(context: Context<'_>, service: &Service) -> Vec<Path> {
+    let all = service.current.spec.lifecycle.waits_for.iter();
+    let ids = all.filter_map(|it| service.id.parent()?.join(&it.service).ok());
+    ids.filter(|id| context.state.service(id).is_some_and(|it| it.current.spec.lifecycle.stopped))
+        .collect()
+}
+
+/// Rejects a signal that an instance would not receive.
+fn check_delivery(context: Context<'_>, service: &Service) -> Result<(), Error> {
+    let (cluster, mut instances) = (context.view.cluster, service.instances.values());
+    match instances.find(|it| {
+        !(it.is_stopped() || is_in_contact(cluster, it) && keeps_containers(cluster, it.agent))
+    }) {
+        Some(it) => Err(Error::Conflict(format!(
+            "agent {} is out of contact, or must be upgraded",
+            context.hostname(it.agent)
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Applies the parameters `recreate`, `renew` and `noRecreate` to the definitions of existing services.
+pub(super) fn recreate(
+    context: Context<'_>,
+    request: &Request,
+    change: &mut Change,
+) -> Result<(), Error> {
+    let [recreated, renewed] =
+        ["recreate", "renew"].map(|name| request.parameters(name).collect::<BTreeSet<_>>());
+    let keeps = request.flag("noRecreate", false)?;
+    if keeps {
+        context.require_level_6("Keeping containers")?;
+    }
+    for definition in &mut change.services {
+        let Some(service) = context.state.service(&definition.id) else { continue };
+        let id = service.id.as_str();
+        definition.restart |= recreated.contains(id) || renewed.contains(id);
+        if renewed.contains(id) {
+            change.treatments.insert(service.id.clone(), Treatment::Renew);
+        } else if keeps
+            && service.current.spec.kind == Kind::App
+            && service.current.spec.fingerprint != definition.spec.fingerprint
+        {
+            definition.spec = Arc::new(service.current.spec.started());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,230 @@
+//! Records what agents report about replicas, turns their data into group volumes, and sends the orders about them.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use statemachine::resources::Scalar;
+use statemachine::task::MessageExecutor;
+use statemachine::{AgentId, Status, TaskId, Time};
+use task_preparation::EXECUTOR;
+use task_preparation::replica::{Order, ReplicaStatus};
+
+use super::Step;
+use crate::event::Event;
+use crate::model::{Instance, Path, Replica, Scale, Service, Uuid, VolumeOwner, VolumeRecord};
+use crate::services::{
+    Treatment, is_rolling_back, keeps_containers, launched_version, replicas, volume_owner,
+};
+use crate::volumes::anonymous::origin;
+use crate::volumes::group::records;
+use crate::volumes::replica_launch;
+
+/// The interval at which an order or the creation of a volume is repeated.
+const RETRY_MS: u64 = 2000;
+/// The disk space that the volume of a replica reserves: 1 MB. Its data already exists, so it must fit.
+const VOLUME_SIZE: Scalar = Scalar(1000);
+
+impl Step<'_> {
+    /// Records what an update reports about the replica of its task.
+    pub(super) fn record_replica(&mut self, task: &TaskId, status: &Status) -> Option<()> {
+        let (service, instance) =
+            self.scheduler.state.instance_of(task).filter(|(it, _)| it.dormant.is_some())?;
+        let ReplicaStatus { id, number, container, has_data } =
+            self.host.view().wire.replica_status(status)?;
+        let (id, version) = (Uuid::parse(&id)?, service.version_of(instance));
+        let (fingerprint, restarted_at) = (version.spec.fingerprint, version.restarted_at);
+        let new = Replica {
+            container,
+            fingerprint,
+            restarted_at,
+            ..Replica::new(id, number, instance.launched_at)
+        };
+        let known = instance.replica.unwrap_or(new);
+        let replica = Replica { has_data: known.has_data || has_data, ..known };
+        if instance.replica != Some(replica) {
+            let event = Event::ReplicaChanged {
+                service: service.id.clone(),
+                instance: instance.id,
+                replica,
+            };
+            self.scheduler
+                .agenda
+                .sweeps
+                .extend(instance.replica.is_none().then_some(instance.agent));
+            self.record(&event);
+        }
+        Some(())
+    }
+
+    /// Brings the replicas of a service up to date, before its plan. Returns when that must be repeated.
+    pub(super) fn review_replicas(&mut self, id: &Path) -> Option<Time> {
+        let service =
+            self.scheduler.state.services.get(id).filter(|it| it.dormant.is_some())?.clone();
+        let (is_asking, lacks_volumes) =
+            (self.request_adoptions(&service), self.register_data(&service));
+        if !service.is_removed {
+            self.take_up_volumes(&service);
+        }
+        let (state, view) = (&self.scheduler.state, self.host.view());
+        let service = state.service(id)?;
+        let version = launched_version(service)?;
+        for event in &replicas::review((state, view), service, &version) {
+            self.record(event);
+        }
+        (is_asking || lacks_volumes).then(|| self.now().after_ms(RETRY_MS))
+    }
+
+    /// Asks agents to keep the containers that were launched without a replica. Returns whether there are any.
+    fn request_adoptions(&mut self, service: &Service) -> bool {
+        let Some(own) = self.framework() else { return false };
+        let unkept = replicas::unkept(self.host.view(), service);
+        for (instance, number) in &unkept {
+            // The id of a stateful instance is already that of its own volumes.
+            let seed = task_preparation::replica::container_of(&instance.id.to_string());
+            let proposed =
+                Replica::new(Uuid::new(seed, instance.launched_at), *number, instance.launched_at);
+            let spec = &*service.version_of(instance).spec;
+            let mut replica = replica_launch(
+                self.host.view().cluster,
+                (&service.id, spec),
+                instance.agent,
+                &proposed,
+            );
+            replica.scratch.clone_from(&service.current.spec.lifecycle.scratch);
+            if let Some(task) = instance.tasks.first().map(|task| task.id.to_string()) {
+                self.order(
+                    instance.agent,
+                    &Order::Adopt { framework: own.wire_id.to_string(), task, replica },
+                );
+            }
+        }
+        !unkept.is_empty()
+    }
+
+    /// Creates the volume of each replica with data. Returns whether any is still missing.
+    fn register_data(&mut self, service: &Service) -> bool {
+        let (group, mut is_missing) = (service.id.parent().unwrap_or_else(Path::root), false);
+        for (instance, replica) in service.replicas().filter(|(_, replica)| replica.has_data) {
+            let (state, view) = (&self.scheduler.state, self.host.view());
+            if state.retained.contains_key(&replica.id) {
+                continue;
+            }
+            let version = service.version_of(instance);
+            let owner = volume_owner(state, &group).or(version.author.clone());
+            let needs =
+                self.volume_needs(&version.spec, &replica.volume_name(&service.id), VOLUME_SIZE);
+            let place = Instance::new(replica.id, instance.agent, Time(0), replica.created_at);
+            let record =
+                VolumeRecord::new(VolumeOwner::Group, &group, owner.as_ref(), &needs, &place);
+            let is_connected = view
+                .cluster
+                .agents
+                .get(&instance.agent)
+                .is_some_and(|it| it.connection.is_connected());
+            is_missing |= !is_connected
+                || self.host.is_full()
+                || self.create_volume(record, &needs).is_none();
+        }
+        is_missing
+    }
+
+    /// Gives a service the data that a restore has lost track of, and in a rollback that of the replicas which it lacks.
+    fn take_up_volumes(&mut self, service: &Service) -> Option<()> {
+        let (state, group, version) =
+            (&self.scheduler.state, service.id.parent()?, &service.current);
+        let is_rollback = is_rolling_back(state, service)
+            && service.instances.values().all(|it| it.replica.is_some());
+        let count = if let Scale::Count(count) = version.scale { count } else { u32::MAX };
+        let is_shared = volume_owner(state, &group).is_some();
+        let mut candidates: Vec<_> = records(state, &group)
+            .filter(|it| (it.is_found || is_rollback) && !it.is_discarded)
+            .filter(|it| is_shared || version.spec.needs.role.is_within(&it.role))
+            .filter_map(|it| {
+                Some((Arc::clone(it), origin(it).filter(|(id, _)| *id == service.id)?.1))
+            })
+            .collect();
+        candidates.sort_by_key(|(record, _)| Reverse(record.instance.launched_at));
+        let mut taken = BTreeSet::new();
+        for (record, number) in candidates {
+            let (id, agent) = (record.instance.id, record.instance.agent);
+            let is_rival = |it: Replica| it.number == number && (it.has_data || !record.is_found);
+            if let Some((instance, known)) =
+                service.replicas().find(|(_, it)| it.id == id && !it.has_data)
+            {
+                let replica = Replica { has_data: true, ..known };
+                self.record(&Event::ReplicaChanged {
+                    service: service.id.clone(),
+                    instance: instance.id,
+                    replica,
+                });
+            } else if number <= count
+                && !service.replicas().any(|(_, it)| is_rival(it))
+                && taken.insert(number)
+            {
+                let replica = Replica {
+                    has_data: true,
+                    ..Replica::new(id, number, record.instance.launched_at)
+                };
+                self.record(&Event::ReplicaRestored {
+                    service: service.id.clone(),
+                    agent,
+                    replica,
+                });
+            }
+            if record.is_found {
+                let retained =
+                    Arc::new(VolumeRecord { is_found: false, ..VolumeRecord::clone(&record) });
+                self.record(&Event::VolumesRetained { retained });
+            }
+        }
+        Some(())
+    }
+
+    /// Sends the replicas that they must keep to the agents that may have others.
+    pub(super) fn sweep_replicas(&mut self) {
+        let agents = std::mem::take(&mut self.scheduler.agenda.sweeps).into_iter();
+        let mut kept: BTreeMap<AgentId, BTreeSet<String>> =
+            agents.map(|id| (id, BTreeSet::new())).collect();
+        if kept.is_empty() {
+            return;
+        }
+        let state = &self.scheduler.state;
+        for (instance, replica) in state.services.values().flat_map(|service| service.replicas()) {
+            let agent =
+                state.retained.get(&replica.id).map_or(instance.agent, |it| it.instance.agent);
+            if let Some(ids) = kept.get_mut(&agent) {
+                ids.insert(replica.id.to_string());
+            }
+        }
+        for (agent, ids) in kept {
+            self.order(agent, &Order::Retain(ids));
+        }
+    }
+
+    /// Sends the signals of a change.
+    pub(super) fn send_signals(&mut self, treatments: &BTreeMap<Path, Treatment>) {
+        let Some(own) = self.framework() else { return };
+        for (id, treatment) in treatments {
+            let service = self.scheduler.state.services.get(id).cloned();
+            let (Treatment::Signal(number), Some(service)) = (*treatment, service) else {
+                continue;
+            };
+            for instance in service.instances.values() {
+                for task in &instance.tasks {
+                    let (framework, task) = (own.wire_id.to_string(), task.id.to_string());
+                    self.order(instance.agent, &Order::Signal { framework, task, number });
+                }
+            }
+        }
+    }
+
+    fn order(&mut self, agent: AgentId, order: &Order) {
+        if let Some(own) =
+            self.framework().filter(|_| keeps_containers(self.host.view().cluster, agent))
+        {
+            let (executor, data) = (EXECUTOR.into(), order.encode().into());
+            self.send(MessageExecutor { framework: own.id, agent: Some(agent), executor, data });
+        }
+    }
+}

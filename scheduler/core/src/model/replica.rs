@@ -1,0 +1,62 @@
+//! The container and the anonymous volumes that an instance leaves to its successor on the same agent.
+
+use serde::{Deserialize, Serialize};
+use statemachine::Time;
+use task_preparation::replica::{ANONYMOUS_SUFFIX, hostname};
+
+use super::id::{Path, Uuid};
+
+/// What Docker Compose calls one container of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replica {
+    /// Also the id of the volume record, once it has data.
+    pub id: Uuid,
+    /// Numbers a service's replicas from 1. A replacement has the number of the replica that it replaces.
+    pub number: u32,
+    pub created_at: Time,
+    /// Names the writable layer and the host.
+    pub container: u64,
+    /// The fingerprint of the definition that the container was created for.
+    pub fingerprint: u64,
+    /// The latest restart that the container survives.
+    pub restarted_at: Time,
+    /// The restart that replaces it with empty volumes.
+    pub renewed_at: Option<Time>,
+    /// Whether an anonymous volume was written to.
+    pub has_data: bool,
+}
+
+impl Replica {
+    /// Creates a replica without data or a container.
+    pub(crate) fn new(id: Uuid, number: u32, created_at: Time) -> Self {
+        Self {
+            id,
+            number,
+            created_at,
+            container: 0,
+            fingerprint: 0,
+            restarted_at: Time(0),
+            renewed_at: None,
+            has_data: false,
+        }
+    }
+
+    /// Returns the host name of its container, unless the definition names one.
+    pub fn hostname(&self) -> String {
+        hostname(self.container)
+    }
+
+    /// Returns the name of the group volume with its data, such as `web-1-0a1b2c3d.anonymous`.
+    pub fn volume_name(&self, service: &Path) -> String {
+        let (name, id) = (service.segments().next_back().unwrap_or_default(), self.id.to_string());
+        format!("{name}-{}-{id:.8}{ANONYMOUS_SUFFIX}", self.number)
+    }
+
+    /// Reverses [`Self::volume_name`] into the service and the number.
+    pub(crate) fn of_volume(group: &Path, id: Uuid, name: &str) -> Option<(Path, u32)> {
+        let (rest, start) = name.strip_suffix(ANONYMOUS_SUFFIX)?.rsplit_once('-')?;
+        let (service, number) =
+            rest.rsplit_once('-').filter(|_| id.to_string().get(..8) == Some(start))?;
+        Some((group.join(service).ok()?, number.parse().ok()?))
+    }
+}

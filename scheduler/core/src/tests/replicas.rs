@@ -1,0 +1,170 @@
+//! An instance returns to its container, and anonymous volumes with data stay with their service.
+
+use statemachine::agent::Cause;
+use statemachine::{AgentId, TaskState};
+use task_preparation::replica::{CAPABILITY, Order, ReplicaLaunch, ReplicaStatus};
+
+use super::contact::{disconnect, reconnect};
+use super::{AGENT, fingerprints, reason};
+use crate::model::{Instance, Replica, Scale, Spec};
+use crate::services::{Change, Command, Definition, Treatment};
+use crate::testing::{Harness, definition, path, spec};
+
+const ID: &str = "shop/web";
+const ONE: Scale = Scale::Count(1);
+
+fn kept(fingerprint: u64) -> Spec {
+    spec(fingerprint).started()
+}
+
+fn running(spec: Spec, scale: Scale) -> Harness {
+    let mut harness = Harness::new(&[]);
+    for number in 0..3 {
+        let mut hello = harness.host.world.hello(None, AGENT);
+        hello.description.hostname = format!("node-{number}").into();
+        hello.description.capabilities = hello.description.capabilities.with(CAPABILITY);
+        harness.call(hello);
+    }
+    harness.deploy(ID, spec, scale);
+    harness.run(1, |_| ());
+    harness
+}
+
+/// Lets time pass, and returns the running replicas by number.
+fn settle(harness: &mut Harness) -> Vec<(AgentId, Replica)> {
+    harness.run(12, |_| ());
+    let mut all: Vec<_> =
+        harness.instances(ID).iter().map(|it| (it.agent, it.replica.expect("a replica"))).collect();
+    all.sort_by_key(|(_, replica)| replica.number);
+    all
+}
+
+fn containers(harness: &mut Harness) -> Vec<(AgentId, u32, u64)> {
+    settle(harness).into_iter().map(|(agent, it)| (agent, it.number, it.container)).collect()
+}
+
+fn report_data(harness: &mut Harness, instance: &Instance, state: TaskState) {
+    let status =
+        ReplicaStatus { id: instance.id.to_string(), number: 1, container: 7, has_data: true };
+    let replica = ReplicaLaunch { status, ..ReplicaLaunch::default() };
+    let payload = Order::Adopt { framework: String::new(), task: String::new(), replica }.encode();
+    let task =
+        harness.state().task(harness.cluster(), &instance.tasks[0].id).expect("a task").clone();
+    harness.report_payload(&task, state, None, payload.into());
+}
+
+fn with_data() -> (Harness, AgentId, Replica) {
+    let mut harness = running(kept(1), ONE);
+    let instance = harness.instances(ID).remove(0);
+    report_data(&mut harness, &instance, TaskState::Running);
+    let (agent, replica) = settle(&mut harness)[0];
+    (harness, agent, replica)
+}
+
+fn restart(harness: &mut Harness, scale: Scale, treatment: Option<Treatment>) {
+    let services = vec![Definition { restart: true, ..definition(ID, kept(1), scale) }];
+    let treatments = treatment.map(|it| (path(ID), it)).into_iter().collect();
+    harness
+        .request(&Command::Change(Change { services, treatments, ..Change::default() }))
+        .expect("accepted");
+}
+
+#[test]
+fn containers_survive_a_crash_a_restart_and_a_stop() {
+    let two = Scale::Count(2);
+    let mut harness = running(kept(1), two);
+    let first = containers(&mut harness);
+    assert_eq!([first[0].1, first[1].1], [1, 2]);
+    for instance in harness.instances(ID) {
+        harness.report(&instance.tasks[0].id, TaskState::Failed, None);
+    }
+    assert_eq!(containers(&mut harness), first);
+    restart(&mut harness, two, Some(Treatment::Keep));
+    harness.run(12, |it| assert!(it.serving(ID) >= 1));
+    assert_eq!(containers(&mut harness), first);
+    let mut stopped = kept(1);
+    stopped.lifecycle.stopped = true;
+    harness.deploy(ID, stopped, two);
+    assert!(containers(&mut harness).is_empty());
+    harness.restart_scheduler();
+    harness.deploy(ID, kept(1), two);
+    assert_eq!(containers(&mut harness), first);
+    harness.deploy(ID, kept(1), ONE);
+    assert_eq!(containers(&mut harness), first[..1]);
+}
+
+#[test]
+fn a_service_without_data_updates_without_downtime_and_fails_over() {
+    let mut harness = running(kept(1), ONE);
+    let (home, old) = settle(&mut harness)[0];
+    harness.host.messages.clear();
+    restart(&mut harness, ONE, None);
+    harness.run(12, |it| assert!(it.serving(ID) >= 1));
+    let last = harness.host.messages.iter().rfind(|it| it.agent == Some(home)).expect("an order");
+    assert!(
+        matches!(Order::decode(&last.data), Some(Order::Retain(ids)) if !ids.contains(&old.id.to_string()))
+    );
+    let (agent, _) = settle(&mut harness)[0];
+    disconnect(&mut harness, agent, Cause::Silent);
+    let all = containers(&mut harness);
+    assert!(matches!(all[..], [(other, 1, _)] if other != agent), "{all:?}");
+}
+
+#[test]
+fn data_pins_a_replica_until_it_is_renewed() {
+    let (mut harness, agent, replica) = with_data();
+    let wipe = Command::Wipe(vec![(path("shop"), replica.id)]);
+    assert!(harness.request(&wipe).is_err());
+    disconnect(&mut harness, agent, Cause::Silent);
+    assert_eq!(settle(&mut harness), [(agent, replica)]);
+    harness.deploy(ID, kept(2), ONE);
+    harness.run(12, |it| assert!(it.instances(ID).iter().all(|it| it.agent == agent)));
+    reconnect(&mut harness, agent);
+    let (home, next) = settle(&mut harness)[0];
+    assert!((home, next.id) == (agent, replica.id) && next.container != replica.container);
+    restart(&mut harness, ONE, Some(Treatment::Renew));
+    assert!(!settle(&mut harness)[0].1.has_data);
+    harness.request(&wipe).expect("the old volume is retained");
+    assert!(harness.state().retained.is_empty());
+}
+
+#[test]
+fn data_that_is_saved_at_the_stop_displaces_the_successor() {
+    let mut harness = running(kept(1), ONE);
+    let old = harness.instances(ID).remove(0);
+    harness.deploy(ID, kept(2), ONE);
+    harness.run(1, |_| ());
+    report_data(&mut harness, &old, TaskState::Killed);
+    let ids: Vec<_> = settle(&mut harness).iter().map(|(_, it)| Some(it.id)).collect();
+    assert_eq!((ids, fingerprints(&harness, ID)), (vec![old.replica.map(|it| it.id)], vec![2]));
+}
+
+#[test]
+fn an_older_instance_runs_until_its_agent_keeps_its_volumes() {
+    let mut harness = running(spec(1), ONE);
+    let old = harness.instances(ID).remove(0);
+    harness.deploy(ID, kept(2), ONE);
+    harness.run(12, |it| assert_eq!((fingerprints(it, ID), it.serving(ID)), (vec![1], 1)));
+    assert!(reason(&harness, ID).is_some_and(|it| it.contains("to keep the anonymous volumes")));
+    report_data(&mut harness, &old, TaskState::Running);
+    let (agent, replica) = settle(&mut harness)[0];
+    assert_eq!((agent, replica.id, fingerprints(&harness, ID)), (old.agent, old.id, vec![2]));
+}
+
+#[test]
+fn only_a_rollback_returns_the_data_of_a_removed_service() {
+    for is_rollback in [false, true] {
+        let (mut harness, _, replica) = with_data();
+        harness
+            .request(&Command::Change(Change { deleted: vec![path(ID)], ..Change::default() }))
+            .expect("accepted");
+        assert!(settle(&mut harness).is_empty());
+        let undoes = harness.state().finished.back().map(|it| it.id).filter(|_| is_rollback);
+        let services = vec![definition(ID, kept(1), ONE)];
+        harness
+            .request(&Command::Change(Change { services, undoes, ..Change::default() }))
+            .expect("accepted");
+        assert_eq!(settle(&mut harness)[0].1.id == replica.id, is_rollback);
+        assert!(harness.state().retained.contains_key(&replica.id));
+    }
+}

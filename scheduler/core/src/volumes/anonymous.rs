@@ -1,0 +1,55 @@
+//! Links a replica to the group volume that has the data of its anonymous volumes.
+
+use statemachine::AgentId;
+use task_preparation::replica::{ReplicaLaunch, ReplicaStatus};
+
+use super::holding::locate;
+use super::name::group_volume_id;
+use crate::model::{Instance, Path, Replica, Service, Spec, State, VolumeOwner, VolumeRecord};
+
+/// Returns the service and the number of the replica that a volume was created for.
+pub(crate) fn origin(record: &VolumeRecord) -> Option<(Path, u32)> {
+    let name = record.volumes.first().filter(|_| record.owner == VolumeOwner::Group)?;
+    Replica::of_volume(&record.service, record.instance.id, name)
+}
+
+/// Returns the latest instance of the replica that has a volume.
+pub(crate) fn user<'a>(
+    state: &'a State,
+    record: &VolumeRecord,
+) -> Option<(&'a Service, &'a Instance)> {
+    let service: &Service = state.services.get(&origin(record)?.0)?;
+    let (instance, _) = service.replicas().find(|(_, it)| it.id == record.instance.id)?;
+    Some((service, instance))
+}
+
+/// Returns the agent that has the replica of an instance, unless its volume is lost.
+pub(crate) fn home(
+    state: &State,
+    cluster: &statemachine::State,
+    instance: &Instance,
+) -> Option<AgentId> {
+    match state.retained.get(&instance.replica?.id) {
+        Some(record) => locate(cluster, &record.instance).map(|holding| holding.agent.id),
+        None => Some(instance.agent),
+    }
+}
+
+/// Describes a replica to its agent. A volume that exists keeps its role.
+pub fn replica_launch(
+    cluster: &statemachine::State,
+    (service, spec): (&Path, &Spec),
+    agent: AgentId,
+    replica: &Replica,
+) -> ReplicaLaunch {
+    let group = service.parent().unwrap_or_else(Path::root);
+    let volume = group_volume_id(&group, replica.id, &replica.volume_name(service));
+    let resources = cluster.agents.get(&agent).into_iter().flat_map(|agent| agent.total.iter());
+    let role = resources
+        .filter_map(|it| it.volume_id())
+        .find(|(_, id)| id.as_bytes() == volume.as_bytes());
+    let role = role.map_or_else(|| spec.needs.role.to_string(), |(role, _)| role.to_string());
+    let Replica { id, number, container, has_data, .. } = *replica;
+    let status = ReplicaStatus { id: id.to_string(), number, container, has_data };
+    ReplicaLaunch { status, role, volume, scratch: spec.lifecycle.scratch.clone() }
+}
