@@ -176,6 +176,8 @@ bugs! {
     KillWipes: "data is destroyed only" | "no empty volume";
     /// An update starts the successor of an instance with an exclusive volume before it stops that instance.
     ExclusiveVolumeSurges: "a volume has at most one writer";
+    /// A replica with data starts empty on another agent while its own is unavailable.
+    ReplicaDataLeftBehind: "no empty volume";
     /// The reservation of a removed instance is not released.
     ReservationKept: "nothing is left";
     // the built-in scheduler: jobs

@@ -115,6 +115,19 @@ fn data_steps(bug: Bug) -> Option<Steps> {
             wait(SETTLE_MS),
             deploy(stateful),
         ],
+        Bug::ReplicaDataLeftBehind => {
+            let up =
+                (SETTLE_MS, Action::ChangeProject { change: crate::plan::ProjectChange::UpCache });
+            let project = crate::plan::ProjectChange::Up(crate::plan::Revision::default());
+            let mut steps = vec![(SETTLE_MS, Action::ChangeProject { change: project })];
+            steps.extend([up; 8]);
+            steps.extend([
+                (SETTLE_MS, Action::CrashAgent { pick: 0, down_ms: 40_000 }),
+                up,
+                wait(30_000),
+            ]);
+            steps
+        }
         Bug::ExclusiveVolumeSurges => vec![deploy(external), deploy(external)],
         _ => return None,
     })

@@ -16,13 +16,16 @@ pub const STEP: &str = "/wiki/migrate";
 pub const WEB: &str = "/wiki/web";
 /// The number of its instances.
 pub const REPLICAS: u8 = 2;
+/// The service that keeps its containers, and mounts no group volume. It has as many instances as [`WEB`].
+pub const CACHE: &str = "/wiki/cache";
 /// The database's volume.
 pub const DATA: &str = "data";
 const UPLOADS: &str = "uploads";
 
 /// Returns the name of the group volume that a service mounts, if it belongs to the project.
 pub fn volume_of(service: &str) -> Option<&'static str> {
-    service.starts_with(GROUP).then(|| if DATABASES.contains(&service) { DATA } else { UPLOADS })
+    (service.starts_with(GROUP) && service != CACHE)
+        .then(|| if DATABASES.contains(&service) { DATA } else { UPLOADS })
 }
 
 /// Returns the id of a revision's database.
@@ -46,6 +49,15 @@ pub(super) fn services(revision: Revision, written_at: u64) -> [Value; 3] {
     let mut web = service(WEB, Release::Good, written_at);
     (web["instances"], web["lifecycle"]) = (REPLICAS.into(), json!({"waitsFor": after(STEP)}));
     [writer, step, web]
+}
+
+/// Returns the definition of [`CACHE`].
+pub(super) fn cache(written_at: u64) -> Value {
+    let mut cache = service(CACHE, Release::Good, written_at);
+    cache["template"]["containers"][0]["mounts"] = json!([]);
+    cache["update"]["minimumHealthy"] = json!(0.5);
+    (cache["instances"], cache["lifecycle"]) = (REPLICAS.into(), json!({"keepsContainers": true}));
+    cache
 }
 
 fn service(id: &str, release: Release, written_at: u64) -> Value {

@@ -5,7 +5,9 @@ use scheduler_api::types::{Volume, VolumeState, Volumes};
 use serde_json::json;
 
 use super::Agent;
-use super::compose_file::{DATABASES, GROUP, REPLICAS, STEP, WEB, database, services};
+use super::compose_file::{
+    CACHE, DATABASES, GROUP, REPLICAS, STEP, WEB, cache, database, services,
+};
 use super::deployer::service;
 use crate::cluster::Quorum;
 use crate::environment::Environment;
@@ -15,6 +17,7 @@ use crate::sim_event::UserRequest;
 
 /// The time after which the user repeats a request that has had no effect.
 const RESEND_MS: u64 = 5_000;
+const CONTROLS: [&str; 4] = ["stop", "start", "restart", "kill"];
 
 /// The user.
 #[derive(Debug, Default)]
@@ -45,6 +48,16 @@ impl Project {
                 typed(STEP, "PUT", path, env).body(body)
             }
             ProjectChange::RollBack => typed(STEP, "POST", format!("{path}/rollback"), env),
+            ProjectChange::UpCache => {
+                env.oracle.workloads.scaled(CACHE, REPLICAS);
+                let body = json!({"services": [cache(env.now)]});
+                typed(CACHE, "PUT", path, env).body(body)
+            }
+            ProjectChange::ControlCache(pick) => {
+                let action = CONTROLS[usize::from(pick) % CONTROLS.len()];
+                let body = json!({"services": [CACHE], "action": action});
+                typed(CACHE, "POST", format!("{path}/control"), env).body(body)
+            }
             ProjectChange::Down => typed(STEP, "DELETE", path, env),
             ProjectChange::Wipe => {
                 for volume in volumes(quorum).filter(|volume| volume.retained) {
@@ -73,10 +86,12 @@ impl Project {
             }
         }
         if is_leaving {
-            let exists = DATABASES.iter().chain(&[STEP, WEB]).any(|id| is_defined(&env.oracle, id));
+            let exists =
+                DATABASES.iter().chain(&[STEP, WEB, CACHE]).any(|id| is_defined(&env.oracle, id));
             let change = if exists { ProjectChange::Down } else { ProjectChange::Wipe };
             return self.change(change, quorum, env);
         }
+        self.start_cache(quorum, env);
         // A database that a restore has lost runs until it is defined again.
         let lost = (0..).zip(DATABASES).find(|(_, id)| {
             service(&env.oracle, id).is_none() && env.oracle.workloads.count(id).0 > 0
@@ -90,11 +105,28 @@ impl Project {
         }
     }
 
+    /// Deploys the cache once more if it is stopped, or if a restore has lost it.
+    fn start_cache(&mut self, quorum: &Quorum, env: &mut Environment) {
+        let is_due = match service(&env.oracle, CACHE) {
+            Some(cache) => !cache.is_removed && cache.current.spec.lifecycle.stopped,
+            None => env.oracle.workloads.restores > 0 && env.oracle.workloads.count(CACHE).0 > 0,
+        };
+        if is_due {
+            self.change(ProjectChange::UpCache, quorum, env);
+        }
+    }
+
     /// Describes the project's processes, unless they are exactly those of the final revision.
     pub fn unfinished(&self, oracle: &Oracle) -> Option<String> {
         let (revision, sent_at) = self.latest?;
-        let running =
-            oracle.workloads.programs().filter(|program| program.workload.starts_with(GROUP));
+        let caches = oracle.workloads.count(CACHE).0;
+        if caches != usize::from(REPLICAS) * usize::from(is_defined(oracle, CACHE)) {
+            return Some(format!("{CACHE} runs {caches} processes"));
+        }
+        let running = oracle
+            .workloads
+            .programs()
+            .filter(|program| program.workload.starts_with(GROUP) && program.workload != CACHE);
         let running: Vec<_> =
             running.map(|program| (&*program.workload, program.written_at)).collect();
         let expected = [database(revision), WEB, WEB].map(|id| (id, sent_at));

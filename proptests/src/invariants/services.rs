@@ -66,6 +66,7 @@ impl Services {
         let finding = match (event, service) {
             (Event::InstanceLaunched { instance, .. }, Some(service)) => {
                 stays(&service, instance, clusters[1])
+                    .and_then(|()| inherits(&service, instance, clusters[1]))
                     .and_then(|()| self.launched(&service, clusters))
             }
             (Event::InstanceWithdrawn { instance, stopping, .. }, Some(service))
@@ -205,5 +206,35 @@ fn stays(
         }),
         "a stateful instance restarts only on its agent, after it has stopped",
         || format!("{launched:?} follows {earlier:?}"),
+    )
+}
+
+/// Checks that a replica has one instance and stays on its host, and that none starts empty in the place of one with data.
+fn inherits(
+    service: &Service,
+    launched: &Instance,
+    cluster: &statemachine::State,
+) -> Result<(), Violation> {
+    let Scale::Count(count) = service.current.scale else { return Ok(()) };
+    let host =
+        |id: statemachine::AgentId| cluster.agents.get(&id).map(|it| &it.description.hostname);
+    let earlier =
+        service.replicas().find(|(_, it)| launched.replica.is_some_and(|own| own.id == it.id));
+    require(
+        earlier.is_none_or(|(it, _)| {
+            it.is_stopped() && host(it.agent).is_none_or(|it| Some(it) == host(launched.agent))
+        }),
+        "a replica restarts only on its host, after it has stopped",
+        || format!("{launched:?} follows {earlier:?}"),
+    )?;
+    let written: std::collections::BTreeSet<u32> =
+        service.replicas().filter(|(_, it)| it.has_data).map(|(_, it)| it.number).collect();
+    let has_room = written.is_empty() || written.len() < count as usize;
+    require(
+        launched
+            .replica
+            .map_or(has_room, |own| own.has_data || has_room && !written.contains(&own.number)),
+        "no empty volume replaces one with data",
+        || format!("{launched:?} starts beside the replicas {written:?}"),
     )
 }

@@ -41,6 +41,10 @@ pub enum ProjectChange {
     Down,
     /// Destroys the volumes that no definition mounts.
     Wipe,
+    /// Deploys a new command for the cache, whose data is in an anonymous volume.
+    UpCache,
+    /// Stops, starts, restarts or kills the cache's containers.
+    ControlCache(u8),
 }
 
 /// A request of Chronos's API.

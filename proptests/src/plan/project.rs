@@ -3,6 +3,9 @@
 use super::{Action, Plan, ProjectChange, Release, Revision, Step};
 use crate::rng::Rng;
 
+/// The number of actions of [`ProjectChange::ControlCache`].
+const CONTROLS: u64 = 4;
+
 impl Plan {
     /// Adds a project to every second plan. It has its own random stream, and the other steps keep their times.
     pub(super) fn add_project(&mut self) {
@@ -18,6 +21,12 @@ impl Plan {
             at_ms =
                 if rng.chance(300) { at_ms + rng.below(3_000) } else { rng.between(4_000, end_ms) };
             self.insert_at(at_ms, change(&mut rng));
+        }
+        self.insert_at(5_000, ProjectChange::UpCache);
+        for _ in 0..rng.between(2, 8) {
+            let control = ProjectChange::ControlCache(rng.below(CONTROLS) as u8);
+            let change = if rng.chance(400) { ProjectChange::UpCache } else { control };
+            self.insert_at(rng.between(4_000, end_ms), change);
         }
     }
 

@@ -73,7 +73,13 @@ impl Agent {
             Effect::AwaitStart(_, id) => self.wait_for(&id, Awaited::Start),
             Effect::FinishStart(_, container) => self.wait_for(&container.id, Awaited::Start),
             Effect::KillAfterHooks(container, grace) => self.kill(&container.id, grace, env),
-            Effect::Await(_, id) => self.wait_for(&id, Awaited::Exit),
+            Effect::Await(executor, id) => {
+                self.report_replica(executor, &id, None, env);
+                self.wait_for(&id, Awaited::Exit);
+            }
+            Effect::AdoptReplica(executor, id, replica) => {
+                self.report_replica(executor, &id, Some(replica.status), env)
+            }
             Effect::WatchSlot(_, id) => self.watch_slot(&id, env),
             Effect::AssignSlot { container_id, assignment } => {
                 self.assign(&container_id, &assignment, env);

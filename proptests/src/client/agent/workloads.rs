@@ -2,11 +2,12 @@
 
 use agent_core::decide::Input;
 use agent_model::check::{CheckDetails, CheckKind, CheckResult};
+use agent_model::keys::ExecutorKey;
 use agent_model::volume::Volume;
 use futures::channel::oneshot;
 use prost::Message;
 use protocol::v1;
-use task_launch::{LaunchMessage, Mount};
+use task_launch::{LaunchMessage, Mount, ReplicaStatus};
 
 use super::Agent;
 use crate::client::{ContainerEvent, Program};
@@ -16,6 +17,8 @@ use crate::plan::Release;
 use crate::sim_event::{Generation, SimEvent};
 
 const PROBE_INTERVAL_MS: u64 = 700;
+/// How often a process writes to its anonymous volumes.
+const WRITE_PERMILLE: u64 = 300;
 /// The interval at which the tag of every image moves. Instances that start together can get different images.
 const PUSH_INTERVAL_MS: u64 = 200;
 
@@ -76,6 +79,26 @@ impl Agent {
             will_fail: crashes || is_unhealthy,
         };
         env.oracle.started(&task.task_id.value, start, env.now);
+    }
+
+    /// Responds to the `adoption` of a container, and lets some replicas write: at once, or only when they stop.
+    pub(super) fn report_replica(
+        &mut self,
+        executor: ExecutorKey,
+        id: &str,
+        adoption: Option<ReplicaStatus>,
+        env: &mut Environment,
+    ) {
+        let task = self.containers.all.get(id).and_then(|it| it.command.as_ref());
+        let own =
+            task.and_then(|task| LaunchMessage::of(task, None).ok()?.replica).map(|it| it.status);
+        let is_asked = adoption.is_some();
+        let Some(mut status) = own.or(adoption) else { return };
+        status.has_data |= env.rng.chance(WRITE_PERMILLE);
+        if status.has_data || is_asked {
+            let is_early = is_asked || env.rng.chance(700);
+            self.inputs.push_back(Input::Replica(executor, id.to_owned(), status, is_early));
+        }
     }
 
     /// Runs a container's health check, and schedules the next.

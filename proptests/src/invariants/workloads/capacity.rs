@@ -52,7 +52,9 @@ fn is_excused(process: &Process, states: States<'_>) -> bool {
     match instance.stopping.map(|it| it.cause) {
         Some(StopCause::Requested | StopCause::Wiped) => true,
         Some(StopCause::Evacuated) if process.start.shared.is_some() => true,
-        Some(StopCause::Evacuated | StopCause::Surplus) => has_volume(&service.current),
+        Some(StopCause::Evacuated | StopCause::Surplus) => {
+            has_volume(&service.current) || service.has_anonymous_data()
+        }
         _ => false,
     }
 }
@@ -83,7 +85,7 @@ fn has_volume(version: &Version) -> bool {
 
 fn floor(version: &Version) -> usize {
     let Scale::Count(count) = version.scale else { return 0 };
-    let count = count as usize;
+    let count = if version.spec.lifecycle.stopped { 0 } else { count as usize };
     let floor = (count * version.spec.update.minimum_healthy_ppm as usize).div_ceil(1_000_000);
     if has_volume(version) { floor.min(count.saturating_sub(1)) } else { floor }
 }

@@ -90,6 +90,15 @@ impl Data {
     }
 
     pub(super) fn deleted(&mut self, host: u8, id: &str) -> Result<(), Violation> {
+        if let Some(name) =
+            id.split('#').nth(1).filter(|_| task_preparation::replica::is_anonymous(id))
+        {
+            return require(
+                self.destroyed_at.contains_key(name),
+                "data is destroyed only on request",
+                || format!("volume {id} on agent {host}"),
+            );
+        }
         let Some(index) = self.find(host, id) else { return Ok(()) };
         let contents = self.contents.remove(index);
         require(!self.is_wanted(&contents), "data is destroyed only on request", || {
