@@ -5,8 +5,12 @@ use std::process::ExitCode;
 
 use clap::Args;
 use scheduler_api::template::Template;
-use scheduler_api::types::{DefineGroup, ServiceState, Volume, VolumeState, Volumes, WipeVolumes};
+use scheduler_api::types::{
+    ControlAction, ControlGroup, DefineGroup, ServiceState, Volume, VolumeState, Volumes,
+    WipeVolumes,
+};
 
+use super::control::{GracePeriod, control};
 use super::inspect::details;
 use super::project::{Deployed, ProjectFlags};
 use super::seeds::volumes_of;
@@ -23,7 +27,7 @@ pub(super) struct Down {
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
 
-    /// Also destroy their named volumes; external ones and those of local paths are kept
+    /// Also destroy their named and anonymous volumes; external ones and those of local paths are kept
     #[arg(long, short)]
     volumes: bool,
 
@@ -37,6 +41,9 @@ pub(super) struct Down {
 
     #[command(flatten)]
     timeout: Timeout,
+
+    #[command(flatten)]
+    grace: GracePeriod,
 }
 
 impl Down {
@@ -69,6 +76,16 @@ impl Down {
         }
         let destroys = self.volumes && !has_anchors(leader, &remove).await?;
         let mut code = ExitCode::SUCCESS;
+        if let timeout @ Some(_) = self.grace.seconds {
+            let stop = ControlGroup {
+                services: remove.clone(),
+                action: ControlAction::Stop,
+                signal: None,
+                timeout,
+            };
+            // The removal waits for whatever has not stopped.
+            control(leader, &names.group(), &stop, self.timeout).await?;
+        }
         if !remove.is_empty() {
             let route = routes::DEFINE_GROUP.at(&names.group()).query("destroyVolumes", &destroys);
             let submission =
@@ -84,7 +101,7 @@ impl Down {
         Ok(code)
     }
 
-    /// Returns the volumes that the selected services mount, or `None` if all services are meant.
+    /// Returns the ids of the selected services and the volumes that they mount, or `None` if all services are meant.
     async fn mounted(
         &self,
         leader: &Leader,
@@ -96,7 +113,8 @@ impl Down {
         let (services, jobs) = details(leader, deployed).await?;
         let templates =
             services.iter().map(|it| &it.template).chain(jobs.iter().map(|it| &it.template));
-        Ok(Some(templates.flat_map(Template::group_volumes).map(|it| it.name.clone()).collect()))
+        let named = templates.flat_map(Template::group_volumes).map(|it| it.name.clone());
+        Ok(Some(named.chain(deployed.services.iter().map(|it| it.id.clone())).collect()))
     }
 
     /// Destroys or names the volumes that nothing mounts any more. As in Docker, `-v` spares local paths, external volumes and
@@ -114,7 +132,9 @@ impl Down {
             it.shared
                 && it.service == group
                 && it.state != VolumeState::Destroying
-                && mounted.as_ref().is_none_or(|all| all.contains(&it.name))
+                && mounted.as_ref().is_none_or(|all| {
+                    all.contains(&it.name) || owner(it).is_some_and(|id| all.contains(&id))
+                })
         };
         for Volume { name, instance, retained, .. } in all.volumes.into_iter().filter(is_meant) {
             if !retained {
@@ -144,4 +164,11 @@ async fn has_anchors(leader: &Leader, services: &[String]) -> anyhow::Result<boo
         .volumes
         .iter()
         .any(|it| it.name == compose::ANCHOR_PREFIX && services.contains(&it.service)))
+}
+
+/// Returns the id of the service whose replica has, or had, its anonymous volumes in this one.
+fn owner(volume: &Volume) -> Option<String> {
+    let end = format!("-{:.8}{}", volume.instance, compose::ANONYMOUS_SUFFIX);
+    let (service, _number) = volume.name.strip_suffix(&end)?.rsplit_once('-')?;
+    Some(format!("{}/{service}", volume.service))
 }

@@ -14,6 +14,7 @@ mod logins;
 mod older_masters;
 mod project;
 mod pulled;
+mod recreate;
 mod run;
 mod seeds;
 mod stack;
@@ -60,7 +61,10 @@ enum Verb {
     Logs(inspect::Logs),
     Exec(exec::Exec),
     Run(run::Run),
+    Stop(control::Stop),
+    Start(control::Start),
     Restart(control::Restart),
+    Kill(control::Kill),
     Rollback(control::Rollback),
     Config(config::Config),
     Build(images::Build),
@@ -90,6 +94,15 @@ impl Compose {
                 }
                 Verb::Run(verb) => {
                     Box::pin(verb.run(leader, project)).await.context("cannot run the command")
+                }
+                Verb::Stop(verb) => {
+                    verb.run(leader, project).await.context("cannot stop the services")
+                }
+                Verb::Start(verb) => {
+                    verb.run(leader, project).await.context("cannot start the services")
+                }
+                Verb::Kill(verb) => {
+                    verb.run(leader, project).await.context("cannot signal the services")
                 }
                 Verb::Restart(verb) => {
                     verb.run(leader, project).await.context("cannot restart the services")

@@ -29,6 +29,9 @@ pub(super) struct Stack {
     pub(super) workloads: Vec<Workload>,
     files: Files,
     pub(super) secrets: Vec<(String, Vec<u8>)>,
+    /// Further query parameters of the deployment.
+    pub(super) parameters: Vec<(&'static str, String)>,
+    pub(super) has_older_masters: bool,
 }
 
 impl Stack {
@@ -64,7 +67,16 @@ impl Stack {
         let (group, shares_with) = (names.group(), others.collect());
         let copy = target.one_off.filter(|run| run.command.is_empty() && run.entrypoint.is_none());
         let copy_of = copy.map(|run| names.service(&run.service));
-        Ok(Self { group, shares_with, copy_of, workloads, files, secrets })
+        Ok(Self {
+            group,
+            shares_with,
+            copy_of,
+            workloads,
+            files,
+            secrets,
+            parameters: Vec::new(),
+            has_older_masters: target.existing.has_older_masters,
+        })
     }
 
     pub(super) fn services(&self) -> Vec<&Workload> {
@@ -78,6 +90,8 @@ impl Stack {
     fn submission(&self, services: &[&Workload], remove: &[String]) -> Submission {
         let body = json!({"services": definitions(services), "remove": remove});
         let change = routes::DEFINE_GROUP.at(&self.group).with_bytes(body.to_string().into());
+        let change =
+            self.parameters.iter().fold(change, |change, (key, value)| change.query(key, value));
         Submission::new(
             self.shares_with.iter().fold(change, |change, id| change.query("sharesWith", id)),
         )

@@ -13,6 +13,7 @@ use super::images::{BuildFlags, Policy};
 use super::inspect::Logs;
 use super::older_masters::check_writers;
 use super::project::{Deployed, ProjectFlags};
+use super::recreate::RecreateFlags;
 use super::stack::{Stack, delete_job};
 use crate::client::Leader;
 use crate::plain::plain;
@@ -53,6 +54,9 @@ pub(super) struct Up {
 
     #[command(flatten)]
     images: BuildFlags,
+
+    #[command(flatten)]
+    recreate: RecreateFlags,
 
     /// Create the external volumes that the project lacks; `down -v` keeps them
     #[arg(long)]
@@ -105,13 +109,9 @@ impl Up {
             scales: self.scale.clone(),
             ..Target::default()
         };
-        let stack = Stack::prepare(
-            leader,
-            &project,
-            target,
-            Policy { flags: self.images, is_dry_run: self.dry_run },
-        )
-        .await?;
+        let policy = Policy { flags: self.images, is_dry_run: self.dry_run };
+        let stack = Stack::prepare(leader, &project, target, policy).await?;
+        let stack = self.recreate.apply(stack, &self.services)?;
         let names = Names::new(flags.namespace.as_deref(), &project.name);
         let deployed = Deployed::read(leader, names, Some(project.service_names)).await?;
         let (old_services, old_jobs) = self.obsolete(&stack, &deployed);

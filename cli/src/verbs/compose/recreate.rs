@@ -1,0 +1,42 @@
+//! The flags of `mesolith compose up` that decide which services get new containers.
+
+use anyhow::ensure;
+use clap::Args;
+
+use super::stack::Stack;
+
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct RecreateFlags {
+    /// Replace the containers of the named services, or of all, even if nothing has changed
+    #[arg(long)]
+    force_recreate: bool,
+
+    /// Only start and scale the services that exist, and keep their containers
+    #[arg(long, conflicts_with_all = ["force_recreate", "renew_anon_volumes"])]
+    no_recreate: bool,
+
+    /// Like --force-recreate, with new anonymous volumes; the old ones are kept until `down -v`
+    #[arg(long, short = 'V')]
+    renew_anon_volumes: bool,
+}
+
+impl RecreateFlags {
+    /// Adds their parameters to the requests of a stack. They replace no mere dependency of the `named` services.
+    pub(super) fn apply(self, mut stack: Stack, named: &[String]) -> anyhow::Result<Stack> {
+        if self.no_recreate {
+            stack.parameters = vec![("noRecreate", true.to_string())];
+        } else if self.force_recreate || self.renew_anon_volumes {
+            let key = if self.renew_anon_volumes { "renew" } else { "recreate" };
+            let selected = stack
+                .services()
+                .into_iter()
+                .filter(|it| named.is_empty() || named.contains(&it.name));
+            stack.parameters = selected.map(|it| (key, it.id.clone())).collect();
+        }
+        ensure!(
+            stack.parameters.is_empty() || !stack.has_older_masters,
+            "--force-recreate, --no-recreate and -V require that all masters are upgraded"
+        );
+        Ok(stack)
+    }
+}
