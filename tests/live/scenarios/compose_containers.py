@@ -1,0 +1,149 @@
+"""A Compose service keeps its host name, its writable layer and its anonymous volumes for as long as Docker does."""
+
+import json
+import random
+import signal
+from pathlib import Path
+
+from cluster import descendants, is_running, kill
+from daemons import require, wait
+from docker_run.images import build_layer, save
+from managed import Hosts
+from scenarios.compose import TOOLS, Project
+
+IMAGE = {"Env": ["PATH=/bin"], "Volumes": {"/data": {}}}
+FILE = """
+x-common: &common
+  image: stateful
+  restart: always
+  environment: [RELEASE]
+  x-mesolith: {withdrawal: 0s}
+  command:
+    - sh
+    - -c
+    - |
+      trap 'echo -n hup >>/signals' HUP; trap 'exit 1' USR1
+      trap 'echo -n term >>/signals; [ -e /memory ] && cp /memory /data/dump; exit' TERM
+      echo -n x >>/starts
+      while :; do sleep 1000 & wait; done
+services:
+  blog:
+    <<: *common
+    volumes: ["./site:/home:ro", /home/app]
+  cache:
+    <<: *common
+  web:
+    <<: *common
+    x-mesolith: {withdrawal: 0s, scratch: /data}
+"""
+
+
+def shell(project: Project, service: str, script: str) -> str:
+    return project.run("compose", "exec", service, "sh", "-c", script).stdout.strip()
+
+
+def files(project: Project, service: str) -> list[str]:
+    """Returns the host name, a letter for each start of the container, and the names in the image's volume."""
+    return shell(project, service, "hostname; cat /starts; echo; ls /data").split()
+
+
+def owners(project: Project) -> list[str]:
+    return sorted(name.rsplit("-", 1)[0] for name in project.volumes())
+
+
+def replicas(project: Project) -> list[Path]:
+    return list(project.hosts.directory.glob("*/agent/replicas/*"))
+
+
+def wait_for_restart(project: Project, service: str, before: set[str]) -> None:
+    wait(f"{service} to restart", lambda: project.instances(service) - before and set(project.ps().values()) == {"healthy"})
+
+
+def check_restarts(project: Project) -> None:
+    project.run("compose", "up", "-d")
+    assert project.read("blog", "/home/app/seed") == "seed\n" and not project.volumes()
+    names = {it: shell(project, it, "echo 1 >/data/post; hostname") for it in ("blog", "web")}
+    wait("the volume", lambda: owners(project) == ["blog-1"])
+    before = project.instances("web")
+    project.run("compose", "kill", "-s", "HUP", "web")
+    project.run("compose", "kill", "-s", "USR1")
+    wait_for_restart(project, "web", before)
+    assert "must be a signal" in project.run("compose", "kill", "-s", "HOP", status=1).stderr
+    project.run("compose", "restart")
+    project.run("compose", "stop", "-t", "5")
+    assert not project.instances("blog")
+    assert "data/post" in project.run("service", "export-volume", "shop", "-").stdout
+    project.run("compose", "start")
+    project.run("compose", "kill")
+    project.run("compose", "up", "-d", "--no-recreate", RELEASE="2")
+    for service, name in names.items():
+        assert files(project, service) == [name, "xxxxx", "post"], files(project, service)
+    assert project.read("web", "/signals") == "huptermterm"
+
+
+def check_power_loss(project: Project) -> None:
+    before, (name, starts, _) = project.instances("blog"), files(project, "blog")
+    for host in project.hosts:
+        host.stop(signal.SIGKILL)
+    # Only the holders of the hosts' network namespaces survive.
+    victims = [pid for pid in descendants() if all(host.netns != f"/proc/{pid}/ns/net" for host in project.hosts)]
+    for pid in victims:
+        kill(pid)
+    wait("the containers to die", lambda: not any(map(is_running, victims)))
+    for host in project.hosts:
+        host.start()
+    wait_for_restart(project, "blog", before)
+    assert files(project, "blog") == [name, f"{starts}x", "post"]
+
+
+def check_updates(project: Project) -> None:
+    name = shell(project, "blog", "echo more >>/home/app/seed; hostname")
+    shell(project, "cache", "echo keys >/memory")
+    project.run("compose", "up", "-d", RELEASE="2")
+    assert [files(project, it)[1:] for it in ("blog", "cache", "web")] == [["x", "post"], ["x", "dump"], ["x"]]
+    assert files(project, "blog")[0] != name and project.read("blog", "/home/app/seed") == "seed\nmore\n"
+    assert "uses the volume" in project.run("service", "wipe", "shop", min(project.volumes()), "--yes", status=1).stderr
+    project.run("compose", "up", "-d", "-V", "blog", RELEASE="2")
+    assert files(project, "blog")[1:] == ["x"] and owners(project) == ["blog-1", "cache-1"]
+    wait("the old containers to be deleted", lambda: len(replicas(project)) == 3)
+
+
+def check_removal(project: Project) -> None:
+    project.run("compose", "down", "-v", "blog")
+    assert "`down -v` destroys it" in project.run("compose", "down").stderr
+    wait("the containers to be deleted", lambda: not replicas(project) and owners(project) == ["cache-1"])
+    assert "data/dump" in project.run("service", "export-volume", "shop", "-").stdout
+    project.run("compose", "down", "-v")
+    wait("the data to be deleted", lambda: not list(project.hosts.directory.glob("*/agent/volumes/roles/*/*")))
+
+
+def check_adoption(project: Project) -> None:
+    """Deploys the definition that release 0.3.0 derives from the file, whose container is deleted with its task."""
+    project.run("compose", "up", "-d", "--scale", "cache=0", "cache")
+    definition = json.loads(project.hosts.request("GET", "/api/workloads/services/shop/cache")[1])["spec"]
+    project.run("compose", "down")
+    body = {"services": [definition | {"instances": 1, "lifecycle": {}}]}
+    assert project.hosts.request("PUT", "/api/workloads/groups/shop", body)[0] == 200
+    wait_for_restart(project, "cache", set())
+    name, before = shell(project, "cache", "echo 1 >/data/old; hostname"), project.instances("cache")
+    project.run("compose", "up", "-d", "cache")
+    wait("the volume", lambda: owners(project) == ["cache-1"])
+    assert project.instances("cache") == before
+    shell(project, "cache", "echo 1 >/data/young")
+    project.run("compose", "restart")
+    assert files(project, "cache") == [name, "xx", "old", "young"]
+    project.run("compose", "up", "-d", "--force-recreate", "cache")
+    assert files(project, "cache")[1:] == ["x", "old", "young"]
+
+
+def run(mesolith: str, _: random.Random) -> None:
+    require(**TOOLS)
+    with Hosts(mesolith, 2) as hosts:
+        hosts.registry.mkdir()
+        save(hosts.registry, "stateful", IMAGE, build_layer())
+        first, second = hosts
+        second.join(first.init()[0])
+        project = Project(hosts, hosts.directory / "shop")
+        project.write({"compose.yaml": FILE})
+        for check in (check_restarts, check_power_loss, check_updates, check_removal, check_adoption):
+            check(project)
