@@ -82,8 +82,8 @@ pub trait Containerizer: fmt::Debug + Send + Sync {
     /// Returns the digest that the tag of a started container's image resolved to, if it came from a registry.
     fn image_digest(&self, container_id: &str) -> Option<String>;
     /// Returns the containers that outlast their tasks.
-fn replicas(&self) -> std::sync::Arc<crate::replicas::Replicas>;
-/// Returns the container's current resource usage.
+    fn replicas(&self) -> std::sync::Arc<crate::replicas::Replicas>;
+    /// Returns the container's current resource usage.
     fn usage(&self, container_id: &str) -> v1::ResourceStatistics;
     /// Releases the resources of a terminated container for new launches, ahead of its removal. Does not block.
     fn release(&self, container_id: &str);

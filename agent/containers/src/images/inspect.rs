@@ -31,19 +31,28 @@ impl Images {
     }
 
     /// Creates an anonymous volume from the image's directory at `path`, completely or not at all. Returns whether it is new.
-pub(crate) fn create_volume(&self, image: &Image, path: &Path, volume: &Path) -> io::Result<bool> {
-if let Ok(found) = volume.symlink_metadata() {
-// An imported archive can have a symlink there.
-return if found.is_dir() { Ok(false) } else { Err(io::ErrorKind::NotADirectory.into()) };
-}
-let draft = volume.with_file_name(".draft");
-agent_sys::remove::remove(&draft)?;
-fs::create_dir_all(&draft)?;
-self.seed_volume(image, path, &draft)?;
-fs::rename(draft, volume).map(|()| true)
-}
+    pub(crate) fn create_volume(
+        &self,
+        image: &Image,
+        path: &Path,
+        volume: &Path,
+    ) -> io::Result<bool> {
+        if let Ok(found) = volume.symlink_metadata() {
+            // An imported archive can have a symlink there.
+            return if found.is_dir() {
+                Ok(false)
+            } else {
+                Err(io::ErrorKind::NotADirectory.into())
+            };
+        }
+        let draft = volume.with_file_name(".draft");
+        agent_sys::remove::remove(&draft)?;
+        fs::create_dir_all(&draft)?;
+        self.seed_volume(image, path, &draft)?;
+        fs::rename(draft, volume).map(|()| true)
+    }
 
-/// Copies the image's directory at `path`, with its owner and mode, into `volume` if the volume is empty.
+    /// Copies the image's directory at `path`, with its owner and mode, into `volume` if the volume is empty.
     pub(crate) fn seed_volume(&self, image: &Image, path: &Path, volume: &Path) -> io::Result<()> {
         // A concurrent launch must not see a partial copy. Containers cannot lock the parent, and some plugins'
         // filesystems have no locks.

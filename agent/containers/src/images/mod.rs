@@ -215,10 +215,10 @@ impl Images {
     }
 
     pub(crate) fn work_dir(&self) -> &Path {
-self.directory.parent().unwrap_or(&self.directory)
-}
+        self.directory.parent().unwrap_or(&self.directory)
+    }
 
-pub(crate) fn layers(&self) -> PathBuf {
+    pub(crate) fn layers(&self) -> PathBuf {
         self.directory.join("layers")
     }
 

@@ -17,7 +17,12 @@ use super::{LAYER, Replicas, check_names, lock};
 impl Replicas {
     /// Moves the anonymous volumes and the writable layer of a container out of the directory that is deleted with it.
     /// It completes an earlier attempt.
-    pub fn adopt(&self, container_id: &str, spec: &Spec, mut launch: ReplicaLaunch) -> io::Result<ReplicaStatus> {
+    pub fn adopt(
+        &self,
+        container_id: &str,
+        spec: &Spec,
+        mut launch: ReplicaLaunch,
+    ) -> io::Result<ReplicaStatus> {
         check_names(&launch)?;
         let _only = lock(&self.adoption);
         launch.status.container = container_of(container_id);
@@ -30,14 +35,20 @@ impl Replicas {
         if let Some((file_system, root)) = file_system.zip(root) {
             let mut moves = Vec::new();
             for path in spec.docker.iter().flat_map(|docker| &docker.anonymous_volumes) {
-                let Some(source) = file_system.outside(path).filter(|_| !record.is_scratch(path)) else { continue };
+                let Some(source) = file_system.outside(path).filter(|_| !record.is_scratch(path))
+                else {
+                    continue;
+                };
                 record.note_mount_points(file_system, path);
                 if source == root.changes {
                     self.check_unwritten(&record, root, path)?;
                 } else if source.parent().and_then(Path::parent) == Some(root.changes.as_path()) {
                     let baseline = self.baseline(&record, root, path)?;
                     record.baselines.insert(directory_name(path), baseline);
-                    moves.push((source, self.create_volumes_directory(&record)?.join(directory_name(path))));
+                    moves.push((
+                        source,
+                        self.create_volumes_directory(&record)?.join(directory_name(path)),
+                    ));
                 }
             }
             record.layers.clone_from(&root.layers);
@@ -62,11 +73,15 @@ impl Replicas {
 
     /// Fails if a volume that is only a directory of the writable layer has data.
     fn check_unwritten(&self, record: &Record, root: &ImageRoot, path: &Path) -> io::Result<()> {
-        let expected = if root.backend == Backend::Copy { self.baseline(record, root, path)? } else { 0 };
+        let expected =
+            if root.backend == Backend::Copy { self.baseline(record, root, path)? } else { 0 };
         if checksum_in(record, &Root::open(&root.own_files())?, path)? == expected {
             return Ok(());
         }
-        Err(io::Error::other(format!("the data in {} is part of the writable layer", path.display())))
+        Err(io::Error::other(format!(
+            "the data in {} is part of the writable layer",
+            path.display()
+        )))
     }
 }
 

@@ -19,7 +19,7 @@ use agent_model::layout::REPLICAS;
 use agent_shim::container::filesystem::FileSystem;
 use agent_shim::container::image_root;
 use agent_sys::remove::remove;
-use task_preparation::replica::{is_anonymous, ReplicaLaunch, ReplicaStatus};
+use task_preparation::replica::{ReplicaLaunch, ReplicaStatus, is_anonymous};
 
 use self::record::{Record, directory_name};
 use crate::images::{Image, Images};
@@ -49,7 +49,10 @@ pub(crate) fn layer(work_dir: &Path, launch: &ReplicaLaunch) -> PathBuf {
 
 fn check_names(launch: &ReplicaLaunch) -> io::Result<()> {
     let ReplicaLaunch { status, role, volume, .. } = launch;
-    let is_valid = is_name(&status.id) && is_name(volume) && is_anonymous(volume) && role.split('/').all(is_name);
+    let is_valid = is_name(&status.id)
+        && is_name(volume)
+        && is_anonymous(volume)
+        && role.split('/').all(is_name);
     is_valid.then_some(()).ok_or_else(|| io::Error::other("the replica has an invalid name"))
 }
 
@@ -82,7 +85,11 @@ impl Replicas {
     }
 
     /// Makes a container the only user of a replica, once its predecessor is removed.
-    pub(crate) async fn acquire(&self, container_id: &str, launch: &ReplicaLaunch) -> io::Result<()> {
+    pub(crate) async fn acquire(
+        &self,
+        container_id: &str,
+        launch: &ReplicaLaunch,
+    ) -> io::Result<()> {
         check_names(launch)?;
         while !self.try_acquire(container_id, &launch.status.id) {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -98,9 +105,15 @@ impl Replicas {
     }
 
     /// Prepares an acquired replica. Another container or image gets a new layer, and new volumes unless they have data.
-    pub(crate) fn open(&self, container_id: &str, launch: &ReplicaLaunch, image: &Image) -> io::Result<()> {
+    pub(crate) fn open(
+        &self,
+        container_id: &str,
+        launch: &ReplicaLaunch,
+        image: &Image,
+    ) -> io::Result<()> {
         let earlier = self.used_by(container_id).unwrap_or_default();
-        let mut record = Record { launch: launch.clone(), layers: image.layers.clone(), ..earlier.clone() };
+        let mut record =
+            Record { launch: launch.clone(), layers: image.layers.clone(), ..earlier.clone() };
         record.launch.status.has_data |= earlier.launch.status.has_data;
         let (layer, volumes) = (layer(&self.work_dir, launch), self.volumes_directory(&record));
         let former = self.volumes_directory(&earlier);
@@ -108,7 +121,8 @@ impl Replicas {
             // The service has another role.
             fs::rename(former, self.create_volumes_directory(&record)?)?;
         }
-        let is_same = earlier.launch.status.container == launch.status.container && earlier.layers == image.layers;
+        let is_same = earlier.launch.status.container == launch.status.container
+            && earlier.layers == image.layers;
         if is_same && image_root::is_kept(&layer) {
             image_root::reset(&layer)?;
         } else {
@@ -128,12 +142,18 @@ impl Replicas {
         (image, file_system): (&Image, &FileSystem),
         path: &Path,
     ) -> io::Result<Option<PathBuf>> {
-        let Some(mut record) = self.used_by(container_id).filter(|it| !it.is_scratch(path)) else { return Ok(None) };
+        let Some(mut record) = self.used_by(container_id).filter(|it| !it.is_scratch(path)) else {
+            return Ok(None);
+        };
         let name = directory_name(path);
         let directory = self.create_volumes_directory(&record)?.join(&name);
         record.note_mount_points(file_system, path);
         let is_new = self.images.create_volume(image, path, &directory)?;
-        let baseline = if is_new { record.checksum(&directory)? } else { record.baselines.get(&name).copied().unwrap_or(0) };
+        let baseline = if is_new {
+            record.checksum(&directory)?
+        } else {
+            record.baselines.get(&name).copied().unwrap_or(0)
+        };
         record.baselines.insert(name, baseline);
         self.store(&record).map(|()| Some(directory))
     }
@@ -144,10 +164,11 @@ impl Replicas {
     }
 
     pub(crate) fn has_volume(&self, container_id: &str, path: &Path) -> bool {
-self.used_by(container_id).is_some_and(|it| self.volumes_directory(&it).join(directory_name(path)).exists())
-}
+        self.used_by(container_id)
+            .is_some_and(|it| self.volumes_directory(&it).join(directory_name(path)).exists())
+    }
 
-/// Checks the volumes of a container for data.
+    /// Checks the volumes of a container for data.
     pub fn scan(&self, container_id: &str) -> Option<ReplicaStatus> {
         let seen = self.used_by(container_id)?;
         let is_new = !seen.launch.status.has_data && seen.has_data(&self.volumes_directory(&seen));
@@ -168,7 +189,9 @@ self.used_by(container_id).is_some_and(|it| self.volumes_directory(&it).join(dir
     /// Frees the replica of a terminated container.
     pub(crate) fn release(&self, container_id: &str) {
         let Some(record) = self.used_by(container_id) else { return };
-        if record.is_oversized && let Err(error) = remove(&layer(&self.work_dir, &record.launch)) {
+        if record.is_oversized
+            && let Err(error) = remove(&layer(&self.work_dir, &record.launch))
+        {
             tracing::warn!(container_id, %error, "cannot remove writable image layer");
         }
         self.change(container_id, |record| (record.user, record.is_oversized) = (None, false));
@@ -186,12 +209,14 @@ self.used_by(container_id).is_some_and(|it| self.volumes_directory(&it).join(dir
     fn collect(&self) {
         let next = || {
             let mut records = lock(&self.records);
-            let (id, record) = records.iter_mut().find(|(_, it)| it.is_released && it.user.is_none())?;
+            let (id, record) =
+                records.iter_mut().find(|(_, it)| it.is_released && it.user.is_none())?;
             record.user = Some(COLLECTOR.into());
             Some((id.clone(), record.clone()))
         };
         while let Some((id, record)) = next() {
-            let removed = self.remove_volumes(&record).and_then(|()| remove(&self.directory.join(&id)));
+            let removed =
+                self.remove_volumes(&record).and_then(|()| remove(&self.directory.join(&id)));
             if let Err(error) = removed {
                 tracing::warn!(replica = id.as_str(), %error, "cannot remove replica");
             }
@@ -224,7 +249,10 @@ self.used_by(container_id).is_some_and(|it| self.volumes_directory(&it).join(dir
     }
 
     fn change<T>(&self, container_id: &str, change: impl FnOnce(&mut Record) -> T) -> Option<T> {
-        lock(&self.records).values_mut().find(|it| it.user.as_deref() == Some(container_id)).map(change)
+        lock(&self.records)
+            .values_mut()
+            .find(|it| it.user.as_deref() == Some(container_id))
+            .map(change)
     }
 
     fn used_by(&self, container_id: &str) -> Option<Record> {

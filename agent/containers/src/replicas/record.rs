@@ -55,7 +55,8 @@ impl Record {
 
     /// Notes the mount points that a container creates in the volume at `path`.
     pub(super) fn note_mount_points(&mut self, file_system: &FileSystem, path: &Path) {
-        let inner = file_system.targets().filter_map(|target| target.strip_prefix(path).ok()?.file_name());
+        let inner =
+            file_system.targets().filter_map(|target| target.strip_prefix(path).ok()?.file_name());
         self.mount_points.extend(inner.map(|name| name.to_string_lossy().into_owned()));
     }
 
@@ -68,7 +69,8 @@ impl Record {
             if matches!(stat.st_mode & libc::S_IFMT, libc::S_IFREG | libc::S_IFLNK)
                 && (stat.st_size > 0 || !self.mount_points.contains(&*name))
             {
-                let text = format!("{name}/{}/{}/{}", stat.st_size, stat.st_mtime, stat.st_mtime_nsec);
+                let text =
+                    format!("{name}/{}/{}/{}", stat.st_size, stat.st_mtime, stat.st_mtime_nsec);
                 let hash = digest(&SHA256, text.as_bytes());
                 let start = hash.as_ref().first_chunk::<8>().copied().unwrap_or_default();
                 sum = sum.wrapping_add(u64::from_le_bytes(start));

@@ -15,8 +15,8 @@ use std::ops::Deref;
 use agent_model::allocation::scalar;
 use docker_options::{Error, Options, Ulimit};
 use protocol::v1;
-use task_preparation::replica::hostname;
 use protocol::v1::r_limit_info::{RLimit, r_limit};
+use task_preparation::replica::hostname;
 
 use super::Container;
 
@@ -46,7 +46,7 @@ pub(crate) fn parameter_error(key: &str, why: impl std::fmt::Display) -> String 
 /// Applies the container's `DockerInfo`, except for the `ignored` parameters.
 pub(crate) fn translate(container: &mut Container, ignored: &[String]) -> Result<(), String> {
     let is_docker = container.is_docker();
-let kept_name = container.message.replica.as_ref().map(|it| hostname(it.status.container));
+    let kept_name = container.message.replica.as_ref().map(|it| hostname(it.status.container));
     let Container { id, info: Some(info), command, docker: options, share, .. } = container else {
         return Ok(());
     };
@@ -69,7 +69,8 @@ let kept_name = container.message.replica.as_ref().map(|it| hostname(it.status.c
     mounts::apply(&options.mounts, info, docker.volume_driver());
     merge(options, info, command);
     if info.hostname().is_empty() && info.network_infos.iter().any(|it| it.name.is_some()) {
-        info.hostname = kept_name.or_else(|| Some(id.chars().filter(char::is_ascii_alphanumeric).take(12).collect()));
+        info.hostname = kept_name
+            .or_else(|| Some(id.chars().filter(char::is_ascii_alphanumeric).take(12).collect()));
     }
     Ok(())
 }

@@ -15,7 +15,9 @@ use crate::container::{Container, LaunchError};
 impl Components {
     /// Waits until the container is the only user of its replica, if it has one.
     pub(super) async fn acquire_replica(&self, container: &Container) -> Result<(), LaunchError> {
-        let (Some(replica), Some(image)) = (&container.message.replica, &container.image) else { return Ok(()) };
+        let (Some(replica), Some(image)) = (&container.message.replica, &container.image) else {
+            return Ok(());
+        };
         let acquired = self.replicas.acquire(&container.id, replica).await;
         acquired
             .and_then(|()| block_in_place(|| self.replicas.open(&container.id, replica, image)))
@@ -24,36 +26,57 @@ impl Components {
 
     /// Backs anonymous volumes with host directories, as Docker does. An overlay cannot be the upper directory of
     /// another, which Docker in Docker needs.
-    pub(super) fn create_anonymous_volumes(&self, container: &Container, spec: &mut Spec) -> Result<(), LaunchError> {
-        let (Some(image), Some(file_system)) = (&container.image, &mut spec.file_system) else { return Ok(()) };
+    pub(super) fn create_anonymous_volumes(
+        &self,
+        container: &Container,
+        spec: &mut Spec,
+    ) -> Result<(), LaunchError> {
+        let (Some(image), Some(file_system)) = (&container.image, &mut spec.file_system) else {
+            return Ok(());
+        };
         let Some(root) = file_system.images().last().cloned() else { return Ok(()) };
         let is_replica = container.message.replica.is_some();
         if is_replica {
             image_root::keep(&root.changes).map_err(LaunchError::Sandbox)?;
         }
         // Mount points inside a volume are created with the permissions of a restricted user, which could fail.
-        let Some(docker) = spec.docker.as_ref().filter(|it| is_replica || it.has_root_authority) else { return Ok(()) };
+        let Some(docker) = spec.docker.as_ref().filter(|it| is_replica || it.has_root_authority)
+        else {
+            return Ok(());
+        };
         let paths: BTreeSet<_> = docker.anonymous_volumes.iter().collect();
-        let is_kernel_path = |path: &Path| ["/dev", "/proc", "/sys"].iter().any(|it| path.starts_with(it));
+        let is_kernel_path =
+            |path: &Path| ["/dev", "/proc", "/sys"].iter().any(|it| path.starts_with(it));
         for (number, path) in paths.into_iter().rev().enumerate() {
             let outer = file_system.targets().filter(|target| path.starts_with(target)).max();
             // An image's volume must not hide the data that an outer mount has at its path.
-            let has_files = || file_system.outside(path).and_then(|it| it.read_dir().ok()?.next()).is_some();
-let is_hidden = outer.is_some() && !container.docker.mounts.anonymous_volumes.contains(path)
-&& (!is_replica || !self.replicas.has_volume(&container.id, path) && block_in_place(has_files));
+            let has_files =
+                || file_system.outside(path).and_then(|it| it.read_dir().ok()?.next()).is_some();
+            let is_hidden = outer.is_some()
+                && !container.docker.mounts.anonymous_volumes.contains(path)
+                && (!is_replica
+                    || !self.replicas.has_volume(&container.id, path) && block_in_place(has_files));
             let suits_layer = root.backend != Backend::Overlay && outer.is_none() && !is_replica;
-            if path.parent().is_none() || is_kernel_path(path) || outer == Some(path.as_path()) || is_hidden || suits_layer {
+            if path.parent().is_none()
+                || is_kernel_path(path)
+                || outer == Some(path.as_path())
+                || is_hidden
+                || suits_layer
+            {
                 continue;
             }
             let create = || -> io::Result<_> {
-                if let Some(kept) = self.replicas.volume(&container.id, (image, &*file_system), path)? {
+                if let Some(kept) =
+                    self.replicas.volume(&container.id, (image, &*file_system), path)?
+                {
                     return Ok(kept);
                 }
                 let directory = root.changes.join(format!("volume-{number}/_data"));
                 self.images.create_volume(image, path, &directory).map(|_| directory)
             };
-            let directory = block_in_place(create)
-                .map_err(|error| rejected(format!("cannot create volume {}: {error}", path.display())))?;
+            let directory = block_in_place(create).map_err(|error| {
+                rejected(format!("cannot create volume {}: {error}", path.display()))
+            })?;
             file_system.bind_nested(&directory, path);
         }
         Ok(())

@@ -82,7 +82,7 @@ struct Components {
     fetcher: Fetcher,
     images: Images,
     replicas: Arc<Replicas>,
-preparations: Semaphore,
+    preparations: Semaphore,
     network_joins: Semaphore,
     containers: Mutex<HashMap<String, TrackedContainer>>,
     forced_stops: ForcedStops,
@@ -121,7 +121,7 @@ impl MesosContainerizer {
                 store: task_secrets::Store::default(),
                 fetcher,
                 replicas: Arc::new(Replicas::new(images.clone())),
-images,
+                images,
                 preparations,
                 network_joins,
                 containers,
@@ -151,7 +151,7 @@ images,
     /// Removes the isolators' state for unknown containers. Call it before the first launch.
     pub fn recover(&self, runtime_dir: &Path, known: &BTreeSet<String>) {
         self.parts.images.recover(runtime_dir, known);
-self.parts.replicas.recover(known);
+        self.parts.replicas.recover(known);
         for isolator in &self.parts.isolation.isolators {
             isolator.recover(known);
         }
@@ -313,10 +313,10 @@ impl Containerizer for MesosContainerizer {
     }
 
     fn replicas(&self) -> Arc<Replicas> {
-Arc::clone(&self.parts.replicas)
-}
+        Arc::clone(&self.parts.replicas)
+    }
 
-fn limited(&self) -> Vec<&'static str> {
+    fn limited(&self) -> Vec<&'static str> {
         self.parts.isolation.limited()
     }
 
@@ -353,7 +353,7 @@ fn limited(&self) -> Vec<&'static str> {
             self.parts.destroy_errors.fetch_add(1, Ordering::Relaxed);
         }
         self.parts.replicas.release(container_id);
-self.parts.images.release(container_id);
+        self.parts.images.release(container_id);
         self.parts.containers().remove(container_id);
         self.parts.forced_stops.remove(container_id);
     }

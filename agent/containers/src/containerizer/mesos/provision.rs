@@ -26,7 +26,7 @@ impl Components {
     pub(super) async fn complete(&self, container: Container) -> Result<Container, LaunchError> {
         let mut container = Box::pin(self.resolve(container)).await?;
         self.acquire_replica(&container).await?;
-self.acquire_docker_volumes(&mut container).await?;
+        self.acquire_docker_volumes(&mut container).await?;
         Ok(container)
     }
 

@@ -30,10 +30,10 @@ pub(crate) fn changes(work_dir: &Path, container_id: &str) -> PathBuf {
 
 /// Returns the directory of the writable layer of a container's root filesystem, which a replica keeps.
 pub(crate) fn root_changes(work_dir: &Path, container: &Container) -> PathBuf {
-match container.message.replica.as_deref().filter(|_| container.image.is_some()) {
-Some(replica) => crate::replicas::layer(work_dir, replica),
-None => changes(work_dir, &container.id),
-}
+    match container.message.replica.as_deref().filter(|_| container.image.is_some()) {
+        Some(replica) => crate::replicas::layer(work_dir, replica),
+        None => changes(work_dir, &container.id),
+    }
 }
 
 /// Creates the parent directory of all writable layers.

@@ -188,13 +188,13 @@ fn keep_inner_volumes(
     spec: &mut Spec,
 ) -> io::Result<()> {
     let image = container.image.iter().filter(|_| container.message.replica.is_some());
-let declared = image.flat_map(|it| it.runtime.volumes.keys()).map(|it| Path::new("/").join(it));
-for path in declared.chain(container.docker.mounts.anonymous_volumes.iter().cloned()) {
-if let Ok(rest) = path.strip_prefix(outer.inside) {
-Root::open(&outer.source)?.make_directory(&Path::new("/").join(rest))?;
-}
-}
-for volume in
+    let declared = image.flat_map(|it| it.runtime.volumes.keys()).map(|it| Path::new("/").join(it));
+    for path in declared.chain(container.docker.mounts.anonymous_volumes.iter().cloned()) {
+        if let Ok(rest) = path.strip_prefix(outer.inside) {
+            Root::open(&outer.source)?.make_directory(&Path::new("/").join(rest))?;
+        }
+    }
+    for volume in
         container.volumes().filter(|it| is_below(Path::new(&it.container_path), outer.inside))
     {
         let inside = volume.container_path.as_str();

@@ -122,8 +122,12 @@ impl<'a> Scan<'a> {
 
     fn changes(&self, container_id: &str) -> PathBuf {
         let writer = self.writers.iter().find(|writer| writer.id == container_id);
-let root = writer.and_then(|it| it.file_system.as_ref().filter(|it| it.is_image())?.images().last());
-root.map_or_else(|| image_changes::changes(&self.disk.work_dir, container_id), |root| root.changes.clone())
+        let root = writer
+            .and_then(|it| it.file_system.as_ref().filter(|it| it.is_image())?.images().last());
+        root.map_or_else(
+            || image_changes::changes(&self.disk.work_dir, container_id),
+            |root| root.changes.clone(),
+        )
     }
 
     /// Returns the related directories outside the sandbox: the writable image layers of the container and of its
