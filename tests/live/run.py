@@ -23,6 +23,7 @@ from scenarios import (
     compose_containers,
     compose_mounts,
     compose_proof,
+    compose_second_day,
     configuration,
     crashes,
     dashboard,
@@ -241,6 +242,7 @@ ON_REQUEST |= {"spark-managed": team_batch.run_spark, "snakemake": team_batch.ru
 ON_REQUEST |= {"mpi": batch_queue.run_mpi}
 ON_REQUEST |= {"nodes-recovery": nodes.run_recovery, "nodes-hour": nodes.run_hour, "nodes-benchmark": nodes_benchmark.run}
 ON_REQUEST |= {"compose-proof": compose_proof.run, "compose-benchmark": compose_proof.run_benchmark}
+ON_REQUEST |= {"second-day": compose_second_day.run}
 ON_REQUEST |= {"ingress-long": ingress.run_long, "h2spec": ingress_local.run_h2spec}
 ON_REQUEST |= {"uninterrupted": uninterrupted.run, "grpc": ingress_grpc.run}
 

@@ -1,0 +1,1 @@
+exec python3 -m celery -A tasks worker --pool=solo --without-mingle --without-gossip
