@@ -20,14 +20,12 @@ pub fn path(
 
 /// Returns the parent of all sandboxes of an executor.
 pub fn runs(work_dir: &Path, agent_id: &str, executor: &ExecutorKey) -> PathBuf {
-    work_dir
-        .join("slaves")
-        .join(agent_id)
-        .join("frameworks")
-        .join(&executor.framework_id)
-        .join("executors")
-        .join(&executor.executor_id)
-        .join("runs")
+    executors(work_dir, agent_id, &executor.framework_id).join(&executor.executor_id).join("runs")
+}
+
+/// Returns the directory of a framework's executors.
+pub fn executors(work_dir: &Path, agent_id: &str, framework_id: &str) -> PathBuf {
+    work_dir.join("slaves").join(agent_id).join("frameworks").join(framework_id).join("executors")
 }
 
 /// Returns the sandbox of a nested container.

@@ -14,7 +14,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, SigmaskHow, Signal, sigprocmask};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::Pid;
-use task_slots::Step;
+use task_slots::{Step, Usage};
 
 use crate::container::log::{Log, Rotation, Rotations};
 use crate::container::log_driver::{ERROR, Forwarder, INFO};
@@ -22,6 +22,7 @@ use crate::container::process_tree;
 use crate::container::program::{self, Started};
 use crate::container::spec::{ShimCommand, Spec};
 use crate::container::streams::{self, ChildStreams};
+use crate::meter::Meter;
 use crate::progress_file::monotonic_now;
 use crate::runtime_directory::RuntimeDirectory;
 use crate::slot::Slot;
@@ -51,6 +52,7 @@ pub(crate) struct Running {
     /// The current init process, which differs in a slot that has started further indexes.
     pid: Pid,
     slot: Option<Slot>,
+    meter: Option<Meter>,
     /// The pipe on which a separate init process reports the program's exit status.
     status: Option<File>,
     completion_deadline: Option<Instant>,
@@ -112,7 +114,10 @@ impl Supervisor {
         let parent = parent.map_err(|_| io::Error::other("the parent container has terminated"))?;
         let (ends, switchboard) = self.connect(directory)?;
         // A nested container's spec is derived from its parent's.
-        let slot = (self.spec.is_slot && parent.is_none()).then(|| Slot::new(directory));
+        let slot = (self.spec.is_slot && parent.is_none())
+            .then(|| Slot::new(&self.spec, directory))
+            .and_then(Result::ok);
+        let meter = (self.spec.is_job && parent.is_none()).then(|| Meter::new(&self.spec));
         let Started { pid, status } =
             program::start(&self.spec, parent.as_ref().map(|it| it.process), ends)?;
         // A program that has already exited is still an unreaped child, so `/proc` lists it.
@@ -124,6 +129,7 @@ impl Supervisor {
             process,
             pid,
             slot,
+            meter,
             status,
             completion_deadline,
             killing: None,
@@ -186,13 +192,19 @@ impl Running {
     pub(crate) fn supervise(&mut self, directory: &RuntimeDirectory) -> io::Result<Exit> {
         loop {
             let reaped = process_tree::reap(Some(self.pid));
+            if let Some(meter) = &mut self.meter {
+                meter.observe(reaped.memory_kb);
+            }
             if let Some(status) = reaped.status {
                 if !reaped.is_empty_tree {
                     process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
                 }
                 let status = self.status.take().map_or(status, |pipe| program_status(pipe, status));
                 let killed = self.killing.map(|killing| killing.reason);
-                if status == 0 && killed.is_none() && self.start_next_index()? {
+                let accounting = self.meter.as_mut().map(|meter| Box::new(meter.finish(status)));
+                let usage =
+                    accounting.as_ref().and_then(|numbers| numbers.usage).unwrap_or_default();
+                if status == 0 && killed.is_none() && self.start_next_index(directory, usage)? {
                     continue;
                 }
                 process_tree::kill_and_reap_all(self.supervisor.spec.tree.as_ref());
@@ -201,12 +213,13 @@ impl Running {
                     status: Some(status),
                     killed,
                     position,
+                    accounting,
                     ..Exit::default()
                 });
             }
             self.enforce_deadlines();
             self.settle_closed_slot(directory);
-            self.wait()?;
+            self.wait(self.meter.as_ref().and_then(Meter::next_sample))?;
             self.read_signals()?;
             self.read_commands()?;
             self.relay();
@@ -241,7 +254,7 @@ impl Running {
                 break;
             }
             self.completion_deadline = deadline;
-            self.wait()?;
+            self.wait(None)?;
             self.read_signals()?;
             self.read_commands()?;
             self.relay();
@@ -249,6 +262,9 @@ impl Running {
         if self.is_abandoned {
             // A failure, because a scheduler would replace a task that was killed.
             (exit.status, exit.killed) = (Some(libc::SIGKILL), None);
+            if let Some(accounting) = &mut exit.accounting {
+                accounting.exit_code = None;
+            }
             exit.failure = Some("its client did not receive all output".to_owned());
         }
         Ok(exit)
@@ -256,12 +272,16 @@ impl Running {
 
     /// Waits for a slot's next index after a success, and returns whether it has started. One that cannot start goes back
     /// to the scheduler, and its own task reports the cause.
-    fn start_next_index(&mut self) -> io::Result<bool> {
+    fn start_next_index(&mut self, directory: &RuntimeDirectory, usage: Usage) -> io::Result<bool> {
         let Some(slot) = self.slot.as_mut().filter(|_| process_tree::reap(None).is_empty_tree)
         else {
             return Ok(false);
         };
-        slot.succeeded(&self.supervisor.spec);
+        if let Some(switchboard) = self.switchboard.take() {
+            switchboard.finish();
+            let _ = std::fs::remove_file(directory.streams());
+        }
+        slot.succeeded(&self.supervisor.spec, usage);
         self.completion_deadline = None;
         loop {
             self.read_signals()?;
@@ -272,17 +292,25 @@ impl Running {
             match slot.step() {
                 Step::Exit => return Ok(false),
                 Step::Wait => slot.publish(),
-                Step::Start(index) => {
-                    let Ok(started) = slot.start(&mut self.supervisor.spec, index) else {
-                        return Ok(false);
-                    };
-                    (self.pid, self.status) = (started.pid, started.status);
-                    self.completion_deadline = self.supervisor.completion_deadline();
-                    return Ok(true);
-                }
+                Step::Start(index) => return Ok(self.start_index(directory, index).is_ok()),
             }
-            self.wait()?;
+            self.wait(None)?;
         }
+    }
+
+    fn start_index(&mut self, directory: &RuntimeDirectory, index: u32) -> io::Result<()> {
+        let (slot, began) = (self.slot.as_mut().ok_or(io::ErrorKind::NotFound)?, monotonic_now());
+        let [stdout, stderr] = slot.prepare(&mut self.supervisor.spec, index)?;
+        let spec = &self.supervisor.spec;
+        let (ends, switchboard) = if spec.streams.is_some() {
+            self.supervisor.connect(directory)?
+        } else {
+            (ChildStreams::to_open_files(spec, stdout, stderr).map_err(io::Error::other)?, None)
+        };
+        let started = slot.start(spec, ends, began)?;
+        (self.pid, self.status, self.switchboard) = (started.pid, started.status, switchboard);
+        self.completion_deadline = self.supervisor.completion_deadline();
+        Ok(())
     }
 
     /// Makes the running index of a slot that has closed the container's own program, which clients can then enter.
@@ -294,8 +322,10 @@ impl Running {
             && let Some(process) = Process::find(self.pid.as_raw())
         {
             self.process = process;
-            // The file has the block for it. Without the record, only nested containers fail.
-            let _ = directory.record_started(&process);
+            // Without these records, only nested containers fail.
+            let _ = directory
+                .write_spec(&self.supervisor.spec)
+                .and_then(|()| directory.record_started(&process));
             slot.publish();
         }
     }
@@ -305,20 +335,23 @@ impl Running {
         let _ = self.switchboard.map(Switchboard::finish);
     }
 
-    fn wait(&self) -> io::Result<()> {
+    fn wait(&self, sample: Option<Instant>) -> io::Result<()> {
         let polled = self.parent.as_ref().filter(|parent| parent.pidfd.is_none());
         let next_poll = polled.map(|_| Instant::now() + PARENT_POLL_INTERVAL);
         let closing = self.slot.as_ref().and_then(Slot::time_left).map(|it| Instant::now() + it);
         let overdue = self.switchboard.as_ref().and_then(Switchboard::owner_deadline);
-        let timeout =
-            match [self.next_deadline(), next_poll, closing, overdue].into_iter().flatten().min() {
-                None => PollTimeout::NONE,
-                Some(deadline) => {
-                    // Rounded up, or the last millisecond would be spent polling.
-                    let left = deadline.saturating_duration_since(Instant::now()).as_millis() + 1;
-                    PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)
-                }
-            };
+        let timeout = match [self.next_deadline(), next_poll, closing, overdue, sample]
+            .into_iter()
+            .flatten()
+            .min()
+        {
+            None => PollTimeout::NONE,
+            Some(deadline) => {
+                // Rounded up, or the last millisecond would be spent polling.
+                let left = deadline.saturating_duration_since(Instant::now()).as_millis() + 1;
+                PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX)
+            }
+        };
         let own = [self.supervisor.signals.as_fd(), self.supervisor.control.as_fd()];
         let own =
             own.into_iter().chain(self.parent.iter().flat_map(|it| &it.pidfd).map(AsFd::as_fd));

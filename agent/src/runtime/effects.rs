@@ -171,6 +171,9 @@ impl Effects {
                 self.containerizer.signal(&container_id, number);
             }
             Effect::Await(executor, container_id) => self.wait(executor, container_id),
+            Effect::RemoveJob { agent_id, framework_id, removal } => {
+                super::removed_jobs::remove(&self.work_dir, (&agent_id, &framework_id), removal);
+            }
             Effect::WatchSlot(executor, container_id) => self.watch_slot(executor, container_id),
             Effect::AssignSlot { container_id, assignment } => {
                 self.assign(&container_id, assignment);

@@ -17,6 +17,7 @@ pub(crate) mod ingress;
 pub(crate) mod modules;
 pub(crate) mod oversubscribe;
 pub(crate) mod recovery_fence;
+mod removed_jobs;
 mod replicas;
 pub(crate) mod session;
 mod slots;

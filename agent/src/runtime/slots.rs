@@ -10,7 +10,7 @@ use agent_core::decide::Input;
 use agent_model::keys::ExecutorKey;
 use agent_shim::progress_file::{ProgressFile, monotonic_now};
 use agent_shim::runtime_directory::RuntimeDirectory;
-use task_slots::{Progress, SHORT_INDEX};
+use task_slots::{Progress, SHORT_INDEX, Usage};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -82,10 +82,14 @@ impl Slots {
     }
 
     /// Returns the progress of all slots, or only of those that wait for the scheduler. Returns `None` if none is left.
-    fn poll(&self, now: Duration, is_due: bool) -> Option<Vec<(ExecutorKey, Progress)>> {
+    fn poll(
+        &self,
+        now: Duration,
+        is_due: bool,
+    ) -> Option<Vec<(ExecutorKey, Progress, Vec<Usage>)>> {
         let (mut watched, mut reports) = (self.lock(), Vec::new());
         watched.slots.retain(|_, slot| {
-            reports.extend(slot.poll(now, is_due).map(|it| (slot.executor.clone(), it)));
+            reports.extend(slot.poll(now, is_due));
             slot.file.is_some() || now < slot.deadline
         });
         watched.is_polling = !watched.slots.is_empty();
@@ -98,14 +102,16 @@ impl Slots {
 }
 
 impl Slot {
-    fn poll(&mut self, now: Duration, is_due: bool) -> Option<Progress> {
+    fn poll(&mut self, now: Duration, is_due: bool) -> Option<(ExecutorKey, Progress, Vec<Usage>)> {
         if self.file.is_none() {
             self.file = ProgressFile::open(&self.directory).ok();
         }
-        let progress = self.file.as_ref()?.read(now)?.progress;
+        let file = self.file.as_ref()?;
+        let progress = file.read(now)?.progress;
         let state = (progress.position, progress.is_closed);
         let is_urgent =
             (progress.is_idle || progress.is_closed) && self.urgent.replace(state) != Some(state);
-        (is_due || is_urgent).then_some(progress)
+        (is_due || is_urgent)
+            .then(|| (self.executor.clone(), progress, file.usage_before(progress.position)))
     }
 }

@@ -127,6 +127,6 @@ impl TaskReport {
                 vec![label(REPORT_LABEL, serde_json::to_string(self).ok()?)]
             }
         };
-        Some(v1::Labels { labels })
+        (!labels.is_empty()).then_some(v1::Labels { labels })
     }
 }

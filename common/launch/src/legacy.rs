@@ -136,6 +136,7 @@ pub(crate) fn read_report(labels: Option<&Labels>) -> TaskReport {
         image_digest: value_of(labels, DIGEST).map(str::to_owned),
         slot_position: value_of(labels, POSITION).and_then(|text| text.parse().ok()),
         replica: None,
+        accounting: None,
     }
 }
 

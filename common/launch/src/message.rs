@@ -9,6 +9,7 @@ use task_preparation::replica::{ReplicaLaunch, ReplicaStatus};
 /// The settings of a task beyond its `TaskInfo`. It grants no secret or volume: the leader authorizes each [`Reference`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent setting")]
 pub struct LaunchMessage {
     /// The principal that the agent's ACLs apply to, if the framework has none.
     #[serde(skip_serializing_if = "is_default")]
@@ -27,6 +28,12 @@ pub struct LaunchMessage {
     /// Whether a job's task may run further indexes of its array.
     #[serde(skip_serializing_if = "is_default")]
     pub may_be_slot: bool,
+    /// The index in `ContainerInfo.volumes` of the file with the job's values, and the task's line in it, from 0.
+    #[serde(skip_serializing_if = "is_default")]
+    pub value: Option<(usize, u32)>,
+    /// Whether a DOCKER container starts in its sandbox where Docker would start it in `/` by default.
+    #[serde(skip_serializing_if = "is_default")]
+    pub starts_in_sandbox: bool,
     /// Replaces the `health_check` and `check` of a service's task.
     #[serde(skip_serializing_if = "is_default")]
     pub checks: Option<Plan>,
@@ -104,6 +111,9 @@ pub struct TaskReport {
     /// The task's replica, once the agent knows more about it than the launch did.
     #[serde(skip_serializing_if = "is_default")]
     pub replica: Option<ReplicaStatus>,
+    /// Only in the terminal update of a job's task, and not in the legacy form.
+    #[serde(skip_serializing_if = "is_default")]
+    pub accounting: Option<task_slots::Accounting>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

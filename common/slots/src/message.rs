@@ -3,6 +3,8 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::usage::Usage;
+
 /// The state of a slot. Every index before `position` has succeeded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
@@ -27,6 +29,9 @@ pub struct Report {
     pub task: String,
     /// The slot's state.
     pub progress: Progress,
+    /// The usage of the indexes directly before its position that the scheduler may not have recorded.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<Usage>,
 }
 
 /// The scheduler's response to a [`Report`].
@@ -40,6 +45,9 @@ pub struct Assignment {
     pub indexes: Vec<u32>,
     /// What follows them.
     pub next: Next,
+    /// The position in the report that this answers. Release 0.3.0 does not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recorded: Option<u32>,
 }
 
 /// What a slot does after an [`Assignment`].
@@ -73,15 +81,23 @@ mod tests {
     #[test]
     fn messages_keep_their_encoding() {
         let text = br#"[{"task":"t.0","position":2,"indexes":[7,9],"next":"Wait"}]"#;
-        let assignment =
-            Assignment { task: "t.0".into(), position: 2, indexes: vec![7, 9], next: Next::Wait };
+        let assignment = Assignment {
+            task: "t.0".into(),
+            position: 2,
+            indexes: vec![7, 9],
+            next: Next::Wait,
+            recorded: None,
+        };
         assert_eq!(encode(&[assignment]), text);
         let text = br#"[{"task":"t.0","later":1,"progress":{"position":1,"elapsed_ms":2,
             "queued":3,"wanted":4,"is_idle":false,"is_closed":true}}]"#;
         let (position, elapsed_ms, queued, wanted) = (1, 2, 3, 4);
         let progress =
             Progress { position, elapsed_ms, queued, wanted, is_idle: false, is_closed: true };
-        assert_eq!(decode::<Report>(text), [Report { task: "t.0".into(), progress }]);
+        assert_eq!(
+            decode::<Report>(text),
+            [Report { task: "t.0".into(), progress, earlier: Vec::new() }]
+        );
         assert_eq!(decode::<Report>(b"[{"), []);
     }
 }

@@ -36,6 +36,7 @@ pub enum Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Queue {
     position: u32,
+    recorded: u32,
     queued: VecDeque<u32>,
     opened_at: Duration,
     started_at: Duration,
@@ -51,6 +52,7 @@ impl Queue {
     pub fn new(now: Duration) -> Self {
         Self {
             position: 0,
+            recorded: 0,
             queued: VecDeque::new(),
             opened_at: now,
             started_at: now,
@@ -63,6 +65,11 @@ impl Queue {
     /// Returns the position of the index that started last.
     pub fn position(&self) -> u32 {
         self.position
+    }
+
+    /// Returns the position before which the scheduler is known to have every result.
+    pub fn recorded(&self) -> u32 {
+        self.recorded
     }
 
     /// Returns whether it will never start another index.
@@ -78,6 +85,7 @@ impl Queue {
 
     /// Adds the indexes that it does not have yet. An assignment that would leave a gap adds none.
     pub fn assign(&mut self, assignment: &Assignment) {
+        self.recorded = self.recorded.max(assignment.recorded.unwrap_or(0));
         if self.is_closed() || matches!(assignment.next, Next::Close | Next::Closed) {
             return self.close();
         }
@@ -155,7 +163,13 @@ mod tests {
     }
 
     fn assign(queue: &mut Queue, position: u32, indexes: &[u32], next: Next) {
-        queue.assign(&Assignment { task: String::new(), position, indexes: indexes.into(), next });
+        queue.assign(&Assignment {
+            task: String::new(),
+            position,
+            indexes: indexes.into(),
+            next,
+            recorded: None,
+        });
     }
 
     /// Returns a queue whose own index succeeded after 100 ms.

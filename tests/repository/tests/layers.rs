@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "agent/shim",
         "allocator huge_pages tools cgroups container executable memory_directory runtime_directory channel \
-         progress_file inherited slot switchboard exec_in_container fork_server supervisor entry",
+         progress_file inherited counters meter values slot switchboard exec_in_container fork_server supervisor entry",
     ),
     ("statemachine", "types model allocator events commands codec invariants api"),
     (

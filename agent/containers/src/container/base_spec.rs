@@ -19,6 +19,9 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         runtime.filter(|_| container.is_docker()).map(|it| with_parameters(it, options));
     let (is_docker, runtime) = (overridden.is_some(), overridden.as_ref().or(runtime));
     let directory = runtime.map(|runtime| &runtime.working_dir).filter(|it| !it.is_empty());
+    let prefers_sandbox =
+        container.message.starts_in_sandbox && options.working_directory.is_none();
+    let directory = directory.filter(|path| !prefers_sandbox || path.as_str() != "/");
     let mut environment =
         with_image(container.environment.clone(), runtime, container.sandbox_inside());
     if is_docker {
@@ -60,6 +63,7 @@ pub(crate) fn specify(container: &Container) -> Result<Spec, IsolateError> {
         image_check: runtime.and_then(|it| it.healthcheck.clone()),
         directory: PathBuf::from(&container.sandbox),
         working_directory: directory.map(PathBuf::from),
+        is_job: container.message.is_job,
         streams: terminal(container.info.as_ref())
             .map(|size| Streams { terminal: Some(size), ..Streams::default() })
             .or(runtime.map(|_| pipes)),

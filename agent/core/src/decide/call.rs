@@ -94,6 +94,8 @@ impl Transition<'_> {
         let FrameworkMessage { framework_id, executor_id, data } = message;
         if executor_id == task_slots::EXECUTOR {
             return self.assign_slots(&framework_id, &data);
+        } else if executor_id == task_slots::Removal::EXECUTOR {
+            return self.remove_job(&framework_id, &data);
         } else if framework_id == task_preparation::EXECUTOR {
             return self.prepare(&data);
         }

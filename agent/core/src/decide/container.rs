@@ -319,6 +319,7 @@ impl Transition<'_> {
                     update.message = update.message.map(|message| format!("{cause}; {message}"));
                 }
                 update.position = exit.position;
+                update.accounting = exit.accounting.as_deref().cloned();
                 self.report(&task, Some(&key.executor_id), update);
             }
         } else {

@@ -91,6 +91,12 @@ pub enum Effect {
     Await(ExecutorKey, String),
     /// Report the progress of a running container that may be a task slot, until the scheduler knows that it is closed.
     WatchSlot(ExecutorKey, String),
+    /// Remove the sandboxes of a job.
+    RemoveJob {
+        agent_id: String,
+        framework_id: String,
+        removal: task_slots::Removal,
+    },
     /// Queue further indexes in a task slot, or close it.
     AssignSlot {
         container_id: String,

@@ -98,7 +98,7 @@ pub enum Input {
         exit: Exit,
     },
     /// The current progress of some task slots.
-    SlotsProgressed(Vec<(ExecutorKey, task_slots::Progress)>),
+    SlotsProgressed(Vec<(ExecutorKey, task_slots::Progress, Vec<task_slots::Usage>)>),
     /// A container's removal is complete.
     Discarded {
         container_id: String,

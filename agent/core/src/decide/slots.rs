@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use agent_model::keys::ExecutorKey;
 use protocol::agents::{ExecutorMessage, from_agent};
-use task_slots::{Assignment, EXECUTOR, Progress, Report};
+use task_slots::{Assignment, EXECUTOR, Progress, Removal, Report, Usage};
 
 use super::{Effect, Transition};
 
@@ -19,15 +19,30 @@ impl Transition<'_> {
     }
 
     /// Sends each framework the progress of its slots in one message.
-    pub(super) fn report_slots(&mut self, slots: Vec<(ExecutorKey, Progress)>) {
+    pub(super) fn report_slots(&mut self, slots: Vec<(ExecutorKey, Progress, Vec<Usage>)>) {
         let mut reports = BTreeMap::<String, Vec<Report>>::new();
-        for (ExecutorKey { framework_id, executor_id: task }, progress) in slots {
-            reports.entry(framework_id).or_default().push(Report { task, progress });
+        for (ExecutorKey { framework_id, executor_id: task }, progress, earlier) in slots {
+            reports.entry(framework_id).or_default().push(Report { task, progress, earlier });
         }
         for (framework_id, reports) in reports {
             let (executor_id, data) = (EXECUTOR.to_owned(), task_slots::encode(&reports).into());
             let message = ExecutorMessage { framework_id, executor_id, data };
             self.send(from_agent::Message::ExecutorMessage(message));
+        }
+    }
+
+    /// Deletes the sandboxes of a framework's removed job, unless one of its tasks still runs.
+    pub(super) fn remove_job(&mut self, framework_id: &str, data: &[u8]) {
+        let Some(removal) = task_slots::decode::<Removal>(data).pop() else { return };
+        let is_running = self.state.executors.iter().any(|(key, executor)| {
+            !executor.has_ended
+                && key.framework_id == framework_id
+                && removal.covers(&key.executor_id)
+        });
+        if !is_running {
+            let (agent_id, framework_id) =
+                (self.state.agent_id().to_owned(), framework_id.to_owned());
+            self.effect(Effect::RemoveJob { agent_id, framework_id, removal });
         }
     }
 

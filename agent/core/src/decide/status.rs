@@ -26,6 +26,7 @@ pub(super) struct StatusReport {
     pub(super) limitation: Option<v1::TaskResourceLimitation>,
     /// For a task slot: the position of the index that the update is about.
     pub(super) position: Option<u32>,
+    pub(super) accounting: Option<task_slots::Accounting>,
 }
 
 impl StatusReport {
@@ -38,12 +39,13 @@ impl StatusReport {
             message: None,
             limitation: None,
             position: None,
+            accounting: None,
         }
     }
 
     pub(super) fn of_agent(state: v1::TaskState, reason: Reason, message: &str) -> Self {
         let (reason, message) = (Some(reason), Some(message.to_owned()));
-        Self { state, source: Source::Agent, reason, message, limitation: None, position: None }
+        Self { source: Source::Agent, reason, message, ..Self::of_command(state) }
     }
 
     pub(super) fn of_termination(termination: &Termination) -> Self {
@@ -73,7 +75,11 @@ impl Transition<'_> {
         };
         status.source = Some(update.source.into());
         status.agent_id = Some(self.state.agent_id().into());
-        let mut report = TaskReport { slot_position: update.position, ..TaskReport::default() };
+        let mut report = TaskReport {
+            slot_position: update.position,
+            accounting: update.accounting,
+            ..TaskReport::default()
+        };
         if update.source == Source::Executor
             && let Some(executor_id) = executor_id
         {

@@ -62,6 +62,8 @@ pub(crate) struct Reaped {
     pub(crate) status: Option<i32>,
     /// Whether no child is left.
     pub(crate) is_empty_tree: bool,
+    /// The largest resident set of the reaped processes and their descendants.
+    pub(crate) memory_kb: u64,
 }
 
 /// Reaps one child, and returns its PID and raw wait status. Unlike `nix`, this supports real-time signals.
@@ -71,13 +73,21 @@ pub(crate) fn wait_any(options: WaitOptions) -> rustix::io::Result<Option<(Pid, 
 }
 
 /// Reaps all exited children, and returns the status of `main`.
+#[expect(unsafe_code, reason = "neither nix nor rustix has wait4(2)")]
 pub(crate) fn reap(main: Option<Pid>) -> Reaped {
-    let mut status = None;
+    let (mut status, mut memory_kb) = (None, 0_u64);
     loop {
-        match wait_any(WaitOptions::NOHANG) {
-            Ok(Some((pid, exited))) if Some(pid) == main => status = Some(exited),
-            Ok(Some(_)) => {}
-            result => return Reaped { status, is_empty_tree: result.is_err() },
+        let mut exited = 0;
+        // SAFETY: the structure has only integers.
+        let mut usage: libc::rusage = unsafe { std::mem::zeroed() };
+        // SAFETY: both pointers are valid during the call.
+        let pid = unsafe { libc::wait4(-1, &raw mut exited, libc::WNOHANG, &raw mut usage) };
+        if pid <= 0 {
+            return Reaped { status, is_empty_tree: pid < 0, memory_kb };
+        }
+        memory_kb = memory_kb.max(usage.ru_maxrss as u64);
+        if main == Some(Pid::from_raw(pid)) {
+            status = Some(exited);
         }
     }
 }

@@ -131,6 +131,12 @@ pub struct Spec {
     /// Present for DOCKER containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub docker: Option<DockerSpec>,
+    /// Whether it is a job's task, whose usage is measured.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_job: bool,
+    /// The host path of the job's values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub values: Option<PathBuf>,
     /// Whether it may run further indexes of its array: see [`task_slots`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_slot: bool,

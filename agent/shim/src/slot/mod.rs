@@ -1,32 +1,39 @@
 //! Runs further indexes of an array in a container whose own index has succeeded: a [task slot](task_slots).
 //!
-//! They reuse its cgroups and its network namespace. Each gets a new sandbox, session keyring and other namespaces.
+//! They reuse its cgroups and its network namespace. Each gets a new sandbox, writable layer, session keyring and other namespaces.
 
+mod mount_points;
+mod network;
 mod residue;
 mod sandbox;
 
 use std::fs::File;
 use std::io;
+use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use nix::sched::{CloneFlags, setns};
-use nix::sys::resource::{UsageWho, getrusage};
-use nix::sys::time::TimeValLike;
-use task_slots::{Queue, Step};
+use task_slots::{Queue, Step, Usage};
 
+use self::network::Network;
 use self::residue::Residue;
 use self::sandbox::Sandboxes;
 use crate::container::program::{self, Started};
 use crate::container::spec::Spec;
+use crate::container::streams::ChildStreams;
 use crate::inherited::Inherited;
+use crate::meter::cpu_of_children;
 use crate::progress_file::{ProgressFile, Record, monotonic_now};
 use crate::runtime_directory::RuntimeDirectory;
+use crate::values::Values;
 
 /// A container that may run further indexes.
 pub(crate) struct Slot {
     pub(crate) queue: Queue,
     directory: RuntimeDirectory,
     inherited: Inherited,
+    sandboxes: Sandboxes,
+    network: Network,
     /// The CPU time of the shim's earlier containers.
     cpu_before: [Duration; 2],
     /// Exists once the container's own index has succeeded.
@@ -35,32 +42,36 @@ pub(crate) struct Slot {
 
 struct Open {
     progress: ProgressFile,
-    sandboxes: Sandboxes,
+    values: Option<Values>,
     residue: Residue,
     earlier_cpu: [Duration; 2],
 }
 
 impl Slot {
-    /// Call it just before the container's own index starts.
-    pub(crate) fn new(directory: &RuntimeDirectory) -> Self {
-        Self {
+    /// Call it just before the container's own index starts. After an error, the container runs only that index.
+    pub(crate) fn new(spec: &Spec, directory: &RuntimeDirectory) -> io::Result<Self> {
+        Ok(Self {
             queue: Queue::new(monotonic_now()),
             directory: directory.clone(),
             inherited: Inherited::read(),
+            sandboxes: Sandboxes::beside(spec)?,
+            network: Network::of(spec)?,
             cpu_before: cpu_of_children(),
             open: None,
-        }
+        })
     }
 
     /// Records that an index has succeeded and left no process. Closes the slot if it has left anything else that would
     /// affect the next index.
-    pub(crate) fn succeeded(&mut self, spec: &Spec) {
+    pub(crate) fn succeeded(&mut self, spec: &Spec, usage: Usage) {
         self.queue.succeeded(monotonic_now());
         if self.open.is_none() && !self.queue.is_closed() {
             self.open = Open::new(spec, &self.directory).ok();
         }
-        let is_clean = self.open.as_ref().is_some_and(|it| it.residue.is_empty());
-        if !is_clean || Inherited::read() != self.inherited {
+        let is_clean = self.open.as_ref().is_some_and(|open| {
+            open.progress.add_usage(self.queue.position(), usage).is_ok() && open.residue.is_empty()
+        });
+        if !is_clean || !self.network.is_unchanged() || Inherited::read() != self.inherited {
             self.queue.close();
         }
     }
@@ -69,11 +80,27 @@ impl Slot {
         self.queue.step(monotonic_now())
     }
 
-    /// Starts the first queued index, and changes `spec` to describe it. After an error, its program has not run.
-    pub(crate) fn start(&mut self, spec: &mut Spec, index: u32) -> io::Result<Started> {
-        let began = monotonic_now();
+    /// Changes `spec` to describe an index, and returns its output files.
+    pub(crate) fn prepare(&mut self, spec: &mut Spec, index: u32) -> io::Result<[OwnedFd; 2]> {
+        if let Some(file_system) = &spec.file_system {
+            file_system.discard_changes()?;
+        }
+        self.network.rename(spec)?;
+        if let Some(values) = self.open.as_mut().and_then(|open| open.values.as_mut()) {
+            values.set(spec, index)?;
+        }
+        self.sandboxes.create(spec, index)
+    }
+
+    /// Starts the first queued index, whose preparation `began` then. After an error, its program has not run.
+    pub(crate) fn start(
+        &mut self,
+        spec: &Spec,
+        ends: ChildStreams,
+        began: Duration,
+    ) -> io::Result<Started> {
         let open = self.open.as_mut().ok_or(io::ErrorKind::NotFound)?;
-        let ends = open.sandboxes.create(spec, index)?;
+        open.progress.announce(self.queue.position() + 1, self.queue.recorded())?;
         if spec.has_own_pids {
             // The previous namespace ended with its init process.
             setns(File::open("/proc/self/ns/pid")?, CloneFlags::CLONE_NEWPID)?;
@@ -109,17 +136,10 @@ impl Slot {
 impl Open {
     fn new(spec: &Spec, directory: &RuntimeDirectory) -> io::Result<Self> {
         Ok(Self {
-            sandboxes: Sandboxes::beside(spec)?,
+            values: spec.values.as_deref().map(Values::open).transpose()?,
             residue: Residue::of(spec),
             progress: ProgressFile::create(directory)?,
             earlier_cpu: Default::default(),
         })
     }
-}
-
-/// Returns the user and system CPU time of all processes that this one has reaped.
-fn cpu_of_children() -> [Duration; 2] {
-    let Ok(usage) = getrusage(UsageWho::RUSAGE_CHILDREN) else { return Default::default() };
-    let times = [usage.user_time(), usage.system_time()];
-    times.map(|it| Duration::from_micros(it.num_microseconds() as u64))
 }

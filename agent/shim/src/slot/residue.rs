@@ -1,18 +1,15 @@
 //! Detects what an index has left in its cgroups that would be attributed to the next one, or count against its limits.
 
 use std::fs::File;
-use std::os::unix::fs::FileExt;
-use std::path::Path;
 
 use crate::container::spec::Spec;
+use crate::counters::{self, number};
 
 /// The files that count exceeded limits in either version of cgroups, and the counter's name in each.
 const EVENTS: [(&str, &str); 3] =
     [("memory.oom_control", "oom_kill "), ("memory.events", "oom_kill "), ("pids.events", "max ")];
 /// Below this memory usage, the slower `memory.stat` is not read. Most of it is the cache of directory entries.
 const NEGLIGIBLE_BYTES: u64 = 2 << 20;
-/// A buffer size that reaches each of the counters.
-const FILE_BYTES: usize = 2048;
 
 /// The open files of a container's cgroups.
 pub(super) struct Residue {
@@ -23,10 +20,7 @@ pub(super) struct Residue {
 
 impl Residue {
     pub(super) fn of(spec: &Spec) -> Self {
-        let open = |name: &str| {
-            let mut directories = spec.cgroups.iter().filter_map(|entry_file| entry_file.parent());
-            directories.find_map(|directory: &Path| File::open(directory.join(name)).ok())
-        };
+        let open = |name: &str| counters::open(spec, name);
         let events = EVENTS.iter().filter_map(|(file, name)| Some((open(file)?, *name))).collect();
         let usage = open("memory.usage_in_bytes").or_else(|| open("memory.current"));
         Self { events, memory: usage.zip(open("memory.stat")) }
@@ -41,14 +35,6 @@ impl Residue {
         !self.events.iter().any(|(file, name)| number(file, name) > Some(0))
             && !self.memory.as_ref().is_some_and(has_files)
     }
-}
-
-/// Returns the number on the first line that starts with `prefix`.
-fn number(file: &File, prefix: &str) -> Option<u64> {
-    let mut bytes = [0; FILE_BYTES];
-    let length = file.read_at(&mut bytes, 0).ok()?;
-    let mut lines = str::from_utf8(&bytes[..length]).ok()?.lines();
-    lines.find_map(|line| line.strip_prefix(prefix))?.parse().ok()
 }
 
 #[cfg(test)]

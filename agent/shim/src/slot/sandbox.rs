@@ -12,8 +12,8 @@ use nix::sys::stat::{Mode, mkdirat};
 use nix::unistd::symlinkat;
 use task_slots::{INDEX_VARIABLE, task_of_index};
 
+use super::mount_points::MountPoints;
 use crate::container::spec::{Spec, inode};
-use crate::container::streams::ChildStreams;
 
 /// The sandboxes `<executors>/<task>/runs/<container>` of one slot. They all have its container's id, so the garbage
 /// collector retains them while it runs.
@@ -26,9 +26,11 @@ pub(super) struct Sandboxes {
     task: String,
     /// The positions of the variables that depend on the index.
     variables: Vec<usize>,
+    mount_points: MountPoints,
 }
 
 impl Sandboxes {
+    /// Call it before the first index starts.
     pub(super) fn beside(spec: &Spec) -> io::Result<Self> {
         let invalid = || io::Error::other("the sandbox is not that of a command task");
         let sandbox = spec.directory.to_str().ok_or_else(invalid)?;
@@ -44,13 +46,14 @@ impl Sandboxes {
             executors: file::open(Path::new(executors)).map_err(io::Error::other)?,
             executors_path: executors.to_owned(),
             container: container.to_owned(),
+            mount_points: MountPoints::of(&spec.directory)?,
             task: task.to_owned(),
             variables: variables.map(|(position, _)| position).collect(),
         })
     }
 
     /// Creates the sandbox of an index, and returns its output files. Fails if the index has one already.
-    pub(super) fn create(&mut self, spec: &mut Spec, index: u32) -> io::Result<ChildStreams> {
+    pub(super) fn create(&mut self, spec: &mut Spec, index: u32) -> io::Result<[OwnedFd; 2]> {
         let (task, executors) = (task_of_index(&self.task, index), &self.executors);
         let runs = format!("{task}/runs");
         let own = format!("{runs}/{}", self.container);
@@ -64,6 +67,7 @@ impl Sandboxes {
         let (flags, mode) = (flags | OFlag::O_CLOEXEC, Mode::from_bits_truncate(0o644));
         let stdout = openat(&sandbox, "stdout", flags, mode)?;
         let stderr = openat(&sandbox, "stderr", flags, mode)?;
+        self.mount_points.create(&sandbox)?;
         if let Some(owner) = &spec.user {
             // The directory is last: its owner could replace the files.
             for file in [&stdout, &stderr, &sandbox] {
@@ -73,7 +77,7 @@ impl Sandboxes {
         spec.sandbox_inode = inode(&sandbox);
         let path = PathBuf::from(format!("{}/{own}", self.executors_path));
         self.point(spec, (task, index), path);
-        ChildStreams::to_open_files(spec, stdout, stderr).map_err(io::Error::other)
+        Ok([stdout, stderr])
     }
 
     fn point(&mut self, spec: &mut Spec, (task, index): (String, u32), sandbox: PathBuf) {
@@ -116,9 +120,11 @@ mod tests {
             Spec { environment, directory, ..Spec::default() }
         };
         let mut spec = spec_of("1");
+        std::fs::create_dir_all(spec.directory.join("mount/point")).expect("created");
         let mut sandboxes = Sandboxes::beside(&spec).expect("opened");
         for index in [10, 2] {
             sandboxes.create(&mut spec, index).expect("created");
+            assert!(spec.directory.join("mount/point").is_dir());
             assert_eq!(Spec { sandbox_inode: None, ..spec.clone() }, spec_of(&index.to_string()));
             assert!(executors.join(format!("job~1.{index}/runs/latest/stderr")).is_file());
         }

@@ -64,7 +64,8 @@ impl MesosContainerizer {
                 let terminal = spec.streams.and_then(|streams| streams.terminal);
                 spec.streams = Some(Streams { terminal, is_session: true, has_no_input: false });
             }
-            spec.is_slot = parts.allows_slot(&container, &spec);
+            super::slot::set_value(&container, &mut spec)?;
+spec.is_slot = parts.allows_slot(&container, &spec);
             let process = parts.launcher.launch(&container.id, spec, owner).await?;
             parts.isolate(&container.id, process)?;
             Ok(process)

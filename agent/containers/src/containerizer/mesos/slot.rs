@@ -1,28 +1,44 @@
 //! Decides whether a container may run further indexes of its array, and keeps their CPU time apart.
 
-use std::fs;
-
-use agent_shim::container::spec::Spec;
+use agent_model::launch::IsolateError;
+use agent_shim::container::spec::{Spec, Streams};
 use agent_shim::progress_file::{ProgressFile, monotonic_now};
+use agent_shim::values::Values;
 use protocol::v1;
 
 use super::Components;
-use crate::container::Container;
+use crate::container::{Container, LaunchError};
 
-/// The files of a new sandbox: `stdout` and `stderr`.
-const OUTPUT_FILES: usize = 2;
+/// Gives the container's own index its value, if the job has values.
+pub(super) fn set_value(container: &Container, spec: &mut Spec) -> Result<(), LaunchError> {
+    let Some((path, (_, index))) = spec.values.clone().zip(container.message.value) else {
+        return Ok(());
+    };
+    let result = tokio::task::block_in_place(|| Values::open(&path)?.set(spec, index));
+    result.map_err(|source| {
+        let doing = format!("cannot read the value of index {index}");
+        LaunchError::Isolate {
+            isolator: "volume/secret",
+            source: IsolateError::Io { doing, source },
+        }
+    })
+}
 
 impl Components {
     /// Returns whether the shim alone can set up a further index as this container was set up.
     pub(super) fn allows_slot(&self, container: &Container, spec: &Spec) -> bool {
         container.message.may_be_slot
             && container.parent.is_none()
+&& !spec.awaits_owner
             && container.command.uris.is_empty()
-            && spec.streams.is_none()
+            && spec.streams.is_none_or(|streams| streams == Streams::OUTPUT)
+&& spec.docker.as_ref().is_none_or(|docker| docker.log_driver.is_none())
+// Further capabilities could change the network namespace or the cgroups.
+&& !spec.is_privileged()
+&& container.docker.security.cap_add == 0
             && spec.file_system.as_ref().is_none_or(|it| it.can_move_bind(&spec.directory))
             && self.isolation.allows_slots
             && self.isolation.isolators.iter().all(|it| it.allows_slots())
-            && fs::read_dir(&spec.directory).is_ok_and(|files| files.count() == OUTPUT_FILES)
     }
 
     /// Removes the CPU time of a slot's earlier indexes from its statistics, once one index has it to itself.

@@ -42,6 +42,7 @@ impl Components {
                 (end.await, Some(limitation))
             }
         };
+        agent_shim::progress_file::complete_exit(&directory, &mut exit);
         let has_failed = exit.killed.is_none() && exit.status != Some(0);
         // A limit may have been exceeded unobserved, while the agent was down or before it reacted.
         let unobserved = || {

@@ -96,6 +96,9 @@ impl Isolator for SecretVolumes {
                 (volume.container_path.as_str(), container.contents.contains_key(&number));
             let source = self.write(container, number, secret, spec).map_err(failed(inside))?;
             let is_writable = matches!(container.contents.get(&number), Some(Content::Tree(_, it)) if it.is_writable);
+            if container.message.value.is_some_and(|(volume, _)| volume == number) {
+                spec.values = Some(source.clone());
+            }
             written.push(Written { source, inside, is_stored, is_writable });
         }
         // A directory is mounted before what is inside it.

@@ -1,6 +1,7 @@
 //! Sets up a container's mount namespace: adds its mounts and hides the agent's directories.
 
 mod mount;
+mod renew;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -217,27 +218,6 @@ impl FileSystem {
         };
         let index = self.mounts.iter().position(is_below_target).unwrap_or(self.mounts.len());
         self.mounts.insert(index, Mount { source, target, is_read_only, reached_from, is_hidden });
-    }
-
-    /// Returns whether the filesystem depends on `directory` only by its mount at its own path, and has nothing in which
-    /// a program could leave files for the next.
-    pub fn can_move_bind(&self, directory: &Path) -> bool {
-        let is_movable = |mount: &Mount| match &mount.source {
-            Source::Path(source) if source == directory => mount.target == directory,
-            Source::Path(source) | Source::Alone(source) | Source::Covered(source) => {
-                !source.starts_with(directory) && !mount.target.starts_with(directory)
-            }
-            Source::Memory(_) => !mount.target.starts_with(directory),
-            Source::Shared(_) | Source::Image(_) | Source::HostMemory => false,
-        };
-        !self.is_image() && !self.is_sealed() && self.mounts.iter().all(is_movable)
-    }
-
-    /// Mounts the directory `to` at its own path, instead of `from`.
-    pub(crate) fn move_bind(&mut self, from: &Path, to: &Path) {
-        for mount in self.mounts.iter_mut().filter(|it| it.target == from) {
-            (mount.source, mount.target) = (Source::Path(to.to_owned()), to.to_owned());
-        }
     }
 
     /// Bind-mounts a directory after the mounts at its ancestors, and before all others that follow those.

@@ -1,0 +1,95 @@
+//! Keeps the network of one index from affecting the next: its sockets, its files in `/etc` and its host name.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use nix::sched::{CloneFlags, setns};
+
+use crate::container::spec::Spec;
+use crate::counters;
+
+/// The length of a host name that the agent derives from the container's id.
+const HOSTNAME_DIGITS: usize = 12;
+
+/// A file's size and change time.
+type Stamp = (u64, i64, i64);
+
+/// The network of a container before its first index.
+pub(super) struct Network {
+    /// `sockstat` and `sockstat6` of its own namespace.
+    statistics: Vec<File>,
+    /// The agent may listen in that namespace.
+    sockets: Option<u64>,
+    /// Such as `/etc/hosts`, which an index may write.
+    files: Vec<(PathBuf, Option<Stamp>)>,
+    /// Its host name, if that is generated.
+    hostname: Option<u64>,
+}
+
+impl Network {
+    pub(super) fn of(spec: &Spec) -> io::Result<Self> {
+        let statistics =
+            spec.network.as_deref().map(open_statistics).transpose()?.unwrap_or_default();
+        let files = spec.file_system.iter().flat_map(|file_system| &file_system.own_files);
+        let id = spec.directory.file_name().unwrap_or_default().to_string_lossy().replace('-', "");
+        let generated =
+            spec.hostname.as_deref().filter(|name| id.get(..HOSTNAME_DIGITS) == Some(*name));
+        Ok(Self {
+            sockets: count_sockets(&statistics),
+            statistics,
+            files: files.map(|path| (path.clone(), stamp(path))).collect(),
+            hostname: generated.and_then(|name| u64::from_str_radix(name, 16).ok()),
+        })
+    }
+
+    /// Returns whether the last index has changed no file, and left no TCP socket that still holds its port.
+    pub(super) fn is_unchanged(&self) -> bool {
+        self.sockets.is_some()
+            && count_sockets(&self.statistics) == self.sockets
+            && self.files.iter().all(|(path, before)| stamp(path) == *before)
+    }
+
+    /// Replaces a generated host name. Programs build unique file names from it and their PID, which is always the same.
+    pub(super) fn rename(&mut self, spec: &mut Spec) -> io::Result<()> {
+        let Some(number) = &mut self.hostname else { return Ok(()) };
+        *number = (*number + 1) % (1 << (4 * HOSTNAME_DIGITS));
+        let new = format!("{:0HOSTNAME_DIGITS$x}", *number);
+        let old = spec.hostname.replace(new.clone()).unwrap_or_default();
+        for (_, value) in spec.environment.iter_mut().filter(|(_, value)| *value == old) {
+            value.clone_from(&new);
+        }
+        for (path, before) in &mut self.files {
+            let file = File::options().read(true).write(true).open(&*path)?;
+            for (offset, _) in io::read_to_string(&file)?.match_indices(old.as_str()) {
+                file.write_all_at(new.as_bytes(), offset as u64)?;
+            }
+            *before = stamp(path);
+        }
+        Ok(())
+    }
+}
+
+fn stamp(path: &Path) -> Option<Stamp> {
+    fs::metadata(path).ok().map(|found| (found.len(), found.ctime(), found.ctime_nsec()))
+}
+
+/// The files describe the namespace in which they were opened.
+fn open_statistics(namespace: &Path) -> io::Result<Vec<File>> {
+    let own = File::open("/proc/self/ns/net")?;
+    setns(File::open(namespace)?, CloneFlags::CLONE_NEWNET)?;
+    let (v4, v6) = (File::open("/proc/self/net/sockstat"), File::open("/proc/self/net/sockstat6"));
+    setns(own, CloneFlags::CLONE_NEWNET)?;
+    Ok(std::iter::once(v4?).chain(v6.ok()).collect())
+}
+
+/// Counts the TCP sockets, including those in `TIME_WAIT`. The line's other numbers are those of the whole host.
+fn count_sockets(statistics: &[File]) -> Option<u64> {
+    let count = |line: &str| -> Option<u64> {
+        let pairs = line.split(' ').zip(line.split(' ').skip(1));
+        let own = pairs.filter(|(name, _)| matches!(*name, "inuse" | "tw"));
+        own.map(|(_, number)| number.parse::<u64>().ok()).sum()
+    };
+    statistics.iter().map(|file| counters::parse(file, "TCP", count)).sum()
+}
