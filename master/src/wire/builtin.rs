@@ -107,6 +107,7 @@ impl Wire for BuiltinWire {
     }
 
     fn launch_job(&self, cluster: &State, launch: &JobLaunch<'_>) -> Result<Operation, String> {
+        scheduler_render::check_attempt(cluster, launch)?;
         let role = &launch.spec().task.needs.role;
         let operation = scheduler_render::attempt(cluster, launch, |it| {
             convert::resources::write(it, Some(role))
@@ -126,6 +127,13 @@ impl Wire for BuiltinWire {
         let grace = protocol::v1::DurationInfo { nanoseconds: i64::from(seconds) * 1_000_000_000 };
         prost::Message::encode_to_vec(&protocol::v1::KillPolicy { grace_period: Some(grace) })
             .into()
+    }
+
+    fn accounting(
+        &self,
+        status: &statemachine::Status,
+    ) -> Option<scheduler_core::model::Accounting> {
+        scheduler_render::accounting(status)
     }
 
     fn slot_position(&self, status: &statemachine::Status) -> Option<u32> {

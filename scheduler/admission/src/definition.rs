@@ -147,6 +147,9 @@ pub struct JobDefinition {
     /// A task that exits with one of these is not retried.
     #[serde(default, skip_serializing_if = "is_default")]
     pub no_retry_exit_codes: BTreeSet<u8>,
+    /// The path of a mounted, uploaded file. Each index gets its line in `MESOLITH_JOB_VALUE`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub values: Option<String>,
 }
 
 /// What a slot does while an earlier run has not ended.

@@ -102,6 +102,7 @@ impl JobDefinition {
             end_with_leader: spec.policy.ends_with_leader,
             max_failures: spec.policy.max_failures,
             no_retry_exit_codes: spec.policy.fatal_exit_codes.clone(),
+            values: spec.policy.values.clone(),
         }
     }
 }

@@ -207,6 +207,7 @@ fn definition(job: &Value, error: &mut dyn FnMut(&str, String)) -> JobDefinition
         missed: missed.or(job["epsilon"].is_string().then_some(Missed::Skip)),
         lateness_ms,
         soft_error: job["softError"].flag(),
+        values: None,
         parameters: parameters(extensions),
         concurrent_runs: count("concurrentRuns"),
         gang: extensions["gang"].flag(),

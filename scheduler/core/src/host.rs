@@ -38,6 +38,11 @@ impl View<'_> {
         (is_root && !self.settings.root_submissions).then_some("nobody")
     }
 
+    /// Returns whether the feature level allows a run's usage, values and image digest.
+    pub(crate) fn has_accounting_level(&self) -> bool {
+        self.cluster.cluster.feature_level >= statemachine::cluster::FeatureLevel::TYPED_LAUNCH
+    }
+
     /// Returns when a timeout ends that started at `since`. It starts again at an election, because the time without
     /// a leader is unknown and must not count.
     pub(crate) fn timeout(&self, since: Time, duration_ms: u64) -> Time {
@@ -140,6 +145,9 @@ pub trait Wire: Debug + Sync {
 
     /// Encodes a `KillPolicy` with this grace period.
     fn kill_policy(&self, seconds: u32) -> Bytes;
+
+    /// Returns the exit code and usage in the terminal update of a job's task.
+    fn accounting(&self, status: &Status) -> Option<task_slots::Accounting>;
 
     /// Returns the position of the index that a task slot's terminal update is about.
     fn slot_position(&self, status: &Status) -> Option<u32>;

@@ -113,10 +113,17 @@ pub fn attempt(
         let mut generated = environment::common(hostname(cluster, attempt.agent), &attempt.task);
         environment::add_job(&mut generated, launch, container);
         environment::add_peers(&mut generated, cluster, launch);
-        let container = with_arguments(container, launch.run.arguments.as_deref());
+        let container = pinned(container, &launch.run.images);
+        let container = with_arguments(&container, launch.run.arguments.as_deref());
         let name = format!("ChronosTask:{}", launch.job.name);
         let (mut rendered, mut message) = task::render(&shared, &container, &name, generated);
         (message.is_job, message.may_be_slot) = (true, launch.may_be_slot);
+        message.starts_in_sandbox = shared.is_typed
+            && container.is_docker()
+            && matches!(container.command, Command::Shell(_));
+        let values = launch.spec().policy.values.as_deref();
+        let volume = container.mounts.iter().position(|mount| Some(mount.path.as_str()) == values);
+        message.value = volume.map(|volume| (volume, attempt.index));
         message.attach(message::form(cluster, &shared), &mut rendered, None);
         v1::TaskInfo {
             task_id: (*attempt.task).into(),
@@ -126,6 +133,17 @@ pub fn attempt(
         }
     });
     single(tasks.collect())
+}
+
+/// Fails if the agent would ignore a part of the job's definition.
+pub fn check_attempt(cluster: &State, launch: &JobLaunch<'_>) -> Result<(), String> {
+    let agent = cluster.agents.get(&launch.attempt.agent);
+    let is_typed =
+        agent.is_some_and(|agent| agent.description.capabilities.has(task_launch::CAPABILITY));
+    if launch.spec().policy.values.is_some() && !is_typed {
+        return Err("The agent does not support a job's values; upgrade it".into());
+    }
+    Ok(())
 }
 
 fn single(task_infos: Vec<v1::TaskInfo>) -> offer::Operation {
@@ -140,7 +158,7 @@ fn hostname(cluster: &State, agent: AgentId) -> &str {
     cluster.agents.get(&agent).map_or("", |agent| &agent.description.hostname)
 }
 
-/// Adds the version's digest to the name of the image.
+/// Adds the digest of a version or run to the name of the image.
 fn pinned<'a>(container: &'a Container, images: &Images) -> Cow<'a, Container> {
     let digest = container.image.as_ref().and_then(|it| images.digest(&it.name));
     let mut container = Cow::Borrowed(container);

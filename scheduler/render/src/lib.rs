@@ -22,10 +22,10 @@ pub use environment::timestamp;
 pub use id::{
     instance_name, parse_instance, reservation_instance, reservation_labels, volume_mount,
 };
-pub use launch::{attempt, instance};
+pub use launch::{attempt, check_attempt, instance};
 pub use message::is_confined;
 pub use ports::{BoundPort, bind};
 pub use recover::{Recovered, recover};
 pub use status::{
-    agent_status, check_report, image_digest, is_ready, replica_status, slot_position,
+    accounting, agent_status, check_report, image_digest, is_ready, replica_status, slot_position,
 };

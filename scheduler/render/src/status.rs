@@ -49,3 +49,8 @@ pub fn slot_position(status: &statemachine::Status) -> Option<u32> {
 pub fn replica_status(status: &statemachine::Status) -> Option<task_launch::ReplicaStatus> {
     TaskReport::of(&v1::TaskStatus::decode(&*status.payload).ok()?).replica
 }
+
+/// Returns the exit code and usage in the terminal update of a job's task.
+pub fn accounting(status: &statemachine::Status) -> Option<task_slots::Accounting> {
+    TaskReport::of(&v1::TaskStatus::decode(&*status.payload).ok()?).accounting
+}

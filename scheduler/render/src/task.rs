@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use protocol::v1::environment::variable;
 use protocol::v1::{self, command_info};
-use scheduler_core::template::{Artifact, Container, Limit, Limits, NODE_HOSTNAME, Variable};
+use scheduler_core::template::{Artifact, Command, Container, Limit, Limits, NODE_HOSTNAME, Variable};
 use task_launch::LaunchMessage;
 
 use crate::container::{self, Shared, invocation, labels, secret};
@@ -48,7 +48,10 @@ pub(crate) fn render(
     } = of;
     generated.retain(|name, _| !environment.contains_key(name));
     // Programs bind to `HOST`, and no port of the agent leads to a container on the cluster network.
-    if shared.template.network.cluster().is_some() {
+    // The scripts of jobs read it, as under Chronos. Compose's jobs have no shell command.
+    let is_script = shared.workload.starts_with("job:")
+        && (!shared.is_typed || matches!(command, Command::Shell(_)));
+    if shared.template.network.cluster().is_some() && !is_script {
         generated.remove("HOST");
     }
     let message = message::of(shared, of, &generated);

@@ -56,6 +56,13 @@ impl Agent {
             }
             ContainerEvent::Exit(mut exit) => {
                 exit.position = container.slot.as_ref().map(|it| it.queue.position());
+                exit.accounting = container.slot.as_ref().map(|slot| {
+                    Box::new(::task_slots::Accounting {
+                        exit_code: exit.status.map(|status| (status >> 8) as u8),
+                        usage: Some(super::task_slots::USAGE),
+                        earlier: super::task_slots::unrecorded(&slot.queue),
+                    })
+                });
                 if let Some(task) = &container.command {
                     if exit.status == Some(0) && container.slot.is_none() {
                         env.oracle.workloads.indexes.succeeded(&task.task_id.value);

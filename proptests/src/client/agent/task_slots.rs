@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use agent_core::decide::Input;
 use agent_model::exit::Exit;
-use task_slots::{Assignment, Next, Queue, Step, task_of_index};
+use task_slots::{Assignment, Next, Queue, Step, Usage, task_of_index};
 
 use super::Agent;
 use crate::client::container::{Slot, SlotEvent};
@@ -15,6 +15,14 @@ use crate::sim_event::SimEvent;
 const REPORT_MS_MAX: u64 = 300;
 const SHORT_MS_MAX: u64 = 150;
 const LONG_MS_MAX: u64 = 3_000;
+
+/// What every simulated index uses.
+pub(super) const USAGE: Usage = Usage { cpu_us: 1500, memory_kb: 2048 };
+
+/// Returns the usage of the successes that the scheduler has not confirmed.
+pub(super) fn unrecorded(queue: &Queue) -> Vec<Usage> {
+    vec![USAGE; queue.position().saturating_sub(queue.recorded()) as usize]
+}
 
 impl Agent {
     /// Starts the container's own index.
@@ -52,8 +60,11 @@ impl Agent {
             SlotEvent::Timeout => self.step_slot(id, env),
             SlotEvent::Poll(generation) if current == Some(generation) && !slot.is_settled => {
                 let progress = slot.queue.progress(now);
+                let earlier = unrecorded(&slot.queue);
                 let executor = self.containers.all[id].executor.clone();
-                self.inputs.extend(progress.map(|it| Input::SlotsProgressed(vec![(executor, it)])));
+                self.inputs.extend(
+                    progress.map(|it| Input::SlotsProgressed(vec![(executor, it, earlier)])),
+                );
                 self.watch_slot(id, env);
             }
             SlotEvent::Poll(_) => {}

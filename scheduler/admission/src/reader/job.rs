@@ -33,9 +33,12 @@ impl Reader<'_> {
         source: Source<'_>,
     ) -> Option<(JobName, Arc<JobSpec>)> {
         self.require(self.context.authorize_job(&given.name))?;
+        if given.values.is_some() {
+            self.require(self.context.require_level_6("A job with values"))?;
+        }
         self.enter_job(&given.name);
         let (errors, locate) = (self.report.errors.len(), source.locate);
-        let policy =
+        let mut policy =
             run_policy::read(&given, &mut |field, cause| self.report.error(locate(field), cause));
         let JobDefinition {
             name,
@@ -60,6 +63,7 @@ impl Reader<'_> {
         let earlier = self.context.state.job(&name).map(|it| &it.spec);
         if let Some(earlier) = earlier.filter(|_| !source.document.is_empty()) {
             keep_files(&earlier.task.template, &mut template);
+            policy.values.clone_from(&earlier.policy.values);
         }
         let trigger = self.trigger(&name, (schedule.as_ref(), &parents), missed);
         let error = &mut |field: &str, cause: &str| self.report.error(locate(field), cause);

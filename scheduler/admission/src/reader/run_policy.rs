@@ -2,7 +2,7 @@
 
 use scheduler_core::jobs::{GANG_BYTES_MAX, GANG_TASKS_MAX, PARAMETER_BYTES_MAX};
 use scheduler_core::model::RunPolicy;
-use scheduler_core::template::Network;
+use scheduler_core::template::{MountSource, Network};
 
 use crate::definition::JobDefinition;
 use crate::rules::Errors;
@@ -38,6 +38,12 @@ pub(super) fn read(given: &JobDefinition, error: Errors<'_>) -> RunPolicy {
     if concurrent_runs.is_some_and(|it| !(1..=CONCURRENT_RUNS_MAX).contains(&it)) {
         error("concurrentRuns", &format!("must be an integer from 1 to {CONCURRENT_RUNS_MAX}"));
     }
+    let mut mounts = given.template.containers.iter().flat_map(|container| &container.mounts);
+    if let Some(path) = &given.values
+        && !mounts.any(|mount| mount.path == *path && matches!(mount.source, MountSource::File(_)))
+    {
+        error("values", "must be the path of a mount of one uploaded file");
+    }
     if *max_failures == Some(0) {
         error("maxFailures", "must be at least 1");
     }
@@ -54,6 +60,7 @@ pub(super) fn read(given: &JobDefinition, error: Errors<'_>) -> RunPolicy {
         parameters: parameters
             .map(|(name, it)| (name.as_str().into(), it.as_deref().map(Into::into)))
             .collect(),
+        values: given.values.clone(),
         concurrent_runs: *concurrent_runs,
         max_failures: *max_failures,
         fatal_exit_codes: no_retry_exit_codes.clone(),

@@ -68,6 +68,9 @@ fn show(context: Context<'_>, name: &str) -> Result<Namespace, Error> {
         members: namespaces.members_of(name).map(member).collect(),
         services: services().count(),
         jobs: jobs().count(),
+        job_usage: crate::views::runs::usage(
+            state.job_usage.get(name).copied().unwrap_or_default(),
+        ),
         limits: limits.map(|(name, amount)| (name.to_string(), amount.to_f64())).collect(),
         unconfined: unconfined.map(|(name, _)| name.to_owned()).collect(),
     })

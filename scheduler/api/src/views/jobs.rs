@@ -45,6 +45,7 @@ fn summarize(job: &Job, render: impl Fn(&Run) -> types::Run) -> JobSummary {
         overlaps: totals.overlaps,
         latest_run: totals.runs,
         queued: job.queued_count(),
+        usage: super::runs::usage(totals.usage),
         runs: job
             .history
             .iter()

@@ -9,7 +9,7 @@ use scheduler_admission::definition::JobDefinition;
 use scheduler_admission::json::timestamp;
 use scheduler_admission::{Context, state_name};
 use scheduler_core::jobs::{blocking_stray, demand, head};
-use scheduler_core::model::{Attempt, Job, Run, RunCause, RunOutcome, Verdict};
+use scheduler_core::model::{Attempt, Job, Run, RunCause, RunOutcome, Usage, UsageTotals, Verdict};
 use scheduler_core::preemption::explain_wait;
 use statemachine::{AgentId, TaskState};
 
@@ -20,6 +20,15 @@ const PAGE: usize = 1000;
 /// The number of a run's parameters, and the length of their values, that a list shows.
 const LISTED_PARAMETERS_MAX: usize = 20;
 const LISTED_CHARS_MAX: usize = 100;
+
+pub(crate) fn usage(totals: UsageTotals) -> types::JobUsage {
+    let (cpu_seconds, peak_memory_bytes) = in_units(totals.usage);
+    types::JobUsage { attempts: totals.attempts, cpu_seconds, peak_memory_bytes }
+}
+
+fn in_units(usage: Usage) -> (f64, u64) {
+    (usage.cpu_us as f64 / 1e6, usage.memory_kb.saturating_mul(1024))
+}
 
 /// Renders a run for a list of jobs.
 pub(crate) fn brief(run: &Run) -> types::Run {
@@ -48,6 +57,8 @@ pub(crate) fn brief(run: &Run) -> types::Run {
         running: run.running.len() - run.gang_ends.len(),
         succeeded: run.succeeded,
         failed: run.failed,
+        usage: usage(run.trail.usage),
+        image_digest: run.images.0.values().next().map(ToString::to_string),
         interrupted: run.is_interrupted,
         repeats: run.input.as_ref().and_then(|it| it.repeats),
         ..types::Run::default()
@@ -98,7 +109,14 @@ pub(crate) fn detail(context: Context<'_>, job: &Job, run: &Run) -> RunDetail {
     let spec = job.spec_of(run);
     let is_member = prefix_of_job(&job.name).is_some_and(|it| context.permissions.is_member_of(it));
     let (reason_code, reason) = reason(context, job, run).unzip();
+    let later = run.detailed().filter(|own| {
+        !own.has_succeeded() && own.slot.as_ref().is_some_and(|slot| slot.position > 0)
+    });
+    let ids = |own: &Attempt| {
+        (own.task.to_string(), run.task_id(&job.name, own.index, own.number).to_string())
+    };
     RunDetail {
+        slots: later.map(ids).collect(),
         run: with_attempts(context, job, run),
         job: job.name.to_string(),
         spec: (is_member || context.may_view(&spec.task))
@@ -200,7 +218,12 @@ fn located(
     agent: AgentId,
 ) -> types::Attempt {
     let cluster = context.view.cluster;
+    let (exit_code, usage) = run.trail.measurement(index, attempt).unzip();
+    let (cpu_seconds, peak_memory_bytes) = usage.map(in_units).unzip();
     types::Attempt {
+        exit_code: exit_code.flatten(),
+        cpu_seconds,
+        peak_memory_bytes,
         index,
         attempt,
         task_id: run.task_id(&job.name, index, attempt).to_string(),
@@ -219,7 +242,13 @@ fn attempt(context: Context<'_>, of: (&Job, &Run), attempt: &Attempt) -> types::
         .end
         .as_ref()
         .and_then(|it| if let Verdict::Retry(at) = it.verdict { Some(at) } else { None });
+    let (cpu_seconds, peak_memory_bytes) = end.and_then(|end| end.usage).map(in_units).unzip();
     types::Attempt {
+        exit_code: end.and_then(scheduler_core::model::AttemptEnd::code),
+        cpu_seconds,
+        peak_memory_bytes,
+        slot_task_id: attempt.slot.as_ref().map(|_| attempt.task.to_string()),
+        in_open_slot: end.is_none() && attempt.open_slot().is_some(),
         state: state.map(|it| state_name(it).into()),
         message: end.map(|it| it.message.to_string()),
         retry_at: retry_at.map(timestamp),

@@ -129,6 +129,13 @@ impl Failures {
                     self.end_attempt(&Workload::Job(job.clone()), run.running.get(index)?, end);
                 }
             }
+            Event::TaskSlotAdvanced { job, advance, .. } if !advance.started.is_empty() => {
+                self.end_attempt(
+                    &Workload::Job(job.clone()),
+                    &advance.attempt(advance.index),
+                    &advance.success(),
+                );
+            }
             // The failures of one definition say nothing about the next.
             Event::ServiceDefined { spec: Some(_), .. }
             | Event::BackoffChanged { backoff: None, .. }
@@ -142,6 +149,7 @@ impl Failures {
 
     fn end_attempt(&mut self, job: &Workload, attempt: &Attempt, end: &AttemptEnd) {
         let retry_at = match end.verdict {
+            _ if end.is_in_doubt => return,
             Verdict::Retry(at) => at,
             Verdict::Failed if end.state != statemachine::TaskState::Killed => end.at,
             Verdict::Failed | Verdict::Displaced => return,

@@ -1,10 +1,10 @@
-//! Makes all instances of a version run the image that its first instance ran.
+//! Makes all instances of a version run the image that its first instance ran, and likewise the tasks of a run.
 
-use statemachine::{Status, TaskId};
+use statemachine::{Status, TaskId, TaskState};
 
 use super::Step;
 use crate::event::Event;
-use crate::model::{Images, StopCause, Stopping};
+use crate::model::{Images, Owner, StopCause, Stopping};
 
 impl Step<'_> {
     /// Records the digest that a starting task reports, or stops its instance if the version has another.
@@ -13,6 +13,34 @@ impl Step<'_> {
         if let Some(event) = event {
             self.record(&event);
         }
+        if status.state == TaskState::Running {
+            self.check_run_image(task, status);
+        }
+    }
+
+    /// Records the digest of a run's first task. The tasks of a gang start together, and start again if they differ.
+    fn check_run_image(&mut self, task: &TaskId, status: &Status) -> Option<()> {
+        let state = &self.scheduler.state;
+        let Owner::Attempt(name, number, index) = state.owners.get(task)?.clone() else {
+            return None;
+        };
+        let job = state.jobs.get(&name)?;
+        let run = job.active.get(&number)?;
+        let (awaits, tag) = (run.awaits_image?, job.spec_of(run).tagged_image()?);
+        let digest = self.host.view().wire.image_digest(status);
+        let images = Images(digest.into_iter().map(|digest| (tag.into(), digest)).collect());
+        if run.images.conflicts_with(&images) {
+            self.record(&Event::AttemptEvacuated {
+                job: name,
+                run: number,
+                index,
+                task: task.clone(),
+            });
+            self.kill(task);
+        } else if awaits || run.images.is_empty() && !images.is_empty() {
+            self.record(&Event::RunImageChanged { job: name, run: number, images, awaits: false });
+        }
+        Some(())
     }
 
     fn image_event(&self, task: &TaskId, status: &Status) -> Option<Event> {

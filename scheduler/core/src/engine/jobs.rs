@@ -1,7 +1,11 @@
 //! Executes the plan of a job, and records the launches and ends of its tasks.
 
+use std::collections::BTreeSet;
+
 use statemachine::offer::{Offer, Operation};
+use statemachine::task::MessageExecutor;
 use statemachine::{Reason, Status, TaskId, TaskState};
+use task_slots::Removal;
 
 use super::Step;
 use super::updates::truncated;
@@ -42,6 +46,9 @@ impl Step<'_> {
             self.scheduler.agenda.set_timer(&id, wake);
         }
         for event in &plan.events {
+            if matches!(event, Event::JobTerminated { .. }) {
+                self.remove_sandboxes(name);
+            }
             self.record(event);
         }
         // The master delivers the kill of an abandoned task if its agent returns.
@@ -58,6 +65,25 @@ impl Step<'_> {
             );
             self.end_attempt(task, &status);
         }
+    }
+
+    /// Asks the agents to delete the sandboxes of a removed job. Chronos's clients may still read those of theirs.
+    fn remove_sandboxes(&mut self, name: &JobName) -> Option<()> {
+        let state = &self.scheduler.state;
+        let (framework, job) = (state.framework?, state.jobs.get(name)?);
+        (job.spec.definition.is_empty() && self.host.view().has_accounting_level()).then_some(())?;
+        let mut agents = BTreeSet::new();
+        for run in
+            job.history.iter().cloned().chain(job.archive.values().filter_map(|run| run.open()))
+        {
+            agents.extend(run.trail.agents());
+        }
+        let data = task_slots::encode(&[Removal { job: name.to_string(), at_ms: self.now().0 }]);
+        for agent in agents {
+            let (executor, data) = (Removal::EXECUTOR.into(), data.clone().into());
+            self.send(MessageExecutor { framework, agent: Some(agent), executor, data });
+        }
+        Some(())
     }
 
     /// Kills the tasks from before a restore that a request to stop a job or a run covers.
@@ -91,7 +117,7 @@ impl Step<'_> {
                 (run.clone(), attempt, &gang.peers[..], false)
             } else {
                 let (run, attempt) = next_attempt(job, offer.agent, view.now)?;
-                let may_be_slot = self.may_be_slot(job, &run, &attempt);
+                let may_be_slot = Self::may_be_slot(job, &run, &attempt);
                 (run, attempt, &[][..], may_be_slot)
             };
         let launch = JobLaunch {
@@ -125,6 +151,16 @@ impl Step<'_> {
         if self.end_slot(task, status).is_some() {
             return Some(());
         }
+        self.record_end(task, status, false)
+    }
+
+    /// Records the end of a task's latest attempt, which `is_in_doubt` if it may never have started.
+    pub(super) fn record_end(
+        &mut self,
+        task: &TaskId,
+        status: &Status,
+        is_in_doubt: bool,
+    ) -> Option<()> {
         let (state, view) = (&self.scheduler.state, self.host.view());
         let Owner::Attempt(name, number, index) = state.owners.get(task)?.clone() else {
             return None;
@@ -148,6 +184,11 @@ impl Step<'_> {
         };
         let (spec, task) = (job.spec_of(run), task.clone());
         let mut end = end_of(spec, run, attempt, ending, self.scheduler.options.failure_retry_ms);
+        if view.has_accounting_level() {
+            let reported = view.wire.accounting(status).unwrap_or_default();
+            (end.exit_code, end.usage, end.is_in_doubt) =
+                (reported.exit_code, reported.usage, is_in_doubt);
+        }
         if !spec.policy.is_gang {
             self.record(&Event::AttemptEnded { job: name, run: number, index, task, end });
             return Some(());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use statemachine::task::{MessageExecutor, MessageFramework};
 use statemachine::{AgentId, Reason, Status, TaskId, TaskState, Time};
-use task_slots::{Assignment, EXECUTOR, Next, Progress, QUEUED_MAX, Report, SHORT_INDEX};
+use task_slots::{Assignment, EXECUTOR, Next, QUEUED_MAX, Report, SHORT_INDEX, Usage};
 
 use super::{Scheduler, Step};
 use crate::event::Event;
@@ -17,7 +17,7 @@ const UNSTARTED_MIN: usize = 32;
 const TURN_MS: u64 = 2000;
 
 /// The latest unanswered progress of each slot, by agent and task.
-pub(super) type Reports = BTreeMap<AgentId, BTreeMap<String, Progress>>;
+pub(super) type Reports = BTreeMap<AgentId, BTreeMap<String, Report>>;
 
 /// The attempt that a task has started last, as far as the state knows.
 struct Latest<'a> {
@@ -40,9 +40,17 @@ impl Latest<'_> {
     }
 
     /// Describes what the slot has done, if it has started the index at `position` and has `queued` further ones.
-    fn advance(&self, (position, queued): (u32, u32), started_at: Time) -> Advance {
+    fn advance(
+        &self,
+        (position, queued): (u32, u32),
+        started_at: Time,
+        earlier: &[Usage],
+    ) -> Advance {
         let count = position.saturating_sub(self.position()) as usize;
+        // The usage ends at `position`, which a restored journal may not have.
+        let known = if count <= self.queued().len() { count } else { 0 };
         Advance {
+            usage: earlier[earlier.len().saturating_sub(known)..].to_vec(),
             task: self.attempt.task.clone(),
             agent: self.attempt.agent,
             index: self.attempt.index,
@@ -66,7 +74,7 @@ impl Scheduler {
         if is_own && *message.executor == *EXECUTOR {
             let reports = task_slots::decode::<Report>(&message.data).into_iter();
             let known = self.reports.entry(message.agent).or_default();
-            known.extend(reports.map(|it| (it.task, it.progress)));
+            known.extend(reports.map(|it| (it.task.clone(), it)));
         } else if is_own && *message.executor == *task_preparation::EXECUTOR {
             self.receive_verdict(message);
         }
@@ -75,7 +83,7 @@ impl Scheduler {
 
 impl Step<'_> {
     /// Returns whether the task of an attempt that is about to be launched may run further indexes.
-    pub(super) fn may_be_slot(&self, job: &Job, run: &Run, attempt: &Attempt) -> bool {
+    pub(super) fn may_be_slot(job: &Job, run: &Run, attempt: &Attempt) -> bool {
         // The scheduler enforces a time limit only once the slot has closed.
         let shortest_limit_ms = 2 * SHORT_INDEX.as_millis() as u64;
         let spec = job.spec_of(run);
@@ -83,22 +91,31 @@ impl Step<'_> {
             && run.input.is_some()
             && spec.time_limit_ms.is_none_or(|it| it >= shortest_limit_ms)
             && run.unstarted().nth(UNSTARTED_MIN).is_some()
-            && !self.is_contested(&Workload::Job(job.name.clone()), attempt.agent)
     }
 
     /// Records the progress of an agent's slots, and sends them their next indexes after this entry's commit.
-    pub(super) fn answer_slots(&mut self, agent: AgentId, reports: BTreeMap<String, Progress>) {
+    pub(super) fn answer_slots(&mut self, agent: AgentId, reports: BTreeMap<String, Report>) {
         let Some(framework) = self.scheduler.state.framework else { return };
         let (mut assignments, mut usable) = (Vec::new(), BTreeMap::new());
-        for (task, progress) in reports {
-            let answer = self.answer_slot(agent, (&task, progress), &mut usable);
+        for (task, mut report) in reports {
+            if !self.host.view().has_accounting_level() {
+                report.earlier.clear();
+            }
+            let (progress, answer) =
+                (report.progress, self.answer_slot(agent, &report, &mut usable));
             let (indexes, next) = match answer {
                 _ if progress.is_closed => (Vec::new(), Next::Closed),
                 Some(answer) => answer,
                 None => (Vec::new(), Next::Close),
             };
             let position = progress.position.saturating_add(progress.queued).saturating_add(1);
-            assignments.push(Assignment { task, position, indexes, next });
+            assignments.push(Assignment {
+                task,
+                position,
+                indexes,
+                next,
+                recorded: Some(progress.position),
+            });
         }
         let (executor, data) = (EXECUTOR.into(), task_slots::encode(&assignments).into());
         self.send(MessageExecutor { framework, agent: Some(agent), executor, data });
@@ -109,14 +126,14 @@ impl Step<'_> {
     fn answer_slot(
         &mut self,
         agent: AgentId,
-        (task, progress): (&str, Progress),
+        Report { task, progress, earlier }: &Report,
         usable: &mut BTreeMap<(JobName, u64), Use>,
     ) -> Option<(Vec<u32>, Next)> {
-        let (latest, now) = (self.latest(&task.into())?, self.now());
+        let (latest, now) = (self.latest(&task.as_str().into())?, self.now());
         let is_current = progress.position >= latest.position() && !latest.is_closed();
         (latest.attempt.agent == agent && is_current).then_some(())?;
         let started_at = Time(now.0.saturating_sub(progress.elapsed_ms));
-        let mut advance = latest.advance((progress.position, progress.queued), started_at);
+        let mut advance = latest.advance((progress.position, progress.queued), started_at, earlier);
         advance.is_closed = progress.is_closed;
 
         let key = (latest.job.name.clone(), latest.run.number);
@@ -178,8 +195,11 @@ impl Step<'_> {
     /// ended with `status`.
     pub(super) fn end_slot(&mut self, task: &TaskId, status: &Status) -> Option<()> {
         let (latest, now) = (self.latest(task).filter(|it| it.run.count > 1)?, self.now());
-        let position = self.host.view().wire.slot_position(status);
-        let advance = latest.advance((position.unwrap_or(0), 0), now);
+        let view = self.host.view();
+        let position = view.wire.slot_position(status);
+        let reported = view.wire.accounting(status).filter(|_| view.has_accounting_level());
+        let advance =
+            latest.advance((position.unwrap_or(0), 0), now, &reported.unwrap_or_default().earlier);
         let (is_ahead, attempt) = (advance.is_ahead, latest.attempt.clone());
         if !is_ahead && attempt.open_slot().is_none() {
             return None;
@@ -219,7 +239,7 @@ impl Step<'_> {
             };
             let task = attempt.task.clone();
             self.record(&Event::AttemptLaunched { job: job.clone(), run, attempt });
-            self.end_attempt(&task, &lost);
+            self.record_end(&task, &lost, true);
         }
     }
 

@@ -173,6 +173,10 @@ impl State {
             Event::RunScaled { job, run, parallelism } => {
                 self.run_mut(job, *run)?.parallelism = Some(*parallelism);
             }
+            Event::RunImageChanged { job, run, images, awaits } => {
+                let run = self.run_mut(job, *run)?;
+                (run.images, run.awaits_image) = (images.clone(), Some(*awaits));
+            }
             Event::RunEnded { job, run, outcome } => self.end_run(job, *run, at, *outcome)?,
             Event::AttemptLaunched { job, run, attempt } => {
                 self.launch_attempt(job, *run, attempt)?;

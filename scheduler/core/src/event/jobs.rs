@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
+use platform_state::namespaces::prefix_of_job;
 use statemachine::Time;
 
 use crate::model::{
-    Attempt, AttemptEnd, HISTORY_MAX, Input, Job, JobName, JobSpec, Owner, RESULTS_MAX, Round,
-    Rounds, Run, RunCause, RunOutcome, Selection, Skip, State, Totals, Trail, Verdict,
+    Attempt, AttemptEnd, HISTORY_MAX, Images, Input, Job, JobName, JobSpec, Owner, RESULTS_MAX,
+    Round, Rounds, Run, RunCause, RunOutcome, Selection, Skip, State, Totals, Trail, Usage,
+    Verdict,
 };
 
 impl State {
@@ -126,6 +128,8 @@ impl State {
             superseded: Vector::new(),
             gang_ends: Vector::new(),
             parallelism: None,
+            images: Images::default(),
+            awaits_image: None,
         };
         job.active.insert(number, Arc::new(run));
         Some(())
@@ -186,6 +190,9 @@ impl State {
         let run = self.run_mut(name, number)?;
         let attempt = Attempt { end: Some(end.clone()), ..run.running.remove(&index)? };
         let task = attempt.task.clone();
+        if let Some(usage) = end.usage {
+            run.trail.measure(index, attempt.number, (end.code(), usage));
+        }
         if run.running.is_empty() && !run.gang_ends.is_empty() {
             run.gang_ends.clear();
         }
@@ -195,6 +202,19 @@ impl State {
             Verdict::Succeeded | Verdict::Failed => run.conclude(attempt),
         }
         self.owners.remove(&task);
+        self.count_usage(name, end.usage.as_slice())
+    }
+
+    /// Adds the usage of attempts to the totals of their job and its namespace.
+    pub(super) fn count_usage(&mut self, name: &str, attempts: &[Usage]) -> Option<()> {
+        let namespace = prefix_of_job(name)
+            .filter(|prefix| self.platform.namespaces.created_at(prefix).is_some());
+        for usage in attempts {
+            self.job_mut(name)?.totals.usage.add(*usage);
+            if let Some(namespace) = namespace {
+                self.job_usage.entry(namespace.into()).or_default().add(*usage);
+            }
+        }
         Some(())
     }
 

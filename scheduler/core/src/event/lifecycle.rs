@@ -40,6 +40,7 @@ impl State {
             NamespaceCreated { name } | NamespaceDeleted { name },
         ) = event
         {
+            self.job_usage.remove(&**name);
             let own = self.archive.keys().filter(|it| prefix_of(it.as_str()) == &**name);
             for id in own.cloned().collect::<Vec<_>>() {
                 self.archive.remove(&id);

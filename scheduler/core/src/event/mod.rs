@@ -192,6 +192,8 @@ events! {
     RunStopped { job: JobName, run: u64, outcome: RunOutcome },
     /// A run got another maximum number of tasks at a time. 0 pauses it. Requires feature level 6.
     RunScaled { job: JobName, run: u64, parallelism: u32 },
+    /// A run got the digest of its image, or `awaits` its first task's. Requires feature level 6.
+    RunImageChanged { job: JobName, run: u64, images: Images, awaits: bool },
     /// A run has no tasks left.
     RunEnded { job: JobName, run: u64, outcome: RunOutcome },
     /// A job's task was launched in this entry.
@@ -272,6 +274,7 @@ impl Event {
             | Self::RunCreated { job, .. }
             | Self::RunStopped { job, .. }
             | Self::RunScaled { job, .. }
+            | Self::RunImageChanged { job, .. }
             | Self::RunEnded { job, .. }
             | Self::TaskSlotAdvanced { job, .. }
             | Self::AttemptLaunched { job, .. }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use statemachine::Time;
 
-use crate::model::{Advance, Attempt, JobName, Owner, State, TaskSlot};
+use crate::model::{Advance, Attempt, AttemptEnd, JobName, Owner, State, TaskSlot};
 
 impl State {
     pub(super) fn advance_slot(
@@ -18,10 +18,16 @@ impl State {
         let opened = || TaskSlot { opened_at: latest.launched_at, ..TaskSlot::default() };
         let mut slot = latest.slot.take().map_or_else(opened, Arc::unwrap_or_clone);
         let success = advance.success();
-        for index in &advance.started {
+        for (index, usage) in advance.started.iter().zip(advance.usages()) {
             let next = Attempt { is_evacuated: latest.is_evacuated, ..advance.attempt(*index) };
             let finished = std::mem::replace(&mut latest, next);
-            run.conclude(Attempt { end: Some(success.clone()), ..finished });
+            if let Some(usage) = usage {
+                run.trail.measure(finished.index, 0, (Some(0), usage));
+            }
+            run.conclude(Attempt {
+                end: Some(AttemptEnd { usage, ..success.clone() }),
+                ..finished
+            });
             run.trail.place(*index, 0, advance.agent);
         }
         slot.position += advance.started.len() as u32;
@@ -45,6 +51,6 @@ impl State {
         let index = latest.index;
         run.running.insert(index, Attempt { slot: Some(Arc::new(slot)), ..latest });
         self.owners.insert(advance.task.clone(), Owner::Attempt(name.clone(), number, index));
-        Some(())
+        self.count_usage(name, &advance.usage)
     }
 }

@@ -68,18 +68,12 @@ pub(crate) fn end_of(
         // As in Chronos, a task that an operator killed is not retried.
         (TaskState::Killed, None) => Verdict::Failed,
         (TaskState::Failed, _)
-            if exit_code(&message).is_some_and(|it| spec.policy.fatal_exit_codes.contains(&it)) =>
+            if AttemptEnd::code_in(&message)
+                .is_some_and(|it| spec.policy.fatal_exit_codes.contains(&it)) =>
         {
             Verdict::Failed
         }
         _ => failure(),
     };
-    AttemptEnd { at, state, message, verdict }
-}
-
-/// Reads a task's exit code. Agents, also those of Mesos, report it only in the message.
-fn exit_code(message: &str) -> Option<u8> {
-    let rest = message.strip_prefix("Command").or_else(|| message.strip_prefix("Container"))?;
-    let rest = rest.strip_prefix(" exited with status ")?;
-    rest.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
+    AttemptEnd::new(at, state, message, verdict)
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use platform_state::images::Reference;
 use statemachine::{TaskId, TaskState, Time};
 
 use super::gang;
@@ -9,7 +10,9 @@ use super::strays::{blocking_stray, strays};
 use super::trigger::{fire, skip_until};
 use crate::event::Event;
 use crate::host::View;
-use crate::model::{Attempt, Job, JobSpec, Overlap, Run, RunOutcome, State, Verdict, Workload};
+use crate::model::{
+    Attempt, Images, Job, JobSpec, Overlap, Run, RunOutcome, State, Verdict, Workload,
+};
 use crate::placement::{Demand, Requirement};
 
 /// The number of due retries among which a launch seeks one that failed on another agent.
@@ -63,6 +66,13 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
             plan.reached(*at, view.now);
         }
     }
+    if plan.events.is_empty()
+        && view.has_accounting_level()
+        && job.specs().any(|spec| spec.tagged_image().is_some())
+    {
+        plan.events
+            .extend(launchable(job, view.now).filter_map(|(run, _)| pin_image(state, job, run)));
+    }
     if let Some(next) = job.next {
         plan.reached(next, view.now);
     }
@@ -83,6 +93,23 @@ pub(crate) fn plan(state: &State, view: View<'_>, job: &Job) -> Plan {
     plan
 }
 
+/// Returns the event that makes all tasks of a run that is about to start use one image.
+fn pin_image(state: &State, job: &Job, run: &Run) -> Option<Event> {
+    let spec = job.spec_of(run);
+    let is_new = run.started_at.is_none() && run.awaits_image.is_none() && run.input.is_some();
+    let name =
+        spec.tagged_image().filter(|_| is_new && (run.size() > 1 || spec.retry.retries > 0))?;
+    let pushed = Reference::of_image(name).and_then(|tag| state.platform.images.resolve(tag));
+    let images =
+        Images(pushed.iter().map(|(id, _)| (name.into(), id.to_string().into())).collect());
+    Some(Event::RunImageChanged {
+        job: job.name.clone(),
+        run: run.number,
+        awaits: images.is_empty(),
+        images,
+    })
+}
+
 /// Returns the event that ends a run without tasks and work, or that stops one with too many failures.
 fn conclusion(job: &Job, run: &Run) -> Option<Event> {
     let (has_work, is_stopped) = (run.has_work(), run.stopping.is_some() || run.is_interrupted);
@@ -98,7 +125,7 @@ fn conclusion(job: &Job, run: &Run) -> Option<Event> {
         run: run.number,
         outcome: RunOutcome::Failed,
     };
-    (run.failed >= limit && run.stopping.is_none()).then(stop)
+    (run.failed.saturating_sub(run.trail.in_doubt) >= limit && run.stopping.is_none()).then(stop)
 }
 
 fn watch(

@@ -7,11 +7,13 @@ use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, Principal, TaskId, TaskState, Time};
 
+use super::images::Images;
 use super::round::Rounds;
 use super::run::{ArchivedRun, Input, Revision, RunPolicy, Selection};
 use super::spec::Spec;
 use super::task_slot::TaskSlot;
 use super::trail::Trail;
+use super::usage::UsageTotals;
 use crate::template::is_default;
 
 /// The number of ended runs, and of skips, that a job retains.
@@ -182,6 +184,8 @@ pub struct Totals {
     pub overlaps: u64,
     pub last_success: Option<Time>,
     pub last_error: Option<Time>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub usage: UsageTotals,
 }
 
 /// One execution of a job.
@@ -231,6 +235,12 @@ pub struct Run {
     /// Replaces the parallelism of its definition. 0 pauses it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub parallelism: Option<u32>,
+    /// The digest that all its tasks run.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub images: Images,
+    /// `None` unless it pins its image. True until a task has started, which resolves the tag.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub awaits_image: Option<bool>,
 }
 
 /// Why a run started.
@@ -280,6 +290,33 @@ pub struct AttemptEnd {
     pub state: TaskState,
     pub message: Arc<str>,
     pub verdict: Verdict,
+    /// This and the following fields require feature level 6. Read it with [`Self::code`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub exit_code: Option<u8>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub usage: Option<task_slots::Usage>,
+    /// Whether it was only queued in a task slot that was lost.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_in_doubt: bool,
+}
+
+impl AttemptEnd {
+    /// Creates an end without an agent's numbers.
+    pub fn new(at: Time, state: TaskState, message: Arc<str>, verdict: Verdict) -> Self {
+        Self { at, state, message, verdict, exit_code: None, usage: None, is_in_doubt: false }
+    }
+
+    /// Returns the exit code, or 128 plus the number of the fatal signal.
+    pub fn code(&self) -> Option<u8> {
+        self.exit_code.or_else(|| Self::code_in(&self.message))
+    }
+
+    /// Reads the exit code in a status message, which is all that older agents and those of Mesos report.
+    pub(crate) fn code_in(message: &str) -> Option<u8> {
+        let rest = message.strip_prefix("Command").or_else(|| message.strip_prefix("Container"))?;
+        let rest = rest.strip_prefix(" exited with status ")?;
+        rest.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
+    }
 }
 
 /// What the end of an attempt means for its index.

@@ -25,6 +25,7 @@ mod state;
 mod takeover;
 mod task_slot;
 mod trail;
+mod usage;
 mod volume_record;
 
 pub use deployment::{Action, ActionKind, Deployment, Outcome, Phase, Rollout};
@@ -54,5 +55,7 @@ pub use spec::{BackoffPolicy, Kind, Scale, Spec, TaskPolicy, UnreachablePolicy, 
 pub use state::{FINISHED_DEPLOYMENTS_MAX, Group, Owner, Release, State};
 pub use takeover::{Feature, ImportedAgents, Mark, Takeover};
 pub use task_slot::{Advance, TaskSlot};
+pub use task_slots::{Accounting, Usage};
 pub use trail::Trail;
+pub use usage::UsageTotals;
 pub use volume_record::{Mismatch, VolumeOwner, VolumeRecord};

@@ -31,6 +31,9 @@ pub struct RunPolicy {
     /// A run stops once this many indexes have failed.
     #[serde(skip_serializing_if = "is_default")]
     pub max_failures: Option<u32>,
+    /// The path of the mounted file that has a line for each index. Requires feature level 6.
+    #[serde(skip_serializing_if = "is_default")]
+    pub values: Option<String>,
     /// A task that exits with one of these is not retried.
     #[serde(skip_serializing_if = "is_default")]
     pub fatal_exit_codes: BTreeSet<u8>,
@@ -99,6 +102,12 @@ impl ArchivedRun {
 }
 
 impl JobSpec {
+    /// Returns the name of its image, unless that has a digest.
+    pub(crate) fn tagged_image(&self) -> Option<&str> {
+        let name = self.task.template.containers.first()?.image.as_ref()?.name.as_str();
+        (!name.contains('@')).then_some(name)
+    }
+
     /// Returns how long a task has its resources at most: its time limit, and the grace period of the kill.
     pub fn duration_ms(&self) -> Option<u64> {
         let grace = self.task.template.containers.first().and_then(|it| it.kill_grace_period);
@@ -128,7 +137,10 @@ impl Job {
 
     /// Returns the maximum number of a run's tasks at a time.
     pub fn parallelism_of(&self, run: &Run) -> usize {
-        run.parallelism.unwrap_or_else(|| self.spec_of(run).parallelism) as usize
+        let spec = self.spec_of(run);
+        let limit = run.parallelism.unwrap_or(spec.parallelism) as usize;
+        // Each agent may resolve the tag to another image.
+        if run.awaits_image == Some(true) && !spec.policy.is_gang { limit.min(1) } else { limit }
     }
 
     /// Returns the principal that wrote the definition of a run.
@@ -212,6 +224,8 @@ impl Run {
             self.succeeded += 1;
         } else {
             self.failed += 1;
+            self.trail.in_doubt +=
+                u32::from(attempt.end.as_ref().is_some_and(|end| end.is_in_doubt));
             if self.input.is_some() {
                 self.trail.failed.insert(attempt.index);
             }

@@ -80,6 +80,9 @@ pub struct State {
     /// Nodes, people, namespaces, secrets, the network and the ingress.
     #[serde(skip_serializing_if = "platform_state::State::is_empty")]
     pub platform: platform_state::State,
+    /// What the jobs of each namespace have used since it was created.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub job_usage: OrdMap<Arc<str>, super::usage::UsageTotals>,
     /// The service of each stateful instance. Derived.
     #[serde(skip)]
     pub stateful: OrdMap<Uuid, Path>,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use statemachine::{AgentId, TaskId, TaskState, Time};
+use task_slots::Usage;
 
 use super::job::{Attempt, AttemptEnd, Run, Verdict};
 use crate::template::is_default;
@@ -45,6 +46,9 @@ pub struct Advance {
     /// Whether it has indexes from a history that a restore lost, which interrupts the run.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_ahead: bool,
+    /// The usage of the last of the indexes that have succeeded, in order. Requires feature level 6.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub usage: Vec<Usage>,
 }
 
 impl Advance {
@@ -56,7 +60,13 @@ impl Advance {
     /// Returns the end of each index that has succeeded.
     pub fn success(&self) -> AttemptEnd {
         let (state, verdict) = (TaskState::Finished, Verdict::Succeeded);
-        AttemptEnd { at: self.started_at, state, message: SUCCESS.into(), verdict }
+        AttemptEnd::new(self.started_at, state, SUCCESS.into(), verdict)
+    }
+
+    /// Iterates over the usage of each of [`Self::succeeded`].
+    pub fn usages(&self) -> impl Iterator<Item = Option<Usage>> {
+        let unknown = self.started.len().saturating_sub(self.usage.len());
+        std::iter::repeat_n(None, unknown).chain(self.usage.iter().copied().map(Some))
     }
 
     /// Iterates over the indexes that have succeeded.
@@ -74,7 +84,7 @@ impl Attempt {
     /// Returns the entry of [`Run::retries`] for an index that was queued in the slot of `task`, and did not start.
     pub fn unstarted(task: &str, agent: AgentId, index: u32) -> Self {
         let (state, verdict) = (TaskState::Staging, Verdict::Displaced);
-        let end = AttemptEnd { at: Time(0), state, message: Arc::default(), verdict };
+        let end = AttemptEnd::new(Time(0), state, Arc::default(), verdict);
         let task = task_slots::task_of_index(task, index).into();
         Self { end: Some(end), ..first_attempt(task, agent, index, Time(0)) }
     }

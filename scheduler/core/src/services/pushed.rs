@@ -46,7 +46,12 @@ pub fn retained(state: &State) -> impl Iterator<Item = (Workload, Reference<'_>)
     let of_jobs = jobs.flat_map(|(name, spec)| {
         named(&spec.task).map(move |it| (Workload::Job(name.clone()), it))
     });
-    of_services.chain(of_jobs)
+    let runs = state.jobs.values().flat_map(|job| job.active.values().map(move |run| (job, run)));
+    let of_runs = runs.filter(|(_, run)| !run.images.is_empty()).flat_map(|(job, run)| {
+        pinned(&job.spec_of(run).task, Some(&run.images))
+            .map(move |image| (Workload::Job(job.name.clone()), image))
+    });
+    of_services.chain(of_jobs).chain(of_runs)
 }
 
 /// Returns the command that deletes the images that have no tag and that no retained version runs, if there are any.

@@ -129,6 +129,11 @@ impl Wire for PlainWire {
         task.statuses.last().is_some_and(|it| it.reason == Some(Reason::TASK_CHECK_STATUS_UPDATED))
     }
 
+    /// Reads a list with one item after the first byte of the payload.
+    fn accounting(&self, status: &Status) -> Option<task_slots::Accounting> {
+        task_slots::decode(status.payload.get(1..)?).pop()
+    }
+
     /// Reads the first byte of the payload.
     fn slot_position(&self, status: &Status) -> Option<u32> {
         status.payload.first().map(|it| u32::from(*it))

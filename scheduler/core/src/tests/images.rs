@@ -109,3 +109,19 @@ fn a_rollback_restores_the_image_that_ran() {
         assert_eq!(digests(&harness), ["sha256:old"]);
     }
 }
+
+#[test]
+fn a_run_launches_one_task_until_its_tag_is_resolved() {
+    for (reported, pinned) in [("sha256:old", Some("sha256:old")), ("an archive", None)] {
+        let (mut harness, mut job) = (Harness::new(&[AGENT; 3]), crate::testing::job_spec());
+        (job.task, job.count, job.parallelism) = (Arc::new(with_image(1, false)), 3, 3);
+        harness.start_job("a", job);
+        harness.restart_scheduler();
+        assert_eq!(harness.job_tasks("a").len(), 1);
+        start(&mut harness, reported);
+        harness.pass_ms(1000);
+        assert_eq!(harness.job_tasks("a").len(), 3);
+        let run = harness.state().jobs["a"].run(1).expect("a run");
+        assert_eq!(run.images.digest(NAME).map(|digest| &**digest), pinned);
+    }
+}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use statemachine::task::MessageFramework;
 use statemachine::{TaskId, TaskState};
-use task_slots::{EXECUTOR, Progress, Report};
+use task_slots::{Accounting, EXECUTOR, Progress, Report, Usage};
 
 use crate::Event;
 use crate::model::{JobSpec, Run, RunOutcome, Scale, Spec};
@@ -20,6 +20,10 @@ fn started(job: JobSpec) -> (Harness, TaskId) {
     (harness, task)
 }
 
+fn usage(position: u32) -> Usage {
+    Usage { cpu_us: position.into(), memory_kb: 1000 - u64::from(position) }
+}
+
 fn progress(harness: &mut Harness, task: &TaskId, position: u32, queued: u32, is_closed: bool) {
     let progress = Progress { position, queued, wanted: 5, is_closed, ..Progress::default() };
     let known = harness.state().task(harness.cluster(), task).expect("a task").clone();
@@ -28,14 +32,28 @@ fn progress(harness: &mut Harness, task: &TaskId, position: u32, queued: u32, is
         session: statemachine::Session::default(),
         framework: harness.cluster().frameworks[&known.key.framework].wire_id.clone(),
         executor: EXECUTOR.into(),
-        data: task_slots::encode(&[Report { task: task.to_string(), progress }]).into(),
+        data: task_slots::encode(&[Report {
+            task: task.to_string(),
+            progress,
+            earlier: (0..position).map(usage).collect(),
+        }])
+        .into(),
     };
     harness.commit(|scheduler, host| scheduler.receive(&host.world.state, &message));
 }
 
 fn end(harness: &mut Harness, task: &TaskId, state: TaskState, position: Option<u8>) {
     let known = harness.state().task(harness.cluster(), task).expect("a task").clone();
-    harness.report_payload(&known, state, None, Vec::from_iter(position).into());
+    let mut payload = Vec::from_iter(position);
+    if let Some(last) = position.map(u32::from) {
+        let earlier = (0..last).map(usage).collect();
+        payload.extend(task_slots::encode(&[Accounting {
+            exit_code: None,
+            usage: Some(usage(last)),
+            earlier,
+        }]));
+    }
+    harness.report_payload(&known, state, None, payload.into());
 }
 
 fn run(harness: &Harness) -> Arc<Run> {
@@ -63,6 +81,12 @@ fn one_task_runs_an_array_across_failovers_and_repeated_reports() {
     let run = run(&harness);
     assert_eq!((run.succeeded, run.outcome.map(|it| it.1)), (100, Some(RunOutcome::Succeeded)));
     assert!((0..100).all(|index| run.agent_of(index, 0).is_some()));
+    assert!((0..100).all(|index| run.trail.measurement(index, 0).unzip().1 == Some(usage(index))));
+    let totals = harness.state().jobs["a"].totals.usage;
+    assert_eq!(
+        (totals.attempts, totals.usage, totals),
+        (100, Usage { cpu_us: 4950, memory_kb: 1000 }, run.trail.usage)
+    );
 }
 
 #[test]
@@ -81,8 +105,10 @@ fn a_failure_ends_one_index_and_returns_the_rest() {
 }
 
 #[test]
-fn queued_indexes_of_a_lost_slot_may_have_run() {
-    let (mut harness, task) = started(job_spec());
+fn queued_indexes_of_a_lost_slot_may_have_run_and_do_not_stop_the_run() {
+    let mut job = job_spec();
+    job.policy.max_failures = Some(2);
+    let (mut harness, task) = started(job);
     progress(&mut harness, &task, 0, 0, false);
     progress(&mut harness, &task, 2, 3, false);
     end(&mut harness, &task, TaskState::Failed, None);
@@ -132,4 +158,17 @@ fn a_slot_that_is_ahead_of_a_restored_journal_interrupts_its_run() {
     let launches =
         harness.host.events.iter().filter(|it| matches!(it, Event::AttemptLaunched { .. }));
     assert_eq!(launches.count(), 1);
+}
+
+#[test]
+fn successes_in_a_slot_separate_the_failures_on_its_agent() {
+    let mut harness = Harness::new(&["cpus:1;mem:4096"; 2]);
+    harness.start_job("a", JobSpec { count: 100, parallelism: 100, ..job_spec() });
+    for _ in 0..3 {
+        let task = harness.job_tasks("a").remove(1);
+        harness.report(&task, TaskState::Running, None);
+        progress(&mut harness, &task, 0, 0, false);
+        end(&mut harness, &task, TaskState::Failed, Some(2));
+        assert_eq!(harness.job_tasks("a").len(), 2, "the agent is not excluded");
+    }
 }

@@ -77,6 +77,8 @@ body! {
         pub latest_run: u64,
         /// The number of runs that have not started.
         pub queued: usize,
+        /// Of all its runs.
+        pub usage: JobUsage,
         /// The 20 latest ended runs, and then the first 100 active ones.
         pub runs: Vec<Run>,
     }
@@ -123,6 +125,10 @@ body! {
         pub running: usize,
         pub succeeded: u32,
         pub failed: u32,
+        pub usage: JobUsage,
+        /// The digest that its image's tag resolved to.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub image_digest: Option<String>,
         /// Whether a restore has lost part of its history, so that more indexes may have run than it records.
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         pub interrupted: bool,
@@ -157,6 +163,8 @@ body! {
         #[serde(flatten)]
         pub run: Run,
         pub job: String,
+        /// For each task slot that runs a later index than its first, or has failed in one: that attempt's id.
+        pub slots: BTreeMap<String, String>,
         /// The definition that it was created with, if the principal may view that.
         pub spec: Option<JobDefinition>,
         /// Why it waits.
@@ -193,6 +201,24 @@ body! {
         pub retry_at: Option<String>,
         pub launched_at: String,
         pub ended_at: Option<String>,
+        /// After a fatal signal, 128 plus its number.
+        pub exit_code: Option<u8>,
+        pub cpu_seconds: Option<f64>,
+        pub peak_memory_bytes: Option<u64>,
+        /// The Mesos task of the task slot whose latest attempt this is.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub slot_task_id: Option<String>,
+        /// Whether that task may already run another index.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        pub in_open_slot: bool,
+    }
+
+    /// The totals of the ended attempts that their agents have measured.
+    pub struct JobUsage {
+        pub attempts: u64,
+        pub cpu_seconds: f64,
+        /// The largest of any one attempt.
+        pub peak_memory_bytes: u64,
     }
 
     /// Consecutive slots that did not run.

@@ -18,6 +18,8 @@ body! {
         pub members: Vec<Member>,
         pub services: usize,
         pub jobs: usize,
+        /// Of all its jobs since it was created, including removed ones.
+        pub job_usage: super::jobs::JobUsage,
         /// The limits of its role's quota, by resource.
         pub limits: BTreeMap<String, f64>,
         /// The services and jobs that members can view and remove, but not start or enter.
