@@ -57,6 +57,7 @@ mod task_list;
 mod task_log;
 mod task_row;
 mod task_show;
+mod task_slot;
 mod task_updates;
 mod volume;
 mod volume_list;

@@ -186,6 +186,7 @@ pub(super) async fn container(
     if has_ended {
         bail!("the task has terminated");
     }
+    let task = super::task_slot::mesos_task(task)?;
     let id = container_id(&task).context("the task is not running yet")?;
     Ok((AgentTarget::task(&leader, &task).reach("access=exec").await?, id))
 }

@@ -7,8 +7,9 @@ use clap::Args;
 use protocol::v1::Task;
 use protocol::v1::master::call::Type;
 use replay::Unknown;
+use scheduler_core::model::JobTask;
 
-use super::Masters;
+use super::{Masters, task_slot};
 use crate::client::Leader;
 
 /// Maximum number of ids listed for an ambiguous name.
@@ -62,17 +63,27 @@ pub(super) async fn find(
     let of_framework = |task: &Task| {
         framework.as_ref().is_none_or(|requested| *requested == task.framework_id.value)
     };
-    choose(name, all.filter(|(task, _)| of_framework(task)).collect())
+    let all: Vec<_> = all.filter(|(task, _)| of_framework(task)).collect();
+    let mut id = name.to_owned();
+    if JobTask::parse(name).is_none() {
+        let (mut task, _) = choose(name, &all)?;
+        task_slot::rename(leader, std::slice::from_mut(&mut task)).await?;
+        id = task.task_id.value;
+    }
+    let index = Box::pin(task_slot::find(leader, &id, &all)).await?;
+    index.filter(|(task, _)| of_framework(task)).map_or_else(|| choose(&id, &all), Ok)
 }
 
 /// Selects the task that a name refers to.
-fn choose(requested: &str, all: Vec<(Task, bool)>) -> anyhow::Result<(Task, bool)> {
+fn choose(requested: &str, all: &[(Task, bool)]) -> anyhow::Result<(Task, bool)> {
     let id = |task: &Task| task.task_id.value.clone();
     let is_match =
         |(task, _): &&(Task, bool)| id(task).starts_with(requested) || task.name == requested;
     let (completed, active): (Vec<_>, Vec<_>) = all.iter().filter(is_match).partition(|it| it.1);
     let matches = if active.is_empty() { completed } else { active };
-    let is_exact = all.iter().any(|(task, _)| id(task) == requested);
+    // The complete id of one index is a prefix of others.
+    let is_exact =
+        JobTask::parse(requested).is_some() || all.iter().any(|(task, _)| id(task) == requested);
     let ids: BTreeSet<_> = matches.iter().map(|(task, _)| id(task)).collect();
     let name = match ids.first().filter(|_| !is_exact && !requested.is_empty()) {
         Some(only) if ids.len() == 1 => only.clone(),
@@ -94,8 +105,8 @@ fn choose(requested: &str, all: Vec<(Task, bool)>) -> anyhow::Result<(Task, bool
     }
     // A framework that returns under a new id may reuse task ids, so active tasks take precedence.
     let runs = all.iter().any(|(task, ended)| !ended && id(task) == name);
-    let is_selected = |(task, ended): &(Task, bool)| id(task) == name && !(runs && *ended);
-    let mut found: Vec<_> = all.into_iter().filter(is_selected).collect();
+    let is_selected = |(task, ended): &&(Task, bool)| id(task) == name && !(runs && *ended);
+    let mut found: Vec<_> = all.iter().filter(is_selected).cloned().collect();
     let frameworks: Vec<_> =
         found.iter().map(|(task, _)| task.framework_id.value.clone()).collect();
     if frameworks.iter().any(|framework| *framework != frameworks[0]) {
@@ -116,8 +127,8 @@ mod tests {
             Task { task_id: id.into(), framework_id: framework.into(), ..Task::default() }
         };
         let live = live.iter().map(|name| (task(name), false));
-        let all = live.chain(ended.iter().map(|name| (task(name), true))).collect();
-        let chosen = choose(requested, all).map_err(|error| error.to_string());
+        let all: Vec<_> = live.chain(ended.iter().map(|name| (task(name), true))).collect();
+        let chosen = choose(requested, &all).map_err(|error| error.to_string());
         let chosen = chosen.as_ref().map(|(task, ended)| (task.task_id.value.as_str(), *ended));
         assert_eq!(chosen.map_err(String::as_str), expected, "{requested}");
     }
@@ -136,6 +147,8 @@ mod tests {
         check("wev", &["web-1/F", "web-2/F"], &[], Err(unknown));
         check("x", &["web/F"], &[], Err("unknown task 'x' in this cluster"));
         check("", &["web/F"], &[], Err("unknown task '' in this cluster"));
+        let later = Task { task_id: "ct~1~0~a~1.21".into(), ..Task::default() };
+        assert!(choose("ct~1~0~a~1.2", &[(later, false)]).is_err());
         let several = "the task id is ambiguous: pass --framework with one of F, G";
         check("web", &["web/F", "web/G"], &[], Err(several));
     }

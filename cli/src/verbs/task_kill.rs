@@ -54,7 +54,7 @@ impl TaskKill {
             // The kill would be delivered at the next switch, which may be weeks later.
             let is_standby = leader.takeover().await.is_ok_and(|it| it.state == "standby");
             ensure!(!is_standby, "the masters stand by, and Mesos runs the cluster; kill it there");
-            leader.kill(&task, self.grace_period).await?;
+            leader.kill(&super::task_slot::mesos_task(task.clone())?, self.grace_period).await?;
         }
         while !task.state().is_terminal() {
             if !self.wait {

@@ -59,9 +59,9 @@ impl TaskList {
         let tasks = leader.operate(Type::GetTasks).await?.get_tasks.unwrap_or_default();
         let names = Names::fetch(&leader).await?;
         let hostnames = &names.hostnames;
-        let completed = tasks.completed_tasks.iter().filter(|_| self.all);
+        let completed = tasks.completed_tasks.into_iter().filter(|_| self.all);
         let mut tasks: Vec<_> =
-            tasks.tasks.iter().chain(&tasks.unreachable_tasks).chain(completed).collect();
+            tasks.tasks.into_iter().chain(tasks.unreachable_tasks).chain(completed).collect();
         if let Some(name) = &self.agent {
             let suffix = format!("-{name}");
             let is_named = |id: &String| {
@@ -74,6 +74,9 @@ impl TaskList {
             let id = leader.find_framework(name).await?;
             let id = id.with_context(|| format!("no such framework: {name}"))?;
             tasks.retain(|task| task.framework_id.value == id);
+        }
+        if let Err(error) = super::task_slot::rename(&leader, &mut tasks).await {
+            tracing::debug!(%error, "cannot read the indexes of task slots");
         }
         Ok(tasks.iter().map(|task| TaskRow::new(task, &names)).collect())
     }

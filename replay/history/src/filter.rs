@@ -136,7 +136,22 @@ impl Filter {
 
     /// Returns whether a line matches.
     pub fn takes(&self, line: &Line) -> bool {
-        self.0.keys().all(|field| self.fits(*field, field.of(line)))
+        self.0.keys().all(|field| {
+            self.fits(*field, field.of(line)) || *field == Field::Task && self.takes_index(line)
+        })
+    }
+
+    /// Returns whether a line has the start or success of an accepted task in a task slot, which lists only indexes.
+    fn takes_index(&self, line: &Line) -> bool {
+        let texts = |name: &str| line.facts.get(name).map_or(&[][..], crate::facts::Fact::texts);
+        let ("TaskSlotAdvanced", [slot]) = (&*line.event, texts("task_id")) else { return false };
+        let indexes = texts("succeeded")
+            .iter()
+            .chain(texts("running"))
+            .filter_map(|text| text.parse::<u32>().ok());
+        indexes
+            .map(|index| task_slots::task_of_index(slot, index))
+            .any(|id| self.fits(Field::Task, [id.as_str()]))
     }
 
     /// Returns whether an item with these facts matches.

@@ -32,6 +32,7 @@ pub mod renderer;
 pub mod resolve;
 mod scheduler_state;
 pub mod services;
+pub mod slots;
 pub mod snapshot;
 pub mod states;
 pub mod subjects;

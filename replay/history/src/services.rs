@@ -4,6 +4,7 @@
 
 use scheduler_core::Event;
 use scheduler_core::model::{AttemptEnd, Eviction, Outcome, Scale, Verdict};
+use task_slots::task_of_index;
 
 use crate::describer::state;
 use crate::fact_builder::Builder;
@@ -124,6 +125,7 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .text("task_id", &advance.task)
             .text("agent_id", names.agent(advance.agent))
             .list("succeeded", advance.succeeded())
+            .maybe("running", advance.started.last())
             .list("queued", advance.queued.iter())
             .text("closed", advance.is_closed),
         Event::AttemptEvacuated { run, index, task, .. } => {
@@ -157,6 +159,10 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
         Event::RunStopped { run, outcome, .. } | Event::RunEnded { run, outcome, .. } => {
             it.number("run", *run).text("outcome", format!("{outcome:?}").to_lowercase())
         }
+        Event::RunImageChanged { run, images, awaits, .. } => it
+            .number("run", *run)
+            .list("images", images.0.iter().map(|(name, digest)| format!("{name}@{digest}")))
+            .text("pending", awaits),
         Event::RunScaled { run, parallelism, .. } => {
             it.number("run", *run).number("parallelism", *parallelism)
         }
@@ -166,7 +172,9 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
             .text("task_id", &attempt.task)
             .text("agent_id", names.agent(attempt.agent)),
         Event::AttemptEnded { run, index, task, end, .. } => with_end(
-            it.number("run", *run).number("array_index", *index).text("task_id", task),
+            it.number("run", *run)
+                .number("array_index", *index)
+                .text("task_id", task_of_index(task, *index)),
             end,
         ),
         Event::PreemptibilitySet { role, priority } => it
@@ -198,7 +206,13 @@ pub(crate) fn facts(event: &Event, names: &Names) -> Facts {
 }
 
 fn with_end(it: Builder, end: &AttemptEnd) -> Builder {
-    let it = it.text("state", state(end.state)).text("message", &end.message);
+    let mut it = it.text("state", state(end.state)).text("message", &end.message);
+    if let Some((code, usage)) = end.exit_code.zip(end.usage) {
+        it = it
+            .number("exit_code", code)
+            .number("cpu_us", usage.cpu_us)
+            .number("memory_kb", usage.memory_kb);
+    }
     match end.verdict {
         Verdict::Succeeded => it.text("outcome", "succeeded"),
         Verdict::Failed => it.text("outcome", "failed"),

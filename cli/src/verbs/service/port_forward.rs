@@ -174,7 +174,7 @@ impl PortForward {
         let (task, declared) = if self.task {
             let (task, has_ended) = task_find::find(leader, &self.target, None).await?;
             ensure!(!has_ended, "the task has terminated");
-            (task, Vec::new())
+            (crate::verbs::task_slot::mesos_task(task)?, Vec::new())
         } else {
             let service =
                 self.target.parse::<ServiceId>().map_err(|it| anyhow!(it))?.find(leader).await?;

@@ -169,7 +169,14 @@ fn found(journal: &Journal, filter: &Filter) -> Result<Option<Vec<u64>>, Journal
     }
     let mut found = Vec::new();
     for key in keys {
-        found.extend(journal.about(key)?);
+        let entries = journal.about(key)?;
+        if let IndexKey::Task(task) = key
+            && entries.is_empty()
+            && let Some(trace) = crate::slots::trace(journal, task)?
+        {
+            found.extend(trace.steps.iter().map(|(index, ..)| *index));
+        }
+        found.extend(entries);
     }
     found.sort_unstable();
     found.dedup();

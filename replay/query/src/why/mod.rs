@@ -146,6 +146,36 @@ pub fn why(
     framework: Option<&str>,
     at: Moment,
 ) -> Result<TaskHistory, WhyError> {
+    let Some(trace) = history::slots::trace(journal, &task.into())? else {
+        return of_task(journal, task, framework, at);
+    };
+    let mut story = of_task(journal, &trace.slot, framework, at)?;
+    // Only the slot's first index has the launch of its task, and none has that task's later updates.
+    let until = trace.steps.first().filter(|_| *trace.slot == *task).map(|(index, ..)| *index);
+    story.steps.retain(|step| step.index < until);
+    let mut previous = None;
+    for (index, time, what) in trace.steps {
+        story.ending.clone_from(&what);
+        let after_ms = previous.replace(time).map(|earlier| time.since_ms(earlier));
+        let time = history::moment::text(time);
+        story.steps.push(Step {
+            index: Some(index),
+            time,
+            after_ms,
+            what,
+            principal: None,
+            origin: None,
+        });
+    }
+    Ok(TaskHistory { task_id: task.to_owned(), ..story })
+}
+
+fn of_task(
+    journal: &Journal,
+    task: &str,
+    framework: Option<&str>,
+    at: Moment,
+) -> Result<TaskHistory, WhyError> {
     let found = match find::last(journal, task, framework, at) {
         Err(WhyError::Unknown(unknown)) => {
             if let Some(history) = recall::reconstruct(journal, task, framework, at)? {
