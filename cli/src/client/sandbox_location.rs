@@ -5,8 +5,8 @@ use std::io;
 use http::StatusCode;
 use protocol::files::FILE;
 use protocol::pb::{self, ProtobufError};
-use protocol::v1::ContainerId;
 use protocol::v1::agent::{Call, Response, call};
+use protocol::v1::{ContainerId, FileInfo};
 
 use super::address::Address;
 use super::http::{self as wire, HttpError};
@@ -122,10 +122,18 @@ async fn has_stdout(agent: &AgentRoute, directory: &str) -> Result<bool, OutputE
 
 /// Counts the files of a directory. With a log driver, a sandbox exists without `stdout`.
 async fn list(agent: &AgentRoute, directory: &str) -> Result<Option<usize>, OutputError> {
+    Ok(list_files(agent, directory).await?.map(|files| files.len()))
+}
+
+/// Lists a directory, if it exists.
+pub(super) async fn list_files(
+    agent: &AgentRoute,
+    directory: &str,
+) -> Result<Option<Vec<FileInfo>>, OutputError> {
     let list_files = Some(call::ListFiles { path: directory.to_owned() });
     let listed =
         send(agent, directory, &Call { list_files, ..of_type(call::Type::ListFiles) }).await?;
-    Ok(listed.map(|(_, response)| response.list_files.map_or(0, |it| it.file_infos.len())))
+    Ok(listed.map(|(_, response)| response.list_files.unwrap_or_default().file_infos))
 }
 
 /// Reads part of a file. Returns the agent's identifier of the file with the response, or `None` if it does not exist.

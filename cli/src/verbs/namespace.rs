@@ -337,6 +337,7 @@ impl fmt::Display for Shown {
                 ("Created", &it.created),
                 ("Services", &it.services.to_string()),
                 ("Jobs", &it.jobs.to_string()),
+                ("Job usage", &super::job::describe_usage(&it.job_usage)),
                 ("Quota", if quota.is_empty() { "unlimited" } else { &quota }),
                 ("Shared", &it.shares.iter().map(mount_flag).collect::<Vec<_>>().join(", ")),
                 ("Unconfined", &it.unconfined.join(", ")),

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 
 use protocol::v1::environment::variable;
 use protocol::v1::{self, command_info};
-use scheduler_core::template::{Artifact, Command, Container, Limit, Limits, NODE_HOSTNAME, Variable};
+use scheduler_core::template::{
+    Artifact, Command, Container, Limit, Limits, NODE_HOSTNAME, Variable,
+};
 use task_launch::LaunchMessage;
 
 use crate::container::{self, Shared, invocation, labels, secret};

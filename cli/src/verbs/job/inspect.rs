@@ -9,6 +9,7 @@ use scheduler_api::types::{Attempt, Job, JobSummary, Run, RunDetail, Skip};
 use serde::Serialize;
 
 use super::target::{find, read_run, run_id, runs_after, select, tasks};
+use super::usage::describe_usage;
 use crate::client::Leader;
 use crate::table::{self, Row, or_dash};
 use crate::verbs::definitions::Outline;
@@ -201,6 +202,7 @@ impl fmt::Display for Report {
                 ("Version", &job.defined_at),
                 ("Parameters", &declared.collect::<Vec<_>>().join(", ")),
                 ("Runs", &results),
+                ("Usage", &describe_usage(&summary.usage)),
                 ("Queued", &queued.unwrap_or_default()),
                 ("Waiting", job.reason.as_deref().unwrap_or_default()),
             ],
@@ -226,6 +228,8 @@ fn show_run(f: &mut fmt::Formatter<'_>, detail: &RunDetail) -> fmt::Result {
             ("Resources", outline.as_ref().map_or("", |it| &it.resources)),
             ("Parameters", &pairs(&run.parameters)),
             ("Round", &round.join(",")),
+            ("Image digest", run.image_digest.as_deref().unwrap_or_default()),
+            ("Usage", &describe_usage(&run.usage)),
             (
                 "Failed indexes",
                 run.failed_indexes.as_deref().filter(|_| run.count > 1).unwrap_or_default(),

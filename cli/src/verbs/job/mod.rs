@@ -3,13 +3,16 @@
 mod apply;
 mod control;
 mod differences;
+mod fetch;
 mod import;
+mod inputs;
 mod inspect;
 mod logs;
 mod round;
 mod run;
 mod scale;
 mod target;
+mod usage;
 mod wait;
 
 use std::process::ExitCode;
@@ -20,6 +23,7 @@ use clap::{Args, Subcommand};
 pub(super) use self::control::start;
 pub(super) use self::logs::task_ids;
 pub(super) use self::target::find_if_any;
+pub(super) use self::usage::describe_usage;
 pub(super) use self::wait::follow;
 use super::{Masters, block_on};
 
@@ -55,6 +59,8 @@ enum Verb {
     Show(inspect::Show),
     Runs(inspect::ListRuns),
     Failed(inspect::Failed),
+    Attempts(usage::ListAttempts),
+    Fetch(fetch::Fetch),
     #[command(visible_alias = "log")]
     Logs(logs::ShowLogs),
     Start(control::Start),
@@ -98,6 +104,8 @@ impl Job {
                 Verb::Failed(verb) => {
                     verb.run(leader).await.context("cannot list the failed indexes")
                 }
+                Verb::Attempts(verb) => verb.run(leader).await.context("cannot list the attempts"),
+                Verb::Fetch(verb) => verb.run(leader).await.context("cannot fetch the files"),
                 Verb::Wait(verb) => verb.run(leader).await.context("cannot wait for the run"),
                 Verb::Repeat(verb) => verb.run(leader).await.context("cannot repeat the run"),
                 Verb::Stop(verb) => verb.run(leader).await.context("cannot stop the job"),

@@ -21,7 +21,7 @@ use crate::verbs::definitions::{
 /// Create or replace a job without a file
 ///
 /// With --schedule, --after or --no-start, it prints the next run times and returns. Otherwise the job runs once, now: the command
-/// waits for it, and exits with 0 if it succeeds.
+/// waits for it, and exits with its task's exit code. A failed array exits with 1.
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct Define {
@@ -129,6 +129,9 @@ pub(super) struct Define {
     #[command(flatten)]
     contents: ContentFlags,
 
+    #[command(flatten)]
+    inputs: super::inputs::InputFlags,
+
     /// Placement constraint, such as `rack:LIKE:a.*`; repeatable
     #[arg(long, value_name = "FIELD:OPERATOR[:VALUE]")]
     constraint: Vec<String>,
@@ -177,7 +180,8 @@ impl Define {
             crate::say::say(&format!("{name} stays suspended until `mesolith job resume {name}`"));
         }
         self.network.apply(leader, &mut body.jobs[0].template).await?;
-        let files = self.contents.add_to(&mut body.jobs[0].template)?;
+        let mut files = self.contents.add_to(&mut body.jobs[0].template)?;
+        self.inputs.add_to(&mut body.jobs[0], &mut files)?;
         if !files.is_empty() && !self.dry_run {
             leader.call(routes::DEFINE_JOBS.query("dryRun", &true).with(&body)).await?;
             files.upload(leader).await?;

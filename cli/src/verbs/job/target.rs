@@ -63,6 +63,23 @@ pub(super) async fn runs_after(
     Ok(all)
 }
 
+/// Reads all attempts of a run, or of one of its indexes, in order.
+pub(super) async fn attempts(
+    leader: &Leader,
+    (name, number): (&str, u64),
+    index: Option<u32>,
+) -> anyhow::Result<Vec<Attempt>> {
+    let (mut all, mut next) = (Vec::new(), Some(0));
+    while let Some(from) = next {
+        let (range, first) = index.map_or(("from", from), |index| ("index", index));
+        let page =
+            leader.call(routes::ATTEMPTS.at(&run_id(name, number)).query(range, &first)).await?;
+        all.extend(page.attempts);
+        next = page.next;
+    }
+    Ok(all)
+}
+
 /// Returns the tasks of a run that the master retains.
 pub(super) fn tasks(run: &Run) -> &[Attempt] {
     run.tasks.as_deref().unwrap_or_default()

@@ -86,7 +86,7 @@ async fn wait_for_all(leader: &Leader, name: &str, latest: u64) -> anyhow::Resul
     Ok(if failed.is_empty() { ExitCode::SUCCESS } else { exit::FAILED.into() })
 }
 
-/// Reports a run's progress until it ends, and returns its result. `prints` adds the output of a run with one index.
+/// Reports a run's progress until it ends, and returns its result. `prints` adds the output and exit code of a run with one index.
 pub(crate) async fn follow(
     leader: &Leader,
     name: &str,
@@ -108,10 +108,17 @@ pub(crate) async fn follow(
             shown = line;
         }
         if detail.run.ended_at.is_some() {
-            return Ok(logs.finish(result(&detail.run)));
+            let own = task_code(&detail.run).filter(|_| prints);
+            return Ok(logs.finish(own.map_or_else(|| result(&detail.run), ExitCode::from)));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Returns the exit code with which the only task of a run has failed.
+fn task_code(run: &Run) -> Option<u8> {
+    let last = tasks(run).last().filter(|_| run.count == 1 && run.state == RunState::Failed)?;
+    last.exit_code.filter(|code| *code != 0 && last.state.as_deref() == Some("TASK_FAILED"))
 }
 
 /// Returns the exit code for an ended run.

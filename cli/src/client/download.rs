@@ -1,0 +1,118 @@
+//! Copies files and directories from a task's sandbox. It creates only regular files and directories.
+
+use std::fs::{self, Permissions};
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use anyhow::{Context, ensure};
+use futures::{StreamExt, TryStreamExt};
+use protocol::v1::FileInfo;
+
+use super::relay::{AgentRoute, AgentTarget};
+use super::sandbox_location::{Location, OutputError, list_files, read_file};
+use crate::say::say;
+
+/// Agents return at most this much per read.
+const CHUNK_BYTES: u64 = 64 << 10;
+const CONCURRENT_READS: usize = 4;
+/// Agents truncate a listing at this many entries, or at 16 MiB of paths.
+const LISTED_MAX: usize = 100_000;
+const LISTED_BYTES_MAX: usize = 15 << 20;
+/// Agents list a symlink as its target, so a loop looks like an endless tree.
+const DEPTH_MAX: usize = 32;
+const TYPE_MASK: u32 = 0o170_000;
+const DIRECTORY: u32 = 0o040_000;
+const REGULAR: u32 = 0o100_000;
+
+/// The sandbox of a command task.
+pub(crate) struct Download {
+    agent: AgentRoute,
+    directory: String,
+}
+
+impl Download {
+    /// Finds the sandbox of the task with these framework and task ids.
+    pub(crate) async fn open(target: &AgentTarget, ids: (&str, &str)) -> Result<Self, OutputError> {
+        let agent = target.reach("access=logs").await?;
+        let found = Location::new(ids, None).find(&agent).await?;
+        let directory = found.ok_or_else(|| OutputError::Missing(agent.agent.clone()))?;
+        Ok(Self { agent, directory })
+    }
+
+    /// Copies a relative path to the same path below `to`, and returns the number of files. The empty path is the whole
+    /// sandbox. Files inside it that are `skipped` are left out.
+    pub(crate) async fn copy(
+        &self,
+        path: &str,
+        to: &Path,
+        skipped: &[&str],
+    ) -> anyhow::Result<u64> {
+        let mut pending = self.list(path.rsplit_once('/').map_or("", |(parent, _)| parent)).await?;
+        pending.retain(|(name, _)| path.is_empty() || name == path);
+        ensure!(path.is_empty() || !pending.is_empty(), "the sandbox has no {path}");
+        let mut count = 0;
+        while let Some((name, info)) = pending.pop() {
+            ensure!(
+                name.split('/').count() <= DEPTH_MAX,
+                "{name} is too deep, or a loop of symlinks"
+            );
+            match info.mode() & TYPE_MASK {
+                _ if name != path && skipped.contains(&name.as_str()) => {}
+                DIRECTORY => pending.extend(self.list(&name).await?),
+                REGULAR => {
+                    let local = to.join(&name);
+                    self.copy_file((&name, &info), &local)
+                        .await
+                        .with_context(|| format!("cannot copy to {}", local.display()))?;
+                    count += 1;
+                }
+                _ => say(&format!("skipping {name}, which is not a file in the sandbox")),
+            }
+        }
+        Ok(count)
+    }
+
+    /// Returns the entries of a directory with their relative paths.
+    async fn list(&self, path: &str) -> anyhow::Result<Vec<(String, FileInfo)>> {
+        let found = list_files(&self.agent, &format!("{}/{path}", self.directory)).await?;
+        let found = found.with_context(|| format!("the sandbox has no {path}"))?;
+        let bytes: usize = found.iter().map(|info| info.path.len()).sum();
+        ensure!(
+            found.len() < LISTED_MAX && bytes < LISTED_BYTES_MAX,
+            "'{path}/' has too many files; write an archive instead"
+        );
+        let named = found.into_iter().filter_map(|info| {
+            let name = Path::new(path).join(Path::new(&info.path).file_name()?);
+            Some((name.to_str()?.to_owned(), info))
+        });
+        Ok(named.collect())
+    }
+
+    /// Replaces `local` only with a complete copy.
+    async fn copy_file(&self, (name, info): (&str, &FileInfo), local: &Path) -> anyhow::Result<()> {
+        let parent = local.parent().unwrap_or(local);
+        fs::create_dir_all(parent)?;
+        let mode = Permissions::from_mode(0o666 | (info.mode() & 0o111));
+        let mut draft = tempfile::Builder::new().permissions(mode).tempfile_in(parent)?;
+        let reads = (0..info.size().div_ceil(CHUNK_BYTES)).map(|number| {
+            read_file(
+                &self.agent,
+                format!("{}/{name}", self.directory),
+                (number * CHUNK_BYTES, CHUNK_BYTES),
+            )
+        });
+        let (mut chunks, mut size) = (futures::stream::iter(reads).buffered(CONCURRENT_READS), 0);
+        while let Some(chunk) = chunks.try_next().await? {
+            let data = chunk
+                .and_then(|(_, response)| response.read_file)
+                .context("the file does not exist")?
+                .data;
+            draft.write_all(&data)?;
+            size += data.len() as u64;
+        }
+        ensure!(size == info.size(), "the file changed during the copy");
+        draft.persist(local)?;
+        Ok(())
+    }
+}
