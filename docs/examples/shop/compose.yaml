@@ -11,6 +11,8 @@ services:
     depends_on: {db: {condition: service_healthy}}
     healthcheck:
       test: [CMD, python3, -c, "import socket; socket.create_connection(('127.0.0.1', 8000))"]
+      start_period: 30s
+      start_interval: 1s
     deploy:
       replicas: 3
       placement: {preferences: [spread: node.hostname]}
@@ -20,6 +22,6 @@ services:
     environment: {POSTGRES_PASSWORD_FILE: /run/secrets/password}
     secrets: [password]
     volumes: ["data:/var/lib/postgresql/data"]
-    healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1]}
+    healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1], start_period: 30s, start_interval: 1s}
 volumes: {data: }
 secrets: {password: {file: password.txt}}

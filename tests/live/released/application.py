@@ -53,7 +53,7 @@ def save_image(path: Path, has_busybox: bool) -> None:
         add(tar, "etc/group", b"root:x:0:\napp:x:1234:\naudio:x:29:\n")
         add(tar, "home/app", type=tarfile.DIRTYPE, uid=1234, gid=1234)
         add(tar, "home/app/rows", b"seed\n", uid=1234)
-    config = {"Env": ["PATH=/bin"], "Healthcheck": {"Test": ["CMD-SHELL", "wget -qO- 127.0.0.1:8000"]}}
+    config = {"Env": ["PATH=/bin"], "Healthcheck": {"Test": ["CMD-SHELL", "wget -qO- 127.0.0.1:8000"], "Interval": 10**9}}
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer.getvalue()).hexdigest()}"]}
     with tarfile.open(path, "w") as tar:
         add(tar, "manifest.json", json.dumps([{"Config": "config.json", "RepoTags": ["app:1"], "Layers": ["layer.tar"]}]).encode())

@@ -24,7 +24,7 @@ services:
     <<: *common
     command: start store /home/app
     volumes: ["rows:/home/app"]
-    healthcheck: {test: "wget -qO- 127.0.0.1:8000/rows"}
+    healthcheck: {test: "wget -qO- 127.0.0.1:8000/rows", start_period: 1m, start_interval: 200ms}
   migrate:
     <<: *common
     command: sh -c 'wget -qO- store:8000/rows && cat /run/secrets/password'
@@ -44,7 +44,7 @@ services:
     command: sh -c 'echo $$RELEASE >>rows && exec start worker /site'
     environment: [RELEASE]
     volumes: ["work:/home/app", "rows:/shared:ro"]
-    healthcheck: {test: [CMD, wget, -qO-, "127.0.0.1:8000"]}
+    healthcheck: {test: [CMD, wget, -qO-, "127.0.0.1:8000"], start_period: 1m, start_interval: 200ms}
     depends_on: [store]
   # Has no Docker settings, so its capabilities show the confinement.
   plain:

@@ -33,7 +33,7 @@ services:
     command: sh -c 'exec nc -ll -p 5432 -e sh -c "read row && echo \\$$row >>/home/app/seed; cat /home/app/seed"'
     volumes: ["rows:/home/app"]
     networks: [back]
-    healthcheck: {test: "netstat -ltn | grep 5432"}
+    healthcheck: {test: "netstat -ltn | grep 5432", start_period: 1m, start_interval: 200ms}
   migrate:
     <<: *common
     command: sh -c 'echo "migrated-$$RELEASE" | nc row_store 5432; exit ${MIGRATION_STATUS:-0}'
@@ -49,7 +49,7 @@ services:
     secrets: [password]
     networks: [default, back]
     depends_on: {migrate: {condition: service_completed_successfully}}
-    healthcheck: {test: [CMD, wget, -qO-, 127.0.0.1]}
+    healthcheck: {test: [CMD, wget, -qO-, 127.0.0.1], start_period: 1m, start_interval: 200ms}
     restart: "no"
     deploy: {replicas: 2, update_config: {parallelism: 0, failure_action: rollback}}
   outsider:

@@ -76,6 +76,9 @@ def run(mesolith: str, _: Random) -> None:
         is_valid = datetime.now(UTC) < datetime.fromisoformat(expected["token"]["expires"])
         assert hosts.request("GET", "/api/auth/whoami", token=expected["token"]["token"])[0] == (200 if is_valid else 401)
         application.check_unchanged_up()
+        # The recorded file leaves the worker's first check to Docker's default interval.
+        file = application.directory / "compose.yaml"
+        file.write_text(file.read_text().replace('8000"]}', '8000"], interval: 1s}'))
         application.update()
         host.stop()
         host.run(*verify)
