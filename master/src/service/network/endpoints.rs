@@ -77,17 +77,24 @@ impl States<'_> {
             workload.published.clear();
         }
         let mut is_incomplete = service.is_removed && !workload.aliases.is_empty();
+        let prefixes = container_prefixes(&workload);
         let endpoints: BTreeSet<_> = service.endpoints().map(|it| it.id).collect();
         for instance in
             service.instances.values().filter(|it| !it.is_stopped() && it.network_of.is_none())
         {
-            match instance.tasks.iter().find_map(|it| self.address(instance.agent, &it.id)) {
-                Some(address) => workload.instances.push(model::Instance {
-                    address,
-                    is_ready: endpoints.contains(&instance.id),
-                    index: instance.index,
-                }),
-                None => is_incomplete = true,
+            let Some(address) = instance.tasks.iter().find_map(|it| self.address(instance.agent, &it.id)) else {
+                is_incomplete = true;
+                continue;
+            };
+            let is_ready = endpoints.contains(&instance.id);
+            workload.instances.push(model::Instance { address, is_ready, index: instance.index });
+            let Some(replica) = instance.replica else { continue };
+            let numbered = prefixes.iter().map(|prefix| format!("{prefix}-{}", replica.number));
+            for name in numbered.chain([replica.hostname()]) {
+                // During an update, two instances have the same number.
+                if is_ready || !workload.instance_names.contains_key(&name) {
+                    workload.instance_names.insert(name, address);
+                }
             }
         }
         Some(Described { workload, is_incomplete })
@@ -114,6 +121,15 @@ impl States<'_> {
         }
         Some(Described { workload, is_incomplete })
     }
+}
+
+/// Lists the possible spellings of `PROJECT-SERVICE`, which starts Docker's name of a container. An id has no underscores.
+fn container_prefixes(workload: &Workload) -> BTreeSet<String> {
+    let mut segments = workload.path.rsplit('/');
+    let (own, project) = (segments.next().unwrap_or_default(), segments.next().unwrap_or_default());
+    let aliases = workload.aliases.iter().map(String::as_str).filter(|it| it.replace('_', "-") == own);
+    let spell = |name: &str| [format!("{project}-{name}"), format!("{}-{name}", project.replace("--", "_"))];
+    aliases.chain([own]).flat_map(spell).collect()
 }
 
 fn workload(path: String, settings: &ClusterNetwork) -> Workload {
