@@ -3,8 +3,9 @@
 use super::dependants::dependants;
 use super::survey::{Condition, condition, is_in_contact};
 use crate::host::View;
-use crate::model::{Instance, Path, Spec, State};
+use crate::model::{Instance, Path, Service, Spec, State};
 use crate::placement::Site;
+use crate::volumes::anonymous::home;
 use crate::volumes::site;
 
 /// Returns the id of the service that a definition of `sidecar` joins.
@@ -51,7 +52,12 @@ pub(super) fn site_of_sidecars(
             && it.current.spec.needs.role == spec.needs.role
             && owner_id(&it.id, &it.current.spec).as_ref() == Some(owner)
     });
-    sidecars.find_map(|it| match site(state, view, &it.current.spec)? {
+    let anonymous = |sidecar: &Service| {
+        let (instance, replica) = sidecar.replicas().find(|(_, replica)| replica.has_data)?;
+        let volume = replica.volume_name(&sidecar.id).into();
+        Some(Site::Agent { agent: home(state, view.cluster, instance)?, volume })
+    };
+    sidecars.find_map(|it| match site(state, view, &it.current.spec).or_else(|| anonymous(it))? {
         Site::Agent { agent, volume } | Site::Undecided { agent: Some(agent), volume, .. } => {
             Some(Site::Agent { agent, volume })
         }
