@@ -82,7 +82,9 @@ impl States<'_> {
         for instance in
             service.instances.values().filter(|it| !it.is_stopped() && it.network_of.is_none())
         {
-            let Some(address) = instance.tasks.iter().find_map(|it| self.address(instance.agent, &it.id)) else {
+            let Some(address) =
+                instance.tasks.iter().find_map(|it| self.address(instance.agent, &it.id))
+            else {
                 is_incomplete = true;
                 continue;
             };
@@ -127,8 +129,11 @@ impl States<'_> {
 fn container_prefixes(workload: &Workload) -> BTreeSet<String> {
     let mut segments = workload.path.rsplit('/');
     let (own, project) = (segments.next().unwrap_or_default(), segments.next().unwrap_or_default());
-    let aliases = workload.aliases.iter().map(String::as_str).filter(|it| it.replace('_', "-") == own);
-    let spell = |name: &str| [format!("{project}-{name}"), format!("{}-{name}", project.replace("--", "_"))];
+    let aliases =
+        workload.aliases.iter().map(String::as_str).filter(|it| it.replace('_', "-") == own);
+    let spell = |name: &str| {
+        [format!("{project}-{name}"), format!("{}-{name}", project.replace("--", "_"))]
+    };
     aliases.chain([own]).flat_map(spell).collect()
 }
 

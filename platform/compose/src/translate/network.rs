@@ -18,7 +18,8 @@ pub(super) fn translate<'a>(context: &mut Context<'a>, draft: &mut Draft<'a>) {
         networks.into_iter().flat_map(Node::entries).map(|(it, _)| it).collect();
     draft.take("links");
     // Docker never has two containers with one name.
-    draft.is_exclusive |= draft.take("container_name").is_some();
+    draft.is_exclusive |=
+        draft.take("container_name").is_some() && !context.target.existing.has_older_masters;
     // Its sidecars can follow only one instance, and its health may depend on them.
     let joining = format!("service:{}", draft.name);
     draft.is_exclusive |= context.services.values().any(|it| it.str_of("network_mode") == joining);

@@ -13,7 +13,7 @@ use super::id::{Path, Uuid};
 use super::images::Images;
 use super::replica::Replica;
 use super::spec::{Scale, Spec};
-use crate::template::{HealthCheck, Milestone};
+use crate::template::Milestone;
 
 /// The number of versions that a service retains, in addition to older ones that are in use.
 pub const VERSIONS_MAX: usize = 50;
@@ -264,8 +264,7 @@ impl Service {
                 return instance.accepts_traffic();
             }
             let spec = &self.version_of(instance).spec;
-            let mut checks = spec.template.containers.iter().flat_map(|it| &it.health_checks);
-            checks.any(HealthCheck::is_docker)
+            spec.template.has_docker_checks()
                 && !spec.has_readiness_check
                 && !instance.is_stopped()
                 && instance.stopping.is_none()

@@ -213,10 +213,15 @@ impl<'a> Builder<'a> {
         Definition { id, spec, scale, restart, restores }: &Definition,
     ) -> Result<(), Rejection> {
         let existing = self.state.services.get(id);
-        let is_upgrade = spec.lifecycle.keeps_containers
-            && existing.is_some_and(|it| {
-                !it.current.spec.lifecycle.keeps_containers && it.current.spec.started() == **spec
-            });
+        let is_upgrade = existing.map(|it| &it.current.spec).is_some_and(|old| {
+            let starts_keeping = spec.lifecycle.keeps_containers && !old.lifecycle.keeps_containers;
+            if spec.lifecycle.step {
+                return starts_keeping && old.started() == **spec;
+            }
+            old.fingerprint == spec.fingerprint
+                && (starts_keeping
+                    || old.template.has_docker_checks() != spec.template.has_docker_checks())
+        });
         let is_deployed = |it: &Arc<Service>| {
             !it.is_removed
                 && it.stable == Some(it.current.at)
@@ -229,7 +234,7 @@ impl<'a> Builder<'a> {
                 && it.instances.values().all(|it| !it.is_adopted || it.is_stopped())
         };
         if !restart && existing.is_some_and(is_deployed) {
-            // Keeping containers is no reason to run a step again.
+            // Another release's translation of the same file is no reason to run a step again.
             if !is_upgrade || spec.lifecycle.step {
                 return Ok(());
             }

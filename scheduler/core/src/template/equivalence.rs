@@ -1,6 +1,6 @@
 //! Decides whether a changed template can keep the running tasks.
 
-use super::{MountSource, Template};
+use super::{HealthCheck, MountSource, Template};
 
 impl Template {
     /// Gives its health checks the form that masters of release 0.3.0 read.
@@ -10,17 +10,15 @@ impl Template {
         }
     }
 
+    /// Returns whether any health check has Docker's timing.
+    pub(crate) fn has_docker_checks(&self) -> bool {
+        self.containers.iter().flat_map(|it| &it.health_checks).any(HealthCheck::is_docker)
+    }
+
     /// Returns whether the templates differ at most in what Compose derives from the number of instances, or in the
     /// release that has translated a health check. A running task keeps the timing that it was launched with.
     pub fn runs_like(&self, other: &Self) -> bool {
-        let has_retries = |template: &Self| {
-            template
-                .containers
-                .iter()
-                .flat_map(|it| &it.health_checks)
-                .any(|it| it.retries.is_some())
-        };
-        let (own, others) = (has_retries(self), has_retries(other));
+        let (own, others) = (self.has_docker_checks(), other.has_docker_checks());
         let reduce = |template: &Self| {
             let mut reduced = template.unrouted().into_owned();
             for container in &mut reduced.containers {
