@@ -56,7 +56,7 @@ impl Isolator for Reservations {
         }
         let Some(cause) = self.full_volume(spec) else { return Ok(()) };
         if !container.message.is_job {
-            let remedy = "delete files with a job such as `compose run`, or enlarge the volume";
+            let remedy = "provide more space, or delete files with a job such as `compose run`";
             return Err(IsolateError::Refused(format!("{cause}; {remedy}")));
         }
         spec.limits.push(NO_WRITES);

@@ -24,6 +24,8 @@ const QUOTA_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// While the host has space, scans are spaced by this multiple of their duration.
 const SCAN_SPACING: u32 = 20;
+/// Under a quota, a volume weighs by its growth in the last one or two of these periods.
+const GROWTH_PERIOD: Duration = Duration::from_secs(60);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the free space that eviction maintains, or 0 if it is disabled.
@@ -53,6 +55,8 @@ pub(super) struct DiskMonitor {
     reserve_mb: u64,
     /// The megabytes of each volume before the host's shortage. Stopping its writers frees nothing, so only growth counts.
     baselines: BTreeMap<PathBuf, u64>,
+    /// When the current period of each volume began, and its megabytes at the start of the previous one and of this one.
+    periods: BTreeMap<PathBuf, (Instant, u64, u64)>,
     last: Option<LastScan>,
 }
 
@@ -75,7 +79,14 @@ struct Relief<'a> {
 impl DiskMonitor {
     pub(super) fn new(config: &Flags, workloads: Workloads) -> Self {
         let (scanner, reserve_mb) = (Scanner::new(config), reserve_bytes(config) >> 20);
-        Self { workloads, scanner, reserve_mb, baselines: BTreeMap::new(), last: None }
+        Self {
+            workloads,
+            scanner,
+            reserve_mb,
+            baselines: BTreeMap::new(),
+            periods: BTreeMap::new(),
+            last: None,
+        }
     }
 
     fn free_mb(&self) -> u64 {
@@ -120,24 +131,42 @@ impl DiskMonitor {
     }
 
     fn enforce_quotas<'a>(
-        &self,
+        &mut self,
         users: &'a [DiskUser],
         (agent, budgets): (&str, &Budgets),
         relief: &mut Relief<'a>,
     ) {
-        let mut report = Report::new();
+        let (mut report, periods) = (Report::new(), std::mem::take(&mut self.periods));
+        // The team's large database must not give way to its runaway writer.
+        let weight = |user: &DiskUser| {
+            let Kind::Volume(path) = &user.kind else { return user.excess_mb() };
+            let settled = periods.get(path).map_or(0, |period| period.1);
+            user.excess_mb().min((user.bytes >> 20).saturating_sub(settled))
+        };
         for (namespace, budget) in &budgets.disk {
             let own = || users.iter().filter(|user| user.namespace.as_ref() == Some(namespace));
             let used = own().map(|user| user.bytes).fold(0, u64::saturating_add) >> 20;
             if used > 0 {
-                report.insert(namespace.clone(), Usage::new(used, own().map(DiskUser::excess_mb)));
+                report.insert(namespace.clone(), Usage::new(used, own().map(weight)));
             }
             let mut deficit = budget.deficit(agent, used);
-            for victim in heaviest(own().map(|user| (user.excess_mb(), user)), deficit) {
+            for user in own() {
+                let Kind::Volume(path) = &user.kind else { continue };
+                let (now, size) = (Instant::now(), user.bytes >> 20);
+                let (began, earlier, later) = periods.get(path).copied().unwrap_or((now, 0, size));
+                let is_over = deficit == 0 && began.elapsed() >= GROWTH_PERIOD;
+                let period = if is_over {
+                    (now, later, size)
+                } else {
+                    (began, earlier.min(size), later.min(size))
+                };
+                self.periods.insert(path.clone(), period);
+            }
+            for victim in heaviest(own().map(|user| (weight(user), user)), deficit) {
                 let shortage =
                     format!("namespace '{namespace}' exceeded its quota of disk:{}", budget.quota);
                 self.stop(victim, own(), (&shortage, deficit), relief);
-                deficit = deficit.saturating_sub(victim.excess_mb());
+                deficit = deficit.saturating_sub(weight(victim));
             }
         }
         self.workloads.feed.report(DISK_TOPIC, &report);
