@@ -36,6 +36,7 @@ from scenarios import (
     drain,
     drivers,
     etcd,
+    eviction,
     executor,
     explanations,
     failover,
@@ -134,6 +135,7 @@ SCENARIOS = {
     "team-acls": team_acls.run,
     "team-batch": team_batch.run,
     "namespaces": namespaces.run,
+    "eviction": eviction.run,
     "routes": routes.run,
     "serving": serving.run,
     "flood": flood.run,
@@ -239,6 +241,7 @@ SCENARIOS = {
 ON_REQUEST = {"native-v0": drivers.run_native, "spark-isolated": spark.run_isolated, "spark-preempted": spark.run_preempted}
 ON_REQUEST |= {"network-long": network.run_long, "network-wireguard": network.run_encrypted}
 ON_REQUEST |= {"other-builders": compose_build.run_others}
+ON_REQUEST |= {"eviction-long": eviction.run_long}
 ON_REQUEST |= {"tutorials": tutorials.run}
 ON_REQUEST |= {"spark-managed": team_batch.run_spark, "snakemake": team_batch.run_snakemake}
 ON_REQUEST |= {"mpi": batch_queue.run_mpi}

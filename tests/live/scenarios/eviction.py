@@ -1,0 +1,196 @@
+"""One team exhausts memory, processes, disk space and its quota. The other team's service and the master are unharmed."""
+
+import contextlib
+import io
+import json
+import random
+import shutil
+import subprocess
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+from unittest import SkipTest
+
+from daemons import cli, wait
+from docker_run.images import add, build_layer
+from managed import Host, Hosts
+from tenants.site import Site, template
+
+from scenarios.image_push import images, save
+
+DISK_MB = 400
+IDLE = "exec sleep 1000"
+
+
+def hold(megabytes: int) -> str:
+    """Returns a command that keeps this much memory in one background process."""
+    return f"dd if=/dev/zero bs={megabytes}M count=1 | sleep 1000 &"
+
+
+def fill(path: str) -> str:
+    return f"while :; do dd if=/dev/zero bs=1M count=8 >> {path} 2> /dev/null; sleep 0.1; done"
+
+
+def cgroup(host: Host, controller: str) -> Path:
+    """Returns the cgroup above those of the host's agent."""
+    root, name = Path("/sys/fs/cgroup"), host.environment()["MESOLITH_CGROUPS_ROOT"]
+    return root / name if (root / name).exists() else root / controller / name
+
+
+@contextlib.contextmanager
+def small_site(mesolith: str, count: int, ext4: bool = False) -> Iterator[Site]:
+    """Yields a site whose first host has a small disk, 512 MB and 300 PIDs, and checks that `blog/db` is never restarted."""
+    if not shutil.which("busybox"):
+        raise SkipTest("install busybox-static")
+    with Hosts(mesolith, count) as hosts:
+        host, image = hosts.all[0], hosts.directory / "disk"
+        host.work_dir.mkdir()
+        if ext4:
+            cli("mkfs.ext4", "-q", "-m0", "-b4096", image, f"{DISK_MB}M")
+        cli("mount", *(["-oloop", image] if ext4 else ["-ttmpfs", f"-osize={DISK_MB}m,mode=755", "tmpfs"]), host.work_dir)
+        site = Site(mesolith, hosts)
+        memory = cgroup(host, "memory")
+        next(it for it in (memory / "memory.max", memory / "memory.limit_in_bytes") if it.exists()).write_text(str(512 << 20))
+        (cgroup(host, "pids") / "pids.max").write_text("300")
+        database = template(f"{hold(100)} head -c 20000000 /dev/zero > /file; {IDLE}", limits={"mem": 512},
+                            resources={"cpus": 1, "mem": 140, "disk": 32})
+        site.bob.workloads("PUT", "services", {"services": [{"id": "blog/db", "template": database}]})
+        site.healthy("blog/db")
+        wait("its memory", lambda: holders(host))
+        before = holders(host)
+        yield site
+        assert not site.healthy("blog/db").get("lastFailure") and holders(host) == before
+
+
+def holders(host: Host) -> list[str]:
+    """Returns the process that has the memory of `blog/db`."""
+    found = []
+    for file in cgroup(host, "memory").glob("*/*/cgroup.procs"):
+        with contextlib.suppress(OSError):
+            found += [pid for pid in file.read_text().split() if "\0bs=100M\0" in Path(f"/proc/{pid}/cmdline").read_text()]
+    return found
+
+
+class Project:
+    """A member's Compose project, whose service declares no resources. Only its first tasks run the script."""
+
+    def __init__(self, site: Site, name: str, script: str, **keys: object) -> None:
+        self.site, self.name, self.directory = site, name, site.directory / name
+        script = f"until [ -e $MESOS_SANDBOX/go ]; do sleep 0.1; done; {script}"
+        service = {"image": "plain", "command": ["sh", "-c", script.replace("$", "$$")], "stop_grace_period": "0s", "restart": "always"}
+        self.directory.mkdir()
+        volumes = {"data": {"x-mesolith": {"size": "16M"}}} if "volumes" in keys else {}
+        (self.directory / "compose.yaml").write_text(json.dumps({"services": {"app": service | keys}, "volumes": volumes}))
+        self.compose("up", "-d")
+        for sandbox in self.sandboxes():
+            (sandbox / "go").touch()
+
+    def compose(self, *words: str, status: int = 0) -> subprocess.CompletedProcess:
+        return self.site.ann.run("compose", "--namespace=zebra", *words, cwd=self.directory, status=status, stdin=subprocess.DEVNULL)
+
+    def sandboxes(self) -> list[Path]:
+        return list(self.site.directory.glob(f"host*/agent/slaves/*/frameworks/*/executors/zebra_{self.name}_app*/runs/latest"))
+
+    def await_failure(self, cause: str) -> None:
+        path = f"services/zebra/{self.name}/app"
+        wait(cause, lambda: cause in (self.site.ann.workloads("GET", path).get("lastFailure") or {}).get("message", ""))
+
+    def check_evicted(self, cause: str) -> None:
+        self.await_failure(f"Evicted: {cause}")
+        assert len(self.evictions()) == 1, self.evictions()
+        self.compose("down")
+
+    def evictions(self) -> list[str]:
+        lines = "".join(host.log() for host in self.site.hosts).splitlines()
+        return [line for line in lines if "evicting a task" in line and f"zebra_{self.name}_app" in line]
+
+
+def set_quota(site: Site, quota: str) -> None:
+    site.admin.run("namespace", "create", "zebra", "--quota", quota)
+
+
+def check_logs(site: Site) -> None:
+    for name, keys, count in (("chatty", {}, 5), ("silent", {"logging": {"driver": "none"}}, 0)):
+        project = Project(site, name, f"head -c 70000000 /dev/zero; touch $MESOS_SANDBOX/done; {IDLE}", **keys)
+        [sandbox] = project.sandboxes()
+        wait("the output", (sandbox / "done").exists)
+        sizes = [size for file in sandbox.glob("stdout*") if (size := file.stat().st_size)]
+        assert len(sizes) == count and max(sizes, default=0) <= 10 << 20, sizes
+        project.compose("down")
+
+
+def check_full_volume(site: Site, name: str, cause: str) -> None:
+    """Its writer stays stopped and its data stays, until a job has deleted some."""
+    project = Project(site, name, f"echo precious > /data/rows; {fill('/data/big')}", volumes=["data:/data"])
+    project.await_failure("provide more space")
+    assert cause in project.evictions()[0], project.evictions()
+    script = "(echo more > /data/other); cat /data/rows /data/other; rm /data/big"
+    assert project.compose("run", "--rm", "-T", "app", "sh", "-c", script).stdout == "precious\n"
+    site.healthy(f"zebra/{name}/app")
+    project.compose("down", "-v")
+
+
+def check_full_disk(site: Site) -> None:
+    """Something other than a task takes every block, and each one that is freed."""
+    Project(site, "doomed", IDLE)
+    weights = sorted(int(it.read_text()) for name in ("shares", "weight") for it in cgroup(site.host, "cpu").glob(f"*/*/cpu.{name}"))
+    assert weights[-1] >= 100 * weights[-2], weights
+    ballast = site.host.work_dir / "ballast"
+    filler = subprocess.Popen(["sh", "-c", f"while :; do cat /dev/zero >> {ballast}; sleep 0.1; done"], stderr=subprocess.DEVNULL)
+    wait("a full disk", lambda: shutil.disk_usage(site.host.work_dir).free < 8192)
+    for number in range(20):
+        site.ann.run("secret", "set", f"zebra/s{number}", input=random.Random(number).randbytes(25_000).hex())
+    site.ann.run("service", "remove", "zebra/doomed/app")
+    assert "lost leadership" not in site.host.log()
+    filler.kill()
+    filler.wait()
+    ballast.unlink()
+
+
+def check_releases(site: Site, rng: random.Random) -> None:
+    """Eight releases would need more than the disk has."""
+    base = build_layer()
+
+    def push(status: int = 0) -> subprocess.CompletedProcess:
+        layer = io.BytesIO()
+        with tarfile.open(fileobj=layer, mode="w") as tar:
+            add(tar, "release", rng.randbytes(36 << 20))
+        return site.ann.run("image", "push", save(site.directory / "web.tar", [base, layer.getvalue()]), "zebra/web:1", status=status)
+
+    for _ in range(8):
+        service = {"id": "zebra/web", "template": template(IDLE, image={"name": push().stdout.strip(), "runtime": "docker"})}
+        site.ann.workloads("PUT", "services", {"services": [service]})
+        wait("the deployment", lambda: not site.admin.call("GET", "/v2/deployments"))
+        assert not site.healthy("zebra/web").get("updateFailure")
+    assert 3 <= len(images(site.ann)) < 8, images(site.ann)
+    site.ann.run("service", "rollback", "zebra/web")
+    set_quota(site, "disk:100")
+    assert "the disk quota of namespace 'zebra'" in push(status=1).stderr
+
+
+def run(mesolith: str, _: random.Random) -> None:
+    with small_site(mesolith, 1) as site:
+        Project(site, "memory", f"for i in $(seq 18); do {hold(25)} sleep 0.1; done; {IDLE}").check_evicted("the host ran out of memory")
+        Project(site, "forks", f"(for i in $(seq 280); do sleep 1000 & done); {IDLE}").check_evicted("the host ran out of processes")
+        Project(site, "layer", fill("/big")).check_evicted("the host ran out of disk space")
+        check_logs(site)
+        set_quota(site, "mem:256;disk:100")
+        check_full_volume(site, "volume", "exceeded its quota of disk:100")
+        check_full_disk(site)
+
+
+def run_long(mesolith: str, rng: random.Random) -> None:
+    with small_site(mesolith, 2, ext4=True) as site:
+        check_full_volume(site, "volume", "the host ran out of disk space")
+        Project(site, "unlinked", f"exec 3> /big; rm /big; {fill('/dev/fd/3')}").check_evicted("the host ran out of disk space")
+        check_full_disk(site)
+        check_releases(site, rng)
+        site.hosts.all[1].join(site.hosts.token())
+        # Neither host exceeds a quota by itself.
+        set_quota(site, "mem:200;disk:10000")
+        everywhere = {"deploy": {"mode": "global"}}
+        Project(site, "memory", f"{hold(120)} {IDLE}", **everywhere).check_evicted("namespace 'zebra' exceeded its quota of mem:200")
+        pushed = sum(it.stat().st_size for it in site.host.work_dir.glob("agent/images/pushed/*/*")) >> 20
+        set_quota(site, f"mem:200;disk:{pushed + 50}")
+        script = f"head -c 35000000 /dev/zero > $MESOS_SANDBOX/big; {IDLE}"
+        Project(site, "disk", script, **everywhere).check_evicted("namespace 'zebra' exceeded its quota of disk:")
