@@ -68,7 +68,8 @@ def mesolith(hosts: Hosts) -> Deploy:
 def swarm(hosts: Hosts) -> Deploy:
     root = hosts.directory
     host = f"--host=unix://{root}/docker.sock"
-    daemon = ["dockerd", host, f"--data-root={root}/docker", "--exec-opt=native.cgroupdriver=cgroupfs", f"--cgroup-parent=/{root.name}"]
+    daemon = ["dockerd", host, f"--data-root={root}/lib/docker", f"--cgroup-parent=/{root.name}"]
+    daemon += ["--exec-opt=native.cgroupdriver=cgroupfs"]
     with open(root / "dockerd.log", "wb") as log:
         subprocess.Popen(daemon, stdout=log, stderr=log, env=hosts.environment | {"DOCKER_SERVICE_PREFER_OFFLINE_IMAGE": "1"})
     wait("dockerd", (root / "docker.sock").exists)

@@ -24,7 +24,7 @@ IDLE = "exec sleep 1000"
 
 def hold(megabytes: int) -> str:
     """Returns a command that keeps this much memory in one background process."""
-    return f"dd if=/dev/zero bs={megabytes}M count=1 | sleep 1000 &"
+    return f"/bin/dd if=/dev/zero bs={megabytes}M count=1 | sleep 1000 &"
 
 
 def fill(path: str) -> str:
@@ -38,21 +38,23 @@ def cgroup(host: Host, controller: str) -> Path:
 
 
 @contextlib.contextmanager
-def small_site(mesolith: str, count: int, ext4: bool = False) -> Iterator[Site]:
+def small_site(mesolith: str, count: int) -> Iterator[Site]:
     """Yields a site whose first host has a small disk, 512 MB and 300 PIDs, and checks that `blog/db` is never restarted."""
-    if not shutil.which("busybox"):
-        raise SkipTest("install busybox-static")
-    with Hosts(mesolith, count) as hosts:
+    if not (shutil.which("busybox") and shutil.which("mkfs.ext4") and Path("/dev/loop-control").exists()):
+        raise SkipTest("needs busybox-static, e2fsprogs and loop devices")
+    with Hosts(mesolith, count) as hosts, contextlib.ExitStack() as stack:
         host, image = hosts.all[0], hosts.directory / "disk"
         host.work_dir.mkdir()
-        if ext4:
-            cli("mkfs.ext4", "-q", "-m0", "-b4096", image, f"{DISK_MB}M")
-        cli("mount", *(["-oloop", image] if ext4 else ["-ttmpfs", f"-osize={DISK_MB}m,mode=755", "tmpfs"]), host.work_dir)
+        # A tmpfs would count as memory.
+        cli("mkfs.ext4", "-q", "-m0", "-b4096", image, f"{DISK_MB}M")
+        cli("mount", "-oloop", image, host.work_dir)
+        stack.callback(cli, "umount", "--lazy", host.work_dir)
+        stack.callback(hosts.kill_all)
         site = Site(mesolith, hosts)
         memory = cgroup(host, "memory")
         next(it for it in (memory / "memory.max", memory / "memory.limit_in_bytes") if it.exists()).write_text(str(512 << 20))
         (cgroup(host, "pids") / "pids.max").write_text("300")
-        database = template(f"{hold(100)} head -c 20000000 /dev/zero > /file; {IDLE}", limits={"mem": 512},
+        database = template(f"{hold(100)} head -c 20000000 /dev/zero > /file; {IDLE}", limits={"mem": {"atMost": 512}},
                             resources={"cpus": 1, "mem": 140, "disk": 32})
         site.bob.workloads("PUT", "services", {"services": [{"id": "blog/db", "template": database}]})
         site.healthy("blog/db")
@@ -67,7 +69,7 @@ def holders(host: Host) -> list[str]:
     found = []
     for file in cgroup(host, "memory").glob("*/*/cgroup.procs"):
         with contextlib.suppress(OSError):
-            found += [pid for pid in file.read_text().split() if "\0bs=100M\0" in Path(f"/proc/{pid}/cmdline").read_text()]
+            found += [pid for pid in file.read_text().split() if "100M\0count" in Path(f"/proc/{pid}/cmdline").read_text()]
     return found
 
 
@@ -122,7 +124,7 @@ def check_logs(site: Site) -> None:
 def check_full_volume(site: Site, name: str, cause: str) -> None:
     """Its writer stays stopped and its data stays, until a job has deleted some."""
     project = Project(site, name, f"echo precious > /data/rows; {fill('/data/big')}", volumes=["data:/data"])
-    project.await_failure("provide more space")
+    project.await_failure("delete files with a job")
     assert cause in project.evictions()[0], project.evictions()
     script = "(echo more > /data/other); cat /data/rows /data/other; rm /data/big"
     assert project.compose("run", "--rm", "-T", "app", "sh", "-c", script).stdout == "precious\n"
@@ -180,7 +182,7 @@ def run(mesolith: str, _: random.Random) -> None:
 
 
 def run_long(mesolith: str, rng: random.Random) -> None:
-    with small_site(mesolith, 2, ext4=True) as site:
+    with small_site(mesolith, 2) as site:
         check_full_volume(site, "volume", "the host ran out of disk space")
         Project(site, "unlinked", f"exec 3> /big; rm /big; {fill('/dev/fd/3')}").check_evicted("the host ran out of disk space")
         check_full_disk(site)
